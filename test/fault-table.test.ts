@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
-import { judgeFault } from "./fault-table.ts";
+import { evaluateFault } from "./fault-table.ts";
 
-const row = { fault: "it rains", answer: "an umbrella", tests: ["light-rain", "heavy-rain"] };
+const row = { fault: "it rains", response: "an umbrella", tests: ["light-rain", "heavy-rain"] };
 const passed = { name: "outside [light-rain] nobody gets wet", status: "passed" } as const;
 const alsoPassed = { name: "outside [heavy-rain] nobody gets wet", status: "passed" } as const;
 
@@ -14,5 +14,5 @@ test.each([
   ["one test was skipped", [passed, { ...alsoPassed, status: "skipped" }], "not run"],
   ["only a longer id was seen", [passed, { ...alsoPassed, name: "outside [heavy-rain-at-night]" }], "not run"],
 ] as const)("a row of which %s", (_, seen, verdict) => {
-  expect(judgeFault(row, seen)).toBe(verdict);
+  expect(evaluateFault(row, seen)).toBe(verdict);
 });

@@ -2,11 +2,11 @@
  * Table of the faults that Twinrun must survive, its response to each, and the tests that prove it. A test run prints
  * it with the results. A test is referenced by the id in its title: `[power-loss-primary]`.
  */
-export type SeenTest = { readonly name: string; readonly status: "passed" | "failed" | "skipped" };
+export type TestOutcome = { readonly name: string; readonly status: "passed" | "failed" | "skipped" };
 
 export type FaultRow = {
   readonly fault: string;
-  readonly answer: string;
+  readonly response: string;
   readonly tests: readonly string[];
 };
 
@@ -16,27 +16,27 @@ export type Verdict = "pass" | "FAIL" | "not run";
 const recoveryFaults: readonly FaultRow[] = [
   {
     fault: "the link to the vault is down for minutes",
-    answer: "one point afterwards has all that was written meanwhile",
+    response: "one point afterwards has all that was written meanwhile",
     tests: ["vault-outage"],
   },
   {
     fault: "the link to the vault is down for hours",
-    answer: "a full log falls back to a bitmap; blocks are copied from the disks",
+    response: "a full log falls back to a bitmap; blocks are copied from the disks",
     tests: ["journal-limit", "journal-full-copy"],
   },
   {
     fault: "the link to the vault breaks during a point",
-    answer: "the point is resent; the previous one remains the latest",
+    response: "the point is resent; the previous one remains the latest",
     tests: ["vault-link-breaks", "point-count-mismatch"],
   },
   {
     fault: "the link to the vault is too slow",
-    answer: "complete points, further apart; the required bandwidth is reported",
+    response: "complete points, further apart; the required bandwidth is reported",
     tests: ["vault-link-slow"],
   },
   {
     fault: "the replica that sends points is lost, or a failover",
-    answer: "the other replica continues; one point is late",
+    response: "the other replica continues; one point is late",
     tests: [
       "points-survive-faults",
       "pair-points",
@@ -48,77 +48,77 @@ const recoveryFaults: readonly FaultRow[] = [
   },
   {
     fault: "the changed blocks are unknown, as after a boot",
-    answer: "both sides' hashes are compared, only differences are sent",
+    response: "both sides' hashes are compared, only differences are sent",
     tests: ["journal-restart", "vault-hash-resync"],
   },
   {
     fault: "an engine, a DR sender or a vault dies at any moment",
-    answer: "no point is torn, and no committed point is lost",
+    response: "no point is torn, and no committed point is lost",
     tests: ["points-soak", "points-consistent", "courier-killed", "vault-kill-random"],
   },
   {
     fault: "the volume for the logs is full or fails",
-    answer: "blocks are copied from the disks; the VM does not notice",
+    response: "blocks are copied from the disks; the VM does not notice",
     tests: ["journal-unwritable"],
   },
   {
     fault: "the vault dies or loses power while it merges points",
-    answer: "only expired points are modified, in a crash-safe order",
+    response: "only expired points are modified, in a crash-safe order",
     tests: ["vault-kill-steps", "vault-kill-rename", "vault-power-loss"],
   },
   {
     fault: "the vault is full",
-    answer: "new points are refused and reported; none is deleted",
+    response: "new points are refused and reported; none is deleted",
     tests: ["vault-volume-full", "vault-nearly-full", "policy-vault-conditions", "courier-vault-full"],
   },
   {
     fault: "the vault's disk is damaged",
-    answer: "a scheduled scrub names the points; a full copy follows",
+    response: "a scheduled scrub names the points; a full copy follows",
     tests: ["vault-damage", "vault-scrub"],
   },
   {
     fault: "a source or its certificate is compromised",
-    answer: "it adds points; other VMs and locked points are out of reach",
+    response: "it adds points; other VMs and locked points are out of reach",
     tests: ["stolen-certificate", "site-isolation", "retention-locked"],
   },
   {
     fault: "ransomware encrypts a VM",
-    answer: "the change stands out, and the last point before it is named",
+    response: "the change stands out, and the last point before it is named",
     tests: ["ransomware-detected"],
   },
   {
     fault: "the other site has another QEMU or CPU",
-    answer: "the VM boots from the disks of the same point",
+    response: "the VM boots from the disks of the same point",
     tests: ["recovery-cold-boot"],
   },
   {
     fault: "the clock of a site is wrong",
-    answer: "points keep their order and their time; the skew is reported",
+    response: "points keep their order and their time; the skew is reported",
     tests: ["courier-clock-back", "merge-wrong-clock", "retention-wrong-clock"],
   },
   {
     fault: "a disk is enlarged, added or removed",
-    answer: "the next point has the new layout, earlier ones keep theirs",
+    response: "the next point has the new layout, earlier ones keep theirs",
     tests: ["vault-disk-changes"],
   },
   {
     fault: "a point expires while it is tested or read",
-    answer: "it is retained until that ends",
+    response: "it is retained until that ends",
     tests: ["point-held"],
   },
   {
     fault: "a point does not start",
-    answer: "the newest that does is found, the result is stored",
+    response: "the newest that does is found, the result is stored",
     tests: ["point-does-not-start", "policy-vault-conditions"],
   },
   {
     fault: "the old site comes back after its VM was recovered",
-    answer: "the VM is paused there, and nothing is deleted",
+    response: "the VM is paused there, and nothing is deleted",
     tests: ["superseded-guest", "superseded-source"],
   },
   {
     fault: "the vault is down when a VM boots or fails over",
-    answer: "the VM does not wait for it",
+    response: "the VM does not wait for it",
     tests: ["boot-without-vault", "points-consistent"],
   },
 ];
@@ -127,37 +127,37 @@ const recoveryFaults: readonly FaultRow[] = [
 const liveProtectionFaults: readonly FaultRow[] = [
   {
     fault: "the target or the link fails in the copy",
-    answer: "the VM continues at the source",
+    response: "the VM continues at the source",
     tests: ["live-target-qemu-disks", "live-target-qemu-memory", "live-target-agent", "live-links-cut"],
   },
   {
     fault: "the target's QEMU dies in the switch",
-    answer: "the source resumes, also after the hand-over",
+    response: "the source resumes, also after the hand-over",
     tests: ["live-target-qemu-stopped", "live-target-qemu-loaded", "live-target-qemu-granted"],
   },
   {
     fault: "the source's agent dies early",
-    answer: "the VM continues; the next agent cleans up",
+    response: "the VM continues; the next agent cleans up",
     tests: ["live-source-agent-memory", "live-source-agent-stopped", "live-source-agent-loaded"],
   },
   {
     fault: "the source's agent dies in the freeze",
-    answer: "the VM waits for the next agent, or continues at the target",
+    response: "the VM waits for the next agent, or continues at the target",
     tests: ["live-source-agent-frozen", "live-source-agent-granted"],
   },
   {
     fault: "the source's node is lost",
-    answer: "it boots from its disk; once in sync the target takes over",
+    response: "it boots from its disk; once in sync the target takes over",
     tests: ["live-source-power-early", "live-source-power-late"],
   },
   {
     fault: "the target's node is lost in the switch",
-    answer: "the VM is paused until a user decides",
+    response: "the VM is paused until a user decides",
     tests: ["live-target-power"],
   },
   {
     fault: "the quorum is down",
-    answer: "nothing starts; during the switch the VM waits for it",
+    response: "nothing starts; during the switch the VM waits for it",
     tests: ["live-quorum-start", "live-quorum-switch"],
   },
 ].map((row) => ({ ...row, fault: `live protection: ${row.fault}` }));
@@ -165,67 +165,67 @@ const liveProtectionFaults: readonly FaultRow[] = [
 export const faultTable: readonly FaultRow[] = [
   {
     fault: "the primary's QEMU dies, or is terminated",
-    answer: "its agent notifies the standby at once; failover",
+    response: "its agent notifies the standby at once; failover",
     tests: ["qemu-terminated", "power-button"],
   },
   {
     fault: "the primary's node, agent or link is silent",
-    answer: "missed heartbeats on every link, quorum, failover",
+    response: "missed heartbeats on every link, quorum, failover",
     tests: ["cluster-power-loss", "kubelet-stopped", "failover-during-boot"],
   },
   {
     fault: "the standby is lost",
-    answer: "the quorum lets the primary run alone; new standby, resync",
+    response: "the quorum lets the primary run alone; new standby, resync",
     tests: ["power-loss-standby", "standby-vmi-deleted"],
   },
   {
     fault: "the standby's volume is full",
-    answer: "marked stale and reported, resynced when there is space",
+    response: "marked stale and reported, resynced when there is space",
     tests: ["standby-volume-full"],
   },
   {
     fault: "a disk under the primary fails, hangs, or becomes slow",
-    answer: "the VM fails over without seeing an error; slowness is reported",
+    response: "the VM fails over without seeing an error; slowness is reported",
     tests: ["primary-disk-fails", "primary-disk-hangs", "primary-disk-slow"],
   },
   {
     fault: "a disk under the standby fails or hangs",
-    answer: "marked stale and reported, retried with backoff, resynced",
+    response: "marked stale and reported, retried with backoff, resynced",
     tests: ["standby-disk-fails", "standby-disk-hangs"],
   },
   {
     fault: "the disks of both replicas fail",
-    answer: "the VM is paused, which is reported, and resumes automatically",
+    response: "the VM is paused, which is reported, and resumes automatically",
     tests: ["both-disks-fail"],
   },
   {
     fault: "the primary's uplink is lost",
-    answer: "switchover to the host whose network works",
+    response: "switchover to the host whose network works",
     tests: ["uplink-lost"],
   },
   {
     fault: "one replication link of several is lost",
-    answer: "the session continues over another, protected all the time",
+    response: "the session continues over another, protected all the time",
     tests: ["one-link-lost"],
   },
   {
     fault: "the replication links are cut, both replicas alive",
-    answer: "the quorum decides once; the loser stops",
+    response: "the quorum decides once; the loser stops",
     tests: ["all-links-cut", "quorum-grants-once"],
   },
   {
     fault: "the quorum is lost",
-    answer: "the VM continues, failover is blocked; a new VM does not start",
+    response: "the VM continues, failover is blocked; a new VM does not start",
     tests: ["quorum-killed", "quorum-late"],
   },
   {
     fault: "the API server is lost, then the primary's node",
-    answer: "failover without it",
+    response: "failover without it",
     tests: ["api-server-outage"],
   },
   {
     fault: "the agent or the operator dies, a node is drained",
-    answer: "no interruption; switchover first",
+    response: "no interruption; switchover first",
     tests: ["standby-agent-killed", "operators-killed", "primary-drained"],
   },
   ...liveProtectionFaults,
@@ -233,8 +233,8 @@ export const faultTable: readonly FaultRow[] = [
 ];
 
 /** The result of a row in a run that may hold only some of its tests. test-ids.test.ts checks that all of them exist. */
-export function judgeFault({ tests }: FaultRow, seen: readonly SeenTest[]): Verdict {
-  const found = tests.map((id) => seen.filter(({ name }) => name.includes(`[${id}]`)));
+export function evaluateFault({ tests }: FaultRow, outcomes: readonly TestOutcome[]): Verdict {
+  const found = tests.map((id) => outcomes.filter(({ name }) => name.includes(`[${id}]`)));
   const statuses = found.flat().map(({ status }) => status);
   if (statuses.includes("failed")) {
     return "FAIL";

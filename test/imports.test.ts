@@ -63,15 +63,15 @@ const write = (path: string, text: string): void => {
 };
 
 /** Lists the rules that `tree` violates, each with the offending file. Its external imports are provided. */
-function judge(name: string, tree: Tree): readonly string[] {
+function listViolations(name: string, tree: Tree): readonly string[] {
   const place = join(directory, name);
   const [dependencies, devDependencies] = [{ koffi: "1.0.0", zod: "1.0.0" }, { "a-test-tool": "1.0.0" }];
   write(join(place, "package.json"), JSON.stringify({ type: "module", dependencies, devDependencies }));
   write(join(place, "tsconfig.json"), JSON.stringify({ include: ["src", "test"] }));
   for (const dependency of Object.keys({ ...dependencies, ...devDependencies })) {
-    const folder = join(place, "node_modules", dependency);
-    write(join(folder, "package.json"), JSON.stringify({ name: dependency, version: "1.0.0", main: "main.js" }));
-    write(join(folder, "main.js"), "");
+    const directory = join(place, "node_modules", dependency);
+    write(join(directory, "package.json"), JSON.stringify({ name: dependency, version: "1.0.0", main: "main.js" }));
+    write(join(directory, "main.js"), "");
   }
   for (const [path, imports] of Object.entries(tree)) {
     const named = imports.map((each) => (each.endsWith(".ts") ? `./${posix.relative(dirname(path), each)}` : each));
@@ -87,13 +87,13 @@ function judge(name: string, tree: Tree): readonly string[] {
 }
 
 test("valid imports pass", () => {
-  expect(judge("right", rightTree)).toEqual([]);
+  expect(listViolations("right", rightTree)).toEqual([]);
 });
 
 test("every kind of wrong import is named, and nothing else", () => {
   const files = Object.values(wrong).reduce((all, tree) => ({ ...all, ...tree }), rightTree);
   const expected = Object.entries(wrong).map(([rule, tree]) => `${rule}: ${Object.keys(tree)[0] ?? ""}`);
-  expect(judge("wrong", files)).toEqual(expected.sort());
+  expect(listViolations("wrong", files)).toEqual(expected.sort());
 });
 
 test("every folder of src has its rule, and no rule is left of one that is gone", () => {
@@ -102,6 +102,6 @@ test("every folder of src has its rule, and no rule is left of one that is gone"
   );
   const folders = new Set(paths.flatMap((path) => /^src\/([a-z-]+)\//.exec(path)?.[1] ?? []));
   folders.delete("main"); // Its files wire everything.
-  expectNone([...folders].filter((folder) => !ruled.includes(folder)));
-  expectNone(ruled.filter((folder) => !folders.has(folder)));
+  expectNone([...folders].filter((directory) => !ruled.includes(directory)));
+  expectNone(ruled.filter((directory) => !folders.has(directory)));
 });

@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { hashInputs } from "./runner/inputs.ts";
 import { hasPassed } from "./runner/jest-results.ts";
 import { listStale, runRecorded } from "./runner/recorded-run.ts";
-import { Records, recordsFolder } from "./runner/records.ts";
-import { describeRun, describeStatus, print } from "./runner/report.ts";
+import { Records, recordsDirectory } from "./runner/records.ts";
+import { formatRun, formatStatus, print } from "./runner/report.ts";
 import { cleanUpOnSignals, runShard } from "./runner/run-shard.ts";
 import { checkout, type Shard } from "./runner/shard.ts";
 import { shardGroups, shards } from "./shards.ts";
@@ -13,7 +13,7 @@ const names = shards.map(({ name }) => name);
 const usage = `usage: node test/main.ts COMMAND
 
   run NAME...     run shards or groups of shards
-  record NAME...  the same, and record those that pass in ${recordsFolder}
+  record NAME...  the same, and record those that pass in ${recordsDirectory}
   changed         record the shards whose inputs changed since they last passed
   all             record every shard; resumes a run that failed or was interrupted
   status          show when each shard last passed, and whether its inputs changed since
@@ -22,7 +22,7 @@ const usage = `usage: node test/main.ts COMMAND
 shards: ${names.join(", ")}
 groups: ${[...shardGroups.keys()].join(", ")}`;
 
-const records = new Records(join(checkout, recordsFolder));
+const records = new Records(join(checkout, recordsDirectory));
 
 function exitWithUsage(error: string): never {
   process.stderr.write(`${error}\n\n${usage}\n`);
@@ -43,7 +43,7 @@ async function run(chosen: readonly Shard[], stores: readonly Records[]): Promis
   print(`shards to run: ${chosen.length === 0 ? "none" : chosen.map(({ name }) => name).join(", ")}`);
   cleanUpOnSignals();
   const results = await runRecorded(chosen, stores, runShard);
-  describeRun(results).forEach(print);
+  formatRun(results).forEach(print);
   return results.every(({ files }) => files.every(hasPassed));
 }
 
@@ -67,7 +67,7 @@ async function main([command = "", ...requested]: readonly string[]): Promise<bo
     case "all":
       return runAll();
     case "status":
-      shards.map((shard) => describeStatus(shard.name, records.read(shard.name), hashInputs(shard))).forEach(print);
+      shards.map((shard) => formatStatus(shard.name, records.read(shard.name), hashInputs(shard))).forEach(print);
       return true;
     case "list":
       print(JSON.stringify(names));

@@ -22,7 +22,7 @@ const listSpans = (text: string): readonly string[] =>
   [...withoutBlocks(text).matchAll(/`([^`]+)`/g)].map(([, span = ""]) => span.replaceAll(/\n\s*/g, " "));
 
 /** Candidate commands: the lines of shell blocks, and code spans. */
-function listTyped(text: string): readonly string[] {
+function listCommandLines(text: string): readonly string[] {
   const blocks = [...text.matchAll(/^ *```sh\n(.*?)^ *```/gms)].map(([, block = ""]) => block);
   const lines = blocks.flatMap((block) => block.replaceAll(/\\\n\s*/g, " ").split("\n"));
   return [...lines, ...listSpans(text)].map((line) => line.replace(/\s+(#|> ).*$/, "").trim());
@@ -31,12 +31,12 @@ function listTyped(text: string): readonly string[] {
 const splitWords = (line: string): readonly string[] =>
   [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map(([, double, single, plain]) => double ?? single ?? plain ?? "");
 
-type FindMistake = (words: readonly string[], line: string) => string | undefined;
+type CommandValidator = (words: readonly string[], line: string) => string | undefined;
 
 const makefile = read("Makefile").text;
 const programs = texts.filter(({ path }) => /[.](ts|sh)$|^Makefile$/.test(path));
 
-const findMakeMistake: FindMistake = (words) => {
+const findMakeMistake: CommandValidator = (words) => {
   const target = words.find((word) => !word.includes("=")) ?? "help";
   const variables = words.filter((word) => word.includes("=")).map((word) => word.split("=")[0] ?? "");
   const isRead = (name: string): boolean =>
@@ -66,7 +66,7 @@ const kindNames = customResources.flatMap(({ kind, plural, shortNames }) => [
   ...shortNames,
 ]);
 
-const findKubectlMistake: FindMistake = ([verb, ...words], line) => {
+const findKubectlMistake: CommandValidator = ([verb, ...words], line) => {
   if (verb === "twinrun") {
     return words.length === 0 ? undefined : findPluginMistake(words);
   }
@@ -80,7 +80,7 @@ function hasPath(object: unknown, [name, ...rest]: readonly string[]): boolean {
   return name === undefined || (isJson(object) && name in object && hasPath(object[name], rest));
 }
 
-const findHelmMistake: FindMistake = (words) => {
+const findHelmMistake: CommandValidator = (words) => {
   const set = words.flatMap((word, index) => (words[index - 1] === "--set" ? word.split(",") : []));
   const names = set.map((each) => each.split("=")[0] ?? "");
   const unknown = names.find((name) => !hasPath(chartValues, name.split(".")));
@@ -88,7 +88,7 @@ const findHelmMistake: FindMistake = (words) => {
 };
 
 /** A program of this checkout takes the flags that it names, itself or in a file that it imports. */
-const findNodeMistake: FindMistake = ([path = "", ...words]) => {
+const findNodeMistake: CommandValidator = ([path = "", ...words]) => {
   const program = sources.find((file) => file.path === path);
   if (program === undefined) {
     return `there is no program ${path}`;
@@ -101,7 +101,7 @@ const findNodeMistake: FindMistake = ([path = "", ...words]) => {
   return unknown === undefined ? undefined : `${path} takes no --${unknown}`;
 };
 
-const findTwinrunMistake: FindMistake = ([name = "", ...words], line) => {
+const findTwinrunMistake: CommandValidator = ([name = "", ...words], line) => {
   if (name === "help" || words[0] === "help") {
     return undefined;
   }
@@ -116,7 +116,7 @@ const findTwinrunMistake: FindMistake = ([name = "", ...words], line) => {
     : findNodeMistake([`src/main/${name}.ts`, ...words], line);
 };
 
-const findNpxMistake: FindMistake = ([program, ...words], line) => {
+const findNpxMistake: CommandValidator = ([program, ...words], line) => {
   if (program === "kubectl-twinrun") {
     return findPluginMistake(words);
   }
@@ -124,7 +124,7 @@ const findNpxMistake: FindMistake = ([program, ...words], line) => {
 };
 
 const agentRoutes = read("src/agent/local-endpoint.ts").text;
-const findCurlMistake: FindMistake = (_words, line) => {
+const findCurlMistake: CommandValidator = (_words, line) => {
   const [, route = ""] = /http:\/\/localhost(\/[^\s?]*)/.exec(line) ?? [];
   const isKnown = [" ", "?"].some((end) =>
     agentRoutes.includes(` ${route.replace(/guests\/\w+\//, "guests/NAME/")}${end}`),
@@ -132,7 +132,7 @@ const findCurlMistake: FindMistake = (_words, line) => {
   return isKnown ? undefined : `the agent has no ${route}`;
 };
 
-const findByProgram: Readonly<Record<string, FindMistake>> = {
+const findByProgram: Readonly<Record<string, CommandValidator>> = {
   make: findMakeMistake,
   kubectl: findKubectlMistake,
   helm: findHelmMistake,
@@ -145,11 +145,11 @@ const findByProgram: Readonly<Record<string, FindMistake>> = {
 };
 
 /** Returns the error in a documented command, or undefined if it is valid or cannot be checked. */
-function findMistake(line: string): string | undefined {
+function validateCommand(line: string): string | undefined {
   const [, variable, command = ""] = /^(TWINRUN_\w+)=\S+ (.*)/.exec(line) ?? [];
   if (variable !== undefined) {
     const isRead = programs.some(({ path, text }) => path !== "test/pages.test.ts" && text.includes(variable));
-    return isRead ? findMistake(command) : `nothing reads ${variable}`;
+    return isRead ? validateCommand(command) : `nothing reads ${variable}`;
   }
   const [program = "", ...words] = splitWords(line);
   return words.length === 0 ? undefined : findByProgram[program]?.(words, line);
@@ -229,8 +229,8 @@ describe("every page", () => {
 
   test("shows only commands that the programs accept", () => {
     const mistakes = list((text) =>
-      listTyped(text).flatMap((line) => {
-        const mistake = findMistake(line);
+      listCommandLines(text).flatMap((line) => {
+        const mistake = validateCommand(line);
         return mistake === undefined ? [] : [`${line}: ${mistake}`];
       }),
     );
@@ -256,9 +256,9 @@ describe("every page", () => {
       "TWINRUN_SLOWNESS=1 make nothing",
       "curl http://localhost/nothing",
     ];
-    expect(wrong.filter((line) => findMistake(line) === undefined)).toEqual([]);
+    expect(wrong.filter((line) => validateCommand(line) === undefined)).toEqual([]);
     const page = "`make\nnothing`\n```sh\nkubectl twinrun status web \\\n  --wach  # it\nmake test\n```\n";
-    expect(listTyped(page).filter((line) => findMistake(line) !== undefined)).toEqual([
+    expect(listCommandLines(page).filter((line) => validateCommand(line) !== undefined)).toEqual([
       "kubectl twinrun status web  --wach",
       "make nothing",
     ]);
@@ -385,9 +385,9 @@ describe("the page about troubleshooting", () => {
 
   test("lists the CLI's exit statuses with their descriptions", () => {
     const rows = [...readSection("Exit statuses of `kubectl twinrun`").matchAll(/^[|] ([0-9]+) [|] (.*) [|]$/gm)];
-    const said = Object.fromEntries(rows.map(([, status = "", means = ""]) => [status, means.replaceAll("`", "")]));
+    const documented = Object.fromEntries(rows.map(([, status = "", means = ""]) => [status, means.replaceAll("`", "")]));
     for (const { status, means } of Object.values(EXIT_STATUSES)) {
-      expect(said[status]).toBe(means);
+      expect(documented[status]).toBe(means);
     }
   });
 });

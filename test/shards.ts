@@ -119,7 +119,7 @@ const inCi: readonly Shard[] = [
 const dataSafety = "test/integration/long/safety-*";
 const boundaries = "test/integration/long/trust-*";
 const s3Stores = "test/integration/long/s3-stores";
-const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notice,loud-guest,git-install}"];
+const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notification,noisy-neighbor,git-install}"];
 
 const long: readonly Shard[] = [
   {
@@ -129,7 +129,7 @@ const long: readonly Shard[] = [
     steps: [
       {
         name: "oldest supported Kubernetes",
-        files: ["test/kubernetes/*", "test/chart/{platforms,rights}"],
+        files: ["test/kubernetes/*", "test/chart/{platforms,permissions}"],
         env: { TWINRUN_KUBERNETES: "oldest" },
         isRepeat: true,
       },
@@ -201,7 +201,7 @@ const long: readonly Shard[] = [
   onCluster("upgrade-ffce80a", ["long/upgrade-ffce80a"]),
   onCluster("upgrade-377fd027", ["long/upgrade-377fd027"]),
   onCluster("upgrade-protocol", ["long/upgrade-*-protocol"]),
-  onCluster("release", ["long/first-evening"], ["for-images"], [...tooling, ...kvmMachine]),
+  onCluster("release", ["long/first-install"], ["for-images"], [...tooling, ...kvmMachine]),
 ];
 
 const onKvm = (name: string, ...steps: JestStep[]): Shard => ({

@@ -16,7 +16,7 @@ function listLines(files: readonly TextFile[], isWrong: (line: string) => boolea
 
 /** Exports of src that only tests use: they read what its processes write. */
 const READ_BY_TESTS = new Set([
-  "src/platform/memory/shim.ts readNotedMappings",
+  "src/platform/memory/shim.ts readRecordedMappings",
   "src/replication/core/trace.ts parseTraceLine",
 ]);
 

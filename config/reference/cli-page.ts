@@ -60,7 +60,7 @@ function toEntry(name: string, { value, short, default: given, required, help }:
 }
 
 function formatPluginCommand(name: CommandName): readonly string[] {
-  const { says, takes, alias, details, flags, examples, outputs, waits } = COMMANDS[name];
+  const { summary, usage, alias, details, flags, examples, outputs, waits } = COMMANDS[name];
   const defaults: Readonly<Record<string, string | undefined>> = {
     output: code(outputs?.[0] ?? ""),
     wait: waits?.isDefault === true ? "on" : "off",
@@ -72,16 +72,16 @@ function formatPluginCommand(name: CommandName): readonly string[] {
   }));
   return [
     `### ${name}`,
-    formatParagraph(toSentence(says) + (alias === undefined ? "" : ` Alias: ${code(alias)}.`)),
+    formatParagraph(toSentence(summary) + (alias === undefined ? "" : ` Alias: ${code(alias)}.`)),
     formatBlock(
       "text",
-      takes.split(" | ").map((form) => `kubectl twinrun ${name} ${form}`.trim()),
+      usage.split(" | ").map((form) => `kubectl twinrun ${name} ${form}`.trim()),
     ),
     ...details.map(formatParagraph),
     formatEntries("Flag", entries),
     formatBlock(
       "sh",
-      examples.map((example) => `kubectl twinrun ${example.line}  # ${example.says}`),
+      examples.map((example) => `kubectl twinrun ${example.line}  # ${example.summary}`),
     ),
   ];
 }
@@ -104,7 +104,7 @@ function formatProgram(program: ProgramSpec): readonly string[] {
 }
 
 export function generateCliPage(): string {
-  const commands = COMMAND_NAMES.map((name) => [`[${name}](#${name})`, toSentence(COMMANDS[name].says)]);
+  const commands = COMMAND_NAMES.map((name) => [`[${name}](#${name})`, toSentence(COMMANDS[name].summary)]);
   const commonFlags = COMMON_FLAGS.map((name) => toEntry(name, FLAGS[name]));
   const statuses = Object.values(EXIT_STATUSES).map(({ status, means }) => [`${status}`, toSentence(means)]);
   return formatPage("Command reference", "the flag tables of the programs", INTRODUCTION, [

@@ -46,8 +46,8 @@ function publish(build: Build, scratch: string): void {
   const images = built.map((image) => pushImage(image, scratch));
 
   rmSync(output, { recursive: true, force: true });
-  for (const folder of ["npm", "krew"]) {
-    cpSync(join(packages, folder), output, { recursive: true });
+  for (const directory of ["npm", "krew"]) {
+    cpSync(join(packages, directory), output, { recursive: true });
   }
   copyFileSync(chart, join(output, `twinrun-chart-${version}.tgz`));
   writeFileSync(join(output, "install.yaml"), renderInstallYaml(chart, images));

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts";
 import { present } from "../lib/assert.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { takeTurn } from "./agent-lock.ts";
+import { acquireAgentLock } from "./agent-lock.ts";
 import { readIdentity } from "../platform/linux/linux-process.ts";
 
 const findFixture = (file: string): string => fileURLToPath(new URL(`../../test/fixtures/${file}`, import.meta.url));
@@ -45,7 +45,7 @@ test("a successor that is stopped just after its agent does not count as a succe
     logLevel: "info",
   };
   const runDirectory = realpathSync(host.runDirectory);
-  const turn = await takeTurn({ runDirectory, program, isSuccessor: false, log: silentLog });
+  const turn = await acquireAgentLock({ runDirectory, program, isSuccessor: false, log: silentLog });
   try {
     expect(await turn.hasSuccessor()).toBe(false);
     const successor = await host.startSuccessor();
@@ -55,7 +55,7 @@ test("a successor that is stopped just after its agent does not count as a succe
     }, 300);
     expect(await turn.hasSuccessor()).toBe(false);
   } finally {
-    turn.end();
+    turn.release();
   }
 });
 
@@ -68,11 +68,11 @@ describe("the agent's startup timeout", () => {
 
   /** Returns the exit status; undefined if the agent has outlived all its long timers. */
   async function leap(agent: ChildProcess): Promise<number | undefined> {
-    const saidBefore = host.output.length;
+    const outputBefore = host.output.length;
     agent.kill("SIGUSR2");
     await until(
       "time has leapt",
-      () => agent.exitCode !== null || host.output.includes("has leapt", saidBefore) || undefined,
+      () => agent.exitCode !== null || host.output.includes("has leapt", outputBefore) || undefined,
     );
     return agent.exitCode ?? undefined;
   }
@@ -81,7 +81,7 @@ describe("the agent's startup timeout", () => {
     await host.start();
     const successor = await host.startSuccessor("--started-link", linkOf(), ...flags);
     expect(await leap(successor)).toBeUndefined();
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     return successor;
   }
 

@@ -34,22 +34,22 @@ export type AgentLock = {
   readonly spares: SpareEngines;
   /** Checks whether another agent is waiting to take over when the lock is released. */
   hasSuccessor(): Promise<boolean>;
-  end(): void;
+  release(): void;
 };
 
-class AgentTurnFailure extends Failure<{ readonly code: "AlreadyRunning"; readonly runDirectory: string }> {}
+class AgentLockFailure extends Failure<{ readonly code: "AlreadyRunning"; readonly runDirectory: string }> {}
 
 const TRY_LOCK_MS = 40;
 /** When the node shuts down, an agent and its successor are stopped within this time of each other. */
 const STOPPED_TOGETHER_MS = 500;
 
 /** Resolves when no other agent uses the run directory. Rejects with `AlreadyRunning` if one does and this is not a successor. */
-export async function takeTurn({ runDirectory, program, isSuccessor, log }: AgentLockOptions): Promise<AgentLock> {
+export async function acquireAgentLock({ runDirectory, program, isSuccessor, log }: AgentLockOptions): Promise<AgentLock> {
   const free = await tryLock(runDirectory);
   if (free === undefined && !isSuccessor) {
     const remedy = "stop it, use another runDirectory, or pass --successor to wait for it to exit";
-    const says = `another agent runs with the directory ${runDirectory}: ${remedy}`;
-    throw new AgentTurnFailure({ code: "AlreadyRunning", runDirectory }, says);
+    const message = `another agent runs with the directory ${runDirectory}: ${remedy}`;
+    throw new AgentLockFailure({ code: "AlreadyRunning", runDirectory }, message);
   }
   const compiled = { ...program, cacheDirectory: await openEngineCache(program.cacheDirectory, program.path, log) };
   const spares = new SpareEngines(compiled, runDirectory, log);
@@ -57,8 +57,8 @@ export async function takeTurn({ runDirectory, program, isSuccessor, log }: Agen
   return {
     program: compiled,
     spares,
-    hasSuccessor: () => isSuccessorThere(successorPathOf(runDirectory)),
-    end: () => {
+    hasSuccessor: () => isSuccessorWaiting(successorPathOf(runDirectory)),
+    release: () => {
       lock.close();
     },
   };
@@ -67,14 +67,14 @@ export async function takeTurn({ runDirectory, program, isSuccessor, log }: Agen
 async function awaitLock(runDirectory: string, spares: SpareEngines, log: Log): Promise<Server> {
   const path = successorPathOf(runDirectory);
   rmSync(path, { force: true });
-  const sign = await listenOn(path);
+  const successorSocket = await listenOn(path);
   log.info({}, "another agent is running; waiting for it to exit");
-  spares.beginFollowing();
+  spares.startPolling();
   for (;;) {
     const lock = await tryLock(runDirectory);
     if (lock !== undefined) {
-      sign.close();
-      spares.endFollowing();
+      successorSocket.close();
+      spares.stopPolling();
       log.info({}, "the previous agent has exited");
       return lock;
     }
@@ -101,6 +101,6 @@ async function listenOn(path: string): Promise<Server> {
   return server.unref();
 }
 
-async function isSuccessorThere(path: string): Promise<boolean> {
+async function isSuccessorWaiting(path: string): Promise<boolean> {
   return (await isListening({ path })) && (await sleep(STOPPED_TOGETHER_MS).then(() => isListening({ path })));
 }

@@ -3,11 +3,11 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { parsePrometheusText, type PrometheusFamily } from "../../test/fixtures/monitoring/prometheus-text.ts";
 import { type FaultEvent, type FaultRecord, stepFaults } from "../cluster/core/faults/fault-log.ts";
-import { type CourierReport } from "../replication/core/journal/recovery-order.ts";
+import { type CourierReport } from "../replication/core/journal/recovery-spec.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
 import { type GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
 
-const ended = { reason: undefined, message: "", livedMs: 1 };
+const ended = { reason: undefined, message: "", uptimeMs: 1 };
 
 function valueOf(
   families: ReadonlyMap<string, PrometheusFamily>,
@@ -27,7 +27,7 @@ function scrape(
 ): ReadonlyMap<string, PrometheusFamily> {
   const rtt = { p50Ms: 1, p99Ms: 2, maxMs: 3, sumMs: 4, count: 5 };
   return parsePrometheusText(
-    metrics.write({
+    metrics.format({
       guests: [{ guest: "web", enginePid: process.pid, faults }],
       recoveries,
       links: [{ peer: "host-b", link: "direct", alive: true, rtt, problem: null }],

@@ -8,8 +8,8 @@
  */
 import { type FaultEffect, type FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import {
-  type CheckpointFigures,
-  type DurationFigures,
+  type CheckpointStats,
+  type DurationStats,
   type EngineReport,
   type EngineTransition,
 } from "../replication/core/assignment.ts";
@@ -49,7 +49,7 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
   readonly #couriers: CourierMetrics;
   readonly #node: NodeGauges;
   /** Reports since the last scrape. They are applied lazily, because most are replaced before the next one. */
-  readonly #unwritten = new Map<string, EngineReport>();
+  readonly #pendingReports = new Map<string, EngineReport>();
 
   constructor(node: string) {
     this.#node = new NodeGauges(this.#registry);
@@ -61,8 +61,8 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
   }
 
   reported(guest: string, report: EngineReport): void {
-    this.#unwritten.set(guest, report);
-    this.#counters.take(guest, report);
+    this.#pendingReports.set(guest, report);
+    this.#counters.record(guest, report);
   }
 
   changed(guest: string, { to }: EngineTransition): void {
@@ -70,32 +70,32 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
   }
 
   engineEnded(guest: string, { reason }: EngineEnded): void {
-    this.#unwritten.delete(guest);
+    this.#pendingReports.delete(guest);
     this.#gauges.remove(guest);
     this.#counters.engineEnded(guest, reason ?? "crashed");
   }
 
   faultsChanged(guest: string, effects: readonly FaultEffect[]): void {
-    this.#faults.take(guest, effects);
+    this.#faults.record(guest, effects);
   }
 
   guestRemoved(guest: string): void {
-    this.#unwritten.delete(guest);
+    this.#pendingReports.delete(guest);
     this.#registry.remove({ guest });
     this.#counters.forget(guest);
     this.#couriers.forget(guest);
   }
 
-  assignmentsRead(areGood: boolean): void {
-    this.#node.assignmentsGood.set(areGood ? 1 : 0);
+  assignmentsRead(areValid: boolean): void {
+    this.#node.assignmentsValid.set(areValid ? 1 : 0);
   }
 
   /** Formats the scrape response. Values that cost a system call are read only here. */
-  write({ guests, recoveries, links, uplinks, watchdogs = [] }: NodeView): string {
-    for (const [guest, report] of this.#unwritten) {
+  format({ guests, recoveries, links, uplinks, watchdogs = [] }: NodeView): string {
+    for (const [guest, report] of this.#pendingReports) {
       this.#gauges.set(guest, report);
     }
-    this.#unwritten.clear();
+    this.#pendingReports.clear();
     this.#node.setProcesses(guests, recoveries);
     this.#faults.set(guests);
     this.#couriers.set(recoveries);
@@ -111,7 +111,7 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
 /** Node-level gauges: the agent, the engine processes and the links to other agents. */
 class NodeGauges {
   readonly info: Gauge;
-  readonly assignmentsGood: Gauge;
+  readonly assignmentsValid: Gauge;
   readonly watchdogReached: Gauge;
   readonly #engineUp: Gauge;
   readonly #resident: Gauge;
@@ -122,7 +122,7 @@ class NodeGauges {
 
   constructor(registry: MetricsRegistry) {
     this.info = registry.gauge({ name: "twinrun_agent_info", help: "1, with the agent's node.", labelNames: ["node"] });
-    this.assignmentsGood = registry.gauge({
+    this.assignmentsValid = registry.gauge({
       name: "twinrun_assignments_good",
       help: "1 when the latest assignments are in use, 0 while the last valid version is used instead.",
     });
@@ -339,9 +339,9 @@ class GuestGauges {
     }
   }
 
-  #setSummaries(guest: string, checkpoint: CheckpointFigures, addedLatency: DurationFigures): void {
-    for (const [phase, figures] of Object.entries(checkpoint.phases)) {
-      this.#phases.set(inSeconds(figures), { guest, phase });
+  #setSummaries(guest: string, checkpoint: CheckpointStats, addedLatency: DurationStats): void {
+    for (const [phase, stats] of Object.entries(checkpoint.phases)) {
+      this.#phases.set(inSeconds(stats), { guest, phase });
     }
     this.#latency.set(inSeconds(addedLatency), { guest });
     this.#dirtyPages.set(
@@ -365,7 +365,7 @@ class GuestCounters {
   readonly #takeovers;
   readonly #checkpoints;
   readonly #sentBytes;
-  readonly #ends;
+  readonly #exits;
   /** The running engine's last reported values, by guest and counter. */
   readonly #last = new Map<string, Map<string, number>>();
 
@@ -386,7 +386,7 @@ class GuestCounters {
       help: "Bytes sent to the standby, by kind.",
       labelNames: ["guest", "kind"],
     });
-    this.#ends = registry.counter({
+    this.#exits = registry.counter({
       name: "twinrun_engine_ends_total",
       help: "Engine process exits, by reason; all but stopped and ended are followed by a restart.",
       labelNames: ["guest", "reason"],
@@ -398,15 +398,15 @@ class GuestCounters {
     });
   }
 
-  take(guest: string, { takeoversCount, checkpoint }: EngineReport): void {
-    this.#takeovers.add(this.#grown(guest, "takeovers", takeoversCount), { guest });
-    this.#checkpoints.add(this.#grown(guest, "checkpoints", checkpoint.count), { guest });
-    this.#sentBytes.add(this.#grown(guest, "memory", checkpoint.sentBytes), { guest, kind: "memory" });
-    this.#sentBytes.add(this.#grown(guest, "disk", checkpoint.diskBytes), { guest, kind: "disk" });
+  record(guest: string, { takeoversCount, checkpoint }: EngineReport): void {
+    this.#takeovers.add(this.#delta(guest, "takeovers", takeoversCount), { guest });
+    this.#checkpoints.add(this.#delta(guest, "checkpoints", checkpoint.count), { guest });
+    this.#sentBytes.add(this.#delta(guest, "memory", checkpoint.sentBytes), { guest, kind: "memory" });
+    this.#sentBytes.add(this.#delta(guest, "disk", checkpoint.diskBytes), { guest, kind: "disk" });
   }
 
   engineEnded(guest: string, reason: string): void {
-    this.#ends.add(1, { guest, reason });
+    this.#exits.add(1, { guest, reason });
     this.#last.delete(guest);
   }
 
@@ -414,12 +414,12 @@ class GuestCounters {
     this.#last.delete(guest);
   }
 
-  #grown(guest: string, counter: string, value: number): number {
+  #delta(guest: string, counter: string, value: number): number {
     const last = this.#last.get(guest) ?? new Map<string, number>();
     this.#last.set(guest, last);
-    const grown = Math.max(0, value - (last.get(counter) ?? 0));
+    const delta = Math.max(0, value - (last.get(counter) ?? 0));
     last.set(counter, value);
-    return grown;
+    return delta;
   }
 }
 
@@ -443,7 +443,7 @@ class FaultMetrics {
     });
   }
 
-  take(guest: string, effects: readonly FaultEffect[]): void {
+  record(guest: string, effects: readonly FaultEffect[]): void {
     for (const { record } of effects.filter(({ tag }) => tag !== "backInService")) {
       const { node, component, code } = record;
       this.#faults.add(1, { guest, node, component, code });
@@ -464,6 +464,6 @@ class FaultMetrics {
   }
 }
 
-function inSeconds({ p50Ms, p99Ms, maxMs, sumMs, count }: DurationFigures): SummaryValue {
+function inSeconds({ p50Ms, p99Ms, maxMs, sumMs, count }: DurationStats): SummaryValue {
   return { quantiles: { "0.5": p50Ms / 1000, "0.99": p99Ms / 1000, "1": maxMs / 1000 }, sum: sumMs / 1000, count };
 }

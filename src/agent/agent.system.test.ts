@@ -7,7 +7,7 @@ import { afterEach, describe, expect, test } from "@jest/globals";
 import { type Names, textWith, varying } from "../../test/fixtures/messages.ts";
 import {
   AgentHost,
-  type HttpAnswer,
+  type HttpResponse,
   issueShared,
   type NodeStatus,
   until,
@@ -15,7 +15,7 @@ import {
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment } from "../../test/fixtures/replication/guest-assignment.ts";
 import { parsePrometheusText } from "../../test/fixtures/monitoring/prometheus-text.ts";
-import { parseNodeFigures } from "../monitoring/api/node-stats.ts";
+import { parseNodeStats } from "../monitoring/api/node-stats.ts";
 import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import { type FoundGuest } from "../replication/core/assignment.ts";
 import { type GuestStatus } from "./guest-status.ts";
@@ -57,9 +57,9 @@ function untilRunning(host: AgentHost, not: { enginePid?: number; qemuPid?: numb
   });
 }
 
-function untilHeard(host: AgentHost, tag: string, enginePid?: number): Promise<object> {
+function untilReceived(host: AgentHost, tag: string, enginePid?: number): Promise<object> {
   return until(`the engine hears ${tag}`, () =>
-    host.heard("web").find((heard) => heard.message.tag === tag && (enginePid ?? heard.enginePid) === heard.enginePid),
+    host.listReceived("web").find((received) => received.message.tag === tag && (enginePid ?? received.enginePid) === received.enginePid),
   );
 }
 
@@ -77,11 +77,11 @@ describe("a guest that is assigned", () => {
     expect(args.slice(-8).join(" ").trim()).toBe(
       `-S -incoming defer -global migration.send-configuration=off -qmp unix:${host.runDirectory}/web/qmp.sock,server=on,wait=off`,
     );
-    expect(await untilHeard(host, "guestFound")).toMatchObject({
+    expect(await untilReceived(host, "guestFound")).toMatchObject({
       enginePid,
       message: { pid: qemu.pid, started: true, startedAs: "standby", qmpPath: join(host.runDirectory, "web/qmp.sock") },
     });
-    expect(await untilHeard(host, "configure")).toMatchObject({ message: { config: { node: "host-a" }, found: null } });
+    expect(await untilReceived(host, "configure")).toMatchObject({ message: { config: { node: "host-a" }, found: null } });
     // Its own session: no signal to the agent's group reaches it.
     expect(readFileSync(`/proc/${qemu.pid}/stat`, "utf8").split(") ")[1]?.split(" ")[3]).toBe(String(qemu.pid));
   });
@@ -96,8 +96,8 @@ describe("a guest that is assigned", () => {
     const after = await untilRunning(host, { enginePid: before.enginePid });
     expect(after.qemu).toEqual(before.qemu);
     expect(after.status.engineRestartsCount).toBe(1);
-    expect(await untilHeard(host, "configure", after.enginePid)).toMatchObject({ message: { found: before.qemu } });
-    expect(await untilHeard(host, "guestFound", after.enginePid)).toMatchObject({
+    expect(await untilReceived(host, "configure", after.enginePid)).toMatchObject({ message: { found: before.qemu } });
+    expect(await untilReceived(host, "guestFound", after.enginePid)).toMatchObject({
       message: { started: false, pid: before.qemu.pid },
     });
   });
@@ -109,7 +109,7 @@ describe("a guest that is assigned", () => {
     await host.start();
     const { qemu } = await untilRunning(host);
     process.kill(qemu.pid, "SIGKILL");
-    expect(await untilHeard(host, "guestDied")).toMatchObject({ message: { pid: qemu.pid } });
+    expect(await untilReceived(host, "guestDied")).toMatchObject({ message: { pid: qemu.pid } });
     expect((await host.guest("web"))?.qemu).toBeNull();
   });
 
@@ -119,13 +119,13 @@ describe("a guest that is assigned", () => {
     host.script("web", { wants: "primary" });
     await host.start();
     const first = await untilRunning(host);
-    await host.say("web", { tag: "guestWanted", as: "standby", fresh: true });
+    await host.sendFromEngine("web", { tag: "guestWanted", as: "standby", fresh: true });
     const second = await untilRunning(host, { qemuPid: first.qemu.pid });
     expect(readIdentity(first.qemu.pid)).toBeUndefined();
     expect(second.qemu.startedAs).toBe("standby");
-    await host.say("web", { tag: "killGuest" });
+    await host.sendFromEngine("web", { tag: "killGuest" });
     await gone(second.qemu.pid);
-    expect(await untilHeard(host, "guestDied")).toMatchObject({ message: { pid: second.qemu.pid } });
+    expect(await untilReceived(host, "guestDied")).toMatchObject({ message: { pid: second.qemu.pid } });
     expect(host.listQemus()).toEqual([]);
   });
 
@@ -136,11 +136,11 @@ describe("a guest that is assigned", () => {
     await host.start();
     const before = await untilRunning(host);
     host.script("web", { wants: "standby" });
-    await host.say("web", { tag: "exiting", reason: "fenced", message: "an older term" });
+    await host.sendFromEngine("web", { tag: "exiting", reason: "fenced", message: "an older term" });
     const after = await untilRunning(host, { enginePid: before.enginePid, qemuPid: before.qemu.pid });
     expect(readIdentity(before.qemu.pid)).toBeUndefined();
     expect(after.qemu.startedAs).toBe("standby");
-    expect(await untilHeard(host, "configure", after.enginePid)).toMatchObject({ message: { found: null } });
+    expect(await untilReceived(host, "configure", after.enginePid)).toMatchObject({ message: { found: null } });
   });
 
   test("stays stopped after it shut itself down, even across an agent restart, until it is started", async () => {
@@ -149,23 +149,23 @@ describe("a guest that is assigned", () => {
     host.script("web", { wants: "primary" });
     await host.start();
     const before = await untilRunning(host);
-    expect((await host.ask("POST", "/guests/web/start"))?.code).toBe(409);
-    expect((await host.ask("POST", "/guests/web/force-owner"))?.code).toBe(400);
-    expect((await host.ask("POST", "/guests/web/force-owner?reason=quorum+lost"))?.code).toBe(202);
-    expect(await untilHeard(host, "force", before.enginePid)).toMatchObject({
+    expect((await host.request("POST", "/guests/web/start"))?.code).toBe(409);
+    expect((await host.request("POST", "/guests/web/force-owner"))?.code).toBe(400);
+    expect((await host.request("POST", "/guests/web/force-owner?reason=quorum+lost"))?.code).toBe(202);
+    expect(await untilReceived(host, "force", before.enginePid)).toMatchObject({
       message: { override: { why: "quorum lost" } },
     });
-    await host.say("web", { tag: "exiting", reason: "ended", message: "the guest powered itself off" });
+    await host.sendFromEngine("web", { tag: "exiting", reason: "ended", message: "the guest powered itself off" });
     await gone(before.qemu.pid);
-    await host.end("SIGTERM");
+    await host.stop("SIGTERM");
     await host.start();
     const resting = await until("the guest rests", async () => {
       const status = await host.guest("web");
       return status?.supervision === "ended" ? status : undefined;
     });
     expect([resting.enginePid, resting.qemu]).toEqual([null, null]);
-    expect((await host.ask("POST", "/guests/web/force-owner?reason=late"))?.code).toBe(409);
-    expect((await host.ask("POST", "/guests/web/start"))?.code).toBe(202);
+    expect((await host.request("POST", "/guests/web/force-owner?reason=late"))?.code).toBe(409);
+    expect((await host.request("POST", "/guests/web/start"))?.code).toBe(202);
     await untilRunning(host);
   });
 
@@ -180,7 +180,7 @@ describe("a guest that is assigned", () => {
     });
     host.script("web", { wants: "primary" });
     await host.start();
-    const failed = await untilHeard(host, "guestFailed");
+    const failed = await untilReceived(host, "guestFailed");
     expect(failed).toMatchObject({
       message: { message: textWith("1", "qemu.args", "no-such-device", varying(/qemu-system.*/s)) },
     });
@@ -193,7 +193,7 @@ describe("a guest that is assigned", () => {
     host.assign({ ...web, qemu: { ...webQemu, binary: "/usr/bin/no-qemu" } });
     host.script("web", { wants: "primary" });
     await host.start();
-    expect(await untilHeard(host, "guestFailed")).toMatchObject({
+    expect(await untilReceived(host, "guestFailed")).toMatchObject({
       message: { message: textWith("/usr/bin/no-qemu", "qemu.binary") },
     });
   });
@@ -203,9 +203,9 @@ describe("a guest that is assigned", () => {
     host.assign(web);
     host.script("web", { leaves: { reason: "failed", afterMs: 1 } });
     await host.start();
-    await until("four engines have run", () => (host.heard("web").length >= 4 ? true : undefined));
-    const trouble = await until("the trouble shows", async () => (await host.guest("web"))?.trouble ?? undefined);
-    expect(trouble).toMatch(/fake engine leaves: failed/);
+    await until("four engines have run", () => (host.listReceived("web").length >= 4 ? true : undefined));
+    const error = await until("the trouble shows", async () => (await host.guest("web"))?.trouble ?? undefined);
+    expect(error).toMatch(/fake engine leaves: failed/);
   });
 });
 
@@ -216,7 +216,7 @@ describe("agent exit", () => {
     host.script("web", { wants: "primary" });
     await host.start();
     const before = await untilRunning(host);
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     await gone(before.enginePid);
     expect(readIdentity(before.qemu.pid)).toBeDefined();
     await host.start();
@@ -224,7 +224,7 @@ describe("agent exit", () => {
     expect(after.qemu).toEqual(before.qemu);
     // This QEMU is orphaned, but its exit is still detected.
     process.kill(after.qemu.pid, "SIGKILL");
-    expect(await untilHeard(host, "guestDied", after.enginePid)).toMatchObject({ message: { pid: after.qemu.pid } });
+    expect(await untilReceived(host, "guestDied", after.enginePid)).toMatchObject({ message: { pid: after.qemu.pid } });
   });
 
   test("kill -9: an engine that hangs is killed by the next agent", async () => {
@@ -233,7 +233,7 @@ describe("agent exit", () => {
     host.script("web", { wants: "primary", staysWhenAlone: true });
     await host.start();
     const before = await untilRunning(host);
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     expect(readIdentity(before.enginePid)).toBeDefined();
     await host.start();
     await gone(before.enginePid);
@@ -271,7 +271,7 @@ describe("agent exit", () => {
     host.script("web", { wants: "primary" });
     await host.start();
     const { qemu } = await untilRunning(host);
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     process.kill(qemu.pid, "SIGKILL");
     await gone(qemu.pid);
     const path = join(host.runDirectory, "web/qemu.json");
@@ -294,8 +294,8 @@ describe("agent exit", () => {
     host.script("web", { wants: "primary", ignoresStop: true });
     await host.start();
     const { enginePid, qemu } = await untilRunning(host);
-    expect(await host.end("SIGTERM")).toBe(0);
-    expect(host.heard("web").map(({ message }) => message.tag)).toEqual(
+    expect(await host.stop("SIGTERM")).toBe(0);
+    expect(host.listReceived("web").map(({ message }) => message.tag)).toEqual(
       expect.arrayContaining(["stop", "keepGuest"]), // Killed in a hand-over, it would leave the guest to the other side.
     );
     expect(readIdentity(enginePid)).toBeUndefined();
@@ -308,13 +308,13 @@ describe("agent exit", () => {
     host.script("web", { wants: "primary" });
     await host.start(...flags);
     const running = await untilRunning(host);
-    await host.say("web", { tag: "report", report: buildReport({ role: "primary", state: "protected" }) });
+    await host.sendFromEngine("web", { tag: "report", report: buildReport({ role: "primary", state: "protected" }) });
     await until("it is protected", async () => (await host.guest("web"))?.report);
     return [host, running];
   }
 
   const listFarewells = (host: AgentHost): readonly string[] =>
-    host.heard("web").flatMap(({ message: { tag } }) => (tag === "stop" || tag === "keepGuest" ? [tag] : []));
+    host.listReceived("web").flatMap(({ message: { tag } }) => (tag === "stop" || tag === "keepGuest" ? [tag] : []));
 
   test("a successor is not started until the agent before it has ended, which leaves the guest where it is", async () => {
     const [host, before] = await startProtected();
@@ -322,14 +322,14 @@ describe("agent exit", () => {
     const successor = await host.startSuccessor("--started-link", link);
     const spare = await until("there is a spare", () => host.listEngines().find((pid) => pid !== before.enginePid));
     expect(existsSync(link)).toBe(false);
-    expect(host.heard("web").filter(({ enginePid }) => enginePid === spare)).toEqual([]);
+    expect(host.listReceived("web").filter(({ enginePid }) => enginePid === spare)).toEqual([]);
 
-    expect(await host.end("SIGTERM")).toBe(0);
+    expect(await host.stop("SIGTERM")).toBe(0);
     host.agent = successor;
     expect(await untilRunning(host)).toMatchObject({ enginePid: spare, qemu: before.qemu });
     expect(listFarewells(host)).toEqual(["keepGuest"]);
     await until("it says that it has started", () => existsSync(link) || undefined);
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     expect(existsSync(link)).toBe(false);
   });
 
@@ -339,14 +339,14 @@ describe("agent exit", () => {
     const spare = await until("there is a spare", () => host.listEngines().find((pid) => pid !== before.enginePid));
     successor.kill("SIGKILL");
     await gone(spare);
-    await host.end("SIGTERM");
+    await host.stop("SIGTERM");
     expect(listFarewells(host)).toEqual(["stop"]);
   });
 
   test("a successor takes over from a killed agent, and starts immediately if there is no agent", async () => {
     const [host, before] = await startProtected("--successor");
     const successor = await host.startSuccessor();
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     host.agent = successor;
     expect((await untilRunning(host, { enginePid: before.enginePid })).qemu).toEqual(before.qemu);
   });
@@ -359,23 +359,23 @@ describe("agent exit", () => {
     expect(/^twinrun agent: .*/m.exec(host.output)?.[0]).toEqual(textWith(host.runDirectory));
   });
 
-  test.each<{ when: string; flags: string[]; says: Names }>([
-    { when: "a flag is unknown", flags: ["--nod", "x"], says: /Unknown option '--nod'/ },
+  test.each<{ when: string; flags: string[]; message: Names }>([
+    { when: "a flag is unknown", flags: ["--nod", "x"], message: /Unknown option '--nod'/ },
     {
       when: "the configuration file is missing",
       flags: ["--config", "/no/such/file"],
-      says: "/no/such/file",
+      message: "/no/such/file",
     },
     {
       when: "fields are wrong",
       flags: ["--node", "Host_A", "--quorum", "there"],
-      says: ["node:", "quorum[1]:", '"there"'],
+      message: ["node:", "quorum[1]:", '"there"'],
     },
-    { when: "a certificate is missing", flags: ["--cert", "/no/such.crt"], says: /\/no\/such\.crt/ },
-  ])("status 2 when $when", async ({ flags, says }) => {
+    { when: "a certificate is missing", flags: ["--cert", "/no/such.crt"], message: /\/no\/such\.crt/ },
+  ])("status 2 when $when", async ({ flags, message }) => {
     const host = await openHost();
     expect(await host.startRefused(...flags)).toBe(2);
-    expect(host.output).toEqual(textWith(says));
+    expect(host.output).toEqual(textWith(message));
     expect(host.output).not.toMatch(/\n +at /);
   });
 });
@@ -389,13 +389,13 @@ describe("faults", () => {
     const host = await openHost();
     host.assign(web);
     await host.start();
-    await untilHeard(host, "configure");
-    await host.say("web", { tag: "fault", ...fault });
+    await untilReceived(host, "configure");
+    await host.sendFromEngine("web", { tag: "fault", ...fault });
     await until("the record is there", async () => ((await readFaults(host)).length === 1 ? true : undefined));
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     await host.start();
     expect(await readFaults(host)).toMatchObject([{ node: "host-a", ...fault, state: "OutOfService", count: 1 }]);
-    await host.say("web", { tag: "repaired", component: fault.component });
+    await host.sendFromEngine("web", { tag: "repaired", component: fault.component });
     await until("it is in service", async () =>
       (await readFaults(host))[0]?.state === "InService" ? true : undefined,
     );
@@ -405,7 +405,7 @@ describe("faults", () => {
     const host = await openHost();
     host.assign(web);
     await host.start();
-    await untilHeard(host, "configure");
+    await untilReceived(host, "configure");
     process.kill((await host.guest("web"))?.enginePid ?? 0, "SIGKILL");
     const [record] = await until("the record is there", async () => {
       const faults = await readFaults(host);
@@ -426,7 +426,7 @@ describe("a change of assignments", () => {
     host.assign();
     await gone(enginePid);
     await gone(qemu.pid);
-    expect(host.heard("web").map(({ message }) => message.tag)).toContain("stop");
+    expect(host.listReceived("web").map(({ message }) => message.tag)).toContain("stop");
     expect((await host.status())?.guests).toEqual([]);
   });
 
@@ -442,7 +442,7 @@ describe("a change of assignments", () => {
     }
     await sleep(500);
     expect(readIdentity(qemu.pid)).toBeDefined();
-    await host.say("web", { tag: "exiting", reason: "stopped", message: "handed over" });
+    await host.sendFromEngine("web", { tag: "exiting", reason: "stopped", message: "handed over" });
     await gone(qemu.pid);
   });
 
@@ -452,7 +452,7 @@ describe("a change of assignments", () => {
     host.script("web", { wants: "primary" });
     await host.start();
     const { qemu } = await untilRunning(host);
-    await host.end("SIGKILL");
+    await host.stop("SIGKILL");
     host.assign();
     await host.start();
     await gone(qemu.pid);
@@ -468,8 +468,8 @@ describe("a change of assignments", () => {
     const problem = await until("the problem shows", async () => (await host.status())?.assignmentProblem ?? undefined);
     expect(problem).toEqual(textWith("YAML"));
     await until("the problem is logged", () => host.output.includes("YAML") || undefined); // Its pipe may be read later.
-    expect((await host.ask("GET", "/metrics"))?.body).toMatch(/^twinrun_assignments_good 0$/m);
-    await host.end("SIGKILL");
+    expect((await host.request("GET", "/metrics"))?.body).toMatch(/^twinrun_assignments_good 0$/m);
+    await host.stop("SIGKILL");
     await host.start();
     const after = await untilRunning(host, { enginePid: before.enginePid });
     expect(after.qemu).toEqual(before.qemu);
@@ -489,7 +489,7 @@ describe("a change of assignments", () => {
     await host.start();
     const before = await untilRunning(host);
     host.assign({ ...web, checkpoint: { ...web.checkpoint, maxAddedLatencyMs: 20 } });
-    expect(await untilHeard(host, "retuned")).toMatchObject({
+    expect(await untilReceived(host, "retuned")).toMatchObject({
       enginePid: before.enginePid,
       message: { checkpoint: { maxAddedLatencyMs: 20 } },
     });
@@ -498,10 +498,10 @@ describe("a change of assignments", () => {
     await until("the change waits", async () => ((await host.guest("web"))?.changePending === true ? true : undefined));
     process.kill(before.enginePid, "SIGKILL");
     const second = await untilRunning(host, { enginePid: before.enginePid });
-    expect(await untilHeard(host, "configure", second.enginePid)).toMatchObject({ message: { config: { disks: [] } } });
-    await host.say("web", { tag: "exiting", reason: "fenced", message: "" });
+    expect(await untilReceived(host, "configure", second.enginePid)).toMatchObject({ message: { config: { disks: [] } } });
+    await host.sendFromEngine("web", { tag: "exiting", reason: "fenced", message: "" });
     const third = await untilRunning(host, { enginePid: second.enginePid, qemuPid: second.qemu.pid });
-    expect(await untilHeard(host, "configure", third.enginePid)).toMatchObject({ message: { config: { disks } } });
+    expect(await untilReceived(host, "configure", third.enginePid)).toMatchObject({ message: { config: { disks } } });
   });
 });
 
@@ -519,7 +519,7 @@ test("a waiting QEMU is passed to the next engine, or replaced first if the disk
   await until("the change waits", async () => ((await host.guest("web"))?.changePending === true ? true : undefined));
   process.kill(second.enginePid, "SIGKILL");
   const third = await untilRunning(host, { enginePid: second.enginePid, qemuPid: second.qemu.pid });
-  expect(await untilHeard(host, "configure", third.enginePid)).toMatchObject({
+  expect(await untilReceived(host, "configure", third.enginePid)).toMatchObject({
     message: { config: { disks }, found: null },
   });
 });
@@ -527,7 +527,7 @@ test("a waiting QEMU is passed to the next engine, or replaced first if the disk
 describe("guests that share links", () => {
   const linkCapacity = { ownMiBPerSecond: 100 };
   const shares = (host: AgentHost, guest: string): readonly (number | null)[] =>
-    host.heard(guest).flatMap(({ message }) => {
+    host.listReceived(guest).flatMap(({ message }) => {
       return message.tag === "linkShared"
         ? [message.bytesPerSecond === null ? null : Math.round(message.bytesPerSecond / 2 ** 20)]
         : [];
@@ -543,12 +543,12 @@ describe("guests that share links", () => {
     await untilShare(host, "web", 90);
     await untilShare(host, "db", 90);
     const wantsMore = buildReport({ linkShare: { bytesPerSecond: 1, isHeldTo: true } });
-    await host.say("db", { tag: "report", report: wantsMore });
+    await host.sendFromEngine("db", { tag: "report", report: wantsMore });
     await untilShare(host, "web", 45);
     expect(shares(host, "db")).toEqual([90]);
-    await host.say("web", { tag: "report", report: wantsMore });
+    await host.sendFromEngine("web", { tag: "report", report: wantsMore });
     await untilShare(host, "db", 45);
-    const families = parsePrometheusText((await host.ask("GET", "/metrics"))?.body ?? "");
+    const families = parsePrometheusText((await host.request("GET", "/metrics"))?.body ?? "");
     expect(families.get("twinrun_link_share_used_up")?.samples).toMatchObject([{ value: 1 }, { value: 1 }]);
 
     process.kill((await host.guest("web"))?.enginePid ?? 0, "SIGKILL");
@@ -566,18 +566,18 @@ describe("the endpoint", () => {
     await host.start();
     await untilRunning(host);
     expect(statSync(join(host.runDirectory, "agent.sock")).mode & 0o777).toBe(0o600);
-    await host.say("web", { tag: "report", report: buildReport({ term: 9 }) });
+    await host.sendFromEngine("web", { tag: "report", report: buildReport({ term: 9 }) });
     await until("the report shows", async () => ((await host.guest("web"))?.report?.term === 9 ? true : undefined));
-    const families = parsePrometheusText((await host.ask("GET", "/metrics"))?.body ?? "");
+    const families = parsePrometheusText((await host.request("GET", "/metrics"))?.body ?? "");
     expect(families.get("twinrun_guest_term")?.samples).toMatchObject([{ labels: { guest: "web" }, value: 9 }]);
-    expect(await host.ask("POST", "/guests/web/switchover")).toMatchObject({
+    expect(await host.request("POST", "/guests/web/switchover")).toMatchObject({
       code: 202,
       body: textWith(),
     });
-    expect(await host.ask("POST", "/guests/mail/switchover")).toMatchObject({ code: 404 });
-    expect(await host.ask("GET", "/guests/web/switchover")).toMatchObject({ code: 405 });
-    expect(await host.ask("POST", "/metrics")).toMatchObject({ code: 405 });
-    expect(await host.ask("GET", "/x")).toMatchObject({ code: 404 });
+    expect(await host.request("POST", "/guests/mail/switchover")).toMatchObject({ code: 404 });
+    expect(await host.request("GET", "/guests/web/switchover")).toMatchObject({ code: 405 });
+    expect(await host.request("POST", "/metrics")).toMatchObject({ code: 405 });
+    expect(await host.request("GET", "/x")).toMatchObject({ code: 404 });
   });
 
   test("does not query an engine for stats while its last report is fresh", async () => {
@@ -587,11 +587,11 @@ describe("the endpoint", () => {
     await host.start();
     await untilRunning(host);
     const totals = { instance: "first", freshForMs: 3_600_000, packetsCount: 7 };
-    await host.say("web", { tag: "report", report: buildReport(), totals });
+    await host.sendFromEngine("web", { tag: "report", report: buildReport(), totals });
     await until("the report shows", async () => (await host.guest("web"))?.report);
-    const answer = await host.ask("GET", "/figures?guests=web");
-    expect(JSON.parse(answer?.body ?? "")).toMatchObject({ guests: [{ packetsCount: 7 }] });
-    expect(host.heard("web").map(({ message }) => message.tag)).not.toContain("totalsWanted");
+    const response = await host.request("GET", "/figures?guests=web");
+    expect(JSON.parse(response?.body ?? "")).toMatchObject({ guests: [{ packetsCount: 7 }] });
+    expect(host.listReceived("web").map(({ message }) => message.tag)).not.toContain("totalsWanted");
   });
 
   test("returns a guest's stats although its engine does not respond, and refuses an invalid guest list", async () => {
@@ -601,49 +601,49 @@ describe("the endpoint", () => {
     await host.start();
     const { pid, startTime } = (await untilRunning(host)).qemu;
     const totals = { instance: "first", freshForMs: 0, qemu: { pid, startTime, vcpuThreads: [pid] }, packetsCount: 7 };
-    await host.say("web", { tag: "report", report: buildReport(), totals });
+    await host.sendFromEngine("web", { tag: "report", report: buildReport(), totals });
     await until("the report shows", async () => (await host.guest("web"))?.report);
-    const ask = (guests: readonly string[]): Promise<HttpAnswer | undefined> =>
-      host.ask("GET", `/figures?${new URLSearchParams({ guests: guests.join(",") }).toString()}`);
+    const request = (guests: readonly string[]): Promise<HttpResponse | undefined> =>
+      host.request("GET", `/figures?${new URLSearchParams({ guests: guests.join(",") }).toString()}`);
     const others = Array.from({ length: 1_023 }, (_, index) => String(index).padStart(63, "x"));
-    const figures = parseNodeFigures(JSON.parse((await ask([...others, "web"]))?.body ?? ""), "the agent");
-    expect(figures).toMatchObject({ node: "host-a", runningCount: 1 });
-    expect(figures.guests).toMatchObject([{ guest: "web", instance: "first", vcpus: { count: 1 }, packetsCount: 7 }]);
-    await untilHeard(host, "totalsWanted");
-    expect(await ask([...others, "web", "db"])).toMatchObject({
+    const stats = parseNodeStats(JSON.parse((await request([...others, "web"]))?.body ?? ""), "the agent");
+    expect(stats).toMatchObject({ node: "host-a", runningCount: 1 });
+    expect(stats.guests).toMatchObject([{ guest: "web", instance: "first", vcpus: { count: 1 }, packetsCount: 7 }]);
+    await untilReceived(host, "totalsWanted");
+    expect(await request([...others, "web", "db"])).toMatchObject({
       code: 400,
       body: textWith("1024"),
     });
-    expect(await ask(["web", "../db"])).toMatchObject({
+    expect(await request(["web", "../db"])).toMatchObject({
       code: 400,
       body: textWith("guests", "2"),
     });
-    expect(JSON.parse((await ask([]))?.body ?? "")).toMatchObject({ runningCount: 1, guests: [] });
-    expect(await host.ask("POST", "/figures")).toMatchObject({ code: 405 });
+    expect(JSON.parse((await request([]))?.body ?? "")).toMatchObject({ runningCount: 1, guests: [] });
+    expect(await host.request("POST", "/figures")).toMatchObject({ code: 405 });
   });
 
   test("over TCP requires a certificate from our CA, and is read-only", async () => {
     const host = await openHost();
     host.assign(web);
     await host.start("--metrics", `127.0.0.1:${metricsPort}`);
-    const scraped = await host.askSecurely("GET", "/metrics", metricsPort, host.tls);
+    const scraped = await host.requestOverTls("GET", "/metrics", metricsPort, host.tls);
     expect(parsePrometheusText(scraped?.body ?? "").get("twinrun_agent_info")?.samples).toHaveLength(1);
-    expect((await host.askSecurely("POST", "/guests/web/switchover", metricsPort, host.tls))?.code).toBe(403);
+    expect((await host.requestOverTls("POST", "/guests/web/switchover", metricsPort, host.tls))?.code).toBe(403);
     const monitor = await issueShared("prometheus", "monitor");
-    expect((await host.askSecurely("GET", "/metrics", metricsPort, monitor))?.code).toBe(200);
+    expect((await host.requestOverTls("GET", "/metrics", metricsPort, monitor))?.code).toBe(200);
     for (const others of [{}, await issueShared("host-b"), await issueShared("q", "quorum")]) {
-      expect(await host.askSecurely("GET", "/metrics", metricsPort, others)).toBeUndefined();
-      expect(await host.askSecurely("GET", "/figures", metricsPort, others)).toBeUndefined();
+      expect(await host.requestOverTls("GET", "/metrics", metricsPort, others)).toBeUndefined();
+      expect(await host.requestOverTls("GET", "/figures", metricsPort, others)).toBeUndefined();
     }
     const operator = await issueShared("twinrun", "operator");
     const longest = `/figures?guests=${Array.from({ length: 1_024 }, () => "x".repeat(63)).join("%2C")}`;
     for (const reader of [operator, monitor, host.tls]) {
-      expect((await host.askSecurely("GET", longest, metricsPort, reader))?.code).toBe(200);
+      expect((await host.requestOverTls("GET", longest, metricsPort, reader))?.code).toBe(200);
     }
     for (const path of ["/metrics", "/status", "/healthz"]) {
-      expect((await host.askSecurely("GET", path, metricsPort, operator))?.code).toBe(403);
+      expect((await host.requestOverTls("GET", path, metricsPort, operator))?.code).toBe(403);
     }
-    expect((await host.askSecurely("POST", "/guests/web/start", metricsPort, operator))?.code).toBe(403);
+    expect((await host.requestOverTls("POST", "/guests/web/start", metricsPort, operator))?.code).toBe(403);
   });
 });
 
@@ -676,12 +676,12 @@ describe("heartbeats", () => {
     ]);
     await untilLinks(b, true);
     const scraped = await until("round trips were measured", async () => {
-      const families = parsePrometheusText((await a.ask("GET", "/metrics"))?.body ?? "");
+      const families = parsePrometheusText((await a.request("GET", "/metrics"))?.body ?? "");
       const rtt = families.get("twinrun_node_link_rtt_seconds")?.samples ?? [];
       return rtt.filter(({ name, value }) => name.endsWith("_count") && value > 0).length === 2 ? rtt : undefined;
     });
     expect(scraped.every(({ name, value }) => name.endsWith("_count") || value < 5)).toBe(true);
-    await b.end("SIGKILL");
+    await b.stop("SIGKILL");
     expect((await untilLinks(a, false))[0]?.problem).toMatch(/host-b|127\.0\.1\.|connection/);
     await b.start("--heartbeat-port", String(heartbeatPort));
     await untilLinks(a, true);
@@ -727,17 +727,17 @@ describe("heartbeats", () => {
     await Promise.all([a.start(...flags(a)), b.start(...flags(b))]);
     await until("the link is alive", async () => ((await a.status())?.links[0]?.alive === true ? true : undefined));
     await untilRunning(a);
-    await a.say("web", { tag: "report", report: buildReport() });
+    await a.sendFromEngine("web", { tag: "report", report: buildReport() });
     writeFileSync(uplink(a), "0");
     await until("the loss shows", async () =>
-      (await a.ask("GET", "/metrics"))?.body.includes(`twinrun_node_uplink_up{uplink="${uplink(a)}"} 0`) === true
+      (await a.request("GET", "/metrics"))?.body.includes(`twinrun_node_uplink_up{uplink="${uplink(a)}"} 0`) === true
         ? true
         : undefined,
     );
     await sleep(1_500);
-    expect(a.heard("web").map(({ message }) => message.tag)).not.toContain("switchover");
+    expect(a.listReceived("web").map(({ message }) => message.tag)).not.toContain("switchover");
     writeFileSync(uplink(b), "1");
-    await untilHeard(a, "switchover");
+    await untilReceived(a, "switchover");
   });
 
   test("hand a guest over when this node's hardware predicts a failure and the peer's does not", async () => {
@@ -755,8 +755,8 @@ describe("heartbeats", () => {
     const flags = ["--heartbeat-port", String(heartbeatPort)];
     await Promise.all([a.start(...flags, "--config", config), b.start(...flags)]);
     await untilRunning(a);
-    await a.say("web", { tag: "report", report: buildReport() });
-    await untilHeard(a, "switchover");
-    expect((await a.ask("GET", "/metrics"))?.body).toContain('twinrun_hardware_fault{part="disk/sdz"');
+    await a.sendFromEngine("web", { tag: "report", report: buildReport() });
+    await untilReceived(a, "switchover");
+    expect((await a.request("GET", "/metrics"))?.body).toContain('twinrun_hardware_fault{part="disk/sdz"');
   });
 });

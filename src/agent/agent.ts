@@ -10,7 +10,7 @@ import { type HardwareFault } from "../api/hardware-fault.ts";
 import { type NodeStats } from "../monitoring/api/node-stats.ts";
 import { planAssignmentChange } from "./core/assignment-change.ts";
 import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
-import { encodeNodeNews } from "../monitoring/watchdog/core/node-report.ts";
+import { encodeNodeReport } from "../monitoring/watchdog/core/node-report.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { type TlsCredentials } from "../platform/net/tls.ts";
 import { WatchdogClient } from "../monitoring/watchdog/watchdog-client.ts";
@@ -34,7 +34,7 @@ import { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
 import { killMarked } from "../platform/linux/linux-process.ts";
-import { type MigrationMeans, MIGRATOR_MARKER } from "./guest-migration.ts";
+import { type MigrationDependencies, MIGRATOR_MARKER } from "./guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
@@ -45,10 +45,10 @@ import { GuestRegistry } from "./guest-registry.ts";
 
 export type AgentOptions = {
   readonly settings: NodeSettings;
-  readonly turn: AgentLock;
+  readonly lock: AgentLock;
   /** Path of the courier's entry point, main/courier.ts. */
   readonly courierPath: string;
-  readonly migration: MigrationMeans;
+  readonly migration: MigrationDependencies;
   readonly source: AssignmentSource;
   readonly launcher: GuestLauncher;
   readonly credentials: TlsCredentials;
@@ -94,7 +94,7 @@ export class Agent implements NodeControl {
   readonly #mover: HardwareMover | undefined;
   readonly #couriers: CourierSupervisor;
   readonly #certificates: CertificateWatch;
-  #teller: WatchdogClient | undefined;
+  #watchdogClient: WatchdogClient | undefined;
   #isStopping = false;
 
   constructor(options: AgentOptions) {
@@ -122,7 +122,7 @@ export class Agent implements NodeControl {
       node: settings.node,
       runDirectory: settings.runDirectory,
       markDirectory: options.source.recoveryDirectory,
-      program: () => ({ ...options.turn.program, path: options.courierPath }),
+      program: () => ({ ...options.lock.program, path: options.courierPath }),
       log,
       onChanged: (guest) => {
         this.onGuestChanged(guest);
@@ -134,7 +134,7 @@ export class Agent implements NodeControl {
         this.#guests.runners.get(guest)?.cutWithGroup(step);
       },
     });
-    this.#listener = this.#listenTo(options.onTransition);
+    this.#listener = this.#createListener(options.onTransition);
     this.#endpoint = new LocalEndpoint(this, log);
     this.#heartbeats =
       heartbeatPort === undefined
@@ -149,8 +149,8 @@ export class Agent implements NodeControl {
       faults: this.#faults,
       meter: this.#linkMeter,
     });
-    this.#hardware = this.#openHardware();
-    this.#mover = this.#openMover();
+    this.#hardware = this.#createHardwareWatch();
+    this.#mover = this.#createMover();
     this.#certificates = new CertificateWatch({ credentials, log, listSources: () => this.#listCertificateSources() });
   }
 
@@ -159,11 +159,11 @@ export class Agent implements NodeControl {
     const { quorum, tls } = this.#settings;
     const assignments = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
     const orders = assignments.flatMap(({ recovery }) => recovery ?? []);
-    const ofSites = assignments.flatMap(({ quorums }) =>
+    const siteQuorums = assignments.flatMap(({ quorums }) =>
       quorums === undefined ? [] : [...quorums.preferred, ...quorums.alternate],
     );
     return [
-      ...[...quorum, ...ofSites].map((endpoint) => certificateOfServer("quorum", endpoint, tls)),
+      ...[...quorum, ...siteQuorums].map((endpoint) => certificateOfServer("quorum", endpoint, tls)),
       ...orders.flatMap((order) => [
         certificateInFiles(order.tls),
         certificateOfServer("vault", order.vault, order.tls),
@@ -171,7 +171,7 @@ export class Agent implements NodeControl {
     ];
   }
 
-  #openMover(): HardwareMover | undefined {
+  #createMover(): HardwareMover | undefined {
     const {
       hardware: { movesGuests },
       log,
@@ -183,7 +183,7 @@ export class Agent implements NodeControl {
     );
   }
 
-  #openHardware(): HardwareWatch {
+  #createHardwareWatch(): HardwareWatch {
     const { settings, hardware, log } = this.#options;
     return new HardwareWatch({
       node: settings.node,
@@ -200,10 +200,10 @@ export class Agent implements NodeControl {
   }
 
   async start(): Promise<void> {
-    const { settings, turn, launcher, source, log } = this.#options;
+    const { settings, lock, launcher, source, log } = this.#options;
     // The children of an earlier agent with this run directory exit by themselves, unless they hang.
     const markers = [ENGINE_MARKER, COURIER_MARKER, MIGRATOR_MARKER];
-    await killMarked(markers, settings.runDirectory, log, (pid) => turn.spares.has(pid));
+    await killMarked(markers, settings.runDirectory, log, (pid) => lock.spares.has(pid));
     await this.#listen();
     launcher.onDied = (guest, pid) => {
       log.warn({ guest, pid }, "QEMU is gone");
@@ -218,7 +218,7 @@ export class Agent implements NodeControl {
     this.#hardware.start();
     this.#mover?.start();
     this.#certificates.start();
-    this.#teller = this.#openTeller();
+    this.#watchdogClient = this.#createWatchdogClient();
     source.watch({
       onAssignments: (assignments) => {
         this.#applyAssignments(assignments);
@@ -235,7 +235,7 @@ export class Agent implements NodeControl {
 
   /** Switches guests over where possible, unless a successor is waiting. Leaves QEMU running. */
   async stop(): Promise<void> {
-    const { turn, stopTimeoutMs, log } = this.#options;
+    const { lock, stopTimeoutMs, log } = this.#options;
     this.#isStopping = true;
     clearInterval(this.#engineChecks);
     this.#watch.close();
@@ -244,7 +244,7 @@ export class Agent implements NodeControl {
     this.#certificates.close();
     this.#options.source.close();
     this.#couriers.close();
-    const hasSuccessor = await turn.hasSuccessor();
+    const hasSuccessor = await lock.hasSuccessor();
     log.info(
       {},
       hasSuccessor
@@ -254,37 +254,37 @@ export class Agent implements NodeControl {
     await Promise.all([...this.#guests.runners.values()].map((runner) => runner.stop(stopTimeoutMs, hasSuccessor)));
     await Promise.all(this.#guests.leaving.values());
     this.#options.launcher.close();
-    await Promise.all([this.#heartbeats?.close(), this.#teller?.close()]);
+    await Promise.all([this.#heartbeats?.close(), this.#watchdogClient?.close()]);
     await this.#endpoint.close();
     this.#layers.close();
-    turn.end();
+    lock.release();
   }
 
-  #openTeller(): WatchdogClient | undefined {
+  #createWatchdogClient(): WatchdogClient | undefined {
     const { watchdogs = [], credentials, log } = this.#options;
-    const write = (): string =>
-      encodeNodeNews({
+    const encodeReport = (): string =>
+      encodeNodeReport({
         guests: this.#listGuests(),
         peers: (this.#heartbeats?.listLinks() ?? []).map(({ peer, alive }) => ({ peer, alive })),
         isLeaving: this.#isStopping,
         certificates: this.#certificates.expiring,
         hardwareFaults: this.#hardware.faults,
       });
-    return watchdogs.length === 0 ? undefined : new WatchdogClient({ endpoints: watchdogs, credentials, write, log });
+    return watchdogs.length === 0 ? undefined : new WatchdogClient({ endpoints: watchdogs, credentials, encodeReport, log });
   }
 
-  writeMetrics(): string {
-    const figures = this.#metrics.write({
+  formatMetrics(): string {
+    const metrics = this.#metrics.format({
       guests: this.#listGuests(),
       recoveries: this.#couriers.list(),
       links: this.#heartbeats?.listLinks() ?? [],
       uplinks: this.#watch.uplinks,
-      watchdogs: this.#teller?.listReached() ?? [],
+      watchdogs: this.#watchdogClient?.listReached() ?? [],
     });
-    return `${figures}${this.#layers.writeMetrics()}${this.#hardware.writeMetrics()}${this.#certificates.writeMetrics()}`;
+    return `${metrics}${this.#layers.formatMetrics()}${this.#hardware.formatMetrics()}${this.#certificates.formatMetrics()}`;
   }
 
-  readFigures(guests: readonly string[]): Promise<NodeStats> {
+  readStats(guests: readonly string[]): Promise<NodeStats> {
     return this.#layers.read(guests);
   }
 
@@ -297,7 +297,7 @@ export class Agent implements NodeControl {
       leaving: [...this.#guests.leaving.keys()],
       links: this.#heartbeats?.listLinks() ?? [],
       uplinks: this.#watch.uplinks,
-      watchdogs: this.#teller?.listReached() ?? [],
+      watchdogs: this.#watchdogClient?.listReached() ?? [],
       hardware: this.#hardware.readStatus(),
       certificates: all.map(({ name, expiresAtMs }) => ({ name, expiresAt: encodeTime(expiresAtMs) })),
       conditions: condition === undefined ? [] : [condition],
@@ -353,16 +353,16 @@ export class Agent implements NodeControl {
     }
   }
 
-  #listenTo(onTransition: AgentOptions["onTransition"]): GuestListener {
+  #createListener(onTransition: AgentOptions["onTransition"]): GuestListener {
     const metrics = this.#metrics;
     const { node } = this.#options.settings;
     return {
       reported: (guest, report) => {
         metrics.reported(guest, report);
         this.#layers.reported(guest, report);
-        this.#linkMeter.note(guest, report.checkpoint.sentBytes, monotonicMs());
+        this.#linkMeter.record(guest, report.checkpoint.sentBytes, monotonicMs());
         this.#faults.reported(guest, report);
-        this.#couriers.reported(guest, report);
+        this.#couriers.onEngineReport(guest, report);
       },
       changed: (guest, transition) => {
         metrics.changed(guest, transition);
@@ -372,16 +372,16 @@ export class Agent implements NodeControl {
         metrics.engineEnded(guest, ended);
         this.#layers.engineEnded(guest);
         this.#linkMeter.forget(guest);
-        this.#couriers.reported(guest, {});
+        this.#couriers.onEngineReport(guest, {});
       },
-      groupCutNews: (guest, news) => {
-        this.#couriers.groupCutter.take(guest, news);
+      groupCutUpdated: (guest, update) => {
+        this.#couriers.groupCutter.onEngineUpdate(guest, update);
       },
       faulted: (guest, fault) => {
-        this.#faults.note(guest, { ...fault, tag: "faulted", node: fault.node ?? node });
+        this.#faults.record(guest, { ...fault, tag: "faulted", node: fault.node ?? node });
       },
       repaired: (guest, repair) => {
-        this.#faults.note(guest, { ...repair, tag: "repaired", node: repair.node ?? node });
+        this.#faults.record(guest, { ...repair, tag: "repaired", node: repair.node ?? node });
       },
     };
   }
@@ -405,15 +405,15 @@ export class Agent implements NodeControl {
     }
     const running = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
     this.#log.info({ guests: assignments.map(({ guest }) => guest) }, "applied assignments");
-    this.#couriers.follow(assignments);
+    this.#couriers.reconcile(assignments);
     for (const action of planAssignmentChange(running, assignments)) {
       this.#guests.apply(action);
     }
     this.#heartbeats?.setPeers(assignments);
     const uplinks = this.#watch.listUplinks();
     assignments.forEach(({ guest, peerNode }) => {
-      this.#faults.keepSides(guest, [this.#settings.node, peerNode]);
-      this.#faults.keepUplinks(guest, uplinks);
+      this.#faults.retainSides(guest, [this.#settings.node, peerNode]);
+      this.#faults.retainUplinks(guest, uplinks);
     });
     this.#guests.removeUnassigned(new Set(assignments.map(({ guest }) => guest)));
   }
@@ -432,11 +432,11 @@ export class Agent implements NodeControl {
   }
 
   #createRunner(assignment: GuestAssignment): GuestRunner {
-    const { turn, launcher, migration, log } = this.#options;
+    const { lock, launcher, migration, log } = this.#options;
     const runner = new GuestRunner(assignment, {
       settings: this.#settings,
-      program: turn.program,
-      spares: turn.spares,
+      program: lock.program,
+      spares: lock.spares,
       launcher,
       migration,
       listener: this.#listener,

@@ -6,7 +6,7 @@ import { messageOf } from "../lib/failure.ts";
 import { type AgentMessage, type EngineMessage, type GuestShape } from "../replication/core/assignment.ts";
 import { type EngineProcess } from "./engine-process.ts";
 import { type GuestSupply } from "./launch/guest-supply.ts";
-import { type BootObstacle } from "../recovery/agent/courier-supervisor.ts";
+import { type BootBlocker } from "../recovery/agent/courier-supervisor.ts";
 
 export type BootGateOptions = {
   readonly supply: GuestSupply;
@@ -14,7 +14,7 @@ export type BootGateOptions = {
   readonly isCurrent: (engine: EngineProcess) => boolean;
   readonly hasRecovery: () => boolean;
   /** Rejects with a user-facing message if the disks here must not be booted. */
-  readonly findOtherSite: () => Promise<BootObstacle | undefined>;
+  readonly findOtherSite: () => Promise<BootBlocker | undefined>;
   readonly onChanged: () => void;
 };
 
@@ -22,7 +22,7 @@ export class BootGate {
   readonly #options: BootGateOptions;
   #isBooting = false;
   /** Set while the guest's QEMU in a pod must not run, because the failback of its disks is incomplete. */
-  #podReturn: AbortController | undefined;
+  #podFailback: AbortController | undefined;
   #refusal: string | undefined;
 
   constructor(options: BootGateOptions) {
@@ -39,19 +39,19 @@ export class BootGate {
     return this.#refusal;
   }
 
-  noteQemuDeath(): void {
-    this.#podReturn?.abort();
+  onQemuExit(): void {
+    this.#podFailback?.abort();
   }
 
   /**
    * Aborts a failback and kills its QEMU. Otherwise the next engine would open its disks while a courier writes to them.
    */
-  noteEngineEnd(): void {
+  onEngineExit(): void {
     this.#isBooting = false;
     this.#options.supply.cancel();
-    if (this.#podReturn !== undefined) {
-      this.#podReturn.abort();
-      this.#podReturn = undefined;
+    if (this.#podFailback !== undefined) {
+      this.#podFailback.abort();
+      this.#podFailback = undefined;
       void this.#options.supply.kill();
     }
   }
@@ -60,7 +60,7 @@ export class BootGate {
     // A takeover does not request a QEMU: it resumes the standby's.
     const isBoot = as === "primary";
     this.#isBooting = isBoot && this.#options.hasRecovery();
-    let site: BootObstacle | undefined;
+    let site: BootBlocker | undefined;
     try {
       site = isBoot ? await this.#options.findOtherSite() : undefined;
     } catch (error) {
@@ -69,7 +69,7 @@ export class BootGate {
     }
     if (this.#options.isCurrent(engine)) {
       this.#refusal = undefined;
-      this.#provideUnless(site, engine, { as, fresh });
+      this.#provideUnlessBlocked(site, engine, { as, fresh });
     }
   }
 
@@ -82,12 +82,12 @@ export class BootGate {
     }
   }
 
-  #provideUnless(
-    site: BootObstacle | undefined,
+  #provideUnlessBlocked(
+    site: BootBlocker | undefined,
     engine: EngineProcess,
     { as, fresh }: { readonly as: GuestShape; readonly fresh: boolean },
   ): void {
-    const bringBack = site?.bringBack;
+    const bringBack = site?.restoreDisks;
     this.#isBooting = bringBack !== undefined;
     if (site !== undefined && bringBack === undefined) {
       engine.send({ tag: "guestFailed", message: `${site.by} has started the VM at another site (${site.reason})` });
@@ -97,30 +97,30 @@ export class BootGate {
       as,
       fresh,
       isWanted: () => this.#options.isCurrent(engine),
-      answer: (answer) => {
-        if (bringBack !== undefined && answer.tag === "guestFound") {
-          void this.#answerWhenBack(engine, answer, bringBack);
+      respond: (response) => {
+        if (bringBack !== undefined && response.tag === "guestFound") {
+          void this.#respondAfterFailback(engine, response, bringBack);
         } else {
-          engine.send(answer);
+          engine.send(response);
         }
       },
     });
   }
 
   /** If the failback fails, the engine exits and QEMU is killed. */
-  async #answerWhenBack(
+  async #respondAfterFailback(
     engine: EngineProcess,
     found: Extract<AgentMessage, { tag: "guestFound" }>,
-    bringBack: NonNullable<BootObstacle["bringBack"]>,
+    bringBack: NonNullable<BootBlocker["restoreDisks"]>,
   ): Promise<void> {
-    const podReturn = new AbortController();
-    this.#podReturn = podReturn;
+    const podFailback = new AbortController();
+    this.#podFailback = podFailback;
     try {
-      const isBack = await bringBack(found, podReturn.signal);
-      if (!isBack || podReturn.signal.aborted) {
+      const isComplete = await bringBack(found, podFailback.signal);
+      if (!isComplete || podFailback.signal.aborted) {
         throw new Error("the VM's failback from another site was aborted");
       }
-      this.#podReturn = undefined;
+      this.#podFailback = undefined;
       this.#isBooting = false;
       engine.send(found);
     } catch (error) {

@@ -25,7 +25,7 @@ export type EngineEnded = {
   /** The reason that the engine gave; undefined when it ended without giving one. */
   readonly reason: EngineExitReason | undefined;
   readonly message: string;
-  readonly livedMs: number;
+  readonly uptimeMs: number;
 };
 
 /**
@@ -51,42 +51,42 @@ export class EngineProcess extends IpcChild<AgentMessage> {
   onMessage: (message: Exclude<EngineMessage, { tag: "totals" }>) => void = () => undefined;
   onEnded: (ended: EngineEnded) => void = () => undefined;
 
-  #lastWord: Extract<EngineMessage, { tag: "exiting" }> | undefined;
+  #exitMessage: Extract<EngineMessage, { tag: "exiting" }> | undefined;
   #hasEnded = false;
   #totals: EngineTotals | undefined;
   #totalsFreshUntilMs = -Infinity;
-  #totalsWanted: PromiseWithResolvers<void> | undefined;
+  #pendingTotals: PromiseWithResolvers<void> | undefined;
 
   /** `child` comes from {@link forkEngine}, and has not been sent a message yet. */
   constructor(child: ChildProcess) {
     super(child);
     child.on("message", (message) => {
       // The engine is from the same build, so its messages need no validation.
-      this.#take(message as EngineMessage);
+      this.#receive(message as EngineMessage);
     });
     child.on("error", (error) => {
       if (child.pid === undefined) {
-        this.#end(`cannot start it: ${error.message}`);
+        this.#onExit(`cannot start it: ${error.message}`);
       }
       // Otherwise a message could not be sent, because the channel is closing: the exit follows.
     });
     // "exit" may come before the last messages were read; "close" waits for the channel as well, but a grandchild could
     // hold it open for ever. So: after the exit, one more turn of the loop once the channel says that it is closed.
     child.on("exit", (code, signal) => {
-      const says = signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
+      const exitStatus = signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
       if (child.connected) {
         const timer = setTimeout(() => {
-          this.#end(says);
+          this.#onExit(exitStatus);
         }, 200);
         child.once("disconnect", () => {
           clearTimeout(timer);
           setImmediate(() => {
-            this.#end(says);
+            this.#onExit(exitStatus);
           });
         });
       } else {
         setImmediate(() => {
-          this.#end(says);
+          this.#onExit(exitStatus);
         });
       }
     });
@@ -105,39 +105,39 @@ export class EngineProcess extends IpcChild<AgentMessage> {
     if (monotonicMs() < this.#totalsFreshUntilMs) {
       return Promise.resolve();
     }
-    if (this.#totalsWanted === undefined) {
-      this.#totalsWanted = Promise.withResolvers();
+    if (this.#pendingTotals === undefined) {
+      this.#pendingTotals = Promise.withResolvers();
       this.send({ tag: "totalsWanted" });
     }
-    return this.#totalsWanted.promise;
+    return this.#pendingTotals.promise;
   }
 
-  #take(message: EngineMessage): void {
+  #receive(message: EngineMessage): void {
     if (message.tag === "exiting") {
-      this.#lastWord = message;
+      this.#exitMessage = message;
     }
     if (message.tag === "totals" || message.tag === "report") {
       this.#totals = message.totals;
       this.#totalsFreshUntilMs = monotonicMs() + (message.totals?.freshForMs ?? 0);
     }
     if (message.tag === "totals") {
-      this.#totalsWanted?.resolve();
-      this.#totalsWanted = undefined;
+      this.#pendingTotals?.resolve();
+      this.#pendingTotals = undefined;
       return;
     }
     this.onMessage(message);
   }
 
-  #end(says: string): void {
+  #onExit(exitStatus: string): void {
     if (this.#hasEnded) {
       return;
     }
     this.#hasEnded = true;
-    this.#totalsWanted?.resolve();
+    this.#pendingTotals?.resolve();
     this.onEnded({
-      reason: this.#lastWord?.reason,
-      message: this.#lastWord?.message ?? `engine exited unexpectedly with ${says}`,
-      livedMs: this.uptimeMs,
+      reason: this.#exitMessage?.reason,
+      message: this.#exitMessage?.message ?? `engine exited unexpectedly with ${exitStatus}`,
+      uptimeMs: this.uptimeMs,
     });
   }
 }
@@ -178,13 +178,13 @@ function readCodeKey(codeDirectory: string): string {
 /** A missing cache only costs memory, so errors are logged and ignored. */
 async function fillCache(enginePath: string, directory: string, log: Log): Promise<void> {
   // Renamed only when complete: a partial cache would be mistaken for a full one.
-  const fresh = `${directory}.${process.pid}`;
-  await warmUp(enginePath, fresh, log);
+  const temporary = `${directory}.${process.pid}`;
+  await warmUp(enginePath, temporary, log);
   try {
-    renameSync(fresh, directory);
+    renameSync(temporary, directory);
   } catch (error) {
     log.warn({ error }, "discarding the compiled code; another agent has filled the cache meanwhile");
-    rmSync(fresh, { recursive: true, force: true });
+    rmSync(temporary, { recursive: true, force: true });
   }
 }
 
@@ -195,7 +195,7 @@ async function warmUp(enginePath: string, directory: string, log: Log): Promise<
     env: { ...process.env, NODE_COMPILE_CACHE: directory },
   });
   const timer = setTimeout(() => child.kill("SIGKILL"), WARM_UP_TIMEOUT_MS);
-  const says = await new Promise<string>((resolve) => {
+  const exitStatus = await new Promise<string>((resolve) => {
     child.once("error", (error) => {
       resolve(error.message);
     });
@@ -204,5 +204,5 @@ async function warmUp(enginePath: string, directory: string, log: Log): Promise<
     });
   });
   clearTimeout(timer);
-  log.info({ directory, says }, "compiled the engine's code into the cache");
+  log.info({ directory, says: exitStatus }, "compiled the engine's code into the cache");
 }

@@ -18,7 +18,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { decideRestart, freshHistory } from "../replication/core/engine-restart.ts";
-import { isToRejoin, type PeerWord, type SideRest } from "./core/rejoin.ts";
+import { shouldRejoin, type PeerRoleReport, type SideShutdown } from "./core/rejoin.ts";
 import { messageOf } from "../lib/failure.ts";
 import { type EngineReport, type GuestAssignment } from "../replication/core/assignment.ts";
 import { type Fault } from "../replication/core/faults.ts";
@@ -27,7 +27,7 @@ import { type EngineEnded, EngineProcess, forkEngine } from "./engine-process.ts
 import { stopEngine, type StopOrder } from "./engine-stop.ts";
 import { type GuestSupply } from "./launch/guest-supply.ts";
 import { type GuestMigration } from "./guest-migration.ts";
-import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
+import { tryWriteStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 import { isFromFuture } from "../lib/elapsed.ts";
 import { type Supervision } from "./guest-status.ts";
 import { type GuestRunnerOptions } from "./guest-runner-options.ts";
@@ -60,7 +60,7 @@ export class EngineSupervisor {
   #restartsCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
   #restartAtOnce = false;
-  readonly #whenEngineEnded = new Set<() => void>();
+  readonly #exitWaiters = new Set<() => void>();
 
   constructor(options: EngineSupervisorOptions) {
     this.#options = options;
@@ -106,15 +106,15 @@ export class EngineSupervisor {
   }
 
   /** Restarts a shut-down side as a standby if its peer runs the guest again. Otherwise does nothing. */
-  rejoin(peer: PeerWord): void {
+  rejoin(peer: PeerRoleReport): void {
     // The file of an earlier release has neither time nor term.
-    const rest = (readStateFile(this.#endedPath) ?? {}) as Partial<SideRest>;
-    const { at = "", term = 0 } = rest;
+    const shutdown = (readStateFile(this.#endedPath) ?? {}) as Partial<SideShutdown>;
+    const { at = "", term = 0 } = shutdown;
     if (isFromFuture(Date.parse(at), Date.now())) {
       // No report of the peer would be later than that time.
-      keepStateFile(this.#endedPath, { ...rest, at: new Date().toISOString() }, this.#log);
+      tryWriteStateFile(this.#endedPath, { ...shutdown, at: new Date().toISOString() }, this.#log);
     }
-    if (this.#state === "ended" && isToRejoin({ at, term }, peer)) {
+    if (this.#state === "ended" && shouldRejoin({ at, term }, peer)) {
       this.#log.warn({ peer: peer.node }, "the VM runs again on the peer; this replica rejoins as its standby");
       this.startEnded();
     }
@@ -142,7 +142,7 @@ export class EngineSupervisor {
     await this.#options.migration.stop(order.timeoutMs);
     const engine = this.#engine;
     if (engine !== undefined) {
-      const ended = new Promise<void>((resolve) => this.#whenEngineEnded.add(resolve));
+      const ended = new Promise<void>((resolve) => this.#exitWaiters.add(resolve));
       await stopEngine(engine, ended, order, this.#log);
     }
     await this.#options.supply.settled;
@@ -171,7 +171,7 @@ export class EngineSupervisor {
   }
 
   startEngine(): void {
-    if (this.#options.migration.follow(this.#options.assignment().migration)) {
+    if (this.#options.migration.reconcile(this.#options.assignment().migration)) {
       this.#state = "migrating";
       this.#options.onChanged();
       return;
@@ -193,19 +193,19 @@ export class EngineSupervisor {
   #superviseEngine(engine: EngineProcess): void {
     this.#engine = engine;
     engine.onEnded = (ended) => {
-      this.#takeEnd(ended);
+      this.#onEngineExit(ended);
     };
     this.#log.info({ pid: engine.pid }, "started an engine");
     this.#options.onStarted(engine);
   }
 
-  #takeEnd(ended: EngineEnded): void {
-    this.#keepRest(ended);
+  #onEngineExit(ended: EngineEnded): void {
+    this.#saveFinalState(ended);
     this.#engine = undefined;
     this.report = undefined;
     this.#options.onEnded(ended);
     if (!this.#restartAtOnce) {
-      this.#noteEnd(ended);
+      this.#recordExit(ended);
     }
     if (ended.reason === "fenced" || ended.reason === "ended") {
       void this.#options.supply.kill();
@@ -213,30 +213,30 @@ export class EngineSupervisor {
     if (this.#state === "running") {
       this.#planNext(ended);
     }
-    for (const resolve of this.#whenEngineEnded) {
+    for (const resolve of this.#exitWaiters) {
       resolve();
     }
-    this.#whenEngineEnded.clear();
+    this.#exitWaiters.clear();
     this.#options.onChanged();
   }
 
   /** Runs even while the agent stops: the next agent must not boot a guest that switched itself off meanwhile. */
-  #keepRest({ reason, message }: EngineEnded): void {
+  #saveFinalState({ reason, message }: EngineEnded): void {
     if (reason === "ended") {
-      const rest: SideRest = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
-      keepStateFile(this.#endedPath, { version: 1, message, ...rest }, this.#log);
+      const shutdown: SideShutdown = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
+      tryWriteStateFile(this.#endedPath, { version: 1, message, ...shutdown }, this.#log);
     } else if (reason === "released" && !this.#restartAtOnce) {
-      keepStateFile(this.#releasedPath, { version: 1, message }, this.#log);
+      tryWriteStateFile(this.#releasedPath, { version: 1, message }, this.#log);
     }
   }
 
-  #noteEnd({ reason, message, livedMs }: EngineEnded): void {
+  #recordExit({ reason, message, uptimeMs }: EngineEnded): void {
     if (reason === undefined && this.#state === "running") {
       this.#options.onFault({ component: "engine", code: "EngineFailed", message });
     }
     if (reason === undefined || reason === "failed") {
       this.lastError = message;
-      this.#log.error({ reason, livedMs }, message);
+      this.#log.error({ reason, livedMs: uptimeMs }, message);
     }
   }
 
@@ -261,7 +261,7 @@ export class EngineSupervisor {
     this.#state = "waiting";
     this.#restartTimer = setTimeout(() => {
       // The start waits for pending work on QEMU, so that the new engine is given the QEMU that really exists.
-      void this.#options.supply.renewWaiting().then(() => {
+      void this.#options.supply.discardOutdatedStandby().then(() => {
         if (this.#state === "waiting") {
           this.#restartsCount += 1;
           this.startEngine();

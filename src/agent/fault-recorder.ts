@@ -8,14 +8,14 @@ import {
   type FaultEffect,
   type FaultEvent,
   type FaultRecord,
-  forgetOthers,
+  dropFormerNodeFaults,
   listFormerUplinks,
   listRepairs,
   stepFaults,
 } from "../cluster/core/faults/fault-log.ts";
 import { type EngineReport } from "../replication/core/assignment.ts";
 import { type Log } from "../platform/telemetry/log.ts";
-import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
+import { tryWriteStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 
 export type FaultRecorderOptions = {
   readonly node: string;
@@ -41,14 +41,14 @@ export class FaultRecorder {
     if (known !== undefined) {
       return known;
     }
-    const kept = readStateFile(this.#pathOf(guest)) as { version?: unknown; records?: unknown } | undefined;
-    const records = kept?.version === VERSION && Array.isArray(kept.records) ? kept.records : [];
+    const stored = readStateFile(this.#pathOf(guest)) as { version?: unknown; records?: unknown } | undefined;
+    const records = stored?.version === VERSION && Array.isArray(stored.records) ? stored.records : [];
     const readable = records.map(parseSeenFault).filter((record) => record !== undefined);
     this.#records.set(guest, readable);
     return readable;
   }
 
-  note(guest: string, event: FaultEvent): void {
+  record(guest: string, event: FaultEvent): void {
     const { records, effects } = stepFaults(this.read(guest), event, Date.now());
     if (effects.length === 0) {
       return;
@@ -56,16 +56,16 @@ export class FaultRecorder {
     this.#write(guest, records);
     for (const { tag, record } of effects) {
       const { node, component, code, message, count } = record;
-      const says = tag === "backInService" ? `${component} of ${node} is in service again` : message;
-      this.#options.log[tag === "outOfService" ? "warn" : "info"]({ guest, node, component, code, count }, says);
+      const logMessage = tag === "backInService" ? `${component} of ${node} is in service again` : message;
+      this.#options.log[tag === "outOfService" ? "warn" : "info"]({ guest, node, component, code, count }, logMessage);
     }
     this.#options.onChanged(guest, effects);
   }
 
   /** Drops the records of nodes that no longer host a side of the guest. */
-  keepSides(guest: string, nodes: readonly string[]): void {
+  retainSides(guest: string, nodes: readonly string[]): void {
     const before = this.read(guest);
-    const records = forgetOthers(before, nodes);
+    const records = dropFormerNodeFaults(before, nodes);
     if (records.length < before.length) {
       this.#write(guest, records);
       this.#options.onChanged(guest, []);
@@ -73,9 +73,9 @@ export class FaultRecorder {
   }
 
   /** Ends the faults of uplinks that are no longer configured. */
-  keepUplinks(guest: string, uplinks: readonly string[]): void {
+  retainUplinks(guest: string, uplinks: readonly string[]): void {
     for (const event of listFormerUplinks(this.read(guest), { node: this.#options.node, uplinks })) {
-      this.note(guest, event);
+      this.record(guest, event);
     }
   }
 
@@ -83,13 +83,13 @@ export class FaultRecorder {
   reported(guest: string, report: EngineReport): void {
     const { node } = this.#options;
     for (const event of listRepairs(this.read(guest), { node, report, nowMs: Date.now() })) {
-      this.note(guest, event);
+      this.record(guest, event);
     }
   }
 
   #write(guest: string, records: readonly FaultRecord[]): void {
     this.#records.set(guest, records);
-    keepStateFile(this.#pathOf(guest), { version: VERSION, records }, this.#options.log);
+    tryWriteStateFile(this.#pathOf(guest), { version: VERSION, records }, this.#options.log);
   }
 
   /** Deletes the records of a guest that has left this node. */

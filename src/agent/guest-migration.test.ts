@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type EngineConfig } from "../replication/core/assignment.ts";
-import { type MigrationOrder } from "../replication/core/migration-order.ts";
+import { type MigrationSpec } from "../replication/core/migration-spec.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { GuestMigration } from "./guest-migration.ts";
 
@@ -27,7 +27,7 @@ test.each([
   { role: "target", isCalledOff: true, heard: "configure callOff" },
 ] as const)(
   "a $role is notified of a cancellation once (before its start: $isCalledOff)",
-  async ({ role, isCalledOff, heard }) => {
+  async ({ role, isCalledOff, heard: received }) => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-migration-"));
     const migratorPath = join(directory, "migrator.cjs");
     writeFileSync(migratorPath, MIGRATOR);
@@ -43,11 +43,11 @@ test.each([
       onChanged: reported.resolve,
     });
     const instance = { namespace: "shop", name: "web" };
-    const order: MigrationOrder = { attempt: "1", role, instance, maxPauseMs: 300, isCalledOff, hasMoved: false };
-    migration.follow(order);
-    migration.follow({ ...order, isCalledOff: true });
+    const order: MigrationSpec = { attempt: "1", role, instance, maxPauseMs: 300, isCalledOff, hasMoved: false };
+    migration.reconcile(order);
+    migration.reconcile({ ...order, isCalledOff: true });
     migration.force({} as Parameters<GuestMigration["force"]>[0]);
     await reported.promise;
-    expect(migration.readReport(order)?.message).toBe(heard);
+    expect(migration.readReport(order)?.message).toBe(received);
   },
 );

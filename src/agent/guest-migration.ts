@@ -11,30 +11,30 @@ import { type EngineConfig } from "../replication/core/assignment.ts";
 import {
   type FromMigrator,
   hasOutcome,
-  type MigrationOrder,
+  type MigrationSpec,
   type MigrationQemu,
   type MigrationReport,
   type MigratorConfig,
   type ToMigrator,
-} from "../replication/core/migration-order.ts";
+} from "../replication/core/migration-spec.ts";
 import { type Override } from "../replication/core/quorum-record.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { HelperProcess, type EngineProgram } from "../platform/linux/helper-process.ts";
 import { type GuestSupply } from "./launch/guest-supply.ts";
-import { readMigrationMark } from "../live-protection/migrator/migration-mark.ts";
+import { readMigrationJournal } from "../live-protection/migrator/migration-journal.ts";
 
 /** Dependencies shared by all migrations of a node. */
-export type MigrationMeans = {
+export type MigrationDependencies = {
   /** Path of the migrator's entry point, main/migrator.ts. */
   readonly migratorPath: string;
   /** Finds the QEMU of an ordinary instance on this node. */
   readonly findSource: (
-    instance: MigrationOrder["instance"],
+    instance: MigrationSpec["instance"],
     launcherPods: EngineConfig["launcherPods"],
   ) => MigrationQemu | undefined;
 };
 
-export type GuestMigrationOptions = MigrationMeans & {
+export type GuestMigrationOptions = MigrationDependencies & {
   readonly program: EngineProgram;
   readonly supply: Pick<GuestSupply, "provide" | "cancel">;
   /** The guest's run directory. */
@@ -46,13 +46,13 @@ export type GuestMigrationOptions = MigrationMeans & {
   readonly onChanged: () => void;
 };
 
-type CallOff = Extract<ToMigrator, { readonly tag: "callOff" }>["why"];
+type CancelReason = Extract<ToMigrator, { readonly tag: "callOff" }>["why"];
 
 type Migrator = {
   readonly process: HelperProcess<ToMigrator, FromMigrator>;
-  readonly order: MigrationOrder;
+  readonly order: MigrationSpec;
   readonly ended: PromiseWithResolvers<void>;
-  calledOff: CallOff | undefined;
+  cancelReason: CancelReason | undefined;
 };
 
 export const MIGRATOR_MARKER = "TWINRUN_MIGRATOR";
@@ -66,18 +66,18 @@ export class GuestMigration {
   #migrator: Migrator | undefined;
   #report: MigrationReport | undefined;
   /** Set between a migrator that has failed and the next one. */
-  #resting: NodeJS.Timeout | undefined;
+  #backoffTimer: NodeJS.Timeout | undefined;
 
   constructor(options: GuestMigrationOptions) {
     this.#options = options;
   }
 
   /** Returns whether `order` keeps an engine from running on this side. */
-  isOrdered(order: MigrationOrder | undefined): boolean {
+  isOrdered(order: MigrationSpec | undefined): boolean {
     return order !== undefined && this.readReport(order)?.phase !== "Moved";
   }
 
-  readReport(order: MigrationOrder | undefined): MigrationReport | undefined {
+  readReport(order: MigrationSpec | undefined): MigrationReport | undefined {
     if (order === undefined) {
       return undefined;
     }
@@ -87,18 +87,18 @@ export class GuestMigration {
   }
 
   /** To be called while no engine runs, whenever the order may have changed. Returns whether the engine has to wait. */
-  follow(order: MigrationOrder | undefined): boolean {
-    if (this.#migrator === undefined && this.#resting === undefined) {
-      const next = this.#findOpen(order);
+  reconcile(order: MigrationSpec | undefined): boolean {
+    if (this.#migrator === undefined && this.#backoffTimer === undefined) {
+      const next = this.#findUnfinished(order);
       this.#migrator = next && this.#tryToStart(next);
     }
     const migrator = this.#migrator;
-    const why = migrator && findCallOff(migrator.order, order);
-    if (migrator !== undefined && why !== undefined && why !== migrator.calledOff) {
-      migrator.calledOff = why;
+    const why = migrator && findCancelReason(migrator.order, order);
+    if (migrator !== undefined && why !== undefined && why !== migrator.cancelReason) {
+      migrator.cancelReason = why;
       migrator.process.send({ tag: "callOff", why });
     }
-    return migrator !== undefined || this.#resting !== undefined || this.isOrdered(order);
+    return migrator !== undefined || this.#backoffTimer !== undefined || this.isOrdered(order);
   }
 
   force(override: Override): void {
@@ -119,7 +119,7 @@ export class GuestMigration {
    * frozen guest.
    */
   async finish(): Promise<void> {
-    while (this.follow(undefined)) {
+    while (this.reconcile(undefined)) {
       this.check();
       await sleep(RESTART_MS / 4);
     }
@@ -134,13 +134,13 @@ export class GuestMigration {
     }
     migrator?.process.kill();
     await migrator?.ended.promise;
-    clearTimeout(this.#resting);
-    this.#resting = undefined;
+    clearTimeout(this.#backoffTimer);
+    this.#backoffTimer = undefined;
   }
 
   /** The attempt that has no outcome yet, if any. */
-  #findOpen(order: MigrationOrder | undefined): MigrationOrder | undefined {
-    const mark = readMigrationMark(this.#options.runDirectory);
+  #findUnfinished(order: MigrationSpec | undefined): MigrationSpec | undefined {
+    const mark = readMigrationJournal(this.#options.runDirectory);
     if (mark !== undefined && mark.outcome === undefined) {
       return mark.order.attempt === order?.attempt ? order : mark.order;
     }
@@ -149,24 +149,24 @@ export class GuestMigration {
     return report === undefined || hasOutcome(report) ? undefined : order;
   }
 
-  #tryToStart(order: MigrationOrder): Migrator | undefined {
+  #tryToStart(order: MigrationSpec): Migrator | undefined {
     try {
       return this.#start(order);
     } catch (error) {
       this.#options.log.error({ error }, "cannot start a migrator");
-      this.#rest(RESTART_MS);
+      this.#backOff(RESTART_MS);
       return undefined;
     }
   }
 
-  #rest(forMs: number): void {
-    this.#resting = setTimeout(() => {
-      this.#resting = undefined;
+  #backOff(forMs: number): void {
+    this.#backoffTimer = setTimeout(() => {
+      this.#backoffTimer = undefined;
       this.#options.onChanged();
     }, forMs);
   }
 
-  #start(order: MigrationOrder): Migrator {
+  #start(order: MigrationSpec): Migrator {
     const { program, migratorPath, runDirectory, log } = this.#options;
     const process = new HelperProcess<ToMigrator, FromMigrator>(
       { ...program, path: migratorPath },
@@ -174,22 +174,22 @@ export class GuestMigration {
       runDirectory,
     );
     // A source reads the cancellation from its order; a target needs a message.
-    const calledOff = order.role === "source" && order.isCalledOff ? "asked" : undefined;
-    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), calledOff };
+    const cancelReason = order.role === "source" && order.isCalledOff ? "asked" : undefined;
+    const migrator: Migrator = { process, order, ended: Promise.withResolvers(), cancelReason };
     process.onMessage = (message) => {
       if (this.#migrator === migrator) {
-        this.#take(migrator, message);
+        this.#onMessage(migrator, message);
       }
     };
-    process.onEnded = (_, says) => {
-      this.#takeEnd(migrator, says);
+    process.onExit = (_, exitStatus) => {
+      this.#onExit(migrator, exitStatus);
     };
     log.info({ pid: process.pid, attempt: order.attempt, as: order.role }, "started a migrator");
     process.send({ tag: "configure", config: this.#configOf(order) });
     return migrator;
   }
 
-  #configOf(order: MigrationOrder): MigratorConfig {
+  #configOf(order: MigrationSpec): MigratorConfig {
     const config = this.#options.config();
     const { guest, node, peerNode, port, links, runDirectory, quorum, quorums, tls, checkpoint, linkCapacity } = config;
     // Guests that are protected already need the links too, so the copy takes at most half of their declared capacity.
@@ -214,7 +214,7 @@ export class GuestMigration {
     };
   }
 
-  #take(migrator: Migrator, message: FromMigrator): void {
+  #onMessage(migrator: Migrator, message: FromMigrator): void {
     if (message.tag === "report") {
       this.#report = message.report;
       this.#options.onChanged();
@@ -228,9 +228,9 @@ export class GuestMigration {
       as: "standby",
       fresh: true,
       isWanted: () => this.#migrator === migrator,
-      answer: (answer) => {
-        if (answer.tag === "guestFound") {
-          migrator.process.send({ tag: "targetFound", qemu: { pid: answer.pid, startTime: answer.startTime } });
+      respond: (response) => {
+        if (response.tag === "guestFound") {
+          migrator.process.send({ tag: "targetFound", qemu: { pid: response.pid, startTime: response.startTime } });
         } else {
           migrator.process.kill();
         }
@@ -238,22 +238,22 @@ export class GuestMigration {
     });
   }
 
-  #takeEnd(migrator: Migrator, says: string): void {
+  #onExit(migrator: Migrator, exitStatus: string): void {
     const { supply, runDirectory, log, onChanged } = this.#options;
     this.#migrator = undefined;
     supply.cancel();
-    const mark = readMigrationMark(runDirectory);
+    const mark = readMigrationJournal(runDirectory);
     if (mark?.order.attempt !== migrator.order.attempt || mark.outcome === undefined) {
-      log.warn({ says }, "the migrator exited without an outcome");
+      log.warn({ says: exitStatus }, "the migrator exited without an outcome");
       // A guest that is frozen waits for the next migrator.
-      this.#rest(mark?.stage === "frozen" && says.startsWith("SIG") ? 0 : RESTART_MS);
+      this.#backOff(mark?.stage === "frozen" && exitStatus.startsWith("SIG") ? 0 : RESTART_MS);
     }
     migrator.ended.resolve();
     onChanged();
   }
 }
 
-function findCallOff(running: MigrationOrder, order: MigrationOrder | undefined): CallOff | undefined {
+function findCancelReason(running: MigrationSpec, order: MigrationSpec | undefined): CancelReason | undefined {
   if (running.attempt !== order?.attempt) {
     return "replaced";
   }

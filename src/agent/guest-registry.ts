@@ -39,7 +39,7 @@ export class GuestRegistry {
         this.#startGuest(action.assignment);
         break;
       case "retuneGuest":
-        runner?.retune(action.assignment);
+        runner?.reconfigure(action.assignment);
         break;
       case "restartEngine":
         runner?.restartEngine(action.assignment);
@@ -48,7 +48,7 @@ export class GuestRegistry {
         runner?.awaitNextStart(action.assignment);
         break;
       case "followRelease":
-        runner?.followRelease();
+        runner?.reconcileRelease();
         break;
       case "removeGuest":
         this.#removeGuest(action.guest);
@@ -76,10 +76,10 @@ export class GuestRegistry {
       return;
     }
     const { ownsGuests } = this.#options.launcher;
-    const says = ownsGuests ? "removing it" : "stopping its engine and leaving QEMU running";
-    this.#options.log.info({ guest }, `the VM is no longer assigned to this node; ${says}`);
+    const message = ownsGuests ? "removing it" : "stopping its engine and leaving QEMU running";
+    this.#options.log.info({ guest }, `the VM is no longer assigned to this node; ${message}`);
     this.#runners.delete(guest);
-    this.#leave(guest, async () => {
+    this.#queueRemoval(guest, async () => {
       await runner.remove(this.#options.stopTimeoutMs);
       this.#options.onRemoved(guest);
     });
@@ -90,13 +90,13 @@ export class GuestRegistry {
     for (const guest of this.#options.launcher.listGuests()) {
       if (!assigned.has(guest) && !this.#leaving.has(guest)) {
         this.#options.log.warn({ guest }, "killing the QEMU of a VM that is not assigned to this node");
-        this.#leave(guest, () => this.#options.launcher.kill(guest));
+        this.#queueRemoval(guest, () => this.#options.launcher.kill(guest));
       }
     }
   }
 
   /** Serializes removals, because the previous one may still be switching the guest over. */
-  #leave(guest: string, remove: () => Promise<void>): void {
+  #queueRemoval(guest: string, remove: () => Promise<void>): void {
     const done = (this.#leaving.get(guest)?.then(remove) ?? remove())
       .catch((error: unknown) => {
         this.#options.log.error({ error, guest }, "cannot remove the VM");

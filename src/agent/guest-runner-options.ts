@@ -5,8 +5,8 @@ import { type GroupCutUpdate } from "../replication/core/journal/group-cut.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { type EngineEnded } from "./engine-process.ts";
 import { type GuestLauncher } from "./launch/guest-launcher.ts";
-import { type MigrationMeans } from "./guest-migration.ts";
-import { type BootObstacle } from "../recovery/agent/courier-supervisor.ts";
+import { type MigrationDependencies } from "./guest-migration.ts";
+import { type BootBlocker } from "../recovery/agent/courier-supervisor.ts";
 import { type SpareEngines } from "./spare-engines.ts";
 import { type Endpoint, type TlsFiles } from "../lib/endpoint.ts";
 import { type EngineProgram } from "../platform/linux/helper-process.ts";
@@ -26,7 +26,7 @@ export interface GuestListener {
   reported(guest: string, report: EngineReport): void;
   changed(guest: string, transition: EngineTransition): void;
   engineEnded(guest: string, ended: EngineEnded): void;
-  groupCutNews(guest: string, news: GroupCutUpdate): void;
+  groupCutUpdated(guest: string, update: GroupCutUpdate): void;
   faulted(guest: string, fault: Fault): void;
   repaired(guest: string, repair: Repair): void;
 }
@@ -36,7 +36,7 @@ export type GuestRunnerOptions = {
   readonly program: EngineProgram;
   readonly spares?: SpareEngines | undefined;
   readonly launcher: GuestLauncher;
-  readonly migration: MigrationMeans;
+  readonly migration: MigrationDependencies;
   readonly listener: GuestListener;
   readonly log: Log;
   /** Something in the status has changed. */
@@ -45,5 +45,5 @@ export type GuestRunnerOptions = {
    * Called before a boot. Returns the other site that runs the guest, if a quick check finds one. Rejects with a
    * user-facing message if the local disks must not be booted.
    */
-  readonly findOtherSite: () => Promise<BootObstacle | undefined>;
+  readonly findOtherSite: () => Promise<BootBlocker | undefined>;
 };

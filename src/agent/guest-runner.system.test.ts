@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, w
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { type HeardMessage, until } from "../../test/fixtures/replication/agent-host.ts";
+import { type ReceivedMessage, until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { silentListener } from "../../test/fixtures/silent-listener.ts";
@@ -68,16 +68,16 @@ async function startRunner(launcher: Partial<GuestLauncher> = {}): Promise<Guest
   return runner;
 }
 
-async function say(message: EngineMessage): Promise<void> {
+async function sendFromEngine(message: EngineMessage): Promise<void> {
   writeFileSync(pathOf("said"), JSON.stringify(message));
   renameSync(pathOf("said"), pathOf("fake-say.json"));
   await until("the engine has spoken", () => !existsSync(pathOf("fake-say.json")) || undefined);
 }
 
-function listHeard(tag: AgentMessage["tag"]): readonly AgentMessage[] {
+function listReceived(tag: AgentMessage["tag"]): readonly AgentMessage[] {
   const path = pathOf("fake-engine.jsonl");
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1) : [];
-  return lines.map((line) => (JSON.parse(line) as HeardMessage).message).filter((message) => message.tag === tag);
+  return lines.map((line) => (JSON.parse(line) as ReceivedMessage).message).filter((message) => message.tag === tag);
 }
 
 const disks = [{ id: "disk0", path: "/new" }];
@@ -85,45 +85,45 @@ const SHUT_DOWN = { tag: "exiting", reason: "ended", message: "the VM was shut d
 
 test("an engine without a QEMU is replaced by one that knows the disks that are assigned now", async () => {
   const runner = await startRunner();
-  await until("an engine runs", () => listHeard("configure")[0]);
+  await until("an engine runs", () => listReceived("configure")[0]);
   runner.awaitNextStart(buildAssignment({ disks }));
-  expect(await until("another one runs", () => listHeard("configure")[1])).toMatchObject({ config: { disks } });
+  expect(await until("another one runs", () => listReceived("configure")[1])).toMatchObject({ config: { disks } });
 });
 
 test("a killed engine is replaced after 50 ms, without waiting for the agent's periodic check", async () => {
   const runner = await startRunner();
-  await until("an engine runs", () => listHeard("configure")[0]);
+  await until("an engine runs", () => listReceived("configure")[0]);
   jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
   process.kill(present(runner.readStatus().enginePid, "the engine's pid"), "SIGKILL");
   await until("the exit is noticed", () => runner.readStatus().supervision === "waiting" || undefined);
   await jest.advanceTimersByTimeAsync(50);
-  await until("another engine runs", () => listHeard("configure")[1]);
+  await until("another engine runs", () => listReceived("configure")[1]);
   expect(runner.readStatus().engineRestartsCount).toBe(1);
 });
 
 test("an engine that takes over stays, and its QEMU gets the disks that this engine knows", async () => {
   const start = jest.fn<GuestLauncher["start"]>().mockRejectedValue(new Error("no QEMU in this test"));
   const runner = await startRunner({ start });
-  await say({ tag: "report", report: buildReport({ role: "standby", state: "activating" }) });
+  await sendFromEngine({ tag: "report", report: buildReport({ role: "standby", state: "activating" }) });
   await until("it has reported", () => runner.readStatus().report);
   runner.awaitNextStart(buildAssignment({ disks }));
-  await say({ tag: "guestWanted", as: "primary", fresh: true });
+  await sendFromEngine({ tag: "guestWanted", as: "primary", fresh: true });
   expect((await until("a QEMU is started", () => start.mock.calls[0]))[0].disks).toEqual([]);
-  expect(listHeard("configure")).toHaveLength(1);
+  expect(listReceived("configure")).toHaveLength(1);
 });
 
 test("a guest that switches itself off while the agent stops stays off under the next agent", async () => {
   writeFileSync(pathOf("fake-engine.json"), JSON.stringify({ ignoresStop: true }));
   const stopped = (await startRunner()).stop(50_000);
-  await say(SHUT_DOWN);
+  await sendFromEngine(SHUT_DOWN);
   await stopped;
   expect((await startRunner()).readStatus()).toMatchObject({ supervision: "ended", enginePid: null });
 });
 
 test("a shut-down side rejoins a peer that owns the guest and runs it again, under the next agent too", async () => {
   const first = await startRunner();
-  await say({ tag: "report", report: buildReport({ term: 3 }) });
-  await say(SHUT_DOWN);
+  await sendFromEngine({ tag: "report", report: buildReport({ term: 3 }) });
+  await sendFromEngine(SHUT_DOWN);
   await until("it rests", () => first.readStatus().supervision === "ended" || undefined);
   const runner = await startRunner();
   const reportedAt = new Date(Date.now() + 60_000).toISOString();
@@ -137,15 +137,15 @@ test("a shut-down side rejoins a peer that owns the guest and runs it again, und
 test.each([
   { when: "is freed after a while", recovery: undefined, told: [{ by: null }] },
   { when: "is not freed if its recovery comes a moment later", recovery: buildRecoveryOrder({}), told: [] },
-])("a guest that was paused for another site and has no recovery at the start $when", async ({ recovery, told }) => {
+])("a guest that was paused for another site and has no recovery at the start $when", async ({ recovery, told: sent }) => {
   writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
   jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
   const runner = await startRunner();
   jest.advanceTimersByTime(20_000);
-  runner.retune(buildAssignment({ recovery }));
+  runner.reconfigure(buildAssignment({ recovery }));
   jest.advanceTimersByTime(20_000);
   jest.useRealTimers();
   runner.setHealth(true);
-  await until("the engine has heard all", () => listHeard("health")[0]);
-  expect(listHeard("superseded")).toMatchObject(told);
+  await until("the engine has heard all", () => listReceived("health")[0]);
+  expect(listReceived("superseded")).toMatchObject(sent);
 });

@@ -9,9 +9,9 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isOtherShare } from "./core/link-shares.ts";
-import { type PeerWord } from "./core/rejoin.ts";
-import { isPassing } from "./core/side-status.ts";
+import { hasShareChanged } from "./core/link-shares.ts";
+import { type PeerRoleReport } from "./core/rejoin.ts";
+import { isInTransientState } from "./core/side-status.ts";
 import {
   type AgentMessage,
   DISK_FAULTS_FILE,
@@ -20,12 +20,12 @@ import {
   type EngineMessage,
   type EngineTransition,
   type GuestAssignment,
-  type OverrideOrder,
+  type ForceOwnerRequest,
 } from "../replication/core/assignment.ts";
 import { type Fault } from "../replication/core/faults.ts";
-import { type QuorumSeat } from "../replication/core/quorum-record.ts";
+import { type QuorumName } from "../replication/core/quorum-record.ts";
 import { type GroupCutStep } from "../replication/core/journal/group-cut.ts";
-import { type Whereabouts } from "../replication/core/journal/recovery-order.ts";
+import { type GuestLocation } from "../replication/core/journal/recovery-spec.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { BootGate } from "./boot-gate.ts";
 import { type EngineProcess } from "./engine-process.ts";
@@ -43,9 +43,9 @@ import { type GuestRunnerOptions } from "./guest-runner-options.ts";
 import { EngineSupervisor } from "./engine-supervisor.ts";
 import { SiteFailover } from "./site-failover.ts";
 
-export type SwitchoverAnswer = { readonly accepted: boolean; readonly message: string };
+export type SwitchoverResponse = { readonly accepted: boolean; readonly message: string };
 
-const LEFT_HELD =
+const ORPHANED_MESSAGE =
   "the VM's GuestPair is gone while its output is buffered, so the VM runs but is unreachable; " +
   "protect it again, or delete its VirtualMachineInstance; to end protection cleanly, delete the ProtectedVM";
 
@@ -78,8 +78,8 @@ export class GuestRunner {
       runDirectory: this.#runDirectory,
       log: this.#log,
       onChanged: options.onChanged,
-      onTrouble: (trouble) => {
-        this.#supervisor.lastError = trouble;
+      onError: (error) => {
+        this.#supervisor.lastError = error;
       },
     });
     this.#gate = new BootGate({
@@ -92,8 +92,8 @@ export class GuestRunner {
     this.#freezer = new GuestFreezer({
       runDirectory: this.#runDirectory,
       findTarget: () => findFreezeTarget(this.#supply.origin.qemu, this.#supply.found),
-      onNews: (news) => {
-        this.#send({ tag: "freezeNews", news });
+      onUpdate: (update) => {
+        this.#send({ tag: "freezeNews", news: update });
       },
       log: this.#log,
     });
@@ -105,7 +105,7 @@ export class GuestRunner {
       config: () => this.#configOf(),
       log: this.#log,
       onChanged: () => {
-        this.#followMigration();
+        this.#reconcileMigration();
       },
     });
     this.#supervisor = this.#createSupervisor();
@@ -131,13 +131,13 @@ export class GuestRunner {
         this.#configureEngine(engine);
       },
       onEnded: (ended) => {
-        this.#gate.noteEngineEnd();
+        this.#gate.onEngineExit();
         this.#freezer.thaw();
         this.#options.listener.engineEnded(this.#guest, ended);
-        this.#switchovers.noteEngineEnd();
+        this.#switchovers.onEngineExit();
       },
       onFault: (fault) => {
-        this.#noteFault(fault);
+        this.#recordFault(fault);
       },
     });
   }
@@ -155,8 +155,8 @@ export class GuestRunner {
       }
     }
     this.#freezer.thawLeftover();
-    this.#sites.scheduleFreeing();
-    await this.#supply.renewWaiting();
+    this.#sites.scheduleUnblock();
+    await this.#supply.discardOutdatedStandby();
     await this.#supervisor.start();
   }
 
@@ -166,7 +166,7 @@ export class GuestRunner {
   }
 
   /** To be called when a new assignment differs from the previous one in whether the guest is to be released. */
-  followRelease(): void {
+  reconcileRelease(): void {
     if (this.#isReleasing) {
       this.#send({ tag: "release" });
     } else if (this.#supervisor.state === "released") {
@@ -192,7 +192,7 @@ export class GuestRunner {
 
   /** Sets the engine's bandwidth limit; undefined means unlimited. */
   setLinkShare(bytesPerSecond: number | undefined): void {
-    if (isOtherShare(this.#linkShare, bytesPerSecond)) {
+    if (hasShareChanged(this.#linkShare, bytesPerSecond)) {
       this.#linkShare = bytesPerSecond;
       this.#send({ tag: "linkShared", bytesPerSecond: bytesPerSecond ?? null });
     }
@@ -204,7 +204,7 @@ export class GuestRunner {
   }
 
   /** Manual override that makes this side the owner. Returns false if no engine or migrator is there to request it. */
-  force(override: OverrideOrder): boolean {
+  force(override: ForceOwnerRequest): boolean {
     this.#log.warn({ override }, "a manual override makes this replica the owner of the VM");
     this.#send({ tag: "force", override });
     this.#migration.force(override);
@@ -212,7 +212,7 @@ export class GuestRunner {
   }
 
   /** Switches the guest's active quorum. */
-  moveQuorum(to: QuorumSeat): void {
+  moveQuorum(to: QuorumName): void {
     this.#send({ tag: "moveQuorum", to });
   }
 
@@ -222,7 +222,7 @@ export class GuestRunner {
   }
 
   /** Starts a guest that had shut itself down. Refused in any other state. */
-  startEnded(): SwitchoverAnswer {
+  startEnded(): SwitchoverResponse {
     if (this.#supervisor.state !== "ended") {
       return { accepted: false, message: `${this.#guest} has not shut itself down; there is nothing to start` };
     }
@@ -230,22 +230,22 @@ export class GuestRunner {
     return { accepted: true, message: `starting ${this.#guest}` };
   }
 
-  rejoin(peer: PeerWord): void {
+  rejoin(peer: PeerRoleReport): void {
     this.#supervisor.rejoin(peer);
   }
 
   /** Applies changed settings to the running engine. */
-  retune(assignment: GuestAssignment): void {
+  reconfigure(assignment: GuestAssignment): void {
     this.#assignment = assignment;
     const { mode, checkpoint, failover, fullResync, verify, recovery } = assignment;
     this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery });
-    this.#followMigration();
+    this.#reconcileMigration();
   }
 
   /**
    * Starts the engine once the migration allows it. An engine without a guest is stopped if a migration is ordered later.
    */
-  #followMigration(): void {
+  #reconcileMigration(): void {
     const hasGuest = this.#supply.found !== undefined && this.#supervisor.report?.role !== "standby";
     if (this.#supervisor.state === "migrating") {
       this.#supervisor.startEngine();
@@ -258,7 +258,7 @@ export class GuestRunner {
     }
   }
 
-  setOtherSite(site: Whereabouts | null): void {
+  setOtherSite(site: GuestLocation | null): void {
     this.#sites.setOtherSite(site);
   }
 
@@ -269,9 +269,9 @@ export class GuestRunner {
 
   /** Applies an assignment that takes effect at QEMU's next start. An engine that has no QEMU yet is replaced. */
   awaitNextStart(assignment: GuestAssignment): void {
-    this.retune(assignment);
+    this.reconfigure(assignment);
     // A takeover has to end on the disks that hold the guest's copy.
-    const isChangingRole = this.#supervisor.report !== undefined && isPassing(this.#supervisor.report);
+    const isChangingRole = this.#supervisor.report !== undefined && isInTransientState(this.#supervisor.report);
     if (this.#supply.needsNewEngine && !isChangingRole) {
       this.restartEngine(assignment);
       return;
@@ -286,11 +286,11 @@ export class GuestRunner {
   }
 
   /** Requests a switchover and resolves with the engine's response. */
-  requestSwitchover(): Promise<SwitchoverAnswer> {
+  requestSwitchover(): Promise<SwitchoverResponse> {
     if (this.#supervisor.engine === undefined) {
       return Promise.resolve({ accepted: false, message: `no engine runs for ${this.#guest}; see its status` });
     }
-    return this.#switchovers.ask(this.#supervisor.engine);
+    return this.#switchovers.request(this.#supervisor.engine);
   }
 
   /**
@@ -306,7 +306,7 @@ export class GuestRunner {
   }
 
   #stop(order: StopOrder): Promise<void> {
-    this.#sites.cancelFreeing();
+    this.#sites.cancelUnblock();
     return this.#supervisor.stop(order);
   }
 
@@ -317,7 +317,7 @@ export class GuestRunner {
   async remove(timeoutMs: number): Promise<void> {
     const { ownsGuests } = this.#options.launcher;
     const { outputMode, role } = this.#supervisor.report ?? {};
-    const isSeen = this.#supervisor.state === "released" || outputMode === "open";
+    const isOutputOpen = this.#supervisor.state === "released" || outputMode === "open";
     if (this.#supervisor.state === "migrating") {
       await this.#supervisor.finishMigration();
     }
@@ -328,15 +328,15 @@ export class GuestRunner {
     removeStateFile(join(this.#runDirectory, VERIFICATION_FILE));
     if (ownsGuests) {
       await this.#supply.kill();
-    } else if (this.#supply.found !== undefined && !isSeen && role !== "standby") {
-      this.#log.error({ pid: this.#supply.found.pid }, LEFT_HELD);
+    } else if (this.#supply.found !== undefined && !isOutputOpen && role !== "standby") {
+      this.#log.error({ pid: this.#supply.found.pid }, ORPHANED_MESSAGE);
     }
   }
 
   /** To be called when the launcher saw this guest's QEMU die. */
   guestDied(pid: number): void {
-    if (this.#supply.noteDeath(pid)) {
-      this.#gate.noteQemuDeath();
+    if (this.#supply.recordExit(pid)) {
+      this.#gate.onQemuExit();
       this.#send({ tag: "guestDied", pid });
     }
   }
@@ -401,11 +401,11 @@ export class GuestRunner {
   #configureEngine(engine: EngineProcess): void {
     engine.onMessage = (message) => {
       if (message.tag === "fault") {
-        this.#noteFault(message);
+        this.#recordFault(message);
       } else if (message.tag === "repaired") {
         this.#options.listener.repaired(this.#guest, message);
       } else {
-        this.#take(engine, message);
+        this.#onMessage(engine, message);
       }
     };
     engine.send({
@@ -429,7 +429,7 @@ export class GuestRunner {
     this.#supervisor.engine?.send(message);
   }
 
-  #take(engine: EngineProcess, message: Exclude<EngineMessage, { tag: "fault" | "repaired" | "totals" }>): void {
+  #onMessage(engine: EngineProcess, message: Exclude<EngineMessage, { tag: "fault" | "repaired" | "totals" }>): void {
     switch (message.tag) {
       case "report":
         this.#supervisor.report = message.report;
@@ -447,10 +447,10 @@ export class GuestRunner {
         this.#thawTakenOver(message.transition);
         break;
       case "groupCutNews":
-        this.#options.listener.groupCutNews(this.#guest, message.news);
+        this.#options.listener.groupCutUpdated(this.#guest, message.news);
         break;
       case "freezeWished":
-        this.#freezer.follow(message.wish);
+        this.#freezer.request(message.wish);
         break;
       case "guestWanted":
         void this.#gate.provide(engine, message);
@@ -461,7 +461,7 @@ export class GuestRunner {
         });
         break;
       case "switchoverAnswered":
-        this.#switchovers.noteAnswer(message.requestId, message);
+        this.#switchovers.onResponse(message.requestId, message);
         break;
       case "exiting":
         this.#log.info({ reason: message.reason, says: message.message }, "the engine is exiting");
@@ -474,16 +474,16 @@ export class GuestRunner {
 
   /** Under Kubernetes the operator does it, which knows from KubeVirt whether the guest is frozen (cluster/core/sides/thaw.ts). */
   #thawTakenOver({ from, to }: EngineTransition): void {
-    const hasGoneOn = from === "activating" && to === "alone";
+    const hasResumed = from === "activating" && to === "alone";
     const mayBeFrozen = this.#assignment.recovery?.consistency === "Application";
-    if (hasGoneOn && mayBeFrozen && this.#options.launcher.ownsGuests) {
-      this.#freezer.thawFound();
+    if (hasResumed && mayBeFrozen && this.#options.launcher.ownsGuests) {
+      this.#freezer.ensureThawed();
     }
   }
 
-  #noteFault({ component, code, message, node }: Fault): void {
-    const isAsked = component === "qemu" && this.#supply.wasFailed;
-    if (!isAsked) {
+  #recordFault({ component, code, message, node }: Fault): void {
+    const wasRequested = component === "qemu" && this.#supply.wasKilledOnRequest;
+    if (!wasRequested) {
       this.#options.listener.faulted(this.#guest, { component, code, message, node });
     }
   }

@@ -1,7 +1,7 @@
 /** Status of a guest on this node, as the agent reports it. */
 import { type EngineReport, type FoundGuest, type GuestShape } from "../replication/core/assignment.ts";
-import { type MigrationReport } from "../replication/core/migration-order.ts";
-import { type CourierReport } from "../replication/core/journal/recovery-order.ts";
+import { type MigrationReport } from "../replication/core/migration-spec.ts";
+import { type CourierReport } from "../replication/core/journal/recovery-spec.ts";
 import { type GuestTraffic } from "./link-meter.ts";
 
 export type Supervision =

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type HardwareFault } from "../api/hardware-fault.ts";
-import { isHardwareSound, markSequence } from "../replication/core/node-heartbeat.ts";
+import { isHardwareHealthy, markSequence } from "../replication/core/node-heartbeat.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
@@ -15,13 +15,13 @@ test.each([
   ["stay while they are not in sync", { inSync: "False" }, []],
 ])("guests %s", (_what, difference, expected) => {
   const { movesGuests, predictsLoss, isPeerSound, inSync } = { ...given, ...difference };
-  const asked: string[] = [];
+  const requested: string[] = [];
   const report = { role: "primary", conditions: [{ type: "InSync", status: inSync }] };
   const runnerOf = (guest: string) => ({
     readStatus: () => ({ peerNode: "b", report }) as unknown as GuestStatus,
-    requestSwitchover: async () => ({ accepted: asked.push(guest) < 0, message: "not now" }),
+    requestSwitchover: async () => ({ accepted: requested.push(guest) < 0, message: "not now" }),
   });
-  const heartbeats = { isOwnHardwareSound: true, isPeerSound: () => isPeerSound };
+  const heartbeats = { isOwnHardwareHealthy: true, isPeerHealthy: () => isPeerSound };
   const mover = new HardwareMover({
     movesGuests,
     hardware: { faults: [{ part: "disk/sda", predictsLoss } as HardwareFault] },
@@ -30,9 +30,9 @@ test.each([
     log: silentLog,
   });
   mover.check(0);
-  expect([heartbeats.isOwnHardwareSound, asked]).toEqual([!predictsLoss, []]);
+  expect([heartbeats.isOwnHardwareHealthy, requested]).toEqual([!predictsLoss, []]);
   [5_000, 10_000, 15_000].forEach((nowMs) => mover.check(nowMs));
-  expect(asked).toEqual(expected);
+  expect(requested).toEqual(expected);
 });
 
 test("an evacuated host reports itself as unhealthy for six hours after its failure prediction", async () => {
@@ -42,7 +42,7 @@ test("an evacuated host reports itself as unhealthy for six hours after its fail
     readStatus: () => ({ peerNode: "b", report }) as unknown as GuestStatus,
     requestSwitchover: async () => ({ accepted: true, message: "" }),
   };
-  const heartbeats = { isOwnHardwareSound: false, isPeerSound: () => true };
+  const heartbeats = { isOwnHardwareHealthy: false, isPeerHealthy: () => true };
   const runners = new Map([["db", runner]]);
   const mover = new HardwareMover({ movesGuests: true, hardware, runners, heartbeats, log: silentLog });
   mover.check(0);
@@ -51,13 +51,13 @@ test("an evacuated host reports itself as unhealthy for six hours after its fail
   mover.check(3_600_000);
   hardware.faults = [];
   mover.check(6.9 * 3_600_000);
-  expect(heartbeats.isOwnHardwareSound).toBe(false);
+  expect(heartbeats.isOwnHardwareHealthy).toBe(false);
   mover.check(7 * 3_600_000);
-  expect(heartbeats.isOwnHardwareSound).toBe(true);
+  expect(heartbeats.isOwnHardwareHealthy).toBe(true);
 });
 
 test("a ping says whether the hardware is healthy, and one of an earlier release never does", () => {
   const sequences = [markSequence(7, true), markSequence(0xffff_ffff, true), markSequence(0xffff_ffff, false), 7];
-  expect(sequences.map(isHardwareSound)).toEqual([true, true, false, false]);
+  expect(sequences.map(isHardwareHealthy)).toEqual([true, true, false, false]);
   expect(Math.max(...sequences)).toBe(0xffff_ffff);
 });

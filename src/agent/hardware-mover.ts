@@ -2,7 +2,7 @@
  * Hardware evacuation: advertises this node's hardware health to peers and, if enabled, moves guests away while it is bad.
  */
 import { isTrue } from "../api/conditions.ts";
-import { NO_RETURN_MS } from "../cluster/core/faults/hardware-faults.ts";
+import { EVACUATION_COOLDOWN_MS } from "../cluster/core/faults/hardware-faults.ts";
 import { chooseGuestToMove } from "../monitoring/hardware/core/hardware-hand-over.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import { type Log } from "../platform/telemetry/log.ts";
@@ -14,7 +14,7 @@ export type HardwareMoverOptions = {
   readonly movesGuests: boolean;
   readonly hardware: Pick<HardwareWatch, "faults">;
   readonly runners: ReadonlyMap<string, Pick<GuestRunner, "readStatus" | "requestSwitchover">>;
-  readonly heartbeats: Pick<NodeHeartbeats, "isOwnHardwareSound" | "isPeerSound">;
+  readonly heartbeats: Pick<NodeHeartbeats, "isOwnHardwareHealthy" | "isPeerHealthy">;
   readonly log: Log;
 };
 
@@ -22,9 +22,9 @@ const CHECK_MS = 5_000;
 
 export class HardwareMover {
   readonly #options: HardwareMoverOptions;
-  readonly #askedAtMs = new Map<string, number>();
+  readonly #requestedAtMs = new Map<string, number>();
   /** Set when a guest is evacuated, and extended while the prediction lasts. */
-  #unsoundUntilMs = -Infinity;
+  #unhealthyUntilMs = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: HardwareMoverOptions) {
@@ -44,15 +44,15 @@ export class HardwareMover {
   check(nowMs: number): void {
     const { movesGuests, hardware, runners, heartbeats, log } = this.#options;
     const fault = hardware.faults.find(({ predictsLoss }) => predictsLoss);
-    const wasSound = heartbeats.isOwnHardwareSound;
-    const isShunned = nowMs < this.#unsoundUntilMs;
-    if (isShunned && fault !== undefined) {
-      this.#unsoundUntilMs = nowMs + NO_RETURN_MS;
+    const wasHealthy = heartbeats.isOwnHardwareHealthy;
+    const isQuarantined = nowMs < this.#unhealthyUntilMs;
+    if (isQuarantined && fault !== undefined) {
+      this.#unhealthyUntilMs = nowMs + EVACUATION_COOLDOWN_MS;
     }
-    heartbeats.isOwnHardwareSound = fault === undefined && !isShunned;
+    heartbeats.isOwnHardwareHealthy = fault === undefined && !isQuarantined;
     // The peers learn of it first: both nodes may have overheated in the same moment.
-    if (fault === undefined || wasSound || !movesGuests) {
-      this.#askedAtMs.clear();
+    if (fault === undefined || wasHealthy || !movesGuests) {
+      this.#requestedAtMs.clear();
       return;
     }
     const guest = chooseGuestToMove(
@@ -61,24 +61,24 @@ export class HardwareMover {
         return {
           guest: name,
           isProtectedPrimary: report?.role === "primary" && isTrue(report.conditions, "InSync"),
-          isPeerSound: heartbeats.isPeerSound(peerNode),
-          askedBeforeMs: nowMs - (this.#askedAtMs.get(name) ?? -Infinity),
+          isPeerHealthy: heartbeats.isPeerHealthy(peerNode),
+          sinceRequestMs: nowMs - (this.#requestedAtMs.get(name) ?? -Infinity),
         };
       }),
     );
     if (guest !== undefined) {
-      this.#askedAtMs.set(guest, nowMs);
+      this.#requestedAtMs.set(guest, nowMs);
       log.warn({ guest, part: fault.part }, "switching the VM over because this node's hardware predicts a failure");
       void this.#handOver(guest, nowMs);
     }
   }
 
   async #handOver(guest: string, nowMs: number): Promise<void> {
-    const answer = await this.#options.runners.get(guest)?.requestSwitchover();
-    if (answer?.accepted === false) {
-      this.#options.log.warn({ guest }, `the switchover was refused: ${answer.message}`);
+    const response = await this.#options.runners.get(guest)?.requestSwitchover();
+    if (response?.accepted === false) {
+      this.#options.log.warn({ guest }, `the switchover was refused: ${response.message}`);
     } else {
-      this.#unsoundUntilMs = nowMs + NO_RETURN_MS;
+      this.#unhealthyUntilMs = nowMs + EVACUATION_COOLDOWN_MS;
     }
   }
 }

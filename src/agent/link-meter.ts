@@ -9,21 +9,21 @@ type Guest = { samples: readonly Sample[]; momentary: number };
 
 const WINDOW_MS = 10_000;
 /** Samples that are closer together give no meaningful rate. */
-const MOMENT_MS = 500;
+const SAMPLE_INTERVAL_MS = 500;
 
 export class LinkMeter {
   readonly #guests = new Map<string, Guest>();
   #peak = 0;
 
   /** `sentBytes` counts from the start of the guest's engine. */
-  note(guest: string, sentBytes: number, atMs: number): void {
+  record(guest: string, sentBytes: number, atMs: number): void {
     const known = this.#guests.get(guest);
     const last = known?.samples.at(-1);
     if (known === undefined || last === undefined || sentBytes < last.sentBytes) {
       this.#guests.set(guest, { samples: [{ sentBytes, atMs }], momentary: 0 });
       return;
     }
-    if (atMs - last.atMs < MOMENT_MS) {
+    if (atMs - last.atMs < SAMPLE_INTERVAL_MS) {
       return;
     }
     known.momentary = rateOf(last, { sentBytes, atMs });
@@ -48,14 +48,14 @@ export class LinkMeter {
   }
 
   /** The guest's bandwidth demand: the higher of its ten-second rate and its latest rate. */
-  readNeed(guest: string): number {
+  readDemand(guest: string): number {
     return Math.max(this.read(guest)?.bytesPerSecond ?? 0, this.#guests.get(guest)?.momentary ?? 0);
   }
 
   /** Adds up the rates of the engines that reported in the last two seconds. */
   #sumOf(nowMs: number): number {
-    const lately = [...this.#guests.values()].filter(({ samples }) => nowMs - (samples.at(-1)?.atMs ?? 0) < 2_000);
-    return lately.reduce((sum, { momentary }) => sum + momentary, 0);
+    const recent = [...this.#guests.values()].filter(({ samples }) => nowMs - (samples.at(-1)?.atMs ?? 0) < 2_000);
+    return recent.reduce((sum, { momentary }) => sum + momentary, 0);
   }
 }
 

@@ -21,7 +21,7 @@ import { type AddressInfo, type Socket } from "node:net";
 import { type TLSSocket } from "node:tls";
 import { type NodeStats } from "../monitoring/api/node-stats.ts";
 import { parsePeerIdentity } from "../platform/net/peer-identity.ts";
-import { mayReadFigures, type TlsCredentials } from "../platform/net/tls.ts";
+import { mayReadMetrics, type TlsCredentials } from "../platform/net/tls.ts";
 import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 import { admitPeers } from "../platform/net/connection-limit.ts";
 import { type Log } from "../platform/telemetry/log.ts";
@@ -30,14 +30,14 @@ import { type Endpoint } from "../lib/endpoint.ts";
 
 /** The agent's operations that the endpoint exposes. */
 export interface NodeControl {
-  writeMetrics(): string;
+  formatMetrics(): string;
   readStatus(): unknown;
-  readFigures(guests: readonly string[]): Promise<NodeStats>;
+  readStats(guests: readonly string[]): Promise<NodeStats>;
   /** Undefined when there is no such guest. */
   findGuest(guest: string): Pick<GuestRunner, "requestSwitchover" | "startEnded" | "force"> | undefined;
 }
 
-type Answer = { readonly code: number; readonly type: string; readonly body: string };
+type HttpReply = { readonly code: number; readonly type: string; readonly body: string };
 
 /** A client's permissions. */
 type Access = "change" | "read" | "stats";
@@ -85,7 +85,7 @@ export class LocalEndpoint {
       this.#listener((socket) => (readers.has(socket) ? "read" : "stats")),
     );
     admitPeers(server, CONNECTIONS_MAX, (socket) => {
-      if (mayReadFigures(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined) {
+      if (mayReadMetrics(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined) {
         readers.add(socket);
       }
       return readers.has(socket) || isOperator(socket);
@@ -123,50 +123,50 @@ export class LocalEndpoint {
   #listener(accessOf: (socket: Socket) => Access): RequestListener {
     return (request, response) => {
       Promise.resolve()
-        .then(() => this.#answer(request, accessOf(request.socket)))
+        .then(() => this.#route(request, accessOf(request.socket)))
         .catch((error: unknown) => {
           this.#log.error({ error, path: request.url }, "cannot answer a request");
-          return say(500, "internal error; see the agent's log");
+          return messageReply(500, "internal error; see the agent's log");
         })
-        .then((answer) => {
-          write(response, answer);
+        .then((reply) => {
+          write(response, reply);
         })
         .catch(() => response.destroy());
     };
   }
 
-  #answer({ method = "", url = "" }: IncomingMessage, access: Access): Promise<Answer> {
+  #route({ method = "", url = "" }: IncomingMessage, access: Access): Promise<HttpReply> {
     const path = url.split("?", 1)[0] ?? "";
     if (access === "stats" && path !== "/figures") {
-      return Promise.resolve(say(403, "the operator may read /figures only; use a monitor's certificate"));
+      return Promise.resolve(messageReply(403, "the operator may read /figures only; use a monitor's certificate"));
     }
     const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|force-owner)$/.exec(path);
     if (action !== null) {
       const refusal = refuseAction(method, access === "change");
       return refusal === undefined
-        ? this.#press(action[1] ?? "", action[2] ?? "", url.slice(path.length))
+        ? this.#runAction(action[1] ?? "", action[2] ?? "", url.slice(path.length))
         : Promise.resolve(refusal);
     }
-    return this.#answerReading(method, path, url.slice(path.length));
+    return this.#routeRead(method, path, url.slice(path.length));
   }
 
-  #answerReading(method: string, path: string, query: string): Promise<Answer> {
+  #routeRead(method: string, path: string, query: string): Promise<HttpReply> {
     if (method !== "GET" && method !== "HEAD") {
-      return Promise.resolve(say(405, `${path} is read-only: use GET`));
+      return Promise.resolve(messageReply(405, `${path} is read-only: use GET`));
     }
-    return path === "/figures" ? this.#readFigures(query) : Promise.resolve(this.#read(path));
+    return path === "/figures" ? this.#readStats(query) : Promise.resolve(this.#read(path));
   }
 
   /** Without `guests`, the response has only the node's stats. */
-  async #readFigures(query: string): Promise<Answer> {
+  async #readStats(query: string): Promise<HttpReply> {
     const lists = new URLSearchParams(query).getAll("guests");
     const guests = lists.flatMap((list) => (list === "" ? [] : list.split(",")));
     if (guests.length > GUESTS_MAX) {
-      return say(400, `guests: ${guests.length} names are too many; ask for at most ${GUESTS_MAX} at a time`);
+      return messageReply(400, `guests: ${guests.length} names are too many; ask for at most ${GUESTS_MAX} at a time`);
     }
     const badAt = guests.findIndex((guest) => !GUEST_NAME.test(guest));
     if (badAt !== -1) {
-      return say(
+      return messageReply(
         400,
         `guests: name ${badAt + 1} must be 1 to 63 lower-case letters, digits, dots or hyphens, as in guests=web,db`,
       );
@@ -174,28 +174,28 @@ export class LocalEndpoint {
     return {
       code: 200,
       type: "application/json",
-      body: `${JSON.stringify(await this.#control.readFigures(guests))}\n`,
+      body: `${JSON.stringify(await this.#control.readStats(guests))}\n`,
     };
   }
 
-  async #press(guest: string, verb: string, query: string): Promise<Answer> {
+  async #runAction(guest: string, verb: string, query: string): Promise<HttpReply> {
     const runner = this.#control.findGuest(guest);
     if (runner === undefined) {
-      return say(404, `no VM ${guest} is assigned to this node`);
+      return messageReply(404, `no VM ${guest} is assigned to this node`);
     }
     if (verb === "force-owner") {
       return forceOwner(runner, new URLSearchParams(query).get("reason")?.trim() ?? "");
     }
     const { accepted, message } = verb === "start" ? runner.startEnded() : await runner.requestSwitchover();
-    return say(accepted ? 202 : 409, message);
+    return messageReply(accepted ? 202 : 409, message);
   }
 
-  #read(path: string): Answer {
+  #read(path: string): HttpReply {
     switch (path) {
       case "/healthz":
         return { code: 200, type: "text/plain; charset=utf-8", body: "ok\n" };
       case "/metrics":
-        return { code: 200, type: METRICS_CONTENT_TYPE, body: this.#control.writeMetrics() };
+        return { code: 200, type: METRICS_CONTENT_TYPE, body: this.#control.formatMetrics() };
       case "/status":
         return {
           code: 200,
@@ -203,7 +203,7 @@ export class LocalEndpoint {
           body: `${JSON.stringify(this.#control.readStatus(), null, 2)}\n`,
         };
       default:
-        return say(
+        return messageReply(
           404,
           "the routes are /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start or /force-owner",
         );
@@ -211,34 +211,34 @@ export class LocalEndpoint {
   }
 }
 
-function forceOwner(runner: Pick<GuestRunner, "force">, why: string): Answer {
+function forceOwner(runner: Pick<GuestRunner, "force">, why: string): HttpReply {
   if (why === "" || why.length > REASON_LENGTH_MAX) {
-    return say(
+    return messageReply(
       400,
       `reason: give 1 to ${REASON_LENGTH_MAX} characters for the quorum's record, as in ?reason=quorum+lost`,
     );
   }
   return runner.force({ who: "the host's administrator", why, at: new Date().toISOString(), term: 0 })
-    ? say(202, "the override is requested; /status shows it as report.override once the quorum has recorded it")
-    : say(409, "no engine runs for this VM: start the VM if it is shut down, or see /status");
+    ? messageReply(202, "the override is requested; /status shows it as report.override once the quorum has recorded it")
+    : messageReply(409, "no engine runs for this VM: start the VM if it is shut down, or see /status");
 }
 
 function isOperator(socket: TLSSocket): boolean {
   return socket.authorized && parsePeerIdentity(socket.getPeerCertificate().subjectaltname)?.service === "operator";
 }
 
-function refuseAction(method: string, mayChange: boolean): Answer | undefined {
+function refuseAction(method: string, mayChange: boolean): HttpReply | undefined {
   if (method !== "POST") {
-    return say(405, "this route performs an action: use POST");
+    return messageReply(405, "this route performs an action: use POST");
   }
-  return mayChange ? undefined : say(403, "network access is read-only; use the unix socket on the host");
+  return mayChange ? undefined : messageReply(403, "network access is read-only; use the unix socket on the host");
 }
 
-function say(code: number, message: string): Answer {
+function messageReply(code: number, message: string): HttpReply {
   return { code, type: "application/json", body: `${JSON.stringify({ message })}\n` };
 }
 
-function write(response: ServerResponse, { code, type, body }: Answer): void {
+function write(response: ServerResponse, { code, type, body }: HttpReply): void {
   response.writeHead(code, { "content-type": type, "content-length": Buffer.byteLength(body) });
   response.end(body);
 }

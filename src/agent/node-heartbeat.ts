@@ -8,7 +8,7 @@
 import { messageOf } from "../lib/failure.ts";
 import {
   encodeNodeHeartbeat,
-  isHardwareSound,
+  isHardwareHealthy,
   markSequence,
   type NodeHeartbeat as Heartbeat,
   NodeHeartbeatDecoder,
@@ -18,7 +18,7 @@ import { type NetFailure } from "../platform/net/net-failure.ts";
 import { PeerDialer } from "../replication/engine/session/peer-links.ts";
 import { SecureListener } from "../platform/net/secure-listener.ts";
 import { type TlsCredentials } from "../platform/net/tls.ts";
-import { type DurationFigures, type GuestAssignment, type Link } from "../replication/core/assignment.ts";
+import { type DurationStats, type GuestAssignment, type Link } from "../replication/core/assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import { type SeenPeer } from "./core/peer-watch.ts";
 import { type Log } from "../platform/telemetry/log.ts";
@@ -28,7 +28,7 @@ export type PeerLinkStatus = {
   readonly peer: string;
   readonly link: string;
   readonly alive: boolean;
-  readonly rtt: DurationFigures;
+  readonly rtt: DurationStats;
   /** The reason why the link is down, if known. */
   readonly problem: string | null;
 };
@@ -44,7 +44,7 @@ const INTERVAL_MS = 1_000;
 const SILENCE_MS_MAX = 3_000;
 const WINDOW_SAMPLES = 60;
 const RECENT_SAMPLES = 5;
-const LISTEN_AGAIN_MS = 1_000;
+const LISTEN_RETRY_MS = 1_000;
 
 type Connection = FrameConnection<Heartbeat>;
 
@@ -57,11 +57,11 @@ class PeerLink {
   connection: Connection | undefined;
   problem: string | undefined;
   problemCode: string | undefined;
-  heardAtMs = -Infinity;
+  lastSeenAtMs = -Infinity;
   /** The peer ended the last connection itself. */
   wasClosed = false;
   peerUplinksUp = false;
-  isPeerHardwareSound = false;
+  isPeerHardwareHealthy = false;
   readonly rttMs = new SampleWindow(WINDOW_SAMPLES);
   readonly recentRttMs = new SampleWindow(RECENT_SAMPLES);
 
@@ -71,7 +71,7 @@ class PeerLink {
   }
 
   isAlive(nowMs: number): boolean {
-    return this.connection !== undefined && nowMs - this.heardAtMs <= SILENCE_MS_MAX;
+    return this.connection !== undefined && nowMs - this.lastSeenAtMs <= SILENCE_MS_MAX;
   }
 }
 
@@ -79,7 +79,7 @@ export class NodeHeartbeats {
   /** Sent to every peer with every heartbeat. */
   ownUplinksUp = true;
   /** Sent to every peer with every ping. */
-  isOwnHardwareSound = false;
+  isOwnHardwareHealthy = false;
 
   readonly #options: NodeHeartbeatsOptions;
   readonly #links = new Map<string, PeerLink>();
@@ -94,24 +94,24 @@ export class NodeHeartbeats {
   constructor(options: NodeHeartbeatsOptions) {
     this.#options = options;
     this.#timer = setInterval(() => {
-      this.#beat();
+      this.#pingAll();
     }, INTERVAL_MS);
     this.#timer.unref();
   }
 
   /** Updates the set of peers and links. Unchanged links stay connected. */
   setPeers(assignments: readonly GuestAssignment[]): void {
-    const wanted = new Map<string, PeerLink>();
+    const desired = new Map<string, PeerLink>();
     for (const { peerNode, links } of assignments) {
       for (const link of links) {
         const key = keyOf(peerNode, link);
-        wanted.set(key, this.#links.get(key) ?? wanted.get(key) ?? new PeerLink(peerNode, link));
+        desired.set(key, this.#links.get(key) ?? desired.get(key) ?? new PeerLink(peerNode, link));
       }
     }
-    for (const key of [...this.#links.keys()].filter((each) => !wanted.has(each))) {
+    for (const key of [...this.#links.keys()].filter((each) => !desired.has(each))) {
       this.#drop(key);
     }
-    for (const [key, added] of [...wanted].filter(([each]) => !this.#links.has(each))) {
+    for (const [key, added] of [...desired].filter(([each]) => !this.#links.has(each))) {
       this.#links.set(key, added);
       this.#dial(key, added);
     }
@@ -128,7 +128,7 @@ export class NodeHeartbeats {
   listLinks(): readonly PeerLinkStatus[] {
     const nowMs = monotonicMs();
     return [...this.#links.values()].map((each) => {
-      const { p50, p99, max, sum, count } = each.rttMs.figures();
+      const { p50, p99, max, sum, count } = each.rttMs.stats();
       const alive = each.isAlive(nowMs);
       return {
         peer: each.peer,
@@ -163,15 +163,15 @@ export class NodeHeartbeats {
   readPeerUplinks(peer: string): boolean | undefined {
     const nowMs = monotonicMs();
     const alive = [...this.#links.values()].filter((each) => each.peer === peer && each.isAlive(nowMs));
-    const [newest] = alive.sort((left, right) => right.heardAtMs - left.heardAtMs);
+    const [newest] = alive.sort((left, right) => right.lastSeenAtMs - left.lastSeenAtMs);
     return newest?.peerUplinksUp;
   }
 
   /** True if the peer is reachable, and reports healthy uplinks and hardware on every live link. */
-  isPeerSound(peer: string): boolean {
+  isPeerHealthy(peer: string): boolean {
     const nowMs = monotonicMs();
     const alive = [...this.#links.values()].filter((each) => each.peer === peer && each.isAlive(nowMs));
-    return alive.length > 0 && alive.every((each) => each.peerUplinksUp && each.isPeerHardwareSound);
+    return alive.length > 0 && alive.every((each) => each.peerUplinksUp && each.isPeerHardwareHealthy);
   }
 
   async close(): Promise<void> {
@@ -199,10 +199,10 @@ export class NodeHeartbeats {
         peerNode: peerLink.peer,
         createDecoder: () => new NodeHeartbeatDecoder(),
         onConnected: (_, connection) => {
-          this.#use(peerLink, connection);
+          this.#attach(peerLink, connection);
         },
         onProblem: (_, failure) => {
-          this.#note(peerLink, failure);
+          this.#recordFailure(peerLink, failure);
         },
       }),
     );
@@ -232,7 +232,7 @@ export class NodeHeartbeats {
           expected: { service: "node" },
           onSocket: (socket, peer, host) => {
             const connection = new FrameConnection<Heartbeat>({ socket, peer, decoder: new NodeHeartbeatDecoder() });
-            this.#welcome(connection, host);
+            this.#accept(connection, host);
           },
           onProblem: (failure) => {
             log.debug({ error: failure }, "rejected a heartbeat connection");
@@ -250,11 +250,11 @@ export class NodeHeartbeats {
         this.#hosts = "";
         this.#listenTimer = setTimeout(() => {
           this.#listen();
-        }, LISTEN_AGAIN_MS);
+        }, LISTEN_RETRY_MS);
       });
   }
 
-  #welcome(connection: Connection, host: string): void {
+  #accept(connection: Connection, host: string): void {
     const peerLink = [...this.#links.values()].find(
       ({ peer, link }) =>
         peer === connection.peer.name && link.localHost === host && link.peerHost === connection.remote.host,
@@ -268,17 +268,17 @@ export class NodeHeartbeats {
       connection.close();
       return;
     }
-    this.#use(found, connection);
+    this.#attach(found, connection);
   }
 
-  #use(peerLink: PeerLink, connection: Connection): void {
+  #attach(peerLink: PeerLink, connection: Connection): void {
     peerLink.connection?.destroy();
     peerLink.connection = connection;
     peerLink.wasClosed = false;
     connection.onFrame = (heartbeat) => {
-      this.#take(peerLink, connection, heartbeat);
+      this.#onHeartbeat(peerLink, connection, heartbeat);
     };
-    connection.whenClosed((reason) => {
+    connection.addCloseListener((reason) => {
       if (peerLink.connection === connection) {
         peerLink.connection = undefined;
         peerLink.wasClosed = wasClosedByPeer(reason);
@@ -289,42 +289,42 @@ export class NodeHeartbeats {
     });
     this.#options.log.info({ peer: peerLink.peer, link: peerLink.link.name }, "link connected");
     peerLink.problemCode = undefined;
-    this.#ask(peerLink);
+    this.#ping(peerLink);
   }
 
-  #take(peerLink: PeerLink, connection: Connection, heartbeat: Heartbeat): void {
-    peerLink.heardAtMs = monotonicMs();
+  #onHeartbeat(peerLink: PeerLink, connection: Connection, heartbeat: Heartbeat): void {
+    peerLink.lastSeenAtMs = monotonicMs();
     peerLink.peerUplinksUp = heartbeat.uplinksUp;
     if (heartbeat.tag === "ping") {
-      peerLink.isPeerHardwareSound = isHardwareSound(heartbeat.sequence);
+      peerLink.isPeerHardwareHealthy = isHardwareHealthy(heartbeat.sequence);
       connection.sendUrgent([encodeNodeHeartbeat({ ...heartbeat, tag: "pong", uplinksUp: this.ownUplinksUp })]);
     } else {
-      const rttMs = Math.max(0, peerLink.heardAtMs - heartbeat.sentAtMs);
+      const rttMs = Math.max(0, peerLink.lastSeenAtMs - heartbeat.sentAtMs);
       peerLink.rttMs.add(rttMs);
       peerLink.recentRttMs.add(rttMs);
     }
   }
 
-  #beat(): void {
+  #pingAll(): void {
     for (const peerLink of this.#links.values()) {
-      this.#ask(peerLink);
+      this.#ping(peerLink);
     }
   }
 
-  #ask({ connection }: PeerLink): void {
+  #ping({ connection }: PeerLink): void {
     this.#sequence = (this.#sequence + 1) >>> 0;
     connection?.sendUrgent([
       encodeNodeHeartbeat({
         tag: "ping",
         uplinksUp: this.ownUplinksUp,
-        sequence: markSequence(this.#sequence, this.isOwnHardwareSound),
+        sequence: markSequence(this.#sequence, this.isOwnHardwareHealthy),
         sentAtMs: monotonicMs(),
       }),
     ]);
   }
 
   /** Every attempt on a dead link fails in the same way, so only changes are logged. */
-  #note(peerLink: PeerLink, failure: NetFailure): void {
+  #recordFailure(peerLink: PeerLink, failure: NetFailure): void {
     peerLink.problem = failure.message;
     if (peerLink.problemCode !== failure.detail.code) {
       peerLink.problemCode = failure.detail.code;

@@ -12,7 +12,7 @@ import { join } from "node:path";
 import { API_VERSION } from "../api/custom-resource.ts";
 import { requestAnnotations } from "../api/requests.ts";
 import { type PairObject } from "./core/pair-assignment.ts";
-import { type PeerWord } from "./core/rejoin.ts";
+import { type PeerRoleReport } from "./core/rejoin.ts";
 import { type SideStatus, type SideView } from "./core/side-status.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
@@ -23,7 +23,7 @@ import { type GuestRunner } from "./guest-runner.ts";
 import { type GuestStatus } from "./guest-status.ts";
 import { PairAssignmentSource, type PairWatch } from "./assignments/pair-assignment-source.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
-import { PairRequests, type WishControl, type WishedGuest } from "./pair-requests.ts";
+import { PairRequests, type RequestControl, type RequestTarget } from "./pair-requests.ts";
 import { StandbyFilter } from "./standby-filter.ts";
 
 export type NodePairsOptions = {
@@ -40,21 +40,21 @@ export type NodePairsOptions = {
 };
 
 /** The agent's operations that this module uses. */
-export interface PairControl extends WishControl {
-  findGuest(guest: string): (WishedGuest & Pick<GuestRunner, "rejoin">) | undefined;
+export interface PairControl extends RequestControl {
+  findGuest(guest: string): (RequestTarget & Pick<GuestRunner, "rejoin">) | undefined;
   readGuest(guest: string): GuestStatus | undefined;
   readFaults(guest: string): SideView["faults"];
 }
 
-type PairAsRead = KubeObject & {
+type CachedPair = KubeObject & {
   readonly spec?: { readonly guest?: string } | undefined;
   readonly status?: { readonly sides?: readonly SideStatus[] } | undefined;
   /** The peer's report, kept only while this node's side is shut down. */
-  readonly peerOfResting?: PeerWord | undefined;
+  readonly peerOfShutDown?: PeerRoleReport | undefined;
 };
 
 /** A change of one pair is often followed by others: the first list, both agents' reports. */
-const SETTLE_MS = 20;
+const DEBOUNCE_MS = 20;
 const WRITE_TIMEOUT_MS = 10_000;
 
 export class NodePairs {
@@ -63,7 +63,7 @@ export class NodePairs {
   readonly #watch: ReflectedPairs;
   readonly #filter: Pick<StandbyFilter, "update" | "close">;
   #updateFilter: () => void = () => undefined;
-  #wishes: PairRequests | undefined;
+  #requests: PairRequests | undefined;
   #reporter: PairReporter | undefined;
 
   constructor(options: NodePairsOptions) {
@@ -77,13 +77,13 @@ export class NodePairs {
 
   attach(control: PairControl): void {
     const { node, runDirectory, cluster, log } = this.#options;
-    const wishes = new PairRequests({ node, runDirectory, control, log });
+    const requests = new PairRequests({ node, runDirectory, control, log });
     const reporter = new PairReporter({
       node,
       apiVersion: API_VERSION,
       readGuest: (guest) => control.readGuest(guest),
-      readObject: (guest) => wishes.readWish(guest)?.object,
-      readTrouble: (guest) => wishes.readTrouble(guest),
+      readObject: (guest) => requests.readRequest(guest)?.object,
+      readError: (guest) => requests.readError(guest),
       readFaults: (guest) => control.readFaults(guest),
       isListed: () => this.#watch.isListed,
       readWritten: (object) => this.#watch.readSide(object),
@@ -101,21 +101,21 @@ export class NodePairs {
       log,
     });
     this.#setUnready(false); // The file outlives a restart of the container.
-    wishes.onTrouble = (guest): void => {
+    requests.onErrorChanged = (guest): void => {
       reporter.guestChanged(guest);
     };
-    this.#watch.onPeerOfResting = (guest, peer): void => {
+    this.#watch.onPeerOfShutDown = (guest, peer): void => {
       control.findGuest(guest)?.rejoin(peer);
     };
-    this.#wishes = wishes;
+    this.#requests = requests;
     this.#reporter = reporter;
-    this.source.onWishes = (all): void => {
+    this.source.onRoleRequests = (all): void => {
       this.#updateFilter = (): void => {
         const elsewhere = all.filter(({ guest }) => control.findGuest(guest)?.readStatus().report?.role !== "primary");
         void this.#filter.update(elsewhere.flatMap(({ filteredMacs = [] }) => filteredMacs));
       };
       this.#updateFilter();
-      wishes.setWishes(all);
+      requests.setRequests(all);
       all.forEach(({ guest }) => {
         reporter.guestChanged(guest);
       });
@@ -125,12 +125,12 @@ export class NodePairs {
   /** To be called when the status of a guest may have changed. */
   guestChanged(guest: string): void {
     this.#updateFilter();
-    this.#wishes?.guestChanged(guest);
+    this.#requests?.guestChanged(guest);
     this.#reporter?.guestChanged(guest);
   }
 
-  noteTransition(guest: string, transition: EngineTransition): void {
-    this.#reporter?.noteTransition(guest, transition);
+  recordTransition(guest: string, transition: EngineTransition): void {
+    this.#reporter?.recordTransition(guest, transition);
   }
 
   close(): void {
@@ -155,29 +155,29 @@ export class NodePairs {
 
 class ReflectedPairs implements PairWatch {
   /** Called after every change, for each guest whose local side is shut down. */
-  onPeerOfResting: (guest: string, peer: PeerWord) => void = () => undefined;
-  readonly #reflector: Reflector<PairAsRead>;
+  onPeerOfShutDown: (guest: string, peer: PeerRoleReport) => void = () => undefined;
+  readonly #reflector: Reflector<CachedPair>;
   readonly #node: string;
   #timer: NodeJS.Timeout | undefined;
 
   constructor({ cluster, namespace, node, log }: NodePairsOptions) {
     this.#node = node;
-    const keep = (object: PairAsRead): PairAsRead => keepPair(object, node);
+    const toEntry = (object: CachedPair): CachedPair => trimPair(object, node);
     const kind = kindOf(API_VERSION, "GuestPair");
-    this.#reflector = new Reflector({ cluster, kind, scope: { namespace }, keep, log });
+    this.#reflector = new Reflector({ cluster, kind, scope: { namespace }, toEntry, log });
   }
 
   start(onChanged: () => void): void {
-    const settle = (): void => {
+    const debounce = (): void => {
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined;
         onChanged();
-        this.#tellOfPeers();
-      }, SETTLE_MS);
+        this.#emitPeerReports();
+      }, DEBOUNCE_MS);
     };
-    this.#reflector.onChange(settle);
+    this.#reflector.onChange(debounce);
     this.#reflector.start();
-    void this.#reflector.synced().then(settle); // An empty first list causes no change event.
+    void this.#reflector.synced().then(debounce); // An empty first list causes no change event.
   }
 
   list(): readonly unknown[] | undefined {
@@ -185,10 +185,10 @@ class ReflectedPairs implements PairWatch {
     return pairs?.map(({ apiVersion, kind, metadata, spec, status }) => ({ apiVersion, kind, metadata, spec, status }));
   }
 
-  #tellOfPeers(): void {
-    for (const { spec, peerOfResting } of this.#reflector.list()) {
-      if (spec?.guest !== undefined && peerOfResting !== undefined) {
-        this.onPeerOfResting(spec.guest, peerOfResting);
+  #emitPeerReports(): void {
+    for (const { spec, peerOfShutDown } of this.#reflector.list()) {
+      if (spec?.guest !== undefined && peerOfShutDown !== undefined) {
+        this.onPeerOfShutDown(spec.guest, peerOfShutDown);
       }
     }
   }
@@ -208,7 +208,7 @@ class ReflectedPairs implements PairWatch {
 }
 
 /** Keeps only the status that this node's agent wrote, except during an override, which depends on both sides. */
-function keepPair({ apiVersion, kind, metadata, spec, status }: PairAsRead, node: string): PairAsRead {
+function trimPair({ apiVersion, kind, metadata, spec, status }: CachedPair, node: string): CachedPair {
   const { name, namespace, generation, annotations } = metadata;
   const isOverridden = annotations?.[requestAnnotations.forceOwner] !== undefined;
   const sides = status?.sides?.filter((side) => isOverridden || side.node === node) ?? [];
@@ -218,11 +218,11 @@ function keepPair({ apiVersion, kind, metadata, spec, status }: PairAsRead, node
     metadata: { name, namespace, generation, annotations },
     spec,
     ...(sides.length === 0 ? {} : { status: { sides } }),
-    peerOfResting: findPeerOfResting(status?.sides ?? [], node),
+    peerOfShutDown: findPeerOfShutDown(status?.sides ?? [], node),
   };
 }
 
-function findPeerOfResting(sides: readonly SideStatus[], node: string): PeerWord | undefined {
-  const isResting = sides.some((side) => side.node === node && side.role === "ended");
-  return isResting ? sides.find((side) => side.node !== node && side.role === "primary") : undefined;
+function findPeerOfShutDown(sides: readonly SideStatus[], node: string): PeerRoleReport | undefined {
+  const isShutDown = sides.some((side) => side.node === node && side.role === "ended");
+  return isShutDown ? sides.find((side) => side.node !== node && side.role === "primary") : undefined;
 }

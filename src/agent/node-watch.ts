@@ -46,7 +46,7 @@ export class NodeWatch {
   #peerWatch: PeerWatch = [];
   #peersCheckedAtMs = 0;
   /** Time of the last switchover request because of an uplink, by guest. */
-  readonly #askedAtMs = new Map<string, number>();
+  readonly #requestedAtMs = new Map<string, number>();
 
   constructor(options: NodeWatchOptions) {
     this.#options = options;
@@ -90,10 +90,10 @@ export class NodeWatch {
   }
 
   /** Records an event for every guest that it concerns. */
-  #noteFault(event: FaultEvent, concerns: (assignment: GuestAssignment) => boolean): void {
+  #recordFault(event: FaultEvent, concerns: (assignment: GuestAssignment) => boolean): void {
     for (const { assignment } of this.#options.runners.values()) {
       if (concerns(assignment)) {
-        this.#options.faults.note(assignment.guest, event);
+        this.#options.faults.record(assignment.guest, event);
       }
     }
   }
@@ -109,7 +109,7 @@ export class NodeWatch {
     const { watch, events } = stepPeers(this.#peerWatch, heartbeats?.listPeers() ?? [], { node, nowMs });
     this.#peerWatch = watch;
     for (const { peer, event } of events) {
-      this.#noteFault(event, ({ peerNode }) => peerNode === peer);
+      this.#recordFault(event, ({ peerNode }) => peerNode === peer);
     }
   }
 
@@ -118,8 +118,8 @@ export class NodeWatch {
     const runners = [...this.#options.runners.values()];
     const guests = runners.map(({ assignment, isLimitedToShare }) => ({
       assignment,
-      isHeldTo: isLimitedToShare,
-      bytesPerSecond: meter.readNeed(assignment.guest),
+      isThrottled: isLimitedToShare,
+      bytesPerSecond: meter.readDemand(assignment.guest),
     }));
     const shares = planLinkShares(guests, node);
     for (const runner of runners) {
@@ -138,7 +138,7 @@ export class NodeWatch {
     const { watch, events } = stepUplinks(this.#uplinkWatch, this.#uplinks, { node, nowMs });
     this.#uplinkWatch = watch;
     events.forEach((event) => {
-      this.#noteFault(event, () => true);
+      this.#recordFault(event, () => true);
     });
     const isUp = this.#uplinks.every(({ up }) => up);
     if (isUp === this.isImpaired) {
@@ -164,13 +164,13 @@ export class NodeWatch {
       guest,
       isProtectedPrimary: report?.role === "primary" && isTrue(report.conditions, "InSync"),
       peerUplinksUp: this.#options.heartbeats?.readPeerUplinks(peerNode),
-      askedBeforeMs: nowMs - (this.#askedAtMs.get(guest) ?? -Infinity),
+      sinceRequestMs: nowMs - (this.#requestedAtMs.get(guest) ?? -Infinity),
     };
   }
 
   #handOverForUplink(guest: string, nowMs: number): void {
     const { runners, log } = this.#options;
-    this.#askedAtMs.set(guest, nowMs);
+    this.#requestedAtMs.set(guest, nowMs);
     log.warn({ guest }, "switching the VM over because clients can reach it only through the peer");
     void runners
       .get(guest)

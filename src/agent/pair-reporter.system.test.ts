@@ -24,7 +24,7 @@ class Server {
     apiVersion: "twinrun.dev/v1alpha1",
     readGuest: () => (this.isAssigned ? statusOf(this.report) : undefined),
     readObject: () => ({ namespace: "twinrun", name: "web", generation: 2 }),
-    readTrouble: () => undefined,
+    readError: () => undefined,
     readFaults: () => [],
     isListed: () => this.isListed,
     readWritten: () => (this.isListed ? this.written : undefined),
@@ -43,7 +43,7 @@ class Server {
     this.applied.push(object);
   }
 
-  say(report: EngineReport | null): void {
+  notify(report: EngineReport | null): void {
     this.report = report;
     this.reporter.guestChanged("web");
   }
@@ -79,11 +79,11 @@ afterEach(() => {
 });
 
 test("only an actionable change is written immediately, once, under this node's field manager", async () => {
-  server.say(buildReport());
+  server.notify(buildReport());
   await until("it is written", () => server.applied.length > 0 || undefined);
-  server.say(buildReport({ epoch: 50 }));
-  server.say(buildReport({ epoch: 51 }));
-  server.say(buildReport({ state: "alone" }));
+  server.notify(buildReport({ epoch: 50 }));
+  server.notify(buildReport({ epoch: 51 }));
+  server.notify(buildReport({ state: "alone" }));
   await until("the change is written", () => server.applied.length > 1 || undefined);
   await sleep(30);
   expect(server.states).toEqual(["protected", "alone"]);
@@ -96,9 +96,9 @@ test("only an actionable change is written immediately, once, under this node's 
 });
 
 test("a change during a write is written afterwards", async () => {
-  server.say(buildReport());
-  server.say(buildReport({ state: "syncing" }));
-  server.say(buildReport({ state: "alone" }));
+  server.notify(buildReport());
+  server.notify(buildReport({ state: "syncing" }));
+  server.notify(buildReport({ state: "alone" }));
   await until("the last state is written", () => server.states.at(-1) === "alone" || undefined);
   expect(server.states).toEqual(["protected", "alone"]);
 });
@@ -106,9 +106,9 @@ test("a change during a write is written afterwards", async () => {
 test("through an outage only the newest is kept, and written when the server is back", async () => {
   jest.useFakeTimers({ doNotFake: ["nextTick", "performance"] });
   server.isAway = true;
-  server.say(buildReport());
+  server.notify(buildReport());
   for (const state of ["alone", "syncing", "declaring", "protected"]) {
-    server.say(buildReport({ state, term: 4 }));
+    server.notify(buildReport({ state, term: 4 }));
     await sleep(10);
   }
   expect(server.attempts).toBe(1);
@@ -124,27 +124,27 @@ test("through an outage only the newest is kept, and written when the server is 
 
 test("a takeover is reported with its cause", async () => {
   const step = { role: "standby", term: 4, epoch: 41 } as const;
-  server.reporter.noteTransition("web", {
+  server.reporter.recordTransition("web", {
     ...step,
     from: "holding",
     to: "asking",
     cause: "received",
   });
-  server.reporter.noteTransition("web", {
+  server.reporter.recordTransition("web", {
     ...step,
     from: "asking",
     to: "activating",
     cause: "quorumAnswered",
   });
-  server.reporter.noteTransition("web", {
+  server.reporter.recordTransition("web", {
     ...step,
     from: "activating",
     to: "alone",
     cause: "activated",
   });
-  server.say(buildReport({ state: "alone", term: 4 }));
+  server.notify(buildReport({ state: "alone", term: 4 }));
   await until("it is written", () => server.applied.length > 0 || undefined);
-  server.say(buildReport({ state: "syncing", term: 4 }));
+  server.notify(buildReport({ state: "syncing", term: 4 }));
   await until("the next one is written", () => server.applied.length > 1 || undefined);
   for (const { status } of server.applied) {
     expect(status.sides?.[0]).toMatchObject({
@@ -156,23 +156,23 @@ test("a takeover is reported with its cause", async () => {
 
 test("nothing is written for a guest that is no longer assigned", async () => {
   server.isAssigned = false;
-  server.say(buildReport());
+  server.notify(buildReport());
   await sleep(30);
   expect(server.attempts).toBe(0);
 });
 
 test("an agent that starts while the API server is down preserves what the previous agent wrote", async () => {
-  server.say(buildReport());
+  server.notify(buildReport());
   await until("it is written", () => server.applied.length > 0 || undefined);
   const written = server.applied[0]?.status.sides?.[0];
   const next = new Server();
   next.written = written === undefined ? undefined : { ...written, term: 7, takeoversCount: 3 };
   next.isListed = false;
-  next.say(null);
+  next.notify(null);
   await sleep(10);
   expect(next.attempts).toBe(0);
   next.isListed = true;
-  next.say(null);
+  next.notify(null);
   await until("the next one writes", () => next.applied.length > 0 || undefined);
   expect(next.applied[0]?.status.sides?.[0]).toMatchObject({ term: 7, primaryNode: "host-a", takeoversCount: 3 });
   next.reporter.close();

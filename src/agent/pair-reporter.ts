@@ -9,9 +9,9 @@
 import { type GuestPairStatus } from "../api/guest-pair.ts";
 import { type PairObject } from "./core/pair-assignment.ts";
 import { blocksRollback } from "./core/rollback.ts";
-import { decideWrite, isPassing, planSideStatus, type SideStatus, type SideView } from "./core/side-status.ts";
-import { stepTakeover, type NotedTakeover, type TakeoverTrack } from "../cluster/core/faults/takeover-track.ts";
-import { SchemaFit } from "../platform/kube/crd-compatibility.ts";
+import { decideWrite, isInTransientState, planSideStatus, type SideStatus, type SideView } from "./core/side-status.ts";
+import { stepTakeover, type RecordedTakeover, type TakeoverTrack } from "../cluster/core/faults/takeover-track.ts";
+import { CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
 import { type EngineTransition } from "../replication/core/assignment.ts";
 import { PROTOCOL_VERSION } from "../replication/core/messages.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
@@ -32,7 +32,7 @@ export type PairReporterOptions = {
   /** Undefined when the guest is not assigned here any more. */
   readonly readGuest: (guest: string) => GuestStatus | undefined;
   readonly readObject: (guest: string) => PairObject | undefined;
-  readonly readTrouble: (guest: string) => string | undefined;
+  readonly readError: (guest: string) => string | undefined;
   readonly readFaults: (guest: string) => SideView["faults"];
   /** Rejects if the status was not written. */
   readonly applyStatus: (object: AppliedStatus, fieldManager: string) => Promise<unknown>;
@@ -49,34 +49,34 @@ const RETRY_FIRST_MS = 500;
 /** Short enough that, after an API server outage, the status is updated before the node is considered silent. */
 const RETRY_LAST_MS = 5_000;
 
-type Reported = {
+type ReportState = {
   written: SideStatus | undefined;
   writtenAtMs: number;
   isWriting: boolean;
   retry: NodeJS.Timeout | undefined;
   retryMs: number;
   /** The time since which the guest's side has been in a transient state. */
-  passingSinceMs: number | undefined;
+  transientSinceMs: number | undefined;
   track: TakeoverTrack;
   takeoversCount: number;
-  lastTakeover: (NotedTakeover & { readonly at: string }) | undefined;
+  lastTakeover: (RecordedTakeover & { readonly at: string }) | undefined;
 };
 
 export class PairReporter {
   readonly #options: PairReporterOptions;
-  readonly #guests = new Map<string, Reported>();
-  readonly #schemaFit: SchemaFit;
+  readonly #guests = new Map<string, ReportState>();
+  readonly #schemaFit: CrdCompatibility;
   #isClosed = false;
-  #isProtocolTaken = true;
+  #isProtocolAccepted = true;
   #isBlockingRollback = false;
 
   constructor(options: PairReporterOptions) {
     this.#options = options;
-    this.#schemaFit = new SchemaFit(options.log);
+    this.#schemaFit = new CrdCompatibility(options.log);
   }
 
   /** To be called with every change of state of an engine. */
-  noteTransition(guest: string, transition: EngineTransition): void {
+  recordTransition(guest: string, transition: EngineTransition): void {
     const reported = this.#find(guest);
     const { track, takeover } = stepTakeover(reported.track, transition, monotonicMs());
     reported.track = track;
@@ -93,7 +93,7 @@ export class PairReporter {
     if (this.#isClosed) {
       return;
     }
-    this.#lookAtRollback();
+    this.#checkRollback();
     if (status === undefined || object === undefined) {
       clearTimeout(this.#guests.get(guest)?.retry);
       this.#guests.delete(guest);
@@ -101,7 +101,7 @@ export class PairReporter {
     }
     const reported = this.#find(guest);
     if (!reported.isWriting && reported.retry === undefined && this.#options.isListed()) {
-      this.#look(guest, { reported, status, object });
+      this.#writeIfDue(guest, { reported, status, object });
     }
   }
 
@@ -112,28 +112,28 @@ export class PairReporter {
     }
   }
 
-  #lookAtRollback(): void {
+  #checkRollback(): void {
     const { readGuest, onBlocksRollback } = this.#options;
-    const isProtocolTaken = this.#isProtocolTaken;
+    const isProtocolAccepted = this.#isProtocolAccepted;
     // This runs for every report, so all guests are read only during a rollback.
-    const guests = isProtocolTaken ? [] : [...this.#guests.keys()];
+    const guests = isProtocolAccepted ? [] : [...this.#guests.keys()];
     const reports = guests.flatMap((guest) => readGuest(guest)?.report ?? []);
-    const isBlocking = blocksRollback({ protocol: PROTOCOL_VERSION, isProtocolTaken, reports });
+    const isBlocking = blocksRollback({ protocol: PROTOCOL_VERSION, isProtocolAccepted, reports });
     if (isBlocking !== this.#isBlockingRollback) {
       this.#isBlockingRollback = isBlocking;
       onBlocksRollback(isBlocking);
     }
   }
 
-  #look(guest: string, { reported, status, object }: Seen): void {
+  #writeIfDue(guest: string, { reported, status, object }: Observation): void {
     reported.written ??= this.#options.readWritten(object);
-    const { node, readTrouble, readFaults } = this.#options;
+    const { node, readError, readFaults } = this.#options;
     const view = {
       ...status,
       node,
       observedGeneration: object.generation,
       recoveryObjectiveSeconds: object.recoveryObjectiveSeconds,
-      trouble: readTrouble(guest) ?? status.trouble,
+      trouble: readError(guest) ?? status.trouble,
       faults: readFaults(guest),
       takeovers: {
         count: reported.takeoversCount,
@@ -143,10 +143,10 @@ export class PairReporter {
     const side = planSideStatus(view, reported.written, new Date().toISOString());
     const nowMs = monotonicMs();
     // Rechecked with the engine's next report at the latest, a second later.
-    reported.passingSinceMs = isPassing(side) ? (reported.passingSinceMs ?? nowMs) : undefined;
+    reported.transientSinceMs = isInTransientState(side) ? (reported.transientSinceMs ?? nowMs) : undefined;
     const decision = decideWrite(side, reported.written, {
       sinceMs: nowMs - reported.writtenAtMs,
-      passingMs: nowMs - (reported.passingSinceMs ?? nowMs),
+      transientMs: nowMs - (reported.transientSinceMs ?? nowMs),
     });
     if (decision !== "no") {
       void this.#write(guest, reported, {
@@ -157,7 +157,7 @@ export class PairReporter {
     }
   }
 
-  async #write(guest: string, reported: Reported, { object, side, takeoversCount }: Written): Promise<void> {
+  async #write(guest: string, reported: ReportState, { object, side, takeoversCount }: PendingWrite): Promise<void> {
     const { node, apiVersion, applyStatus, log } = this.#options;
     const { namespace, name } = object;
     reported.isWriting = true;
@@ -166,7 +166,7 @@ export class PairReporter {
       const intent: AppliedStatus = { apiVersion, kind: "GuestPair", metadata: { namespace, name }, status };
       await this.#schemaFit.apply(intent, async (fitted) => {
         await applyStatus(fitted, `twinrun-agent-${node}`);
-        this.#isProtocolTaken = fitted.status.sides?.[0]?.protocol !== undefined;
+        this.#isProtocolAccepted = fitted.status.sides?.[0]?.protocol !== undefined;
       });
       reported.written = side;
       reported.writtenAtMs = monotonicMs();
@@ -175,14 +175,14 @@ export class PairReporter {
     } catch (error) {
       // The backoff limits this to once in 5 s, and it reveals API server and permission errors.
       log.warn({ error, guest }, "the status was not written; trying again later");
-      this.#planRetry(guest, reported);
+      this.#scheduleRetry(guest, reported);
     } finally {
       reported.isWriting = false;
     }
     this.guestChanged(guest); // The status may have changed during the write.
   }
 
-  #planRetry(guest: string, reported: Reported): void {
+  #scheduleRetry(guest: string, reported: ReportState): void {
     reported.retry = setTimeout(() => {
       reported.retry = undefined;
       this.guestChanged(guest);
@@ -190,18 +190,18 @@ export class PairReporter {
     reported.retryMs = Math.min(RETRY_LAST_MS, reported.retryMs * 2);
   }
 
-  #find(guest: string): Reported {
+  #find(guest: string): ReportState {
     const known = this.#guests.get(guest);
     if (known !== undefined) {
       return known;
     }
-    const reported: Reported = {
+    const reported: ReportState = {
       written: undefined,
       writtenAtMs: -Infinity,
       isWriting: false,
       retry: undefined,
       retryMs: RETRY_FIRST_MS,
-      passingSinceMs: undefined,
+      transientSinceMs: undefined,
       track: null,
       takeoversCount: 0,
       lastTakeover: undefined,
@@ -211,12 +211,12 @@ export class PairReporter {
   }
 }
 
-type Seen = {
-  readonly reported: Reported;
+type Observation = {
+  readonly reported: ReportState;
   readonly status: GuestStatus;
   readonly object: PairObject;
 };
-type Written = {
+type PendingWrite = {
   readonly object: PairObject;
   readonly side: SideStatus;
   readonly takeoversCount: number;

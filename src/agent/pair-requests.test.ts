@@ -8,15 +8,15 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { type RoleRequest } from "./core/pair-assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestStatus } from "./guest-status.ts";
-import { type SwitchoverAnswer } from "./guest-runner.ts";
-import { PairRequests, type WishedGuest } from "./pair-requests.ts";
+import { type SwitchoverResponse } from "./guest-runner.ts";
+import { PairRequests, type RequestTarget } from "./pair-requests.ts";
 
 const calm: RoleRequest = {
   guest: "web",
   object: { namespace: "twinrun", name: "web", generation: 1 },
   roles: { term: 1, primary: "host-a" },
   failoverFrom: undefined,
-  isStartAsked: false,
+  isStartRequested: false,
   latestTerm: 3,
 };
 const status: GuestStatus = {
@@ -36,24 +36,24 @@ const status: GuestStatus = {
 };
 
 let directory = "";
-let answer: SwitchoverAnswer = { accepted: true, message: "" };
+let response: SwitchoverResponse = { accepted: true, message: "" };
 const done: string[] = [];
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-wishes-"));
   mkdirSync(join(directory, "web"));
   done.length = 0;
-  answer = { accepted: true, message: "handing over" };
+  response = { accepted: true, message: "handing over" };
 });
 afterEach(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
 function open(): PairRequests {
-  const web: WishedGuest = {
+  const web: RequestTarget = {
     readStatus: () => status,
     requestSwitchover: () => {
       done.push("switchover");
-      return Promise.resolve(answer);
+      return Promise.resolve(response);
     },
     failGuest: () => {
       done.push("fail");
@@ -61,7 +61,7 @@ function open(): PairRequests {
     },
     startEnded: () => {
       done.push("start");
-      return answer;
+      return response;
     },
     moveQuorum: (to) => {
       done.push(`move to ${to}`);
@@ -76,39 +76,39 @@ function open(): PairRequests {
 }
 
 test("a switchover is requested once, however often the status is checked", async () => {
-  const wishes = open();
-  wishes.setWishes([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
-  wishes.guestChanged("web");
+  const requests = open();
+  requests.setRequests([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
+  requests.guestChanged("web");
   await turn();
-  wishes.guestChanged("web");
+  requests.guestChanged("web");
   expect(done).toEqual(["switchover"]);
-  expect(wishes.readTrouble("web")).toBeUndefined();
+  expect(requests.readError("web")).toBeUndefined();
 });
 
 test("a refusal is reported until the request is removed", async () => {
-  answer = { accepted: false, message: "the standby is not in sync: wait" };
-  const wishes = open();
-  const told: (string | undefined)[] = [];
-  wishes.onTrouble = (guest): void => {
-    told.push(wishes.readTrouble(guest));
+  response = { accepted: false, message: "the standby is not in sync: wait" };
+  const requests = open();
+  const reported: (string | undefined)[] = [];
+  requests.onErrorChanged = (guest): void => {
+    reported.push(requests.readError(guest));
   };
-  wishes.setWishes([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
+  requests.setRequests([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
   await turn();
-  expect(told).toEqual([textWith("host-b", "the standby is not in sync: wait")]);
-  wishes.setWishes([calm]);
-  expect(told).toHaveLength(2);
-  expect(wishes.readTrouble("web")).toBeUndefined();
+  expect(reported).toEqual([textWith("host-b", "the standby is not in sync: wait")]);
+  requests.setRequests([calm]);
+  expect(reported).toHaveLength(2);
+  expect(requests.readError("web")).toBeUndefined();
 });
 
 test("a failover is performed once per request, even across an agent restart", () => {
   const failing = { ...calm, failoverFrom: "host-a" };
-  open().setWishes([failing]);
+  open().setRequests([failing]);
   expect(existsSync(join(directory, "web", "failover.json"))).toBe(true);
   const next = open();
-  next.setWishes([failing]);
+  next.setRequests([failing]);
   expect(done).toEqual(["fail"]);
-  next.setWishes([calm]);
-  next.setWishes([failing]);
+  next.setRequests([calm]);
+  next.setRequests([failing]);
   expect(done).toEqual(["fail", "fail"]);
 });
 
@@ -124,16 +124,16 @@ test("a quorum change and an override are retried at intervals until the engine 
     isCertain: true,
   };
   const { node, isCertain, ...recorded } = override;
-  const wish: RoleRequest = { ...calm, quorumSeat: "alternate", override, latestTerm: 5 };
+  const request: RoleRequest = { ...calm, activeQuorum: "alternate", override, latestTerm: 5 };
   const before = status.report;
-  const wishes = open();
+  const requests = open();
   Object.assign(status, { report: buildReport({ term: 3, quorums }) });
-  wishes.setWishes([wish]);
-  wishes.guestChanged("web");
+  requests.setRequests([request]);
+  requests.guestChanged("web");
   expect(done).toEqual(["move to alternate", "force for admin after term 5"]);
   const moved = quorums.map((quorum) => ({ ...quorum, inForce: quorum.seat === "alternate" }));
   Object.assign(status, { report: buildReport({ term: 6, quorums: moved, override: { ...recorded, term: 6 } }) });
-  open().setWishes([wish]);
+  open().setRequests([request]);
   expect(done).toHaveLength(2);
   expect([node, isCertain]).toEqual(["host-a", true]);
   Object.assign(status, { report: before });

@@ -6,120 +6,120 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { planWish, type WishAction } from "./core/role-request.ts";
+import { planRoleRequest, type RoleRequestAction } from "./core/role-request.ts";
 import { type RoleRequest } from "./core/pair-assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner } from "./guest-runner.ts";
-import { keepStateFile, removeStateFile } from "../platform/linux/state-file.ts";
+import { tryWriteStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 
 /** The guest runner's operations that requests use. */
-export type WishedGuest = Pick<
+export type RequestTarget = Pick<
   GuestRunner,
   "readStatus" | "requestSwitchover" | "failGuest" | "startEnded" | "moveQuorum" | "force"
 >;
 
 /** The agent's operations that this module uses. */
-export interface WishControl {
+export interface RequestControl {
   /** Undefined when the guest is not assigned here. */
-  findGuest(guest: string): WishedGuest | undefined;
+  findGuest(guest: string): RequestTarget | undefined;
 }
 
 export type PairRequestsOptions = {
   readonly node: string;
   readonly runDirectory: string;
-  readonly control: WishControl;
+  readonly control: RequestControl;
   readonly log: Log;
 };
 
 export class PairRequests {
-  onTrouble: (guest: string) => void = () => undefined;
+  onErrorChanged: (guest: string) => void = () => undefined;
 
   readonly #options: PairRequestsOptions;
-  #wishes = new Map<string, RoleRequest>();
-  readonly #askedKeys = new Map<string, string>();
+  #requests = new Map<string, RoleRequest>();
+  readonly #requestedKeys = new Map<string, string>();
   readonly #movedAtMs = new Map<string, number>();
   readonly #forcedAtMs = new Map<string, number>();
-  readonly #troubles = new Map<string, string>();
+  readonly #errors = new Map<string, string>();
 
   constructor(options: PairRequestsOptions) {
     this.#options = options;
   }
 
-  setWishes(wishes: readonly RoleRequest[]): void {
-    this.#wishes = new Map(wishes.map((wish) => [wish.guest, wish]));
-    for (const guest of this.#askedKeys.keys()) {
-      if (!this.#wishes.has(guest)) {
+  setRequests(requests: readonly RoleRequest[]): void {
+    this.#requests = new Map(requests.map((request) => [request.guest, request]));
+    for (const guest of this.#requestedKeys.keys()) {
+      if (!this.#requests.has(guest)) {
         this.#forgetSwitchover(guest);
       }
     }
-    for (const guest of this.#wishes.keys()) {
+    for (const guest of this.#requests.keys()) {
       this.guestChanged(guest);
     }
   }
 
-  readWish(guest: string): RoleRequest | undefined {
-    return this.#wishes.get(guest);
+  readRequest(guest: string): RoleRequest | undefined {
+    return this.#requests.get(guest);
   }
 
   /** Returns why the last request was refused, with the fix. */
-  readTrouble(guest: string): string | undefined {
-    return this.#troubles.get(guest);
+  readError(guest: string): string | undefined {
+    return this.#errors.get(guest);
   }
 
   /** To be called when the status of a guest may have changed. */
   guestChanged(guest: string): void {
-    const wish = this.#wishes.get(guest);
-    const wished = this.#options.control.findGuest(guest);
-    if (wish === undefined || wished === undefined) {
+    const request = this.#requests.get(guest);
+    const target = this.#options.control.findGuest(guest);
+    if (request === undefined || target === undefined) {
       return;
     }
-    const { peerNode, report, enginePid, supervision, migration } = wished.readStatus();
-    const actions = planWish({
+    const { peerNode, report, enginePid, supervision, migration } = target.readStatus();
+    const actions = planRoleRequest({
       node: this.#options.node,
       peerNode,
-      wish,
+      request,
       report,
       migration: supervision === "migrating" ? migration : undefined,
       enginePid,
-      askedKey: this.#askedKeys.get(guest),
+      requestedKey: this.#requestedKeys.get(guest),
       hasFailedOver: existsSync(this.#failoverPath(guest)),
-      isResting: supervision === "ended",
-      movedBeforeMs: monotonicMs() - (this.#movedAtMs.get(guest) ?? -Infinity),
-      forcedBeforeMs: monotonicMs() - (this.#forcedAtMs.get(guest) ?? -Infinity),
+      isShutDown: supervision === "ended",
+      sinceQuorumMoveMs: monotonicMs() - (this.#movedAtMs.get(guest) ?? -Infinity),
+      sinceOverrideMs: monotonicMs() - (this.#forcedAtMs.get(guest) ?? -Infinity),
     });
     for (const action of actions) {
-      this.#apply(wish, action, wished);
+      this.#apply(request, action, target);
     }
   }
 
-  #apply(wish: RoleRequest, action: WishAction, wished: WishedGuest): void {
-    const { guest } = wish;
+  #apply(request: RoleRequest, action: RoleRequestAction, target: RequestTarget): void {
+    const { guest } = request;
     switch (action.tag) {
       case "requestSwitchover":
-        this.#askedKeys.set(guest, action.key);
-        void this.#requestSwitchover(wish, wished);
+        this.#requestedKeys.set(guest, action.key);
+        void this.#requestSwitchover(request, target);
         break;
       case "failGuest":
-        if (!keepStateFile(this.#failoverPath(guest), { version: 1 }, this.#options.log)) {
+        if (!tryWriteStateFile(this.#failoverPath(guest), { version: 1 }, this.#options.log)) {
           break; // Without the file the next agent would kill QEMU again.
         }
         this.#options.log.warn({ guest }, "killing the VM's QEMU, as its GuestPair requests; the peer takes over");
-        wished.failGuest();
+        target.failGuest();
         break;
       case "startGuest":
         this.#options.log.info({ guest }, "starting the VM again, as its GuestPair requests");
-        wished.startEnded();
+        target.startEnded();
         break;
       case "force": {
         const { who, why, at } = action.override;
         this.#forcedAtMs.set(guest, monotonicMs());
-        wished.force({ who, why, at, term: wish.latestTerm });
+        target.force({ who, why, at, term: request.latestTerm });
         break;
       }
       case "moveQuorum":
         this.#movedAtMs.set(guest, monotonicMs());
-        wished.moveQuorum(action.to);
+        target.moveQuorum(action.to);
         break;
       case "forgetSwitchover":
         this.#forgetSwitchover(guest);
@@ -132,32 +132,32 @@ export class PairRequests {
     }
   }
 
-  async #requestSwitchover({ guest, roles }: RoleRequest, wished: WishedGuest): Promise<void> {
+  async #requestSwitchover({ guest, roles }: RoleRequest, target: RequestTarget): Promise<void> {
     this.#options.log.info({ guest, ...roles }, "switching the VM over, as its GuestPair requests");
-    const answer = await wished.requestSwitchover();
-    if (answer.accepted) {
-      this.#setTrouble(guest, undefined);
+    const response = await target.requestSwitchover();
+    if (response.accepted) {
+      this.#setError(guest, undefined);
       return;
     }
-    this.#options.log.warn({ guest }, `the switchover was refused: ${answer.message}`);
-    this.#setTrouble(guest, `the switchover to ${roles.primary} was refused: ${answer.message}`);
+    this.#options.log.warn({ guest }, `the switchover was refused: ${response.message}`);
+    this.#setError(guest, `the switchover to ${roles.primary} was refused: ${response.message}`);
   }
 
   #forgetSwitchover(guest: string): void {
-    this.#askedKeys.delete(guest);
-    this.#setTrouble(guest, undefined);
+    this.#requestedKeys.delete(guest);
+    this.#setError(guest, undefined);
   }
 
-  #setTrouble(guest: string, trouble: string | undefined): void {
-    if (this.#troubles.get(guest) === trouble) {
+  #setError(guest: string, error: string | undefined): void {
+    if (this.#errors.get(guest) === error) {
       return;
     }
-    if (trouble === undefined) {
-      this.#troubles.delete(guest);
+    if (error === undefined) {
+      this.#errors.delete(guest);
     } else {
-      this.#troubles.set(guest, trouble);
+      this.#errors.set(guest, error);
     }
-    this.onTrouble(guest);
+    this.onErrorChanged(guest);
   }
 
   #failoverPath(guest: string): string {

@@ -6,7 +6,7 @@ import { listQuorumEndpoints, type EndpointSlice } from "../cluster/core/objects
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { Reflector, type ReflectorTiming, type Watchable } from "../platform/kube/reflector.ts";
 import { type Log } from "../platform/telemetry/log.ts";
-import { keepStateFile, readStateFile } from "../platform/linux/state-file.ts";
+import { tryWriteStateFile, readStateFile } from "../platform/linux/state-file.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
 
 export type QuorumEndpointsOptions = {
@@ -23,13 +23,13 @@ export type QuorumEndpointsOptions = {
 type SliceObject = KubeObject & EndpointSlice;
 
 /** Changes come in several events; those within this time are gathered into one list. */
-const settleMs = 100;
+const DEBOUNCE_MS = 100;
 
 export class QuorumEndpoints {
   readonly #options: QuorumEndpointsOptions;
   readonly #reflector: Reflector<SliceObject, EndpointSlice>;
   #endpoints: readonly Endpoint[] = [];
-  #settling: NodeJS.Timeout | undefined;
+  #debounceTimer: NodeJS.Timeout | undefined;
 
   constructor(cluster: Watchable, options: QuorumEndpointsOptions) {
     const { namespace, service, log, timing } = options;
@@ -38,7 +38,7 @@ export class QuorumEndpoints {
       cluster,
       kind: kindOf("discovery.k8s.io/v1", "EndpointSlice"),
       scope: { namespace, labelSelector: `kubernetes.io/service-name=${service}` },
-      keep: ({ addressType, endpoints, ports }) => ({
+      toEntry: ({ addressType, endpoints, ports }) => ({
         ...(addressType === undefined ? {} : { addressType }),
         endpoints: endpoints ?? [],
         ports: ports ?? [],
@@ -47,10 +47,10 @@ export class QuorumEndpoints {
       timing,
     });
     this.#reflector.onChange(() => {
-      this.#settling ??= setTimeout(() => {
-        this.#settling = undefined;
-        this.#take(listQuorumEndpoints(this.#reflector.list()));
-      }, settleMs);
+      this.#debounceTimer ??= setTimeout(() => {
+        this.#debounceTimer = undefined;
+        this.#update(listQuorumEndpoints(this.#reflector.list()));
+      }, DEBOUNCE_MS);
     });
   }
 
@@ -60,20 +60,20 @@ export class QuorumEndpoints {
   }
 
   start(): void {
-    const remembered = parseEndpoints(readStateFile(this.#options.statePath));
-    if (remembered.length > 0) {
-      this.#endpoints = remembered;
-      this.#options.onChanged(remembered);
+    const cached = parseEndpoints(readStateFile(this.#options.statePath));
+    if (cached.length > 0) {
+      this.#endpoints = cached;
+      this.#options.onChanged(cached);
     }
     this.#reflector.start();
   }
 
   async stop(): Promise<void> {
-    clearTimeout(this.#settling);
+    clearTimeout(this.#debounceTimer);
     await this.#reflector.stop();
   }
 
-  #take(endpoints: readonly Endpoint[]): void {
+  #update(endpoints: readonly Endpoint[]): void {
     const { statePath, onChanged, log, service } = this.#options;
     if (endpoints.length === 0) {
       log.warn({ service }, "the quorum's Service has no endpoints; using the last known ones");
@@ -84,7 +84,7 @@ export class QuorumEndpoints {
     }
     this.#endpoints = endpoints;
     log.info({ endpoints }, "the quorum's replicas");
-    keepStateFile(statePath, endpoints, log);
+    tryWriteStateFile(statePath, endpoints, log);
     onChanged(endpoints);
   }
 }

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { type AgentMessage } from "../replication/core/assignment.ts";
-import { type Whereabouts } from "../replication/core/journal/recovery-order.ts";
+import { type GuestLocation } from "../replication/core/journal/recovery-spec.ts";
 import { OTHER_SITE_FILE } from "../replication/core/journal/other-site-file.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { type BootGate } from "./boot-gate.ts";
@@ -29,19 +29,19 @@ export class SiteFailover {
   /** The last notification about another site that runs the guest; undefined while unknown. */
   #superseded: Extract<AgentMessage, { tag: "superseded" }> | undefined;
   /** A failback is pending. The side that last ran the guest here boots it once its disks are copied back. */
-  #isToReturn = false;
-  #freeingTimer: NodeJS.Timeout | undefined;
+  #isFailbackPending = false;
+  #unblockTimer: NodeJS.Timeout | undefined;
 
   constructor(options: SiteFailoverOptions) {
     this.#options = options;
   }
 
   /** A superseded guest may have lost its `recovery` while no agent ran, in which case no vault would ever unblock it. */
-  scheduleFreeing(): void {
+  scheduleUnblock(): void {
     if (this.#options.hasRecovery() || !existsSync(join(this.#options.runDirectory, OTHER_SITE_FILE))) {
       return;
     }
-    this.#freeingTimer = setTimeout(() => {
+    this.#unblockTimer = setTimeout(() => {
       if (!this.#options.hasRecovery() && this.#superseded === undefined) {
         this.#options.log.warn(
           {},
@@ -52,8 +52,8 @@ export class SiteFailover {
     }, AWAIT_RECOVERY_MS).unref();
   }
 
-  cancelFreeing(): void {
-    clearTimeout(this.#freeingTimer);
+  cancelUnblock(): void {
+    clearTimeout(this.#unblockTimer);
   }
 
   /** Repeats the latest notification for a new engine. */
@@ -64,10 +64,10 @@ export class SiteFailover {
   }
 
   /** Sets the other site that runs the guest, or null if there is none. */
-  setOtherSite(site: Whereabouts | null): void {
+  setOtherSite(site: GuestLocation | null): void {
     const move = site?.isPlanned === true ? site.at : undefined;
     this.#superseded = { tag: "superseded", by: site?.by ?? null, reason: site?.reason ?? "", move };
-    this.#isToReturn = site?.returnPoint !== undefined;
+    this.#isFailbackPending = site?.returnPoint !== undefined;
     if (!this.beginFailback()) {
       this.#options.supervisor.engine?.send(this.#superseded);
     }
@@ -79,10 +79,10 @@ export class SiteFailover {
    */
   beginFailback(): boolean {
     const { gate, supervisor, supply } = this.#options;
-    if (!this.#isToReturn || (!gate.isBooting && supervisor.report?.role !== "primary")) {
+    if (!this.#isFailbackPending || (!gate.isBooting && supervisor.report?.role !== "primary")) {
       return false;
     }
-    this.#isToReturn = false;
+    this.#isFailbackPending = false;
     this.#superseded = { tag: "superseded", by: null, reason: "" };
     if (!gate.isBooting) {
       this.#options.log.warn({}, "failback from another site: discarding the paused local VM");

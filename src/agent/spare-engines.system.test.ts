@@ -25,12 +25,12 @@ beforeEach(async () => {
   await until("the engine runs", () => host.listEngines()[0]);
   jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate"] });
   spares = new SpareEngines(program, host.runDirectory, silentLog);
-  spares.beginFollowing();
+  spares.startPolling();
   sparePid = await until("there is a spare", () => host.listEngines().find((pid) => pid !== engine.pid));
 });
 
 afterEach(async () => {
-  spares.endFollowing();
+  spares.stopPolling();
   jest.useRealTimers();
   jest.restoreAllMocks();
   await host.close();
@@ -79,7 +79,7 @@ test("a spare that is slow to exit is not mistaken for an engine, and gets no sp
 });
 
 test("an unclaimed spare is killed soon after the successor takes over", async () => {
-  spares.endFollowing();
+  spares.stopPolling();
   await passMinutes(1);
   await expectSpareEnded();
 });

@@ -10,7 +10,7 @@ import { ENGINE_MARKER, forkEngine } from "./engine-process.ts";
 import { listEnvironments } from "../platform/linux/linux-process.ts";
 import { type EngineProgram } from "../platform/linux/helper-process.ts";
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 /** Loading an engine takes about this much CPU time, which the node's guests need too. */
 const FORK_EVERY_MS = 300;
 /** An agent gets its assignments within seconds, so a spare that is unclaimed after this time is not needed. */
@@ -30,7 +30,7 @@ export class SpareEngines {
   readonly #spares = new Map<string, ChildProcess>();
   /** When each guest was last seen to have an engine, by its run directory. */
   readonly #seenAtMs = new Map<string, number>();
-  readonly #following = new AbortController();
+  readonly #polling = new AbortController();
 
   constructor(program: EngineProgram, runDirectory: string, log: Log) {
     this.#program = program;
@@ -41,14 +41,14 @@ export class SpareEngines {
   /**
    * Forks a spare for each running engine. A spare outlives its engine, because all engines exit shortly before their agent.
    */
-  beginFollowing(): void {
-    this.#follow().catch((error: unknown) => {
+  startPolling(): void {
+    this.#poll().catch((error: unknown) => {
       this.#log.warn({ error }, "cannot prefork engines; they will start when this agent takes over");
     });
   }
 
-  endFollowing(): void {
-    this.#following.abort();
+  stopPolling(): void {
+    this.#polling.abort();
     setTimeout(() => {
       this.#spares.forEach((spare) => spare.kill("SIGKILL"));
       this.#spares.clear();
@@ -66,20 +66,20 @@ export class SpareEngines {
     return [...this.#spares.values()].some((spare) => spare.pid === pid);
   }
 
-  async #follow(): Promise<void> {
-    const { signal } = this.#following;
+  async #poll(): Promise<void> {
+    const { signal } = this.#polling;
     while (!signal.aborted) {
       const directories = this.#listEngines();
-      this.#endDeparted(directories);
+      this.#killDeparted(directories);
       for (const directory of directories.filter((each) => !isWaiting(this.#spares.get(each)))) {
         this.#fork(directory);
         await sleep(FORK_EVERY_MS, signal);
       }
-      await sleep(LOOK_MS, signal);
+      await sleep(POLL_MS, signal);
     }
   }
 
-  #endDeparted(directories: readonly string[]): void {
+  #killDeparted(directories: readonly string[]): void {
     const nowMs = monotonicMs();
     directories.forEach((directory) => this.#seenAtMs.set(directory, nowMs));
     for (const [directory, seenAtMs] of this.#seenAtMs) {
@@ -92,7 +92,7 @@ export class SpareEngines {
   }
 
   #fork(directory: string): void {
-    if (this.#following.signal.aborted) {
+    if (this.#polling.signal.aborted) {
       return;
     }
     // A spare that could not be started is not connected, and is skipped.

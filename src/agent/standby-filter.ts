@@ -10,7 +10,7 @@
  */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { loadProgram } from "../platform/linux/load-program.ts";
+import { prefetchExecutable } from "../platform/linux/prefetch-executable.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 
 const TABLE = "bridge twinrun";
@@ -88,6 +88,6 @@ function listCommands(addresses: readonly string[]): readonly string[] {
 }
 
 async function runNft(args: readonly string[]): Promise<unknown> {
-  const program = (await loadProgram("nft", "/usr/sbin")) ?? "nft";
+  const program = (await prefetchExecutable("nft", "/usr/sbin")) ?? "nft";
   return promisify(execFile)(program, args, { timeout: NFT_TIMEOUT_MS, killSignal: "SIGKILL" });
 }

@@ -3,36 +3,36 @@ import { randomUUID } from "node:crypto";
 import { type EngineMessage } from "../replication/core/assignment.ts";
 import { type EngineProcess } from "./engine-process.ts";
 
-type Answer = Pick<Extract<EngineMessage, { tag: "switchoverAnswered" }>, "accepted" | "message">;
+type EngineResponse = Pick<Extract<EngineMessage, { tag: "switchoverAnswered" }>, "accepted" | "message">;
 
-const ANSWER_MS = 10_000;
+const RESPONSE_TIMEOUT_MS = 10_000;
 
 export class SwitchoverRequests {
-  readonly #waiting = new Map<string, (answer: Answer) => void>();
+  readonly #pending = new Map<string, (response: EngineResponse) => void>();
 
-  ask(engine: EngineProcess): Promise<Answer> {
+  request(engine: EngineProcess): Promise<EngineResponse> {
     const requestId = randomUUID();
     return new Promise((resolve) => {
-      const answer = (given: Answer): void => {
+      const respond = (response: EngineResponse): void => {
         clearTimeout(timer);
-        this.#waiting.delete(requestId);
-        resolve(given);
+        this.#pending.delete(requestId);
+        resolve(response);
       };
       const timer = setTimeout(() => {
-        answer({ accepted: false, message: "the engine did not respond; check the status before retrying" });
-      }, ANSWER_MS);
-      this.#waiting.set(requestId, answer);
+        respond({ accepted: false, message: "the engine did not respond; check the status before retrying" });
+      }, RESPONSE_TIMEOUT_MS);
+      this.#pending.set(requestId, respond);
       engine.send({ tag: "switchover", requestId });
     });
   }
 
-  noteAnswer(requestId: string, { accepted, message }: Answer): void {
-    this.#waiting.get(requestId)?.({ accepted, message });
+  onResponse(requestId: string, { accepted, message }: EngineResponse): void {
+    this.#pending.get(requestId)?.({ accepted, message });
   }
 
-  noteEngineEnd(): void {
-    for (const answer of this.#waiting.values()) {
-      answer({ accepted: false, message: "the engine exited before it responded" });
+  onEngineExit(): void {
+    for (const respond of this.#pending.values()) {
+      respond({ accepted: false, message: "the engine exited before it responded" });
     }
   }
 }

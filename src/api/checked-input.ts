@@ -20,7 +20,7 @@ export function parseInput<S extends z.ZodType>(schema: S, value: unknown, subje
   if (result.success) {
     return result.data;
   }
-  const problems = result.error.issues.flatMap((issue) => parseIssue(issue, value));
+  const problems = result.error.issues.flatMap((issue) => formatIssue(issue, value));
   const lines = problems.map((problem) => `\n  ${problem}`).join("");
   throw new InputFailure(
     { code: "InputInvalid", subject, problems },
@@ -28,20 +28,20 @@ export function parseInput<S extends z.ZodType>(schema: S, value: unknown, subje
   );
 }
 
-function parseIssue(issue: z.core.$ZodIssue, root: unknown): string[] {
-  const path = writePath(issue.path);
+function formatIssue(issue: z.core.$ZodIssue, root: unknown): string[] {
+  const path = formatPath(issue.path);
   if (issue.code === "unrecognized_keys") {
-    return issue.keys.map((key) => `${writePath([...issue.path, key])}: no such field; remove it or correct its name`);
+    return issue.keys.map((key) => `${formatPath([...issue.path, key])}: no such field; remove it or correct its name`);
   }
   if (issue.code === "custom") {
     return [`${path}: ${issue.message}`];
   }
-  return [`${path}: must be ${issue.message}, found ${writeFound(readAt(root, issue.path))}`];
+  return [`${path}: must be ${issue.message}, found ${formatActual(readAt(root, issue.path))}`];
 }
 
-function writePath(path: readonly PropertyKey[]): string {
-  const written = path.map((part) => (typeof part === "number" ? `[${part}]` : `.${String(part)}`)).join("");
-  return written === "" ? "(whole file)" : written.replace(/^\./, "");
+function formatPath(path: readonly PropertyKey[]): string {
+  const formatted = path.map((part) => (typeof part === "number" ? `[${part}]` : `.${String(part)}`)).join("");
+  return formatted === "" ? "(whole file)" : formatted.replace(/^\./, "");
 }
 
 function readAt(root: unknown, path: readonly PropertyKey[]): unknown {
@@ -53,7 +53,7 @@ function readAt(root: unknown, path: readonly PropertyKey[]): unknown {
 
 const FOUND_LENGTH_MAX = 60;
 
-function writeFound(value: unknown): string {
+function formatActual(value: unknown): string {
   if (value === undefined) {
     return "nothing";
   }

@@ -6,7 +6,7 @@
  */
 import { z } from "zod";
 import { counter, oneOf, struct, text, time } from "./fields.ts";
-import { RECOVERY_TROUBLES } from "./recovery-schemas.ts";
+import { RECOVERY_ERROR_REASONS } from "./recovery-schemas.ts";
 
 /** metav1.Condition, with its limits. */
 export const condition = struct({
@@ -279,7 +279,7 @@ export const PROTECTED_VM_REASONS = {
     "FirstCopy",
     /** The latest point is too old, with no known cause. */
     "Late",
-    ...RECOVERY_TROUBLES,
+    ...RECOVERY_ERROR_REASONS,
     /** There is no DRPolicy of the name in disasterRecovery.policyRef. */
     "PolicyNotFound",
     /** The DRPolicy cannot be used yet; its condition Stalled says why. */

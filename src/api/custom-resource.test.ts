@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "@jest/globals";
 import { parse } from "yaml";
 import { propertiesOf } from "../../test/fixtures/api/crd-admission.ts";
-import { listCrdFaults, listSchemaFaults } from "../../test/fixtures/api/structural-laws.ts";
+import { listCrdFaults, listSchemaFaults } from "../../test/fixtures/api/structural-rules.ts";
 import { encodeCrd } from "./custom-resource.ts";
 import { customResources } from "./custom-resources.ts";
 import { type SchemaNode } from "./structural.ts";
@@ -28,7 +28,7 @@ describe.each(customResources.map((resource) => ({ resource, kind: resource.kind
 
   test("every user-settable spec field has a description", () => {
     const depth = resource.kind === "ProtectedVM" ? 3 : 1;
-    expect(listUnexplained(readField(schema, ".spec") ?? {}, "spec", depth)).toEqual([]);
+    expect(listUndocumented(readField(schema, ".spec") ?? {}, "spec", depth)).toEqual([]);
   });
 });
 
@@ -48,11 +48,11 @@ function readField(schema: SchemaNode, jsonPath: string): SchemaNode | undefined
 }
 
 /** Paths without a description, down to `depth` levels. */
-function listUnexplained(node: SchemaNode, path: string, depth: number): string[] {
+function listUndocumented(node: SchemaNode, path: string, depth: number): string[] {
   const children = Object.entries(propertiesOf(node));
   return [
     ...(node["description"] === undefined ? [path] : []),
-    ...(depth === 0 ? [] : children.flatMap(([name, child]) => listUnexplained(child, `${path}.${name}`, depth - 1))),
+    ...(depth === 0 ? [] : children.flatMap(([name, child]) => listUndocumented(child, `${path}.${name}`, depth - 1))),
   ];
 }
 
@@ -78,7 +78,7 @@ test("crds/ is what make generate writes, and nothing else is in it", () => {
 });
 
 describe("the checker of these tests finds", () => {
-  const place = { path: "", hasBefore: true };
+  const place = { path: "", hasOldSelf: true };
   const text = { type: "string", maxLength: 9 };
   const struct = (properties: object, rest: object = {}): SchemaNode => ({ type: "object", properties, ...rest });
   const rule = (text: string, rest: object = {}): object => ({

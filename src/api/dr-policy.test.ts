@@ -1,18 +1,18 @@
 import { describe, expect, test } from "@jest/globals";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/validators.ts";
 import { buildDrPolicy } from "../../test/fixtures/cluster/resources.ts";
 import { drPolicyRows } from "../../test/fixtures/api/dr-policy-rows.ts";
 import { parseDrPolicy, drPolicyResource } from "./dr-policy.ts";
 
 describe("zod and the CRD accept", () => {
-  test.each(drPolicyRows.taken)("$when", ({ object }) => {
+  test.each(drPolicyRows.accepted)("$when", ({ object }) => {
     expectAccepted(drPolicyResource, parseDrPolicy, object);
   });
 });
 
 describe("zod and the CRD refuse", () => {
-  test.each(drPolicyRows.refused)("$when", ({ spec, status, path, says }) => {
-    expectRefused(drPolicyResource, parseDrPolicy, buildDrPolicy(spec, status), { path, says });
+  test.each(drPolicyRows.refused)("$when", ({ spec, status, path, message }) => {
+    expectRefused(drPolicyResource, parseDrPolicy, buildDrPolicy(spec, status), { path, message });
   });
 });
 

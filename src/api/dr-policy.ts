@@ -8,7 +8,7 @@ import { parseInput } from "./checked-input.ts";
 import { condition, DR_POLICY_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
 import { counter, listByKey, measure, objectName, setOf, shortName, struct, text, time } from "./fields.ts";
-import { recoveryObjectiveSeconds, recoverySettings } from "./recovery-schemas.ts";
+import { rpoSecondsSchema, recoverySettings } from "./recovery-schemas.ts";
 
 const PORT = String.raw`([1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])`;
 const vaultEndpoint = text(261, "HOST:PORT").regex(
@@ -33,7 +33,7 @@ const spec = struct({
     .describe(
       "The namespaces whose VMs may begin to use this DRPolicy. VMs that already use it continue. Default: all.",
     ),
-  recoveryPointObjectiveSeconds: recoveryObjectiveSeconds
+  recoveryPointObjectiveSeconds: rpoSecondsSchema
     .default(60)
     .describe(
       "The recovery point objective (RPO): the maximum age of a VM's latest recovery point, in seconds. A recovery point " +

@@ -1,30 +1,30 @@
 /** The limits of checkpoints and the timing of a failover, used in the agent's file and in the custom resources. */
-import { struct, text, wholeNumber } from "./fields.ts";
+import { struct, text, integerInRange } from "./fields.ts";
 import { withRule } from "./structural.ts";
 
 export const checkpointContract = withRule(
   struct({
-    maxAddedLatencyMs: wholeNumber(1, 60_000)
+    maxAddedLatencyMs: integerInRange(1, 60_000)
       .default(50)
       .describe(
         "The maximum latency that protection may add to the VM's responses, in milliseconds. To stay within it, " +
           "the VM is throttled; if that is not enough, the condition LatencyWithinBound is False.",
       ),
-    minIntervalMs: wholeNumber(1, 60_000)
+    minIntervalMs: integerInRange(1, 60_000)
       .default(5)
       .describe(
         "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least this long to run.",
       ),
-    maxIntervalMs: wholeNumber(1, 60_000)
+    maxIntervalMs: integerInRange(1, 60_000)
       .default(1_000)
       .describe("The longest time between two checkpoints, in milliseconds: an idle VM has a checkpoint this often."),
-    resyncMiBPerSecond: wholeNumber(1, 100_000)
+    resyncMiBPerSecond: integerInRange(1, 100_000)
       .optional()
       .describe(
         "The bandwidth limit for resyncing a standby, in MiB per second. Default: no " +
           "limit. While the VM writes to its disks, the resync runs at most half of the time.",
       ),
-    maxSlowdownPercent: wholeNumber(0, 95)
+    maxSlowdownPercent: integerInRange(0, 95)
       .optional()
       .describe(
         "The maximum throttling of a VM that dirties memory faster than it can be replicated, in " +
@@ -53,15 +53,15 @@ export const checkpointContract = withRule(
  */
 export const DETECTION_MS = { FaultTolerant: 500, HighAvailability: 2_000 } as const;
 
-export const detectionTimeoutMs = wholeNumber(50, 60_000).describe(
+export const detectionTimeoutMs = integerInRange(50, 60_000).describe(
   "How long all links must be silent before the other replica is considered failed, in milliseconds. Default: " +
     `${DETECTION_MS.FaultTolerant} in FaultTolerant, ${DETECTION_MS.HighAvailability} in HighAvailability.`,
 );
 
-type Wish = {
+type DetectionSpec = {
   readonly mode: keyof typeof DETECTION_MS;
   readonly failover: { readonly detectionTimeoutMs?: number | undefined };
 };
 
-export const decideDetectionMs = ({ mode, failover }: Wish): number =>
+export const decideDetectionMs = ({ mode, failover }: DetectionSpec): number =>
   failover.detectionTimeoutMs ?? DETECTION_MS[mode];

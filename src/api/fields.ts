@@ -10,13 +10,13 @@ export const NAME_LENGTH_MAX = 63;
 
 /** Fields that are not listed are ignored: a newer version may have written them, and the API server prunes them anyway. */
 export function struct<Shape extends z.core.$ZodLooseShape>(shape: Shape): z.ZodObject<Shape> {
-  const says = `an object with ${Object.keys(shape).join(", ")}`;
-  return z.object(shape, { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : says) });
+  const message = `an object with ${Object.keys(shape).join(", ")}`;
+  return z.object(shape, { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : message) });
 }
 
-export function wholeNumber(low: number, high: number): z.ZodNumber {
-  const says = `a whole number from ${low} to ${high}`;
-  return z.int(says).min(low, says).max(high, says);
+export function integerInRange(low: number, high: number): z.ZodNumber {
+  const message = `a whole number from ${low} to ${high}`;
+  return z.int(message).min(low, message).max(high, message);
 }
 
 /** A count without an upper bound: terms, epochs, bytes. */
@@ -30,8 +30,8 @@ export function measure(): z.ZodNumber {
 }
 
 export function text(lengthMax: number, what = "a text"): z.ZodString {
-  const says = `${what} of 1 to ${lengthMax} characters`;
-  return z.string(says).min(1, says).max(lengthMax, says);
+  const message = `${what} of 1 to ${lengthMax} characters`;
+  return z.string(message).min(1, message).max(lengthMax, message);
 }
 
 /** The name of a guest, a node or a link, as agents, engines and the quorum use it. */
@@ -87,16 +87,16 @@ export function listByKey<Item extends z.ZodObject>(
 }
 
 function bounded<Item extends z.ZodType>(item: Item, { min = 0, max }: Lengths): z.ZodArray<Item> {
-  const says = min === max ? `a list of exactly ${max}` : `a list of ${min} to ${max}`;
-  const list = z.array(item, says).max(max, says);
-  return min === 0 ? list : list.min(min, says);
+  const message = min === max ? `a list of exactly ${max}` : `a list of ${min} to ${max}`;
+  const list = z.array(item, message).max(max, message);
+  return min === 0 ? list : list.min(min, message);
 }
 
 /** A string map, for labels, annotations and selectors. */
 export function textMap(entriesMax: number, lengthMax: number): z.ZodRecord<z.ZodString, z.ZodString> {
-  const says = `at most ${entriesMax} texts by name`;
+  const message = `at most ${entriesMax} texts by name`;
   return z
-    .record(z.string(), z.string("a text").max(lengthMax, `a text of at most ${lengthMax} characters`), says)
+    .record(z.string(), z.string("a text").max(lengthMax, `a text of at most ${lengthMax} characters`), message)
     .refine((map) => Object.keys(map).length <= entriesMax, `must not hold more than ${entriesMax} entries`)
     .meta({ maxProperties: entriesMax });
 }

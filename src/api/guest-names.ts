@@ -14,14 +14,14 @@ export const recordLeaseName = (guest: string): string => `guest-${guest}`;
 /**
  * Six hex digits that distinguish a side's objects from its peer's, and from those of the same name in another namespace.
  */
-export const sideMark = (uid: string, node: string): string => sha256(uid + node).slice(0, 6);
+export const sideSuffix = (uid: string, node: string): string => sha256(uid + node).slice(0, 6);
 
-export const sideName = (name: string, mark: string): string => `${shorten(name, NAME_LENGTH_MAX - 7)}-${mark}`;
+export const sideName = (name: string, suffix: string): string => `${shorten(name, NAME_LENGTH_MAX - 7)}-${suffix}`;
 
 /** Extracts the suffix from a result of {@link sideName}. */
-export const readSideMark = (name: string): string | undefined => /-([0-9a-f]{6})$/.exec(name)?.[1];
+export const parseSideSuffix = (name: string): string | undefined => /-([0-9a-f]{6})$/.exec(name)?.[1];
 
-export const isOfSide = (name: string, mark: string): boolean => name.endsWith(`-${mark}`);
+export const hasSideSuffix = (name: string, suffix: string): boolean => name.endsWith(`-${suffix}`);
 
 /** A name has to end with a letter or digit. */
 const shorten = (name: string, length: number): string => name.slice(0, length).replace(/[-.]+$/, "");

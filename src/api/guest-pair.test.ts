@@ -1,20 +1,20 @@
 import { describe, expect, test } from "@jest/globals";
 import { guestPairRows } from "../../test/fixtures/api/guest-pair-rows.ts";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/validators.ts";
 import { buildGuestPair } from "../../test/fixtures/cluster/resources.ts";
 import { assert } from "../lib/assert.ts";
 import { type GuestAssignment } from "../replication/core/assignment.ts";
 import { type GuestPairSpec, guestPairResource, parseGuestPair } from "./guest-pair.ts";
 
 describe("zod and the CRD accept", () => {
-  test.each(guestPairRows.taken)("$when", ({ object }) => {
+  test.each(guestPairRows.accepted)("$when", ({ object }) => {
     expectAccepted(guestPairResource, parseGuestPair, object);
   });
 });
 
 describe("zod and the CRD refuse", () => {
-  test.each(guestPairRows.refused)("$when", ({ spec, status, path, says }) => {
-    expectRefused(guestPairResource, parseGuestPair, buildGuestPair(spec, status), { path, says });
+  test.each(guestPairRows.refused)("$when", ({ spec, status, path, message }) => {
+    expectRefused(guestPairResource, parseGuestPair, buildGuestPair(spec, status), { path, message });
   });
 });
 

@@ -39,7 +39,7 @@ import {
   struct,
   text,
   time,
-  wholeNumber,
+  integerInRange,
 } from "./fields.ts";
 import { hardwareFaultsOf } from "./hardware-fault.ts";
 import { pairLiveProtection, sideLiveProtection } from "./live-protection.ts";
@@ -49,7 +49,7 @@ import { verification } from "./verification.ts";
 import { VMI_SHAPES } from "./vmi-contract.ts";
 
 const host = text(253, "a host name or address");
-const port = wholeNumber(1, 65_535);
+const port = integerInRange(1, 65_535);
 
 /** Instructs both agents to maintain or end protection. */
 const intent = oneOf(["Protect", "Release"])
@@ -124,7 +124,7 @@ function areSame([one, other]: readonly SpecSide[], namesOf: (side: SpecSide) =>
 
 const roles = withTransitionRule(
   struct({
-    term: wholeNumber(1, 2_147_483_647).describe("The term to which the roles apply; 1 for a new VM."),
+    term: integerInRange(1, 2_147_483_647).describe("The term to which the roles apply; 1 for a new VM."),
     primary: shortName().describe("The node that should run the VM in that term; the other node has the standby."),
   }),
   {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { decideReturn, parseStreamRequest } from "./guest-streams.ts";
+import { reconnectPolicyOf, parseStreamRequest } from "./guest-streams.ts";
 
 const base = "/apis/subresources.twinrun.dev/v1alpha1/namespaces/shop/protectedvms";
 const parse = (path: string, query: Readonly<Record<string, string>> = {}): unknown =>
@@ -35,7 +35,7 @@ test("a wrong query is refused by the name of its field", () => {
 });
 
 test("a client reconnects automatically only if that disconnects no other user", () => {
-  expect([4001, 1001, 1006, 1011, 4002, 4003].map(decideReturn)).toEqual([
+  expect([4001, 1001, 1006, 1011, 4002, 4003].map(reconnectPolicyOf)).toEqual([
     "atOnce",
     "atOnce",
     "later",

@@ -36,7 +36,7 @@ export const STREAM_CLOSES = {
 export type StreamClose = keyof typeof STREAM_CLOSES;
 
 /** Returns the reconnect policy for a close code: immediately, with backoff, or only on request. */
-export function decideReturn(code: number): "atOnce" | "later" | "never" {
+export function reconnectPolicyOf(code: number): "atOnce" | "later" | "never" {
   switch (code) {
     case STREAM_CLOSES.moved:
     case STREAM_CLOSES.stops:
@@ -61,7 +61,7 @@ export type GuestStreamRequest = {
 export type ParsedStreamRequest =
   | { readonly tag: "stream"; readonly request: GuestStreamRequest }
   | { readonly tag: "unknownPath" }
-  | { readonly tag: "wrong"; readonly says: string };
+  | { readonly tag: "wrong"; readonly message: string };
 
 const PATH = new RegExp(
   `^/apis/${STREAM_API_VERSION.replaceAll(".", "[.]")}/namespaces/([^/]+)/protectedvms/([^/]+)/(${STREAM_KINDS.join("|")})$`,
@@ -77,11 +77,11 @@ export function parseStreamRequest(path: string, query: ReadonlyMap<string, stri
   }
   const preserves = query.get("preserveSession") ?? "true";
   if (preserves !== "true" && preserves !== "false") {
-    return { tag: "wrong", says: "preserveSession must be true or false" };
+    return { tag: "wrong", message: "preserveSession must be true or false" };
   }
   const session = query.get("session");
   if (session !== undefined && !SESSION.test(session)) {
-    return { tag: "wrong", says: "session must be 8 to 64 letters, digits and -" };
+    return { tag: "wrong", message: "session must be 8 to 64 letters, digits and -" };
   }
   return { tag: "stream", request: { ...guest, takesOver: preserves === "false", session } };
 }

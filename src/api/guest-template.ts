@@ -7,7 +7,7 @@
  */
 import type { z } from "zod";
 import { sequence, struct, textMap } from "./fields.ts";
-import { DEVICE_RULES, livenessProbe as livenessObstacle } from "./guest-obstacles.ts";
+import { DEVICE_RULES, livenessProbe as livenessBlocker } from "./guest-blockers.ts";
 import { openObject, withRule } from "./structural.ts";
 
 /** Unsupported devices. An empty list is allowed. */
@@ -46,7 +46,7 @@ const instanceSpec = withRule(
   }),
   {
     rule: "!has(self.livenessProbe)",
-    message: `must be left out: ${livenessObstacle.message}`,
+    message: `must be left out: ${livenessBlocker.message}`,
     fieldPath: ".livenessProbe",
   },
   ({ livenessProbe }) => livenessProbe === undefined,

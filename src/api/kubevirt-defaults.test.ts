@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { completeInstance } from "./kubevirt-defaults.ts";
+import { applyKubevirtDefaults } from "./kubevirt-defaults.ts";
 
 const lan = { interfaces: [{ name: "lan", bridge: {} }] };
 const onLan = [{ name: "lan", multus: { networkName: "lan" } }];
@@ -8,12 +8,12 @@ test("a volume that neither a disk nor a file system names becomes a disk", () =
   const devices = { ...lan, disks: [{ name: "system", disk: {} }], filesystems: [{ name: "shared", virtiofs: {} }] };
   const volumes = ["system", "shared", "archive"].map((name) => ({ name }));
   const spec = { domain: { cpu: { cores: 2 }, devices }, networks: onLan, volumes };
-  const completed = completeInstance(spec);
+  const completed = applyKubevirtDefaults(spec);
   expect(completed).toEqual({
     ...spec,
     domain: { cpu: { cores: 2 }, devices: { ...devices, disks: [{ name: "system", disk: {} }, { name: "archive" }] } },
   });
-  expect(completeInstance(completed)).toBe(completed);
+  expect(applyKubevirtDefaults(completed)).toBe(completed);
 });
 
 test.each([
@@ -23,7 +23,7 @@ test.each([
   { what: "none on purpose", devices: { autoattachPodInterface: false }, isAdded: false },
 ])("with $what the pod's network is added: $isAdded", ({ devices, isAdded }) => {
   const spec = { domain: { devices } };
-  expect(completeInstance(spec)).toEqual(
+  expect(applyKubevirtDefaults(spec)).toEqual(
     isAdded
       ? {
           domain: { devices: { ...devices, interfaces: [{ name: "default", masquerade: {} }] } },

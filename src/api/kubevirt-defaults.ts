@@ -8,7 +8,7 @@
 import { type Json, mergeJson, readObject, readObjects } from "../lib/json-merge.ts";
 
 /** Idempotent. */
-export function completeInstance(spec: Json): Json {
+export function applyKubevirtDefaults(spec: Json): Json {
   const devices = readObject(spec, "domain", "devices");
   const [disks, interfaces, networks] = [
     readObjects(devices, "disks"),
@@ -16,16 +16,16 @@ export function completeInstance(spec: Json): Json {
     readObjects(spec, "networks"),
   ];
   const attached = new Set([...disks, ...readObjects(devices, "filesystems")].map(({ name }) => name));
-  const left = readObjects(spec, "volumes").filter(({ name }) => !attached.has(name));
-  const isBare = interfaces.length === 0 && networks.length === 0 && devices["autoattachPodInterface"] !== false;
+  const unattached = readObjects(spec, "volumes").filter(({ name }) => !attached.has(name));
+  const needsDefaultNetwork = interfaces.length === 0 && networks.length === 0 && devices["autoattachPodInterface"] !== false;
   const added = {
-    ...(left.length === 0 ? {} : { disks: [...disks, ...left.map(({ name }) => ({ name }))] }),
-    ...(isBare ? { interfaces: [{ name: "default", masquerade: {} }] } : {}),
+    ...(unattached.length === 0 ? {} : { disks: [...disks, ...unattached.map(({ name }) => ({ name }))] }),
+    ...(needsDefaultNetwork ? { interfaces: [{ name: "default", masquerade: {} }] } : {}),
   };
   return Object.keys(added).length === 0
     ? spec
     : mergeJson(spec, {
         domain: { devices: added },
-        ...(isBare ? { networks: [{ name: "default", pod: {} }] } : {}),
+        ...(needsDefaultNetwork ? { networks: [{ name: "default", pod: {} }] } : {}),
       });
 }

@@ -1,14 +1,14 @@
 /** Schemas for live protection (protecting a running VirtualMachine without a restart) in GuestPairs and ProtectedVMs. */
 import { z } from "zod";
-import { STAY_REASONS } from "../lib/stay-reasons.ts";
-import { counter, measure, oneOf, shortName, struct, text, time, wholeNumber } from "./fields.ts";
+import { MIGRATION_ABORT_REASONS } from "../lib/migration-abort-reasons.ts";
+import { counter, measure, oneOf, shortName, struct, text, time, integerInRange } from "./fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
 /** QEMU's own default for the pause of a live migration. */
 export const MAX_PAUSE_MS_DEFAULT = 300;
 export const MAX_PAUSE_MS_MAX = 60_000;
 
-const maxPauseMs = wholeNumber(10, MAX_PAUSE_MS_MAX)
+const maxPauseMs = integerInRange(10, MAX_PAUSE_MS_MAX)
   .default(MAX_PAUSE_MS_DEFAULT)
   .describe(
     "The maximum time in milliseconds for sending the remaining memory while the VM is paused for the " +
@@ -35,7 +35,7 @@ export const sideLiveProtection = struct({
   phase: oneOf(["Waiting", "Disks", "Memory", "Switch", "Moved", "Stayed"]).describe(
     "The phase of the migration. It ends with Moved or Stayed.",
   ),
-  reason: oneOf(STAY_REASONS).optional().describe("Why the VM stayed in its original VMI."),
+  reason: oneOf(MIGRATION_ABORT_REASONS).optional().describe("Why the VM stayed in its original VMI."),
   message: text(1_024).optional().describe("What the migration is waiting for, or why it failed."),
   machine: text(RUNNING_MACHINE_TEXT_MAX)
     .optional()
@@ -78,7 +78,7 @@ const REFUSAL_REASONS = [
 ] as const;
 
 /** docs/troubleshooting/conditions.md says what to do about each; a test compares them. */
-export const LIVE_PROTECTION_REASONS = [...STAY_REASONS, ...REFUSAL_REASONS] as const;
+export const LIVE_PROTECTION_REASONS = [...MIGRATION_ABORT_REASONS, ...REFUSAL_REASONS] as const;
 export type LiveProtectionReason = (typeof LIVE_PROTECTION_REASONS)[number];
 
 export const liveProtectionStatus = struct({

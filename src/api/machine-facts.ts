@@ -35,7 +35,7 @@ function rule(values: string, children: Readonly<Record<string, FactRule>> = {})
   };
 }
 
-const knownBy = (identity: string, base: FactRule): FactRule => ({ ...base, identity: identity.split(" ") });
+const identifiedBy = (identity: string, base: FactRule): FactRule => ({ ...base, identity: identity.split(" ") });
 const shared = (base: FactRule): FactRule => ({ ...base, presence: "shared" });
 const backed = (base: FactRule): FactRule => ({ ...base, presence: "backed" });
 const each = (names: string, same: FactRule): Record<string, FactRule> =>
@@ -50,8 +50,8 @@ const CPU = rule("@mode @match @check @migratable", {
   topology: rule("@sockets @dies @clusters @cores @threads"),
   cache: rule("@level @mode"),
   maxphysaddr: rule("@mode @bits @limit"),
-  feature: knownBy("@name", rule("@policy @name")),
-  numa: rule("", { cell: knownBy("@id", rule("@id @cpus @memory @unit")) }),
+  feature: identifiedBy("@name", rule("@policy @name")),
+  numa: rule("", { cell: identifiedBy("@id", rule("@id @cpus @memory @unit")) }),
 });
 
 const FEATURES = rule("", {
@@ -103,19 +103,19 @@ const CONTROLLER = device("@type @index @model @ports @vectors", {
 const driver = shared(rule(VIRTIO));
 
 const DEVICES = rule("", {
-  disk: backed(knownBy("alias/@name @device target/@bus", DISK)),
-  interface: backed(knownBy("alias/@name", INTERFACE)),
-  controller: knownBy("@type @index", CONTROLLER),
+  disk: backed(identifiedBy("alias/@name @device target/@bus", DISK)),
+  interface: backed(identifiedBy("alias/@name", INTERFACE)),
+  controller: identifiedBy("@type @index", CONTROLLER),
   serial: backed(device("")),
-  channel: backed(knownBy("target/@name", device("", { target: shared(rule("@type @name")) }))),
+  channel: backed(identifiedBy("target/@name", device("", { target: shared(rule("@type @name")) }))),
   redirdev: backed(device("@bus")),
   rng: backed(device("@model", { driver })),
-  input: knownBy("@type @bus", device("@type @bus @model", { driver })),
+  input: identifiedBy("@type @bus", device("@type @bus @model", { driver })),
   video: device("", { model: rule("@type @ram @vram @vram64 @vgamem @heads @primary @edid"), driver }),
   memballoon: device("@model @autodeflate @freePageReporting", { driver }),
-  watchdog: knownBy("@model", device("@model @action")),
+  watchdog: identifiedBy("@model", device("@model @action")),
   sound: device("@model", { codec: rule("@type") }),
-  panic: knownBy("@model", device("@model")),
+  panic: identifiedBy("@model", device("@model")),
   hub: device("@type"),
 });
 
@@ -128,10 +128,10 @@ export const DOMAIN_FACTS = rule("", {
   memory: SIZE,
   maxMemory: rule("@slots @unit #text"),
   vcpu: rule("@current #text"),
-  vcpus: rule("", { vcpu: knownBy("@id", rule("@id @enabled @hotpluggable @order")) }),
+  vcpus: rule("", { vcpu: identifiedBy("@id", rule("@id @enabled @hotpluggable @order")) }),
   cpu: CPU,
   features: shared(FEATURES),
-  clock: shared(rule("", { timer: knownBy("@name", rule("@name @present @tickpolicy @track @frequency @mode")) })),
+  clock: shared(rule("", { timer: identifiedBy("@name", rule("@name @present @tickpolicy @track @frequency @mode")) })),
   devices: shared(DEVICES),
 });
 

@@ -5,8 +5,8 @@
  * another host.
  */
 import { z } from "zod";
-import { listByKey, objectName, sequence, shortName, struct, text, wholeNumber } from "./fields.ts";
-import { noticeLabels } from "./notice-labels.ts";
+import { listByKey, objectName, sequence, shortName, struct, text, integerInRange } from "./fields.ts";
+import { notificationLabels } from "./notification-labels.ts";
 import { withRule } from "./structural.ts";
 
 export const PROBES_MAX = 8;
@@ -14,7 +14,7 @@ export const DEPENDENCIES_MAX = 8;
 export const PROBE_KINDS = ["tcp", "tls", "http", "https", "postgres", "redis"] as const;
 export type ProbeKind = (typeof PROBE_KINDS)[number];
 
-const port = wholeNumber(1, 65_535);
+const port = integerInRange(1, 65_535);
 
 const hostName = (): z.ZodString =>
   text(253, "a host name").regex(/^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$/, "a host name such as shop.example");
@@ -41,7 +41,7 @@ const httpRequest = {
     .regex(/^\/[!-~]*$/, "a path that begins with / and has other than ASCII letters, digits and signs percent-encoded")
     .default("/")
     .describe("The path of a GET request, with its query. Redirects are not followed."),
-  expectStatus: wholeNumber(100, 599).optional().describe("The expected status code. Default: any from 200 to 399."),
+  expectStatus: integerInRange(100, 599).optional().describe("The expected status code. Default: any from 200 to 399."),
 };
 
 const anyProbe = struct({
@@ -74,8 +74,8 @@ const anyProbe = struct({
     .default(false)
     .describe("Whether each request opens a connection, as some clients do. Otherwise the connection is kept open."),
   objective: struct({
-    latencyMs: wholeNumber(1, 10_000).describe("The target response time, in milliseconds."),
-    percent: wholeNumber(50, 100).default(99).describe("The percentage of requests that must meet the target."),
+    latencyMs: integerInRange(1, 10_000).describe("The target response time, in milliseconds."),
+    percent: integerInRange(50, 100).default(99).describe("The percentage of requests that must meet the target."),
   })
     .optional()
     .describe(
@@ -123,7 +123,7 @@ export const monitoring = struct({
   })
     .optional()
     .describe("How the prober reaches the VM."),
-  notify: noticeLabels
+  notify: notificationLabels
     .optional()
     .describe(
       "Labels for the watchdog's notifications about this VM, by which Alertmanager chooses receivers: team: payments.",

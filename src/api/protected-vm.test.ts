@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "@jest/globals";
 import { parse } from "yaml";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/validators.ts";
 import { protectedVmRows } from "../../test/fixtures/api/protected-vm-rows.ts";
 import { buildProtectedVm, buildTemplate, type ResourceObject } from "../../test/fixtures/cluster/resources.ts";
 import { parseAssignments } from "../agent/api/assignment-file.ts";
@@ -9,14 +9,14 @@ import { decideDetectionMs } from "./fault-tolerance.ts";
 import { parseProtectedVm, protectedVmResource } from "./protected-vm.ts";
 
 describe("zod and the CRD accept", () => {
-  test.each(protectedVmRows.taken)("$when", ({ object }) => {
+  test.each(protectedVmRows.accepted)("$when", ({ object }) => {
     expectAccepted(protectedVmResource, parseProtectedVm, object);
   });
 });
 
 describe("zod and the CRD refuse", () => {
-  test.each(protectedVmRows.refused)("$when", ({ spec, status, path, says }) => {
-    expectRefused(protectedVmResource, parseProtectedVm, buildProtectedVm(spec, status), { path, says });
+  test.each(protectedVmRows.refused)("$when", ({ spec, status, path, message }) => {
+    expectRefused(protectedVmResource, parseProtectedVm, buildProtectedVm(spec, status), { path, message });
   });
 });
 

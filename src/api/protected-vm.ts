@@ -28,7 +28,7 @@ import {
   text,
   textMap,
   time,
-  wholeNumber,
+  integerInRange,
 } from "./fields.ts";
 import { guestState, ownQuorum } from "./guest-pair.ts";
 import { guestTemplate } from "./guest-template.ts";
@@ -119,7 +119,7 @@ const failover = struct({
       "What happens after the loss of a replica. Automatic: a new replica is created as soon as the placement has a node for it. " +
         "Manual: the VM runs unprotected until this field is Automatic.",
     ),
-  isolateAfterFaults: wholeNumber(2, 16)
+  isolateAfterFaults: integerInRange(2, 16)
     .default(3)
     .describe(
       "The number of faults within an hour at which a component is isolated: it is not used for a new replica of " +
@@ -135,13 +135,13 @@ const failover = struct({
 }).describe("Failure detection and recovery settings.");
 
 const start = struct({
-  order: wholeNumber(0, 1_000)
+  order: integerInRange(0, 1_000)
     .default(0)
     .describe(
       "The order in which VMs of the namespace boot after both of their nodes lost power: lower numbers first, equal " +
         "numbers together.",
     ),
-  waitSeconds: wholeNumber(0, 3_600)
+  waitSeconds: integerInRange(0, 3_600)
     .default(300)
     .describe(
       "The longest time in seconds that the VM waits for VMs with a lower order. A VM counts as started when " +
@@ -222,7 +222,7 @@ const link = struct({
 /** Maximum number of history entries. One failover takes about three. */
 export const HISTORY_LENGTH_MAX = 32;
 
-const turn = struct({
+const historyEntry = struct({
   at: time().describe("When it began."),
   primary: shortName().optional().describe("The node that ran the VM from then on; absent if none did."),
   standby: shortName().optional().describe("The node of the standby; absent if there was none."),
@@ -311,7 +311,7 @@ const status = struct({
   })
     .optional()
     .describe("The last failover."),
-  history: sequence(turn, { max: HISTORY_LENGTH_MAX })
+  history: sequence(historyEntry, { max: HISTORY_LENGTH_MAX })
     .optional()
     .describe("The history of the VM's nodes and protection state, the latest change first."),
   group: struct({

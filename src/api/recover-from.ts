@@ -5,7 +5,7 @@
  * ProtectedVM's name, which is then protected like any adopted VM and outlives the ProtectedVM.
  */
 import { counter, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
-import { returnStatus } from "./recovery-return.ts";
+import { failbackStatus } from "./failback.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { parseDateTime } from "../lib/past-time.ts";
 
@@ -13,11 +13,11 @@ import { parseDateTime } from "../lib/past-time.ts";
  * ProtectedVM annotation: the user who requests a takeover or failback, for the vault's records. The API server rejects
  * any other name (the chart's policies/recovery-starts.yaml). The operator removes it once the vault is notified.
  */
-export const RECOVERY_ASKED_BY_ANNOTATION = "twinrun.dev/recovery-asked-by";
+export const RECOVERY_REQUESTER_ANNOTATION = "twinrun.dev/recovery-asked-by";
 
 /** Latest, the number of a point, or a time. */
 const AT_PATTERN = /^(Latest|[1-9]\d{0,8}|\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d([.]\d{1,9})?)?(Z|[-+]\d\d:\d\d))$/;
-export const AT_SAYS =
+export const AT_HINT =
   'Latest, a time such as "2026-01-31T08:30:00Z", or the number of a point as a text, such as "17"';
 
 /** The pattern alone accepts days that do not exist. The schema stays that lenient, so that stored objects remain valid. */
@@ -31,8 +31,8 @@ const request = struct({
   uid: text(253)
     .optional()
     .describe("The uid by which the vault knows the VM; required if the vault has several of that name."),
-  at: text(64, AT_SAYS)
-    .regex(AT_PATTERN, AT_SAYS)
+  at: text(64, AT_HINT)
+    .regex(AT_PATTERN, AT_HINT)
     .default("Latest")
     .describe(
       "Which recovery point: Latest, a time (the last point before it), or the number of a point. Latest skips points " +
@@ -110,10 +110,10 @@ export const recoveryStatus = struct({
   })
     .optional()
     .describe("The result of the test."),
-  return: returnStatus.optional(),
+  return: failbackStatus.optional(),
 }).describe("The recovery point from which the VM is created, and the progress of the recovery.");
 
-type Sourced = {
+type WithVmSource = {
   readonly metadata: { readonly name: string };
   readonly spec?:
     | {
@@ -124,5 +124,5 @@ type Sourced = {
 };
 
 /** The VirtualMachine that a ProtectedVM protects; undefined where it protects none. */
-export const machineNameOf = ({ metadata, spec }: Sourced): string | undefined =>
+export const machineNameOf = ({ metadata, spec }: WithVmSource): string | undefined =>
   spec?.recoverFrom?.use === "Takeover" ? metadata.name : spec?.virtualMachineRef?.name;

@@ -13,4 +13,4 @@ export const CREDENTIAL_ENTRIES = ["tls.crt", "tls.key", "ca.crt"] as const;
 export type CredentialEntry = (typeof CREDENTIAL_ENTRIES)[number];
 
 /** An entry of the Secret, and the file of the same name. No policy has the separator in its name. */
-export const nameCredential = (policy: string, entry: CredentialEntry): string => `${policy}_${entry}`;
+export const credentialFileName = (policy: string, entry: CredentialEntry): string => `${policy}_${entry}`;

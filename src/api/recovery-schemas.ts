@@ -1,14 +1,14 @@
 /**
  * Disaster recovery schemas: the DRPolicy's settings, the agents' configuration, and the status. They mirror the types
- * of recovery-order.ts; the compiler compares them where agents convert between the two.
+ * of recovery-spec.ts; the compiler compares them where agents convert between the two.
  */
 import { z } from "zod";
-import { counter, measure, oneOf, sequence, shortName, struct, text, time, wholeNumber } from "./fields.ts";
+import { counter, measure, oneOf, sequence, shortName, struct, text, time, integerInRange } from "./fields.ts";
 import { withRule } from "./structural.ts";
 import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
 
 /** Reasons for a missing recovery point. All but the last come from the courier. */
-export const RECOVERY_TROUBLES = [
+export const RECOVERY_ERROR_REASONS = [
   ...(["VaultUnreachable", "LinkTooSlow", "VaultFull", "Superseded", "Refused", "DiskReadFailed"] as const),
   /** The node has no space for more unsent writes, so blocks are copied from the guest's disks instead. */
   "LogFull",
@@ -17,13 +17,13 @@ export const RECOVERY_TROUBLES = [
 /** The most recovery points that a status lists. */
 export const LISTED_POINTS_MAX = 64;
 /** The most characters of a vault's or a courier's message that a status repeats. */
-export const RECOVERY_SENTENCE_MAX = 1_024;
+export const RECOVERY_MESSAGE_LENGTH_MAX = 1_024;
 /** The most characters of the VirtualMachine that is sent along with the points. */
-export const KEPT_MACHINE_LENGTH_MAX = 128 * 1_024;
+export const VM_MANIFEST_LENGTH_MAX = 128 * 1_024;
 
-export const recoveryObjectiveSeconds = wholeNumber(5, 86_400);
+export const rpoSecondsSchema = integerInRange(5, 86_400);
 
-const rate = wholeNumber(1, 1_000_000);
+const rate = integerInRange(1, 1_000_000);
 const timeOfDay = text(5, "HH:MM").regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, "a time from 00:00 to 23:59, as HH:MM");
 
 const hours = withRule(
@@ -48,22 +48,22 @@ const recoveryBandwidth = withRule(
 ).describe("The bandwidth limit to the vault, shared by all VMs of a node. Default: no limit.");
 
 export const recoveryMemory = struct({
-  everyMinutes: wholeNumber(1, 1_440).describe("How often a recovery point includes the VM's memory, in minutes."),
+  everyMinutes: integerInRange(1, 1_440).describe("How often a recovery point includes the VM's memory, in minutes."),
 }).describe(
   "Recovery points from which a VM resumes instead of booting. Only FaultTolerant VMs have them, and only while " +
     "their standby is in sync. Default: no memory.",
 );
 
 const recoveryTests = struct({
-  everyDays: wholeNumber(1, 365).describe("The days from one test of a VM to the next."),
+  everyDays: integerInRange(1, 365).describe("The days from one test of a VM to the next."),
 }).describe(
   "Asks the vault to boot a point of each VM more often than its own schedule says. A vault whose scheduled tests are " +
     "turned off runs none.",
 );
 
 const machine = struct({
-  processors: wholeNumber(1, 65_536).describe("The number of vCPUs."),
-  memoryMiB: wholeNumber(1, 2_147_483_647).describe("The memory size."),
+  processors: integerInRange(1, 65_536).describe("The number of vCPUs."),
+  memoryMiB: integerInRange(1, 2_147_483_647).describe("The memory size."),
   firmware: oneOf(["BIOS", "UEFI"]).describe("The firmware type."),
   chipset: oneOf(["pc", "q35"]).describe("The QEMU machine type."),
   disks: sequence(
@@ -97,7 +97,7 @@ const timeZone = withRule(
 );
 
 /**
- * The settings that pass as a whole from a DRPolicy through the GuestPair to the RecoveryOrder. That type is not inferred from this
+ * The settings that pass as a whole from a DRPolicy through the GuestPair to the RecoverySpec. That type is not inferred from this
  * schema, because engines and couriers must not depend on zod.
  */
 export const recoverySettings = struct({
@@ -129,14 +129,14 @@ type RecoverySettings = z.output<typeof recoverySettings>;
 export const pickRecoverySettings = (spec: RecoverySettings): RecoverySettings =>
   Object.fromEntries(Object.entries(spec).filter(([key]) => key in recoverySettings.shape)) as RecoverySettings;
 
-/** The part of a GuestPair's spec that agents make a RecoveryOrder of. */
+/** The part of a GuestPair's spec that agents make a RecoverySpec of. */
 export const pairRecovery = struct({
   policy: shortName().describe("The DRPolicy. The credentials for the vault have its name in the agent's files."),
   vault: struct({
     host: text(253).describe("The host name or IP address."),
-    port: wholeNumber(1, 65_535).describe("The TCP port."),
+    port: integerInRange(1, 65_535).describe("The TCP port."),
   }).describe("Where the vault listens."),
-  objectiveSeconds: recoveryObjectiveSeconds.describe("The RPO, in seconds."),
+  objectiveSeconds: rpoSecondsSchema.describe("The RPO, in seconds."),
   bandwidth: recoverySettings.shape.bandwidth,
   // Unlike a DRPolicy, a GuestPair does not validate the time zone and has no default for the consistency.
   timeZone: text(64).optional().describe("The time zone of bandwidth.hours, from the DRPolicy."),
@@ -154,7 +154,7 @@ export const pairRecovery = struct({
     uid: text(63).describe("The VM's ID at the vault. It stays the same if protection ends and starts again."),
     name: text(317).describe("The display name, as NAMESPACE/NAME."),
     machine,
-    manifest: text(KEPT_MACHINE_LENGTH_MAX)
+    manifest: text(VM_MANIFEST_LENGTH_MAX)
       .optional()
       .describe("The VirtualMachine as JSON, without anything secret. Absent if it is too long."),
   }).describe("The VM's identity and hardware."),
@@ -165,11 +165,11 @@ const testResult = struct({
   passed: z.boolean("true or false").describe("Whether the test passed."),
   message: z
     .string("a text")
-    .max(RECOVERY_SENTENCE_MAX, `a text of at most ${RECOVERY_SENTENCE_MAX} characters`)
+    .max(RECOVERY_MESSAGE_LENGTH_MAX, `a text of at most ${RECOVERY_MESSAGE_LENGTH_MAX} characters`)
     .describe("Details of the result."),
 });
 
-const vaultOutlook = {
+const vaultHealthFields = {
   lastTest: testResult.optional().describe("The vault's last test of a point of the VM; absent before the first one."),
   fullInDays: counter()
     .optional()
@@ -198,14 +198,14 @@ const point = struct({
 
 const notFrozen = struct({
   at: time().describe("When the recovery point was created."),
-  message: text(RECOVERY_SENTENCE_MAX).describe("A human-readable reason."),
+  message: text(RECOVERY_MESSAGE_LENGTH_MAX).describe("A human-readable reason."),
 }).describe(
   "Why the last recovery point that was to show frozen file systems does not. Absent if it does, and with consistency Crash.",
 );
 
 const notTogether = struct({
   at: time().describe("When the recovery point was created."),
-  message: text(RECOVERY_SENTENCE_MAX).describe("A human-readable reason."),
+  message: text(RECOVERY_MESSAGE_LENGTH_MAX).describe("A human-readable reason."),
 }).describe(
   "Why the last recovery point does not show the same moment as those of the other VMs in the failover group. Absent if " +
     "it does, and without a group.",
@@ -226,17 +226,17 @@ export const courierStatus = struct({
   ageSeconds: counter().optional().describe("The age of the newest point when the agent wrote this."),
   backlogBytes: counter().describe("The number of bytes not yet sent to the vault."),
   trouble: struct({
-    reason: oneOf(RECOVERY_TROUBLES).describe("The machine-readable cause."),
+    reason: oneOf(RECOVERY_ERROR_REASONS).describe("The machine-readable cause."),
     message: z
       .string("a text")
-      .max(RECOVERY_SENTENCE_MAX, `a text of at most ${RECOVERY_SENTENCE_MAX} characters`)
+      .max(RECOVERY_MESSAGE_LENGTH_MAX, `a text of at most ${RECOVERY_MESSAGE_LENGTH_MAX} characters`)
       .describe("A human-readable explanation."),
   })
     .optional()
     .describe("Why there is no newer point."),
   notFrozen: notFrozen.optional(),
   notTogether: notTogether.optional(),
-  ...vaultOutlook,
+  ...vaultHealthFields,
   neededMiBPerSecond: measure().optional().describe("The WAN bandwidth needed to meet the RPO."),
   points: points.describe("Up to 64 points, the newest first, as the vault listed them last."),
 }).describe("The DR sender that sends recovery points of the VM from this node; absent where none runs.");
@@ -250,14 +250,14 @@ export const disasterRecovery = struct({
 /**
  * Limit for a {@link disasterRecoveryStatus}. Beyond it, the oldest violations are dropped and counting starts after them.
  */
-export const LAPSES_MAX = 32;
+export const RPO_VIOLATIONS_MAX = 32;
 
-const lapse = struct({
+const rpoViolation = struct({
   from: time().describe("When the period began."),
   until: time().optional().describe("When it ended; absent while it lasts."),
   reason: text(64).describe("The reason that the condition RecoveryPointFresh had, or NotObserved: no operator ran."),
 });
-export type Lapse = z.output<typeof lapse>;
+export type RpoViolation = z.output<typeof rpoViolation>;
 
 export const disasterRecoveryStatus = struct({
   policy: shortName().describe("The DRPolicy."),
@@ -269,7 +269,7 @@ export const disasterRecoveryStatus = struct({
   backlogBytes: counter().optional().describe("The number of bytes not yet sent to the vault."),
   notFrozen: notFrozen.optional(),
   notTogether: notTogether.optional(),
-  ...vaultOutlook,
+  ...vaultHealthFields,
   points: points
     .optional()
     .describe("The points, the newest first. Of more than 64, the newest 32 and a sample of the older ones."),
@@ -278,7 +278,7 @@ export const disasterRecoveryStatus = struct({
     .describe(
       "The start of the RPO history: the first recovery point, or the end of the violations that were dropped.",
     ),
-  lapses: sequence(lapse, { max: LAPSES_MAX })
+  lapses: sequence(rpoViolation, { max: RPO_VIOLATIONS_MAX })
     .optional()
     .describe(
       "RPO violations: periods in which the latest point was too old or its age unknown, the latest first. " +

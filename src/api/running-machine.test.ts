@@ -32,8 +32,8 @@ describe("the description", () => {
     ["no machine type", running.replace(" machine='pc-q35-9.2'", ""), "os/type/@machine"],
     ["a value with an option", running.replace("EPYC", "EPYC,pmu=on"), "cpu/model/#text"],
     ["too many devices", withDevices("<hub type='usb'/>".repeat(3_000)), "32768"],
-  ])("of %s is refused", (_, xml, says) => {
-    expect(() => describeRunningMachine(xml)).toThrow(failureWith("MachineNotDescribable", says));
+  ])("of %s is refused", (_, xml, message) => {
+    expect(() => describeRunningMachine(xml)).toThrow(failureWith("MachineNotDescribable", message));
   });
 });
 
@@ -50,6 +50,6 @@ test.each([
   ["a number", text.replace('"EPYC"', "1"), []],
   ["a child that is no list", text.replace('"acpi":[{}]', '"acpi":{}'), "features/acpi"],
   ["a child that is null", text.replace('"acpi":[{}]', '"acpi":[null]'), ["features/acpi", "JSON"]],
-])("a text with %s is refused", (_, given, says) => {
-  expect(() => parseRunningMachine(given)).toThrow(failureWith("DescriptionInvalid", says));
+])("a text with %s is refused", (_, given, message) => {
+  expect(() => parseRunningMachine(given)).toThrow(failureWith("DescriptionInvalid", message));
 });

@@ -78,8 +78,8 @@ export function parseRunningMachine(text: string): RunningMachine {
   const value = tooLong === undefined ? decodeJson(text) : undefined;
   const problem = tooLong ?? findMachineProblem(value);
   if (problem !== undefined) {
-    const says = `the description of the running machine is not valid: ${problem}; only Twinrun's agent should write it`;
-    throw new RunningMachineFailure({ code: "DescriptionInvalid" }, says);
+    const message = `the description of the running machine is not valid: ${problem}; only Twinrun's agent should write it`;
+    throw new RunningMachineFailure({ code: "DescriptionInvalid" }, message);
   }
   const facts = value as MachineFacts;
   const cpuFeatures = listFacts(listFacts(facts, "cpu")[0], "feature")
@@ -162,5 +162,5 @@ function listProblems(value: unknown, rule: FactRule, path: string): readonly st
 /** A tenant's text goes into messages, which have limits of their own. */
 const shorten = (text: string): string => text.slice(0, 40).replaceAll(/[^\w@#:.-]/g, "?");
 
-const notDescribable = (says: string): RunningMachineFailure =>
-  new RunningMachineFailure({ code: "MachineNotDescribable" }, says);
+const notDescribable = (message: string): RunningMachineFailure =>
+  new RunningMachineFailure({ code: "MachineNotDescribable" }, message);

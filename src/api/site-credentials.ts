@@ -12,11 +12,11 @@ export const SITE_NAME = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
 export const SITE_NAME_RULE = 'lower-case letters, digits and "-"';
 
 /** Default name of the Secret at the other site. */
-export const CARRIED_SECRET_NAME = "twinrun-vault";
+export const EXPORTED_SECRET_NAME = "twinrun-vault";
 
 /** Messages for a Secret that is still empty, and for one that stays empty. */
-export const CREDENTIALS_WAIT = "waiting for the operator to issue the certificate, which takes up to a minute";
-export const CREDENTIALS_STAY_EMPTY = "the operator issues it only where the chart installs a vault: set vault.enabled";
+export const CREDENTIALS_PENDING_MESSAGE = "waiting for the operator to issue the certificate, which takes up to a minute";
+export const CREDENTIALS_TIMEOUT_HINT = "the operator issues it only where the chart installs a vault: set vault.enabled";
 
 /** Instructions that accompany the manifest. */
 export const listCredentialsAdvice = (site: string): readonly string[] => [

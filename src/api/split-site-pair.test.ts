@@ -1,18 +1,18 @@
 import { describe, expect, test } from "@jest/globals";
-import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/judge.ts";
+import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/validators.ts";
 import { buildSplitSitePair } from "../../test/fixtures/cluster/resources.ts";
 import { splitSitePairRows } from "../../test/fixtures/api/split-site-pair-rows.ts";
 import { parseSplitSitePair, splitSitePairResource } from "./split-site-pair.ts";
 
 describe("zod and the CRD accept", () => {
-  test.each(splitSitePairRows.taken)("$when", ({ object }) => {
+  test.each(splitSitePairRows.accepted)("$when", ({ object }) => {
     expectAccepted(splitSitePairResource, parseSplitSitePair, object);
   });
 });
 
 describe("zod and the CRD refuse", () => {
-  test.each(splitSitePairRows.refused)("$when", ({ spec, status, path, says }) => {
-    expectRefused(splitSitePairResource, parseSplitSitePair, buildSplitSitePair(spec, status), { path, says });
+  test.each(splitSitePairRows.refused)("$when", ({ spec, status, path, message }) => {
+    expectRefused(splitSitePairResource, parseSplitSitePair, buildSplitSitePair(spec, status), { path, message });
   });
 });
 

@@ -16,7 +16,7 @@ import {
   struct,
   text,
   textMap,
-  wholeNumber,
+  integerInRange,
 } from "./fields.ts";
 import { withRule } from "./structural.ts";
 
@@ -74,7 +74,7 @@ const quorum = struct({
 const spec = struct({
   sites,
   quorum: quorum.optional(),
-  maxRoundTripMs: wholeNumber(1, 1_000)
+  maxRoundTripMs: integerInRange(1, 1_000)
     .default(10)
     .describe(
       "The longest round trip between the sites, in milliseconds. Every acknowledgement takes one round trip, so it " +

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "@jest/globals";
 import { z } from "zod";
 import { failureWith, type Names, textWith } from "../../test/fixtures/messages.ts";
-import { listByKey, sequence, struct, text, textMap, time, wholeNumber } from "./fields.ts";
+import { listByKey, sequence, struct, text, textMap, time, integerInRange } from "./fields.ts";
 import { encodeStructural, openObject, withRule, withTransitionRule } from "./structural.ts";
 
 test("limits, defaults, descriptions and requirements are converted", () => {
   const schema = struct({
-    cores: wholeNumber(1, 8).default(2).describe("Processors."),
+    cores: integerInRange(1, 8).default(2).describe("Processors."),
     since: time(),
     labels: textMap(4, 63).optional(),
   });
@@ -32,7 +32,7 @@ test("an open object preserves unknown fields and validates named ones", () => {
 });
 
 test("a default of {} is expanded, because the API server applies rules to it as is", () => {
-  const inner = struct({ size: wholeNumber(1, 9).default(3), name: text(9).optional() });
+  const inner = struct({ size: integerInRange(1, 9).default(3), name: text(9).optional() });
   const schema = struct({
     outer: struct({ inner: inner.prefault({}), list: sequence(inner, { max: 2 }) })
       .partial()
@@ -47,7 +47,7 @@ test("a default of {} is expanded, because the API server applies rules to it as
 });
 
 test("a rule is enforced by zod and by CEL; rules add up and survive defaults and descriptions", () => {
-  const range = struct({ low: wholeNumber(0, 9), high: wholeNumber(0, 9) });
+  const range = struct({ low: integerInRange(0, 9), high: integerInRange(0, 9) });
   const inOrder = {
     rule: "self.low <= self.high",
     message: "must not be greater than high",
@@ -81,23 +81,23 @@ test("lists declare their merge strategy", () => {
 });
 
 describe("a schema that the API server would reject or silently prune fails with its path", () => {
-  test.each<{ when: string; schema: z.ZodType; says: Names }>([
-    { when: "a text has no greatest length", schema: z.string(), says: "/list/items" },
-    { when: "a union", schema: z.union([z.int(), z.boolean()]), says: "/list/items" },
-    { when: "a nullable field", schema: wholeNumber(0, 1).nullable(), says: "/list/items" },
-    { when: "anything goes", schema: z.unknown(), says: "/list/items" },
-    { when: "two patterns", schema: text(9).regex(/a/).regex(/b/), says: "/list/items" },
-    { when: "look-ahead", schema: text(9).regex(/^(?!a)/), says: "/list/items" },
-    { when: "an unbounded map", schema: z.record(z.string(), text(9)), says: "/list/items" },
-    { when: "a list without a type", schema: z.array(text(9)).max(2), says: "/list/items" },
+  test.each<{ when: string; schema: z.ZodType; message: Names }>([
+    { when: "a text has no greatest length", schema: z.string(), message: "/list/items" },
+    { when: "a union", schema: z.union([z.int(), z.boolean()]), message: "/list/items" },
+    { when: "a nullable field", schema: integerInRange(0, 1).nullable(), message: "/list/items" },
+    { when: "anything goes", schema: z.unknown(), message: "/list/items" },
+    { when: "two patterns", schema: text(9).regex(/a/).regex(/b/), message: "/list/items" },
+    { when: "look-ahead", schema: text(9).regex(/^(?!a)/), message: "/list/items" },
+    { when: "an unbounded map", schema: z.record(z.string(), text(9)), message: "/list/items" },
+    { when: "a list without a type", schema: z.array(text(9)).max(2), message: "/list/items" },
     {
       when: "a struct with a catch-all",
       schema: z.object({ a: text(9) }).catchall(text(9)),
-      says: "/list/items",
+      message: "/list/items",
     },
-  ])("$when", ({ schema, says }) => {
+  ])("$when", ({ schema, message }) => {
     expect(() => encodeStructural(struct({ list: sequence(schema, { max: 3 }) }))).toThrow(
-      failureWith("AssertionFailed", says),
+      failureWith("AssertionFailed", message),
     );
   });
 

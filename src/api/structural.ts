@@ -49,8 +49,8 @@ export function encodeStructural(schema: z.ZodType): SchemaNode {
       rewrite(jsonSchema);
     },
   });
-  const structural = withWholeDefaults(root);
-  assertLaws(structural, "");
+  const structural = expandDefaults(root);
+  assertInvariants(structural, "");
   return structural;
 }
 
@@ -58,22 +58,22 @@ export function encodeStructural(schema: z.ZodType): SchemaNode {
  * Expands a default of `{}`. The API server applies nested defaults only when an object is written; at installation it
  * checks the default against the CEL rules as is, and a rule about a missing field fails.
  */
-function withWholeDefaults(node: SchemaNode): SchemaNode {
+function expandDefaults(node: SchemaNode): SchemaNode {
   const properties = mapValues(
     node["properties"] as Readonly<Record<string, SchemaNode>> | undefined,
-    withWholeDefaults,
+    expandDefaults,
   );
-  const items = node["items"] === undefined ? undefined : withWholeDefaults(node["items"] as SchemaNode);
+  const items = node["items"] === undefined ? undefined : expandDefaults(node["items"] as SchemaNode);
   return {
     ...node,
     ...(node["properties"] === undefined ? {} : { properties }),
     ...(items === undefined ? {} : { items }),
-    ...(node["default"] === undefined ? {} : { default: fillIn(properties, node["default"]) }),
+    ...(node["default"] === undefined ? {} : { default: applyDefaults(properties, node["default"]) }),
   };
 }
 
 /** The properties' defaults are already expanded. */
-function fillIn(properties: Readonly<Record<string, SchemaNode>>, value: unknown): unknown {
+function applyDefaults(properties: Readonly<Record<string, SchemaNode>>, value: unknown): unknown {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     return value;
   }
@@ -103,7 +103,7 @@ function rewrite(node: Record<string, unknown>): void {
   }
 }
 
-type Law = { readonly says: string; readonly isBroken: (node: SchemaNode) => boolean };
+type Invariant = { readonly message: string; readonly isBroken: (node: SchemaNode) => boolean };
 
 const KEYWORDS = new Set([
   "type",
@@ -133,43 +133,43 @@ const KEYWORDS = new Set([
 
 const isOpen = (node: SchemaNode): boolean => node["x-kubernetes-preserve-unknown-fields"] === true;
 const isText = (node: SchemaNode): boolean => node["type"] === "string";
-const hasOpenEnd = (node: SchemaNode): boolean => node["enum"] === undefined && node["format"] === undefined;
+const isFreeForm = (node: SchemaNode): boolean => node["enum"] === undefined && node["format"] === undefined;
 
-const LAWS: readonly Law[] = [
+const INVARIANTS: readonly Invariant[] = [
   {
-    says: "has a keyword that Kubernetes refuses or that nothing here needed before",
+    message: "has a keyword that Kubernetes refuses or that nothing here needed before",
     isBroken: (node) => Object.keys(node).some((keyword) => !KEYWORDS.has(keyword)),
   },
-  { says: "needs a type", isBroken: (node) => node["type"] === undefined },
+  { message: "needs a type", isBroken: (node) => node["type"] === undefined },
   {
-    says: "is a struct and a map at once",
+    message: "is a struct and a map at once",
     isBroken: (node) => node["properties"] !== undefined && node["additionalProperties"] !== undefined,
   },
   {
-    says: "needs a maximum length: the API server estimates the cost of CEL rules by it",
+    message: "needs a maximum length: the API server estimates the cost of CEL rules by it",
     isBroken: (node) =>
-      (isText(node) && hasOpenEnd(node) && node["maxLength"] === undefined) ||
+      (isText(node) && isFreeForm(node) && node["maxLength"] === undefined) ||
       (node["type"] === "array" && node["maxItems"] === undefined) ||
       (node["additionalProperties"] !== undefined && node["maxProperties"] === undefined),
   },
-  { says: "needs a list type", isBroken: (node) => node["type"] === "array" && !("x-kubernetes-list-type" in node) },
+  { message: "needs a list type", isBroken: (node) => node["type"] === "array" && !("x-kubernetes-list-type" in node) },
   {
-    says: "has a pattern with look-around, which RE2 does not have",
+    message: "has a pattern with look-around, which RE2 does not have",
     isBroken: (node) => typeof node["pattern"] === "string" && /\(\?<?[=!]/.test(node["pattern"]),
   },
 ];
 
-function assertLaws(node: SchemaNode, path: string): void {
-  for (const { says, isBroken } of LAWS) {
-    assert(!isBroken(node), `${path === "" ? "/" : path}: ${says}`);
+function assertInvariants(node: SchemaNode, path: string): void {
+  for (const { message, isBroken } of INVARIANTS) {
+    assert(!isBroken(node), `${path === "" ? "/" : path}: ${message}`);
   }
   for (const [name, child] of Object.entries((node["properties"] ?? {}) as Record<string, SchemaNode>)) {
-    assertLaws(child, `${path}/${name}`);
+    assertInvariants(child, `${path}/${name}`);
   }
   for (const keyword of ["items", "additionalProperties"]) {
     const child = node[keyword] as SchemaNode | undefined;
     if (child !== undefined) {
-      assertLaws(child, `${path}/${keyword}`);
+      assertInvariants(child, `${path}/${keyword}`);
     }
   }
 }

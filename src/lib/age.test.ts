@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { writeAge, writeAgeOf } from "./age.ts";
+import { formatAge, formatAgeOf } from "./age.ts";
 
 const [second, minute, hour, day] = [1_000, 60_000, 3_600_000, 86_400_000];
 
@@ -22,10 +22,10 @@ describe("an age is written as kubectl writes it", () => {
     { ms: 730 * day + 3 * day, age: "2y3d" },
     { ms: 9 * 365 * day, age: "9y" },
   ])("$ms ms: $age", ({ ms, age }) => {
-    expect(writeAge(ms)).toBe(age);
+    expect(formatAge(ms)).toBe(age);
   });
 
   test("a missing timestamp is unknown", () => {
-    expect(writeAgeOf(undefined, 0)).toBe("<unknown>");
+    expect(formatAgeOf(undefined, 0)).toBe("<unknown>");
   });
 });

@@ -31,17 +31,17 @@ const SCALES: readonly Scale[] = [
 ];
 
 /** `119s`, `5m12s`, `47h`, `3d4h`, as in kubectl's AGE column. A slightly negative age (clock skew) becomes 0s. */
-export function writeAge(durationMs: number): string {
+export function formatAge(durationMs: number): string {
   if (Number.isNaN(durationMs) || durationMs < -2 * SECOND_MS) {
     return "<invalid>";
   }
   const { unitMs, unit, rest } = SCALES.find(({ belowMs }) => durationMs < belowMs) ?? { unitMs: DAY_MS, unit: "d" };
-  const whole = Math.floor(Math.max(durationMs, 0) / unitMs);
-  const left = rest === undefined ? 0 : Math.floor((durationMs % unitMs) / rest.unitMs);
-  return rest === undefined || left === 0 ? `${whole}${unit}` : `${whole}${unit}${left}${rest.unit}`;
+  const count = Math.floor(Math.max(durationMs, 0) / unitMs);
+  const remainder = rest === undefined ? 0 : Math.floor((durationMs % unitMs) / rest.unitMs);
+  return rest === undefined || remainder === 0 ? `${count}${unit}` : `${count}${unit}${remainder}${rest.unit}`;
 }
 
 /** The age of a moment such as metadata.creationTimestamp. */
-export function writeAgeOf(time: string | undefined, nowMs: number): string {
-  return time === undefined ? "<unknown>" : writeAge(nowMs - Date.parse(time));
+export function formatAgeOf(time: string | undefined, nowMs: number): string {
+  return time === undefined ? "<unknown>" : formatAge(nowMs - Date.parse(time));
 }

@@ -5,9 +5,9 @@ export class AssertionFailed extends Error {
 }
 
 /** Throws {@link AssertionFailed} unless `condition` holds. */
-export function assert(condition: boolean, says: string): asserts condition {
+export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) {
-    throw new AssertionFailed(says);
+    throw new AssertionFailed(message);
   }
 }
 
@@ -17,9 +17,9 @@ export function unreachable(value: never): never {
 }
 
 /** Asserts that the value is neither null nor undefined, and returns it. */
-export function present<T>(value: T | undefined | null, says: string): T {
+export function present<T>(value: T | undefined | null, message: string): T {
   if (value === undefined || value === null) {
-    throw new AssertionFailed(says);
+    throw new AssertionFailed(message);
   }
   return value;
 }

@@ -24,7 +24,7 @@ export const listExpiring = (certificates: readonly CertificateExpiry[], nowMs: 
     EXPIRING_MAX,
   );
 
-export const describeExpiries = (certificates: readonly CertificateExpiry[], nowMs: number): string =>
+export const formatExpiries = (certificates: readonly CertificateExpiry[], nowMs: number): string =>
   certificates
     .map(
       ({ name, expiresAtMs }) =>
@@ -51,7 +51,7 @@ export function findExpiryCondition(
       type: "CertificateExpiring",
       status: "True",
       reason: first.expiresAtMs <= nowMs ? "Expired" : "ExpiresSoon",
-      message: `certificate ${describeExpiries(expiring, nowMs)}: ${CERTIFICATE_REMEDY}`,
+      message: `certificate ${formatExpiries(expiring, nowMs)}: ${CERTIFICATE_REMEDY}`,
     }
   );
 }

@@ -10,4 +10,4 @@ export class CliFailure extends Failure<{ readonly code: CliFailureCode }> {
   }
 }
 
-export const usageWrong = (message: string): CliFailure => new CliFailure("UsageWrong", message);
+export const usageError = (message: string): CliFailure => new CliFailure("UsageWrong", message);

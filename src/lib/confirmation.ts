@@ -1,6 +1,6 @@
 /** Confirmation prompts for the command line and the console. */
 
-export type Question = {
+export type ConfirmationPrompt = {
   /** The consequences. Shown before the prompt, and also if the prompt is skipped. */
   readonly explains: readonly string[];
   readonly asks: string;

@@ -74,16 +74,16 @@ export function isSameJson(one: unknown, other: unknown): boolean {
   return one === other;
 }
 
-/** Checks that `whole` contains `part`. Objects may have extra fields, but lists must have the same length. */
-export function hasJson(whole: unknown, part: unknown): boolean {
-  if (isJson(part)) {
+/** Checks that `superset` contains `subset`. Objects may have extra fields, but lists must have the same length. */
+export function hasJson(superset: unknown, subset: unknown): boolean {
+  if (isJson(subset)) {
     return (
-      isJson(whole) && Object.entries(part).every(([name, value]) => value === undefined || hasJson(whole[name], value))
+      isJson(superset) && Object.entries(subset).every(([name, value]) => value === undefined || hasJson(superset[name], value))
     );
   }
-  if (Array.isArray(part)) {
-    const items: readonly unknown[] = part;
-    return Array.isArray(whole) && whole.length === items.length && items.every((item, at) => hasJson(whole[at], item));
+  if (Array.isArray(subset)) {
+    const items: readonly unknown[] = subset;
+    return Array.isArray(superset) && superset.length === items.length && items.every((item, at) => hasJson(superset[at], item));
   }
-  return whole === part;
+  return superset === subset;
 }

@@ -26,7 +26,7 @@ export function parseJsonText(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(DECODER.decode(bytes));
   } catch (error) {
-    throw bad("message", "is not JSON", error);
+    throw badMessage("message", "is not JSON", error);
   }
 }
 
@@ -47,7 +47,7 @@ type ParsedVariants<Variants> = {
 
 export const aNumber: Parse<number> = (value, path) => {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
-    throw bad(path, "is not an integer from 0 to 2^53 - 1");
+    throw badMessage(path, "is not an integer from 0 to 2^53 - 1");
   }
   return value;
 };
@@ -57,7 +57,7 @@ export const aText = aTextOf(CHARACTERS_MAX);
 export function aTextOf(charactersMax: number): Parse<string> {
   return (value, path) => {
     if (typeof value !== "string" || value.length > charactersMax) {
-      throw bad(path, `is not a string of up to ${charactersMax} characters`);
+      throw badMessage(path, `is not a string of up to ${charactersMax} characters`);
     }
     return value;
   };
@@ -75,7 +75,7 @@ export function refined<Value>(parse: Parse<Value>, isValid: (value: Value) => b
   return (value, path) => {
     const parsed = parse(value, path);
     if (!isValid(parsed)) {
-      throw bad(path, problem);
+      throw badMessage(path, problem);
     }
     return parsed;
   };
@@ -83,7 +83,7 @@ export function refined<Value>(parse: Parse<Value>, isValid: (value: Value) => b
 
 export const aBoolean: Parse<boolean> = (value, path) => {
   if (typeof value !== "boolean") {
-    throw bad(path, "is neither true nor false");
+    throw badMessage(path, "is neither true nor false");
   }
   return value;
 };
@@ -92,10 +92,10 @@ export function orNull<Value>(parse: Parse<Value>): Parse<Value | null> {
   return (value, path) => (value === null ? null : parse(value, path));
 }
 
-export function aWord<const Words extends readonly string[]>(...words: Words): Parse<Words[number]> {
+export function anEnum<const Words extends readonly string[]>(...words: Words): Parse<Words[number]> {
   return (value, path) => {
     if (typeof value !== "string" || !words.includes(value)) {
-      throw bad(path, `is none of ${words.join(", ")}`);
+      throw badMessage(path, `is none of ${words.join(", ")}`);
     }
     return value;
   };
@@ -104,7 +104,7 @@ export function aWord<const Words extends readonly string[]>(...words: Words): P
 export function aList<Member>(parse: Parse<Member>, membersMax = MEMBERS_MAX): Parse<readonly Member[]> {
   return (value, path) => {
     if (!Array.isArray(value) || value.length > membersMax) {
-      throw bad(path, `is not a list of up to ${membersMax} members`);
+      throw badMessage(path, `is not a list of up to ${membersMax} members`);
     }
     return value.map((member, index) => parse(member, `${path}[${index}]`));
   };
@@ -135,13 +135,13 @@ function objectParser(fieldParsers: FieldParsers, isStrict: boolean): Parse<obje
         continue;
       }
       if (isStrict && !Object.hasOwn(fields, key)) {
-        throw bad(`${path}.${key}`, "is missing");
+        throw badMessage(`${path}.${key}`, "is missing");
       }
       parsed[key] = parse(fields[key], `${path}.${key}`);
     }
     const unknown = isStrict ? Object.keys(fields).find((key) => !Object.hasOwn(fieldParsers, key)) : undefined;
     if (unknown !== undefined) {
-      throw bad(`${path}.${unknown.slice(0, 64)}`, "is unknown");
+      throw badMessage(`${path}.${unknown.slice(0, 64)}`, "is unknown");
     }
     return parsed;
   };
@@ -150,16 +150,16 @@ function objectParser(fieldParsers: FieldParsers, isStrict: boolean): Parse<obje
 /** A union of objects, discriminated by `tag`. Each key of `variants` is a tag, and its value has the other fields. */
 export function aVariant<Variants extends Readonly<Record<string, FieldParsers>>>(
   variants: Variants,
-  makeParser: (fields: FieldParsers) => Parse<object> = anObject,
+  createParser: (fields: FieldParsers) => Parse<object> = anObject,
 ): Parse<ParsedVariants<Variants>> {
   const parsers = new Map<unknown, Parse<object>>();
   for (const [tag, fieldParsers] of Object.entries(variants)) {
-    parsers.set(tag, makeParser({ tag: aText, ...fieldParsers }));
+    parsers.set(tag, createParser({ tag: aText, ...fieldParsers }));
   }
   return (value, path) => {
     const parse = parsers.get(parseFields(value, path)["tag"]);
     if (parse === undefined) {
-      throw bad(`${path}.tag`, `is none of ${[...parsers.keys()].join(", ")}`);
+      throw badMessage(`${path}.tag`, `is none of ${[...parsers.keys()].join(", ")}`);
     }
     return parse(value, path) as ParsedVariants<Variants>;
   };
@@ -172,12 +172,12 @@ export const aLenientVariant = <Variants extends Readonly<Record<string, FieldPa
 
 export function parseFields(value: unknown, path: string): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw bad(path, "is not an object");
+    throw badMessage(path, "is not an object");
   }
   return value as Readonly<Record<string, unknown>>;
 }
 
-function bad(field: string, problem: string, cause?: unknown): MessageFailure {
-  const says = `the peer sent a message whose ${field} ${problem}: this is a bug, please report it`;
-  return new MessageFailure({ code: "BadMessage", field, problem }, says, { cause });
+function badMessage(field: string, problem: string, cause?: unknown): MessageFailure {
+  const message = `the peer sent a message whose ${field} ${problem}: this is a bug, please report it`;
+  return new MessageFailure({ code: "BadMessage", field, problem }, message, { cause });
 }

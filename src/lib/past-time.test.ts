@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { listUpTo, parsePastTime, writeLocalTime } from "./past-time.ts";
+import { listUpTo, parsePastTime, formatLocalTime } from "./past-time.ts";
 
 const now = new Date("2026-03-02T10:30:00").getTime(); // Local time.
 
@@ -10,7 +10,7 @@ test.each([
   ["2026-02-28T23:59:01", "2026-02-28 23:59:01"],
   ["1h30m", "2026-03-02 09:00:00"],
 ])("%s is %s", (text, time) => {
-  expect(writeLocalTime(parsePastTime(text, now) ?? NaN)).toBe(time);
+  expect(formatLocalTime(parsePastTime(text, now) ?? NaN)).toBe(time);
 });
 
 test("a zone counts", () => {
@@ -30,6 +30,6 @@ test.each(["2025-11-31 12:00", "2025-02-29T12:00:00Z", "2025-04-31T00:30+02:00"]
 
 test("every listed time selects its own item: within one second, after a clock was set back, and while it is ahead", () => {
   const items = [-9_600, -2_100, -2_600, -5_600, 60_400].map((ms) => ({ at: new Date(now + ms).toISOString() }));
-  const selected = items.flatMap(({ at }) => listUpTo(items, parsePastTime(writeLocalTime(at, items), now) ?? NaN));
+  const selected = items.flatMap(({ at }) => listUpTo(items, parsePastTime(formatLocalTime(at, items), now) ?? NaN));
   expect(selected).toEqual(items);
 });

@@ -19,10 +19,10 @@ export function parsePastTime(text: string, nowMs: number): number | undefined {
   if (/^\d\d?:/.test(text)) {
     const time = text.replace(/^\d:/, "0$&");
     const day = new Date(nowMs);
-    if (time.slice(0, 8) > writeWallClock(nowMs).slice(11)) {
+    if (time.slice(0, 8) > formatWallClock(nowMs).slice(11)) {
       day.setDate(day.getDate() - 1);
     }
-    return parseDateTime(`${writeWallClock(day.getTime()).slice(0, 10)} ${time}`);
+    return parseDateTime(`${formatWallClock(day.getTime()).slice(0, 10)} ${time}`);
   }
   // Listed times have seconds, and come from the clock of another host, which may be ahead.
   const toleranceMs = /[T ]\d\d:\d\d:\d\d/.test(text) ? DAY_MS : 0;
@@ -42,7 +42,7 @@ export function parseDateTime(text: string): number | undefined {
   }
   const exists =
     zone === undefined
-      ? writeWallClock(ms).startsWith(`${day} ${minute}`) && !isRepeated(ms)
+      ? formatWallClock(ms).startsWith(`${day} ${minute}`) && !isRepeated(ms)
       : new Date(`${day}T00:00Z`).toISOString().startsWith(day);
   const restMs = second !== undefined && fraction === undefined ? 999 : 0;
   return exists ? ms + restMs : undefined;
@@ -64,25 +64,25 @@ export function listUpTo<Item extends Timed>(items: readonly Item[], atMs: numbe
  * `2026-01-31 14:05:00`, local time. The UTC offset follows if daylight saving time repeats that hour, and the milliseconds if
  * several of `listed` share the second.
  */
-export function writeLocalTime(time: string | number, listed: readonly Timed[] = []): string {
+export function formatLocalTime(time: string | number, listed: readonly Timed[] = []): string {
   const date = new Date(time);
   const isShared = listed.filter(({ at }) => secondOf(at) === secondOf(time)).length > 1;
   const fraction = isShared ? date.toISOString().slice(-5, -1) : "";
   const minutes = Math.abs(date.getTimezoneOffset());
-  const zone = `${date.getTimezoneOffset() > 0 ? "-" : "+"}${two(Math.floor(minutes / 60))}:${two(minutes % 60)}`;
-  return `${writeWallClock(date.getTime())}${fraction}${isRepeated(date.getTime()) ? zone : ""}`;
+  const zone = `${date.getTimezoneOffset() > 0 ? "-" : "+"}${padTwo(Math.floor(minutes / 60))}:${padTwo(minutes % 60)}`;
+  return `${formatWallClock(date.getTime())}${fraction}${isRepeated(date.getTime()) ? zone : ""}`;
 }
 
 const secondOf = (time: string | number): number => Math.floor(new Date(time).getTime() / 1_000);
-const two = (value: number): string => String(value).padStart(2, "0");
+const padTwo = (value: number): string => String(value).padStart(2, "0");
 
-function writeWallClock(ms: number): string {
+function formatWallClock(ms: number): string {
   const date = new Date(ms);
-  const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
-  return `${day} ${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
+  const day = `${date.getFullYear()}-${padTwo(date.getMonth() + 1)}-${padTwo(date.getDate())}`;
+  return `${day} ${padTwo(date.getHours())}:${padTwo(date.getMinutes())}:${padTwo(date.getSeconds())}`;
 }
 
 function isRepeated(ms: number): boolean {
   const shiftMs = (new Date(ms + DAY_MS).getTimezoneOffset() - new Date(ms - DAY_MS).getTimezoneOffset()) * MINUTE_MS;
-  return shiftMs > 0 && [ms - shiftMs, ms + shiftMs].some((other) => writeWallClock(other) === writeWallClock(ms));
+  return shiftMs > 0 && [ms - shiftMs, ms + shiftMs].some((other) => formatWallClock(other) === formatWallClock(ms));
 }

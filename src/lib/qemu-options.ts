@@ -2,8 +2,8 @@
 
 export type QemuValues = Readonly<Record<string, string>>;
 
-/** `first` is the implied key of a leading value that has none. Malformed JSON yields no values. */
-export function parseQemuValues(text: string, first: string): QemuValues {
+/** `impliedKey` is the implied key of a leading value that has none. Malformed JSON yields no values. */
+export function parseQemuValues(text: string, impliedKey: string): QemuValues {
   if (text.startsWith("{")) {
     try {
       const fields = Object.entries(JSON.parse(text) as Readonly<Record<string, unknown>>);
@@ -17,7 +17,7 @@ export function parseQemuValues(text: string, first: string): QemuValues {
   const pairs = parts.map((part, index) => {
     const at = part.indexOf("=");
     const [key, value] =
-      at < 0 ? [index === 0 ? first : part, index === 0 ? part : "on"] : [part.slice(0, at), part.slice(at + 1)];
+      at < 0 ? [index === 0 ? impliedKey : part, index === 0 ? part : "on"] : [part.slice(0, at), part.slice(at + 1)];
     return [key, value.replaceAll("\0", ",")] as const;
   });
   return Object.fromEntries(pairs);

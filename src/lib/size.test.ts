@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { writeSize } from "./size.ts";
+import { formatSize } from "./size.ts";
 
 test.each([
   [0, "0 bytes"],
@@ -8,5 +8,5 @@ test.each([
   [200 * 2 ** 30, "200 GiB"],
   [5 * 2 ** 42, "20 TiB"],
 ])("%i bytes are %s", (bytes, text) => {
-  expect(writeSize(bytes)).toBe(text);
+  expect(formatSize(bytes)).toBe(text);
 });

@@ -6,7 +6,7 @@ const UNITS = [
 ] as const;
 
 /** `4.2 GiB`, `12 KiB`, `512 bytes`. */
-export function writeSize(bytes: number): string {
+export function formatSize(bytes: number): string {
   const unit = UNITS.find((each) => bytes >= each.bytes);
   return unit === undefined ? `${bytes} bytes` : `${Number((bytes / unit.bytes).toPrecision(3))} ${unit.name}`;
 }

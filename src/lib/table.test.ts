@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
-import { colourPaint, decidePaint, plainPaint } from "./colors.ts";
-import { type Column, measureTable, oneLine, writeTable } from "./table.ts";
+import { colorPalette, choosePalette, plainPalette } from "./colors.ts";
+import { type Column, measureTable, oneLine, formatTable } from "./table.ts";
 
 type Row = { readonly name: string; readonly state: string };
 const columns: readonly Column<Row>[] = [
@@ -13,12 +13,12 @@ test("columns are aligned, without trailing spaces", () => {
     { name: "a", state: "up" },
     { name: "longer", state: "" },
   ];
-  expect(writeTable(columns, rows)).toEqual(["NAME     STATE", "a        up", "longer"]);
+  expect(formatTable(columns, rows)).toEqual(["NAME     STATE", "a        up", "longer"]);
 });
 
 test("colours do not count for widths", () => {
   const rows = [{ name: "a", state: "up" }];
-  expect(writeTable(columns, rows, { paint: colourPaint })).toEqual([
+  expect(formatTable(columns, rows, { paint: colorPalette })).toEqual([
     "\u001b[1mNAME\u001b[0m   \u001b[1mSTATE\u001b[0m",
     "a      \u001b[32mup\u001b[0m",
   ]);
@@ -26,7 +26,7 @@ test("colours do not count for widths", () => {
 
 test("later rows keep the earlier widths", () => {
   const widths = measureTable(columns, [{ name: "longer", state: "up" }]);
-  expect(writeTable(columns, [{ name: "b", state: "up" }], { headless: true, widths })).toEqual(["b        up"]);
+  expect(formatTable(columns, [{ name: "b", state: "up" }], { noHeaders: true, widths })).toEqual(["b        up"]);
 });
 
 test("line breaks and terminal escapes are removed from cells", () => {
@@ -34,10 +34,10 @@ test("line breaks and terminal escapes are removed from cells", () => {
 });
 
 test.each([
-  { when: "a terminal", isTerminal: true, environment: {}, paint: colourPaint },
-  { when: "a pipe", isTerminal: false, environment: {}, paint: plainPaint },
-  { when: "NO_COLOR", isTerminal: true, environment: { NO_COLOR: "1" }, paint: plainPaint },
-  { when: "a dumb terminal", isTerminal: true, environment: { TERM: "dumb" }, paint: plainPaint },
+  { when: "a terminal", isTerminal: true, environment: {}, paint: colorPalette },
+  { when: "a pipe", isTerminal: false, environment: {}, paint: plainPalette },
+  { when: "NO_COLOR", isTerminal: true, environment: { NO_COLOR: "1" }, paint: plainPalette },
+  { when: "a dumb terminal", isTerminal: true, environment: { TERM: "dumb" }, paint: plainPalette },
 ])("colours on $when", ({ isTerminal, environment, paint }) => {
-  expect(decidePaint(isTerminal, environment)).toBe(paint);
+  expect(choosePalette(isTerminal, environment)).toBe(paint);
 });

@@ -1,16 +1,16 @@
 /** kubectl-style tables: upper-case headers, and columns as wide as their widest cell, three spaces apart. */
-import { type Paint, plainPaint } from "./colors.ts";
+import { type Palette, plainPalette } from "./colors.ts";
 
 export type Column<Row> = {
   readonly head: string;
   readonly cell: (row: Row) => string;
   /** The cell's color, if colors are enabled. */
-  readonly paint?: (row: Row) => keyof Paint | undefined;
+  readonly paint?: (row: Row) => keyof Palette | undefined;
 };
 
 export type TableStyle = {
-  readonly paint?: Paint;
-  readonly headless?: boolean;
+  readonly paint?: Palette;
+  readonly noHeaders?: boolean;
   /** Widths from an earlier part of the same table, so that later rows stay aligned. */
   readonly widths?: readonly number[];
 };
@@ -18,26 +18,26 @@ export type TableStyle = {
 const GAP = "   ";
 
 /** Returns lines without trailing spaces; none if there is nothing to show. */
-export function writeTable<Row>(
+export function formatTable<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
   style: TableStyle = {},
 ): readonly string[] {
-  const { paint = plainPaint } = style;
+  const { paint = plainPalette } = style;
   const widths = measureTable(columns, rows, style.widths);
   const body = rows.map((row) =>
-    writeLine(
-      columns.map((column) => ({ text: oneLine(column.cell(row)), colour: column.paint?.(row) })),
+    formatLine(
+      columns.map((column) => ({ text: oneLine(column.cell(row)), color: column.paint?.(row) })),
       widths,
       paint,
     ),
   );
-  const heads = writeLine(
-    columns.map(({ head }) => ({ text: head, colour: "strong" as const })),
+  const headers = formatLine(
+    columns.map(({ head }) => ({ text: head, color: "strong" as const })),
     widths,
     paint,
   );
-  return style.headless === true ? body : [heads, ...body];
+  return style.noHeaders === true ? body : [headers, ...body];
 }
 
 /** The width of each column: its widest cell or its previous width, whichever is greater. */
@@ -51,14 +51,14 @@ export function measureTable<Row>(
   );
 }
 
-type Cell = { readonly text: string; readonly colour: keyof Paint | undefined };
+type Cell = { readonly text: string; readonly color: keyof Palette | undefined };
 
-function writeLine(cells: readonly Cell[], widths: readonly number[], paint: Paint): string {
+function formatLine(cells: readonly Cell[], widths: readonly number[], paint: Palette): string {
   const last = cells.findLastIndex(({ text }) => text !== "");
   return cells
     .slice(0, last + 1)
-    .map(({ text, colour }, index) => {
-      const painted = colour === undefined ? text : paint[colour](text);
+    .map(({ text, color }, index) => {
+      const painted = color === undefined ? text : paint[color](text);
       return index === last ? painted : painted + " ".repeat((widths[index] ?? 0) - text.length);
     })
     .join(GAP);

@@ -30,8 +30,8 @@ describe("reading", () => {
     ["<!DOCTYPE a [<!ENTITY b 'c'>]><a/>", "XmlMalformed/Declaration"],
     ["<a><!-- </a>", ["XmlMalformed/Unterminated", "<!-- without -->"]],
     ["<a>1 < 2</a>", "XmlMalformed/BadTagStart"],
-  ])("%s is refused", (text, says) => {
-    expect(() => parseXml(text)).toThrow(failureWith(says));
+  ])("%s is refused", (text, message) => {
+    expect(() => parseXml(text)).toThrow(failureWith(message));
     expect(() => parseXml(text)).toThrow(XmlFailure);
   });
 
@@ -40,7 +40,7 @@ describe("reading", () => {
   });
 
   test("garbage throws only XmlFailure", () => {
-    const piece = fc.constantFrom(
+    const fragment = fc.constantFrom(
       "<",
       ">",
       "/",
@@ -58,9 +58,9 @@ describe("reading", () => {
       "<a b='c'/>",
     );
     fc.assert(
-      fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => {
+      fc.property(fc.array(fragment, { maxLength: 30 }), (fragments) => {
         try {
-          parseXml(pieces.join(""));
+          parseXml(fragments.join(""));
         } catch (error) {
           expect(error).toBeInstanceOf(XmlFailure);
         }

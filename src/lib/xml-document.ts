@@ -32,10 +32,10 @@ export type XmlElement = {
 };
 
 export class XmlFailure extends Failure<{ readonly code: "XmlMalformed"; readonly offset: number }> {
-  static at(text: string, offset: number, says: string): XmlFailure {
+  static at(text: string, offset: number, message: string): XmlFailure {
     const lines = text.slice(0, offset).split("\n");
-    const place = `line ${lines.length}, column ${(lines.at(-1)?.length ?? 0) + 1}`;
-    return new XmlFailure({ code: "XmlMalformed", offset }, `not well-formed XML at ${place}: ${says}`);
+    const position = `line ${lines.length}, column ${(lines.at(-1)?.length ?? 0) + 1}`;
+    return new XmlFailure({ code: "XmlMalformed", offset }, `not well-formed XML at ${position}: ${message}`);
   }
 }
 
@@ -88,9 +88,9 @@ class XmlReader {
   }
 
   #readText(): void {
-    const said = this.#match(TEXT)?.[0] ?? "";
-    if (this.#open.length === 0 && said.trim() !== "") {
-      this.#at -= said.trimStart().length;
+    const content = this.#match(TEXT)?.[0] ?? "";
+    if (this.#open.length === 0 && content.trim() !== "") {
+      this.#at -= content.trimStart().length;
       this.#fail("TextOutsideRoot", "text outside the root element");
     }
   }
@@ -133,13 +133,13 @@ class XmlReader {
   #readAttributes(): readonly XmlAttribute[] {
     const attributes: XmlAttribute[] = [];
     for (let found = this.#match(ATTRIBUTE); found !== undefined; found = this.#match(ATTRIBUTE)) {
-      const [whole, name = "", quoted = ""] = found;
+      const [fullMatch, name = "", quoted = ""] = found;
       const end = this.#at;
       if (attributes.some((earlier) => earlier.name === name)) {
         this.#fail("DuplicateAttribute", `the attribute ${name} is given twice`);
       }
       const value = this.#decode(quoted.slice(1, -1));
-      attributes.push({ name, value, start: end - whole.trimStart().length, end });
+      attributes.push({ name, value, start: end - fullMatch.trimStart().length, end });
     }
     return attributes;
   }
@@ -157,11 +157,11 @@ class XmlReader {
   }
 
   #decode(value: string): string {
-    return value.replaceAll(/&([^;]*);?/g, (whole, reference: string) => {
+    return value.replaceAll(/&([^;]*);?/g, (fullMatch, reference: string) => {
       const decoded = decodeReference(reference);
-      return whole.endsWith(";") && decoded !== undefined
+      return fullMatch.endsWith(";") && decoded !== undefined
         ? decoded
-        : this.#fail("BadReference", `${whole} is not a known reference`);
+        : this.#fail("BadReference", `${fullMatch} is not a known reference`);
     });
   }
 
@@ -172,8 +172,8 @@ class XmlReader {
     return found;
   }
 
-  #fail(subcode: string, says: string): never {
-    throw XmlFailure.at(this.#text, this.#at, says).withSubcode(subcode);
+  #fail(subcode: string, message: string): never {
+    throw XmlFailure.at(this.#text, this.#at, message).withSubcode(subcode);
   }
 }
 
@@ -192,8 +192,8 @@ export function readXmlText(text: string, { openEnd, closeStart, children }: Xml
   const opaque = /<!--[^]*?-->|<[?][^]*?[?]>|<!\[CDATA\[([^]*?)\]\]>|&([^;<&]*);/g;
   return text
     .slice(openEnd, closeStart)
-    .replaceAll(opaque, (whole, data: string | undefined, reference: string | undefined) =>
-      reference === undefined ? (data ?? "") : (decodeReference(reference) ?? whole),
+    .replaceAll(opaque, (fullMatch, data: string | undefined, reference: string | undefined) =>
+      reference === undefined ? (data ?? "") : (decodeReference(reference) ?? fullMatch),
     );
 }
 

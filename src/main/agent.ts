@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parse } from "yaml";
 import { Agent, type AgentOptions } from "../agent/agent.ts";
-import { takeTurn } from "../agent/agent-lock.ts";
+import { acquireAgentLock } from "../agent/agent-lock.ts";
 import { FileAssignmentSource } from "../agent/assignments/file-assignment-source.ts";
 import { LocalLauncher } from "../agent/launch/local-launcher.ts";
 import { ensureNodeCertificate } from "../cluster/certificates/node-certificate.ts";
@@ -86,12 +86,12 @@ function parseEndpoint(given: string): unknown {
 }
 
 /** Platform-specific parts: the source of assignments, the QEMU launcher and the transition listener. */
-type Surroundings = Pick<AgentOptions, "source" | "launcher" | "onTransition"> & {
+type Platform = Pick<AgentOptions, "source" | "launcher" | "onTransition"> & {
   /** Called with the agent before the agent starts. */
   readonly attach: (agent: Agent) => void;
 };
 
-function openLocal(config: AgentConfig, runDirectory: string, log: ProcessLog): Surroundings {
+function openLocal(config: AgentConfig, runDirectory: string, log: ProcessLog): Platform {
   const { node, assignments, shim } = config;
   return {
     source: new FileAssignmentSource({ path: resolve(assignments), node, runDirectory, log }),
@@ -105,7 +105,7 @@ function openCluster({ kubernetes = { namespace: "" } }: AgentConfig): Cluster {
   return kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(kubeconfig, context);
 }
 
-function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessLog, flags: Flags): Surroundings {
+function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessLog, flags: Flags): Platform {
   const { node, stateDirectory = runDirectory } = config;
   const { namespace = "" } = config.kubernetes ?? {};
   const cluster = openCluster(config);
@@ -120,10 +120,10 @@ function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessL
       findPod: (pid) => findPodOf(pid, config.podLogsDirectory),
     }),
     onTransition: (guest, transition) => {
-      pairs.noteTransition(guest, transition);
+      pairs.recordTransition(guest, transition);
     },
     attach: (agent) => {
-      followQuorum(config, cluster, { agent, runDirectory, log });
+      watchQuorumEndpoints(config, cluster, { agent, runDirectory, log });
       pairs.attach(agent);
       agent.onGuestChanged = (guest): void => {
         pairs.guestChanged(guest);
@@ -133,7 +133,7 @@ function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessL
 }
 
 /** Watches the Service's endpoints, and adds the replicas outside the cluster. */
-function followQuorum(
+function watchQuorumEndpoints(
   { kubernetes, quorum, quorumService, stateDirectory }: AgentConfig,
   cluster: Cluster,
   { agent, runDirectory, log }: { readonly agent: Agent; readonly runDirectory: string; readonly log: ProcessLog },
@@ -153,7 +153,7 @@ function followQuorum(
   endpoints.start();
 }
 
-const LOOK_FOR_CERTIFICATE_MS = 500;
+const CERTIFICATE_POLL_MS = 500;
 
 /** The TLS files of the configuration, or the node's own certificate, which is requested from the operator. */
 async function provideTls(config: AgentConfig, log: ProcessLog): Promise<TlsFiles> {
@@ -168,7 +168,7 @@ async function provideTls(config: AgentConfig, log: ProcessLog): Promise<TlsFile
   if (config.assignments === KUBERNETES && missing().length > 0) {
     log.info({ missing: missing() }, "waiting for this node's certificate");
     while (missing().length > 0) {
-      await sleep(LOOK_FOR_CERTIFICATE_MS);
+      await sleep(CERTIFICATE_POLL_MS);
     }
   }
   return files;
@@ -187,14 +187,14 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
     cacheDirectory: config.cacheDirectory ?? join(runDirectory, ".cache"),
     logLevel: config.logLevel,
   };
-  const turn = await takeTurn({ runDirectory, program, isSuccessor: flags.successor === true, log });
-  const limit = flags["started-link"] === undefined ? undefined : limitStart(log);
+  const lock = await acquireAgentLock({ runDirectory, program, isSuccessor: flags.successor === true, log });
+  const startupTimer = flags["started-link"] === undefined ? undefined : startStartupTimer(log);
   const tls = await provideTls(config, log);
   const credentials = await TlsCredentials.open(tls);
   const open = config.assignments === KUBERNETES ? openKubernetes : openLocal;
-  const { attach, ...surroundings } = open(config, runDirectory, log, flags);
+  const { attach, ...platform } = open(config, runDirectory, log, flags);
   const agent = new Agent({
-    ...surroundings,
+    ...platform,
     settings: {
       node,
       runDirectory,
@@ -203,7 +203,7 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
       tls,
       traceDirectory: config.traceDirectory === undefined ? undefined : resolve(config.traceDirectory),
     },
-    turn,
+    lock,
     courierPath: fileURLToPath(new URL("courier.ts", import.meta.url)),
     migration: {
       migratorPath: fileURLToPath(new URL("migrator.ts", import.meta.url)),
@@ -226,25 +226,25 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
   });
   attach(agent);
   await agent.start();
-  clearTimeout(limit);
+  clearTimeout(startupTimer);
   return agent;
 }
 
-const START_MS_MAX = 180_000;
+const STARTUP_TIMEOUT_MS = 180_000;
 
 /**
  * A probe of --started-link cannot distinguish a hung start from waiting for the previous agent, so the agent enforces
  * the timeout.
  */
-function limitStart(log: ProcessLog): NodeJS.Timeout {
+function startStartupTimer(log: ProcessLog): NodeJS.Timeout {
   return setTimeout(() => {
     log.error(
-      { limitMs: START_MS_MAX },
+      { limitMs: STARTUP_TIMEOUT_MS },
       "the agent did not start in time and is exiting; the lines above show what it was waiting for",
     );
     log.flush();
     process.exit(1);
-  }, START_MS_MAX);
+  }, STARTUP_TIMEOUT_MS);
 }
 
 /**
@@ -264,9 +264,9 @@ function readShim(path: string | undefined, log: ProcessLog): string | undefined
   }
 }
 
-function refuse(error: unknown): never {
-  const says = messageOf(error);
-  process.stderr.write(`twinrun agent: ${says}\n`);
+function exitWithConfigError(error: unknown): never {
+  const message = messageOf(error);
+  process.stderr.write(`twinrun agent: ${message}\n`);
   process.exit(2);
 }
 
@@ -308,7 +308,7 @@ try {
   await main();
 } catch (error) {
   if (error instanceof Failure || isConfigurationError(error)) {
-    refuse(error);
+    exitWithConfigError(error);
   }
   throw error;
 }

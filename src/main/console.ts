@@ -23,7 +23,7 @@ import { formatProgramUsage } from "../lib/usage-text.ts";
 import { parseFlags, parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 import { CONSOLE_PROGRAM } from "../ui/console/console-flags.ts";
 
-const LOOK_EVERY_MS = 60_000;
+const CERTIFICATE_POLL_MS = 60_000;
 
 function readConfig(path = ""): ConsoleConfig {
   try {
@@ -43,7 +43,7 @@ const readTls = ({ tls }: ConsoleConfig): ConsoleTls => ({
 });
 
 /** Uses the IP address, because the cluster's DNS may have run on the node that just failed. */
-function findOwnServer(cluster: string): URL {
+function findInClusterServer(cluster: string): URL {
   const { KUBERNETES_SERVICE_HOST: host = "", KUBERNETES_SERVICE_PORT: port = "443" } = process.env;
   if (host === "") {
     throw new Error(
@@ -62,12 +62,12 @@ async function openProvider({ oidc, address }: ConsoleConfig, log: ProcessLog): 
   const readSecret = path === undefined ? undefined : (): string => readFileSync(path, "utf8").trim();
   readSecret?.(); // Fail now rather than at the first sign-in if the file is missing.
   const ca = caPath === undefined ? undefined : readFileSync(caPath);
-  const returnAddress = address + SIGNED_IN_PATH;
+  const redirectUri = address + SIGNED_IN_PATH;
   return new (await import("../ui/console/identity-provider.ts")).IdentityProvider({
     ...client,
     readSecret,
     ca,
-    returnAddress,
+    redirectUri,
     log,
   });
 }
@@ -76,11 +76,11 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
   let tls = readTls(config);
   const clusters = config.clusters.map(({ server, caPath, ...cluster }) => ({
     ...cluster,
-    server: server === undefined ? findOwnServer(cluster.name) : new URL(server),
+    server: server === undefined ? findInClusterServer(cluster.name) : new URL(server),
     ca: readFileSync(caPath),
   }));
   const { address, systemNamespace } = config;
-  const visitors = new TokenAuthenticator({
+  const authenticator = new TokenAuthenticator({
     clusters,
     systemNamespace,
     readKey: () => deriveSessionKey(tls.key),
@@ -91,7 +91,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
     ...config.listen,
     address,
     tls,
-    visitors,
+    authenticator,
     files: readPageFiles(),
     transfers: { systemNamespace, ownImage: config.image },
     log,
@@ -108,7 +108,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
     } catch (error) {
       log.error({ error }, "the renewed certificate cannot be used; the earlier one stays in use");
     }
-  }, LOOK_EVERY_MS);
+  }, CERTIFICATE_POLL_MS);
   const stop = (signal: string): void => {
     log.info({ signal }, "console stopping");
     clearInterval(timer);
@@ -120,7 +120,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
   process.once("SIGTERM", stop).once("SIGINT", stop);
 }
 
-function end(error: unknown, log: ProcessLog): never {
+function exitWithError(error: unknown, log: ProcessLog): never {
   log.error({ error }, error instanceof Failure ? error.message : "the console is exiting because of an error");
   log.flush();
   process.exit(1);
@@ -130,7 +130,7 @@ function end(error: unknown, log: ProcessLog): never {
 async function loadAll(): Promise<unknown> {
   return [
     (await import("../ui/console/identity-provider.ts")).IdentityProvider,
-    (await import("../ui/console/run-inquiry.ts")).runInquiry,
+    (await import("../ui/console/run-diagnostics.ts")).runDiagnostics,
     (await import("../ui/console/transfer/page-import.ts")).importFromPage,
     (await import("../ui/console/transfer/page-export.ts")).exportToPage,
     (await import("../platform/kube/pod-stream.ts")).PodStream,
@@ -144,9 +144,9 @@ if (flags.compile === true) {
 }
 const config = readConfig(flags.config);
 const log = createLog({ level: config.logLevel, role: "console" });
-process.on("uncaughtException", (error) => end(error, log));
+process.on("uncaughtException", (error) => exitWithError(error, log));
 try {
   await serve(config, log);
 } catch (error) {
-  end(error, log);
+  exitWithError(error, log);
 }

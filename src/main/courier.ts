@@ -4,16 +4,16 @@
  * resends in-flight data.
  */
 import { setPriority } from "node:os";
-import { type CourierConfig, type FromCourier, type ToCourier } from "../replication/core/journal/recovery-order.ts";
+import { type CourierConfig, type FromCourier, type ToCourier } from "../replication/core/journal/recovery-spec.ts";
 import { GuestCourier } from "../recovery/courier/guest-courier.ts";
-import { ReturnCourier } from "../recovery/courier/return-courier.ts";
+import { FailbackCourier } from "../recovery/courier/failback-courier.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** Lower priority than guests and engines: a recovery point may be late, a checkpoint may not. */
 const COURIER_NICE = 10;
 
-type Courier = Pick<GuestCourier, "take"> & { readonly run: () => Promise<void> };
+type Courier = Pick<GuestCourier, "onMessage"> & { readonly run: () => Promise<void> };
 
 function start(config: CourierConfig): Courier {
   const level = process.env["TWINRUN_LOG_LEVEL"] === "debug" ? "debug" : "info";
@@ -27,11 +27,11 @@ function start(config: CourierConfig): Courier {
   const sendToAgent = (message: FromCourier): void => {
     process.send?.(message);
   };
-  const { returning } = config;
+  const { returning: failback } = config;
   const courier: Courier =
-    returning === undefined
+    failback === undefined
       ? new GuestCourier({ config, log, sendToAgent })
-      : new ReturnCourier({ config, returning, log, sendToAgent });
+      : new FailbackCourier({ config, failback, log, sendToAgent });
   courier.run().catch(die);
   return courier;
 }
@@ -53,6 +53,6 @@ process.on("message", (message: ToCourier) => {
   if (courier === undefined && message.tag === "configure") {
     courier = start(message.config);
   } else {
-    courier?.take(message);
+    courier?.onMessage(message);
   }
 });

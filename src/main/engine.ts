@@ -64,6 +64,6 @@ process.on("message", (message: AgentMessage) => {
     return;
   }
   void engine?.then((running) => {
-    running.takeAgentMessage(message);
+    running.receiveAgentMessage(message);
   });
 });

@@ -4,24 +4,24 @@
  */
 import { type FromFreezer, type ToFreezer } from "../replication/core/journal/freeze.ts";
 import { GuestAgentClient } from "../recovery/freeze/guest-agent-client.ts";
-import { GuestFreezing } from "../recovery/freeze/guest-freezing.ts";
+import { FreezeSession } from "../recovery/freeze/freeze-session.ts";
 import { LauncherClient } from "../recovery/freeze/launcher-client.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
-function begin({ tag, target }: ToFreezer): GuestFreezing {
-  const begun = new GuestFreezing({
+function start({ tag, target }: ToFreezer): FreezeSession {
+  const started = new FreezeSession({
     freezer: target.tag === "guestAgent" ? new GuestAgentClient(target.socketPath) : new LauncherClient(target),
-    tell: (news: FromFreezer) => {
+    report: (report: FromFreezer) => {
       if (process.connected) {
-        process.send?.(news, undefined, undefined, () => undefined);
+        process.send?.(report, undefined, undefined, () => undefined);
       }
     },
-    onOver: () => {
+    onDone: () => {
       process.exit(0);
     },
   });
-  begun.begin(tag);
-  return begun;
+  started.start(tag);
+  return started;
 }
 
 const USAGE = "usage: this process is started by the agent to freeze a guest's file systems: run twinrun agent";
@@ -31,14 +31,14 @@ if (process.send === undefined) {
   process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
-let freezing: GuestFreezing | undefined;
+let freezing: FreezeSession | undefined;
 process.on("disconnect", () => {
   freezing?.thaw();
 });
 process.on("SIGTERM", () => undefined); // The guest must be thawed first.
 process.on("message", (message: ToFreezer) => {
   if (freezing === undefined) {
-    freezing = begin(message);
+    freezing = start(message);
   } else if (message.tag === "thaw") {
     freezing.thaw();
   }

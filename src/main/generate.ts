@@ -11,16 +11,16 @@ import { encodeCrd } from "../api/custom-resource.ts";
 import { customResources } from "../api/custom-resources.ts";
 import { parseFlags, parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
-const HEAD = "# Generated from src/api by make generate: change it there.\n";
+const HEADER = "# Generated from src/api by make generate: change it there.\n";
 const checkout = resolve(import.meta.dirname, "../..");
 
 const flags = { dir: { value: "DIR", default: checkout, help: "the checkout to write to" } };
 const program = { name: "node src/main/generate.ts", summary: "Writes the CRDs from src/api.", flags };
 const values = parseFlagsOrExit(program, (args) => parseFlags(flags, args));
-for (const folder of ["crds", "charts/twinrun/files/crds"]) {
-  mkdirSync(join(values.dir, folder), { recursive: true });
+for (const directory of ["crds", "charts/twinrun/files/crds"]) {
+  mkdirSync(join(values.dir, directory), { recursive: true });
   for (const resource of customResources) {
     const yaml = stringify(encodeCrd(resource), { lineWidth: 100, aliasDuplicateObjects: false });
-    writeFileSync(join(values.dir, folder, `${resource.plural}.yaml`), HEAD + yaml);
+    writeFileSync(join(values.dir, directory, `${resource.plural}.yaml`), HEADER + yaml);
   }
 }

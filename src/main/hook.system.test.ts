@@ -45,13 +45,13 @@ function spawnHook(args: readonly string[] = [], compileCache?: string, containe
     env: { ...process.env, ...cache, CONTAINER_NAME: container },
     stdio: ["ignore", "pipe", "pipe"],
   });
-  let said = "";
+  let output = "";
   const take = (chunk: Buffer): void => {
-    said += chunk.toString();
+    output += chunk.toString();
   };
   child.stdout.on("data", take);
   child.stderr.on("data", take);
-  const hook = { child, directory, socketPath: join(directory, `twinrun-${container}.sock`), said: () => said };
+  const hook = { child, directory, socketPath: join(directory, `twinrun-${container}.sock`), said: () => output };
   hooks.push(hook);
   return hook;
 }
@@ -100,13 +100,13 @@ describe("calls from virt-launcher", () => {
     async (version) => {
       const { socketPath } = await startHook();
       for (const startedAs of ["primary", "standby"]) {
-        const answer = await callHook(
+        const response = await callHook(
           socketPath,
           `${version}.Callbacks`,
           "OnDefineDomain",
           onDefineDomain(aVmi({ startedAs })),
         );
-        expect(String(answer.message["domainXML"])).toBe(golden(`kubevirt.${startedAs}.xml`));
+        expect(String(response.message["domainXML"])).toBe(golden(`kubevirt.${startedAs}.xml`));
       }
     },
   );
@@ -151,9 +151,9 @@ describe("as a Plugin of KubeVirt", () => {
   });
 
   test("it takes no version of hook sidecars", async () => {
-    const { child, said } = spawnHook(["--plugin", "--version", "v1alpha3"]);
+    const { child, said: output } = spawnHook(["--plugin", "--version", "v1alpha3"]);
     expect(await once(child, "close")).toEqual([2, null]);
-    expect(said()).toMatch(/^.*--(plugin.*--version|version.*--plugin)/);
+    expect(output()).toMatch(/^.*--(plugin.*--version|version.*--plugin)/);
   });
 });
 
@@ -196,21 +196,21 @@ describe("an invalid call", () => {
     const { socketPath, child } = await startHook();
     const define = (request: object): Promise<object> =>
       callHook(socketPath, "v1alpha3.Callbacks", "OnDefineDomain", request);
-    const says = (text: string): unknown => expect.stringContaining(text);
+    const message = (text: string): unknown => expect.stringContaining(text);
     const badXml = { ...onDefineDomain(), domainXML: Buffer.from("<domain>\n<a></domain>") };
-    expect(await define(badXml)).toMatchObject({ status: 3, says: says("line 2, column 4: </domain> closes <a>") });
-    expect(await define({ domainXML })).toMatchObject({ status: 3, says: says("vmi is missing") });
-    expect(await define(onDefineDomain("{"))).toMatchObject({ status: 3, says: says("the VMI is not valid JSON") });
-    expect(await define(onDefineDomain("{}"))).toMatchObject({ status: 9, says: says("twinrun.dev/guest") });
+    expect(await define(badXml)).toMatchObject({ status: 3, says: message("line 2, column 4: </domain> closes <a>") });
+    expect(await define({ domainXML })).toMatchObject({ status: 3, says: message("vmi is missing") });
+    expect(await define(onDefineDomain("{"))).toMatchObject({ status: 3, says: message("the VMI is not valid JSON") });
+    expect(await define(onDefineDomain("{}"))).toMatchObject({ status: 9, says: message("twinrun.dev/guest") });
     const hostdev = Buffer.from("<domain><devices><hostdev/></devices></domain>");
     expect(await define({ ...onDefineDomain(), domainXML: hostdev })).toMatchObject({
       status: 9,
-      says: says("host device"),
+      says: message("host device"),
     });
-    expect(await define(onDefineDomain(" ".repeat(2 ** 21)))).toMatchObject({ status: 8, says: says("1048576 bytes") });
+    expect(await define(onDefineDomain(" ".repeat(2 ** 21)))).toMatchObject({ status: 8, says: message("1048576 bytes") });
     expect(await callHook(socketPath, "v1alpha3.Callbacks", "PreCloudInitIso")).toMatchObject({
       status: 12,
-      says: says("did not subscribe to PreCloudInitIso"),
+      says: message("did not subscribe to PreCloudInitIso"),
     });
     expect(await define(onDefineDomain())).toMatchObject({ status: 0 });
     expect(child.exitCode).toBeNull();
@@ -232,14 +232,14 @@ describe("an invalid call", () => {
       ...headers,
     });
     call.end(body);
-    const [answer] = (await once(call, "response")) as [object];
-    expect(answer).toMatchObject(expected);
+    const [response] = (await once(call, "response")) as [object];
+    expect(response).toMatchObject(expected);
     session.destroy();
     expect(await callHook(socketPath, "info.Info", "Info")).toMatchObject({ status: 0 });
   });
 
   test("a client that speaks no HTTP/2, or goes away in the middle, does no harm", async () => {
-    const { socketPath, said } = await startHook();
+    const { socketPath, said: output } = await startHook();
     for (const start of ["GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\0".repeat(100)]) {
       const socket = connect(socketPath).on("error", () => undefined);
       await once(socket, "connect");
@@ -248,16 +248,16 @@ describe("an invalid call", () => {
       socket.destroy();
     }
     expect(await callHook(socketPath, "info.Info", "Info")).toMatchObject({ status: 0 });
-    expect(said()).not.toContain("warn");
+    expect(output()).not.toContain("warn");
   });
 
   test.each([
     [["--version", "v1beta1"], 2, "--version v1beta1"],
     [["--verbose"], 2, "usage: node src/main/hook.ts"],
     [["--shim", "/nowhere/shim.so"], 1, "/nowhere/shim.so"],
-  ])("started with %j it ends with status %i", async (args, status, says) => {
+  ])("started with %j it ends with status %i", async (args, status, message) => {
     const hook = spawnHook(args);
     expect(await once(hook.child, "close")).toEqual([status, null]);
-    expect(hook.said()).toContain(says);
+    expect(hook.said()).toContain(message);
   });
 });

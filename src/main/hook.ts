@@ -55,20 +55,20 @@ async function serve(): Promise<void> {
   await rm(socketPath, { force: true });
   await sleep(opensAfterMs);
   const shimPath = isPlugin ? PLUGIN_SHIM_PATH : locateShim(containerName);
-  let end = (): void => undefined;
-  const ended = new Promise<void>((resolve) => {
-    end = resolve;
+  let shutDown = (): void => undefined;
+  const shutdownRequested = new Promise<void>((resolve) => {
+    shutDown = resolve;
   });
   const emulatorPath = isExecutable ? locateStartScript(shimPath) : undefined;
-  const options = { versions, shimPath, emulatorPath, log, onShutdown: end };
+  const options = { versions, shimPath, emulatorPath, log, onShutdown: shutDown };
   const server = await GrpcServer.open(
     socketPath,
     isPlugin ? listPluginMethods(options) : listHookMethods(options),
     log,
   );
-  process.on("SIGTERM", end).on("SIGINT", end);
+  process.on("SIGTERM", shutDown).on("SIGINT", shutDown);
   log.info({ socketPath, shimPath, ...(isPlugin ? { isPlugin } : { versions }) }, "hook listening");
-  await ended;
+  await shutdownRequested;
   await server.close();
   log.info({}, "hook stopped");
 }

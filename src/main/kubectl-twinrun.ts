@@ -4,7 +4,7 @@
  * The exit status is that of src/ui/cli/shell/cli-failure.ts; 130 after ^C. A reader that closes the pipe (`| head`) ends it quietly.
  */
 import { readFileSync } from "node:fs";
-import { decidePaint } from "../lib/colors.ts";
+import { choosePalette } from "../lib/colors.ts";
 import { run } from "../ui/cli/run.ts";
 import { openTerminal } from "../ui/cli/shell/terminal.ts";
 
@@ -25,8 +25,8 @@ process.once("SIGINT", () => {
 
 process.exitCode = await run(process.argv.slice(2), {
   terminal: openTerminal({ input, output, errors }, [
-    decidePaint(output.isTTY, process.env),
-    decidePaint(errors.isTTY, process.env),
+    choosePalette(output.isTTY, process.env),
+    choosePalette(errors.isTTY, process.env),
   ]),
   environment: process.env,
   ownVersion: version,

@@ -1,5 +1,5 @@
 /**
- * Migrator entry point, for the live protection of one guest (replication/core/migration-order.ts). Started by the
+ * Migrator entry point, for the live protection of one guest (replication/core/migration-spec.ts). Started by the
  * agent with an IPC channel; the first message configures it. Exits when the channel closes, and the next agent starts
  * a new one.
  */
@@ -9,7 +9,7 @@ import { MigratorContext } from "../live-protection/migrator/migrator-context.ts
 import { SourceMigrator } from "../live-protection/migrator/source-migrator.ts";
 import { TargetMigrator } from "../live-protection/migrator/target-migrator.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
-import { type MigratorConfig, type ToMigrator } from "../replication/core/migration-order.ts";
+import { type MigratorConfig, type ToMigrator } from "../replication/core/migration-spec.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
@@ -37,7 +37,7 @@ async function start(config: MigratorConfig): Promise<SourceMigrator | TargetMig
     credentials: await TlsCredentials.open(config.tls),
     nonce: randomBytes(6).toString("hex"),
     log,
-    tellAgent: (message) =>
+    sendToAgent: (message) =>
       new Promise((resolve) => {
         process.send?.(message, undefined, {}, () => {
           resolve();
@@ -68,6 +68,6 @@ process.on("message", (message: ToMigrator) => {
     return;
   }
   void migrator?.then((running) => {
-    running.takeAgentMessage(message);
+    running.onAgentMessage(message);
   });
 });

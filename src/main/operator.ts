@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Cluster } from "../platform/kube/cluster.ts";
 import { Failure } from "../lib/failure.ts";
-import { mayReadFigures, TlsCredentials } from "../platform/net/tls.ts";
+import { mayReadMetrics, TlsCredentials } from "../platform/net/tls.ts";
 import { WatchdogClient } from "../monitoring/watchdog/watchdog-client.ts";
 import { certificateInSecret, openOwnCertificate } from "../cluster/certificates/own-certificate.ts";
 import { OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
@@ -25,7 +25,7 @@ import { StreamService } from "../operator/streams/stream-service.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { certificateInFiles } from "../platform/net/certificate-sources.ts";
-import { RETURN_SECRET } from "../api/recovery-return.ts";
+import { FAILBACK_SECRET } from "../api/failback.ts";
 import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
 type EndpointParts = {
@@ -81,8 +81,8 @@ async function serveMetrics(
   }
   const credentials = await openCredentials();
   await endpoint.listenForMetrics(metrics, credentials.material(), {
-    isReader: (socket) => mayReadFigures(socket, credentials.identity),
-    renewed: (use) => {
+    isReader: (socket) => mayReadMetrics(socket, credentials.identity),
+    onRenewed: (use) => {
       credentials.onReloaded((failure) => {
         if (failure === undefined) {
           use(credentials.material());
@@ -92,9 +92,9 @@ async function serveMetrics(
   });
 }
 
-async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
+async function runOperator(flags: OperatorFlags, log: ProcessLog): Promise<number> {
   const cluster = flags.kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(flags.kubeconfig);
-  const pass = openFailPoints(process.env, () => {
+  const afterAction = openFailPoints(process.env, () => {
     process.kill(process.pid, "SIGKILL");
   });
   const { settings, identity } = flags;
@@ -133,7 +133,7 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
     quorumRecords,
     recoveries,
     identity,
-    pass,
+    afterAction,
     log,
   });
   const stop = (signal: string): void => {
@@ -144,15 +144,15 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
   const endpoint = await openEndpoint(flags, { operator, cluster, openCredentials, stop: stopping.signal }, log);
   const streamService = new StreamService({ cluster, namespace, sides: operator.guestSides, openCredentials, log });
   const serving = streams === undefined ? undefined : streamService.run(streams, stopping.signal);
-  const telling = tellWatchdogs(flags, operator, openCredentials, log);
-  const end = await operator.run(stopping.signal);
+  const reporting = startWatchdogReporting(flags, operator, openCredentials, log);
+  const outcome = await operator.run(stopping.signal);
   stopping.abort();
-  telling.stop();
+  reporting.stop();
   certificateWatch.close();
   otlp?.close();
   await Promise.all([endpoint.close(), serving]);
   cluster.close();
-  return end === "stopped" ? 0 : 1;
+  return outcome === "stopped" ? 0 : 1;
 }
 
 /** Nothing in the cluster renews the certificates for a vault outside of it. */
@@ -161,35 +161,35 @@ function watchCertificates(
   cluster: Cluster,
   log: ProcessLog,
 ): CertificateWatch {
-  const ofVault = vault === undefined ? [] : [vault.tlsSecret, RETURN_SECRET];
+  const vaultSecrets = vault === undefined ? [] : [vault.tlsSecret, FAILBACK_SECRET];
   const sources = [
     tls === undefined ? certificateInSecret(cluster, namespace) : certificateInFiles(tls),
-    ...ofVault.map((name) => certificateInSecret(cluster, namespace, name)),
+    ...vaultSecrets.map((name) => certificateInSecret(cluster, namespace, name)),
   ];
   return new CertificateWatch({ listSources: () => sources, log }).start();
 }
 
 /** Starts once a certificate is available. */
-function tellWatchdogs(
+function startWatchdogReporting(
   { watchdogs: endpoints }: OperatorFlags,
   operator: Operator,
   openCredentials: EndpointParts["openCredentials"],
   log: ProcessLog,
 ): { readonly stop: () => void } {
-  let teller: WatchdogClient | undefined;
-  const write = (): string | undefined => operator.writeNews();
+  let client: WatchdogClient | undefined;
+  const encodeReport = (): string | undefined => operator.encodeWatchdogReport();
   if (endpoints.length > 0) {
     void openCredentials().then(
-      (credentials) => (teller = new WatchdogClient({ endpoints, credentials, write, log })),
+      (credentials) => (client = new WatchdogClient({ endpoints, credentials, encodeReport, log })),
       (error: unknown) => {
         log.error({ error }, "cannot report node state to the watchdog");
       },
     );
   }
-  return { stop: () => void teller?.close() };
+  return { stop: () => void client?.close() };
 }
 
-function end(error: unknown, log: ProcessLog): never {
+function exitWithError(error: unknown, log: ProcessLog): never {
   log.error({ error }, error instanceof Failure ? error.message : "the operator is exiting because of a bug");
   log.flush();
   process.exit(1);
@@ -197,12 +197,12 @@ function end(error: unknown, log: ProcessLog): never {
 
 const flags = parseFlagsOrExit(OPERATOR_PROGRAM, (args) => parseOperatorFlags(args, process.env));
 const log = createLog({ level: flags.logLevel, role: "operator" });
-process.on("uncaughtException", (error) => end(error, log));
+process.on("uncaughtException", (error) => exitWithError(error, log));
 try {
-  const status = await work(flags, log);
+  const status = await runOperator(flags, log);
   log.info({ status }, "operator stopped");
   log.flush();
   process.exit(status);
 } catch (error) {
-  end(error, log);
+  exitWithError(error, log);
 }

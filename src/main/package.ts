@@ -26,7 +26,7 @@ const root = resolve(import.meta.dirname, "../..");
 const target = join(root, "dist");
 
 /** A file of ours that is imported, or started as a process or worker: `from "../lib/failure.ts"`, `new URL("engine.ts"`. */
-const USE = /(\bfrom |\bimport |\bimport\(|\bnew URL\()"([^":]+)[.]ts"/g;
+const MODULE_REFERENCE = /(\bfrom |\bimport |\bimport\(|\bnew URL\()"([^":]+)[.]ts"/g;
 
 exitIfHelpRequested("usage: node src/main/package.ts\n\nWrites dist/ for the npm package, and builds the console.");
 rmSync(target, { recursive: true, force: true });
@@ -34,7 +34,7 @@ const files = new Set(PROGRAMS);
 // Iteration also visits entries that are added during the loop.
 for (const path of files) {
   const code = stripTypeScriptTypes(readFileSync(join(root, "src", path), "utf8"));
-  const compiled = code.replaceAll(USE, (_use, before: string, name: string) => {
+  const compiled = code.replaceAll(MODULE_REFERENCE, (_use, before: string, name: string) => {
     files.add(join(dirname(path), `${name}.ts`));
     return `${before}"${name}.js"`;
   });

@@ -1,6 +1,6 @@
 /** `twinrun pki`: issues, renews and revokes certificates. The flags are in platform/net/pki-flags.ts. */
 import { messageOf } from "../lib/failure.ts";
-import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
+import { ensureCaDirectory, issueCertificate } from "../platform/net/pki.ts";
 import { PEER_SERVICES, type PeerIdentity } from "../platform/net/peer-identity.ts";
 import { renewCertificates } from "../platform/net/pki-renewal.ts";
 import { revokeCertificates } from "../platform/net/pki-revocation.ts";
@@ -20,7 +20,7 @@ async function main(): Promise<void> {
     }
     return;
   }
-  await createAuthority(values.dir);
+  await ensureCaDirectory(values.dir);
   for (const identity of identities) {
     const files = await issueCertificate(values.dir, { identity, days, hosts: values.host });
     process.stdout.write(`${JSON.stringify({ ...identity, ...files })}\n`);

@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type EndpointSlice, listQuorumEndpoints } from "../cluster/core/objects/quorum-endpoints.ts";
 import {
-  listCrowdedNodes,
-  type OfferingNode,
-  type PodClaim,
-  readPodClaim,
+  listNodesWithoutSurgeCapacity,
+  type AllocatableNode,
+  type PodRequests,
+  readPodRequests,
   type RequestingPod,
 } from "../cluster/core/objects/surge-capacity.ts";
 import { Cluster } from "../platform/kube/cluster.ts";
@@ -25,7 +25,7 @@ import { PREFLIGHT_PROGRAM } from "../cluster/preflight-flags.ts";
 
 type CommandLine = ParsedSubcommand<typeof PREFLIGHT_PROGRAM>;
 type Flags<Command = string> = Extract<CommandLine, { command: Command }>["flags"];
-type Finding = { readonly isGood: boolean; readonly says: string };
+type Finding = { readonly isOk: boolean; readonly message: string };
 type Workload = KubeObject & {
   readonly status?: {
     readonly replicas?: number;
@@ -35,7 +35,7 @@ type Workload = KubeObject & {
   };
 };
 
-const quorumPatienceMs = 15_000;
+const quorumTimeoutMs = 15_000;
 
 const openCluster = ({ kubeconfig }: Flags): Cluster =>
   kubeconfig === undefined ? Cluster.fromDefault() : Cluster.fromKubeconfig(kubeconfig);
@@ -53,44 +53,44 @@ function listIfDefined<T extends KubeObject>(cluster: Cluster, kind: ResourceKin
 }
 
 /** The names of the first few ProtectedVMs; undefined if there is none. */
-async function nameProtectedVms(cluster: Cluster): Promise<string | undefined> {
+async function formatProtectedVmNames(cluster: Cluster): Promise<string | undefined> {
   const items = await listIfDefined(cluster, kindOf("twinrun.dev/v1alpha1", "ProtectedVM"));
   const names = items.map(({ metadata: { namespace = "", name } }) => `${namespace}/${name}`);
   return names.length === 0 ? undefined : names.slice(0, 5).join(", ") + (names.length > 5 ? ", ..." : "");
 }
 
 async function checkUninstall(flags: Flags): Promise<Finding[]> {
-  const names = await nameProtectedVms(openCluster(flags));
+  const names = await formatProtectedVmNames(openCluster(flags));
   if (names === undefined) {
-    return [{ isGood: true, says: "there is no ProtectedVM" }];
+    return [{ isOk: true, message: "there is no ProtectedVM" }];
   }
-  const keepBy = flags["keep-by"];
+  const retainHint = flags["keep-by"];
   const remedy =
     "delete them first (kubectl delete protectedvms --all --namespace ...): adopted VirtualMachines keep running, VMs from a " +
-    `template are stopped and lose their disks${keepBy === undefined ? "" : `; to keep the chart instead: ${keepBy}`}`;
+    `template are stopped and lose their disks${retainHint === undefined ? "" : `; to keep the chart instead: ${retainHint}`}`;
   return [
     {
-      isGood: false,
-      says: `ProtectedVMs still exist: ${names}; ${remedy}`,
+      isOk: false,
+      message: `ProtectedVMs still exist: ${names}; ${remedy}`,
     },
   ];
 }
 
 async function checkUpgrade(flags: Flags): Promise<Finding[]> {
-  const wanted = { cpu: flags.cpu, memory: flags.memory, pods: 1 };
+  const desired = { cpu: flags.cpu, memory: flags.memory, pods: 1 };
   const cluster = openCluster(flags);
-  const nodes = await cluster.list<KubeObject & OfferingNode>(kindOf("v1", "Node"));
-  const claims: PodClaim[] = [];
+  const nodes = await cluster.list<KubeObject & AllocatableNode>(kindOf("v1", "Node"));
+  const claims: PodRequests[] = [];
   const unfinished = { kind: kindOf("v1", "Pod"), fieldSelector: "status.phase!=Succeeded,status.phase!=Failed" };
   await cluster.listPages<KubeObject & RequestingPod>(unfinished, ({ items }) => {
-    claims.push(...items.map(readPodClaim));
+    claims.push(...items.map(readPodRequests));
   });
-  const crowded = listCrowdedNodes(nodes.items, claims, wanted);
+  const crowded = listNodesWithoutSurgeCapacity(nodes.items, claims, desired);
   if (crowded.length === 0) {
-    return [{ isGood: true, says: "every node has capacity for its next agent" }];
+    return [{ isOk: true, message: "every node has capacity for its next agent" }];
   }
   const remedy = "free capacity for agent.resources.requests there, or upgrade with --set agent.surge=false";
-  return [{ isGood: false, says: `the next agent would preempt other pods on ${crowded.join(", ")}: ${remedy}` }];
+  return [{ isOk: false, message: `the next agent would preempt other pods on ${crowded.join(", ")}: ${remedy}` }];
 }
 
 const removableKinds: Readonly<Record<string, ResourceKind>> = {
@@ -105,80 +105,80 @@ async function cleanUp(flags: Flags<"cleanup">): Promise<Finding[]> {
   const { namespace, remove } = flags;
   const cluster = openCluster(flags);
   const refs = remove.map((given) => {
-    const [of = "", name = ""] = given.split("/");
-    const kind = removableKinds[of];
+    const [kindName = "", name = ""] = given.split("/");
+    const kind = removableKinds[kindName];
     if (kind === undefined || name === "") {
       throw new FlagFailure(`--remove ${given} is not a KIND/NAME of ${Object.keys(removableKinds).join(", ")}`);
     }
     return { kind, namespace, name };
   });
-  const names = await nameProtectedVms(cluster);
+  const names = await formatProtectedVmNames(cluster);
   if (names !== undefined) {
-    const says = `nothing was removed, because ProtectedVMs need the certificates and the quorum's records: ${names}; install the chart again`;
-    return [{ isGood: false, says }];
+    const message = `nothing was removed, because ProtectedVMs need the certificates and the quorum's records: ${names}; install the chart again`;
+    return [{ isOk: false, message }];
   }
   for (const ref of refs) {
     await cluster.remove(ref);
   }
-  return [{ isGood: true, says: `removed ${remove.join(", ")}` }];
+  return [{ isOk: true, message: `removed ${remove.join(", ")}` }];
 }
 
 async function checkInstallation(flags: Flags<"installation">): Promise<Finding[]> {
   const { namespace, cert: certPath, key: keyPath, ca: caPath } = flags;
   const cluster = openCluster(flags);
-  const patienceMs = flags["patience-ms"];
+  const timeoutMs = flags["patience-ms"];
   const service = flags["quorum-service"];
   const workloads = await Promise.all([
-    waitForPods(cluster, { namespace, kind: "Deployment", name: "twinrun-operator", patienceMs }),
-    waitForPods(cluster, { namespace, kind: "DaemonSet", name: "twinrun-agent", patienceMs }),
+    waitForPods(cluster, { namespace, kind: "Deployment", name: "twinrun-operator", timeoutMs }),
+    waitForPods(cluster, { namespace, kind: "DaemonSet", name: "twinrun-agent", timeoutMs }),
     ...(service === undefined
       ? []
-      : [waitForPods(cluster, { namespace, kind: "Deployment", name: service, patienceMs })]),
+      : [waitForPods(cluster, { namespace, kind: "Deployment", name: service, timeoutMs })]),
   ]);
   const credentials = await TlsCredentials.open({ certPath, keyPath, caPath });
   const endpoints = await listEndpoints(cluster, namespace, flags);
-  const quorum = await Promise.all(endpoints.map((endpoint) => askQuorum(endpoint, credentials)));
+  const quorum = await Promise.all(endpoints.map((endpoint) => checkQuorum(endpoint, credentials)));
   credentials.close();
-  const none = { isGood: false, says: "there is no replica of the quorum: check the pods of twinrun-quorum" };
+  const none = { isOk: false, message: "there is no replica of the quorum: check the pods of twinrun-quorum" };
   return [...workloads, ...(quorum.length > 0 ? quorum : [none]), await checkHookAdmission(cluster, namespace)];
 }
 
 async function checkHookAdmission(cluster: Cluster, namespace: string): Promise<Finding> {
   const [kubevirt] = await listIfDefined<KubeObject & KubeVirt>(cluster, kindOf("kubevirt.io/v1", "KubeVirt"));
   if (kubevirt === undefined) {
-    return { isGood: false, says: "there is no KubeVirt in this cluster: install it" };
+    return { isOk: false, message: "there is no KubeVirt in this cluster: install it" };
   }
   const ref = { kind: kindOf("apps/v1", "Deployment"), namespace, name: "twinrun-operator" };
   const operator = await cluster.read<KubeObject & WorkloadView>(ref);
   const { level, message, remedy } = checkHook(kubevirt, operator === undefined ? [] : [operator]);
-  return { isGood: level !== "failure", says: remedy === undefined ? message : `${message}: ${remedy}` };
+  return { isOk: level !== "failure", message: remedy === undefined ? message : `${message}: ${remedy}` };
 }
 
 type WorkloadRef = {
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   readonly namespace: string;
   readonly kind: "Deployment" | "DaemonSet";
   readonly name: string;
 };
 
-async function waitForPods(cluster: Cluster, { namespace, kind, name, patienceMs }: WorkloadRef): Promise<Finding> {
+async function waitForPods(cluster: Cluster, { namespace, kind, name, timeoutMs }: WorkloadRef): Promise<Finding> {
   const startedAtMs = performance.now();
   for (;;) {
     const workload = await cluster.read<Workload>({ kind: kindOf("apps/v1", kind), namespace, name });
-    const { wanted, ready } = countPods(workload?.status ?? {});
-    const isGood = wanted > 0 && ready >= wanted;
-    if (isGood || performance.now() - startedAtMs > patienceMs) {
-      const remedy = isGood ? "" : `: kubectl describe pods --namespace ${namespace}`;
-      return { isGood, says: `${kind} ${name}: ${ready} of ${wanted} pods are ready${remedy}` };
+    const { desired, ready } = countPods(workload?.status ?? {});
+    const isOk = desired > 0 && ready >= desired;
+    if (isOk || performance.now() - startedAtMs > timeoutMs) {
+      const remedy = isOk ? "" : `: kubectl describe pods --namespace ${namespace}`;
+      return { isOk, message: `${kind} ${name}: ${ready} of ${desired} pods are ready${remedy}` };
     }
     await sleep(1_000);
   }
 }
 
 /** Deployments and DaemonSets have different names for these numbers. */
-function countPods(status: NonNullable<Workload["status"]>): { readonly wanted: number; readonly ready: number } {
+function countPods(status: NonNullable<Workload["status"]>): { readonly desired: number; readonly ready: number } {
   const { replicas = 0, readyReplicas = 0, desiredNumberScheduled = replicas, numberReady = readyReplicas } = status;
-  return { wanted: desiredNumberScheduled, ready: numberReady };
+  return { desired: desiredNumberScheduled, ready: numberReady };
 }
 
 async function listEndpoints(cluster: Cluster, namespace: string, flags: Flags): Promise<Endpoint[]> {
@@ -196,20 +196,20 @@ async function listEndpoints(cluster: Cluster, namespace: string, flags: Flags):
   return [...listQuorumEndpoints(items), ...given];
 }
 
-async function askQuorum(endpoint: Endpoint, credentials: TlsCredentials): Promise<Finding> {
+async function checkQuorum(endpoint: Endpoint, credentials: TlsCredentials): Promise<Finding> {
   const link = new QuorumLink({ endpoint, credentials, timing: QUORUM_TIMING, onChanged: () => undefined });
   const startedAtMs = performance.now();
-  while (!(link.isUp && link.isHealthy) && performance.now() - startedAtMs < quorumPatienceMs) {
+  while (!(link.isUp && link.isHealthy) && performance.now() - startedAtMs < quorumTimeoutMs) {
     await sleep(100);
   }
   const { isUp, isHealthy, failure } = link;
   link.close();
   const where = `quorum ${endpoint.host}:${endpoint.port}`;
   if (!isUp) {
-    return { isGood: false, says: `${where} is unreachable: ${failure?.message ?? "no connection"}` };
+    return { isOk: false, message: `${where} is unreachable: ${failure?.message ?? "no connection"}` };
   }
-  const says = isHealthy ? `${where} and its store are reachable` : `${where} is reachable, but cannot reach its store`;
-  return { isGood: isHealthy, says };
+  const message = isHealthy ? `${where} and its store are reachable` : `${where} is reachable, but cannot reach its store`;
+  return { isOk: isHealthy, message };
 }
 
 async function check({ command, flags }: CommandLine): Promise<Finding[]> {
@@ -227,10 +227,10 @@ async function check({ command, flags }: CommandLine): Promise<Finding[]> {
 
 try {
   const findings = await check(parseFlagsOrExit(PREFLIGHT_PROGRAM, (args) => parseSubcommand(PREFLIGHT_PROGRAM, args)));
-  for (const { isGood, says } of findings) {
-    process.stdout.write(`${isGood ? "good" : "WRONG"}: ${says}\n`);
+  for (const { isOk, message } of findings) {
+    process.stdout.write(`${isOk ? "good" : "WRONG"}: ${message}\n`);
   }
-  process.exit(findings.every(({ isGood }) => isGood) ? 0 : 1);
+  process.exit(findings.every(({ isOk }) => isOk) ? 0 : 1);
 } catch (error) {
   process.stderr.write(`${messageOf(error)}\n`);
   process.exit(error instanceof FlagFailure ? 2 : 1);

@@ -34,7 +34,7 @@ async function serve({ listen, tls, credentialsDirectory }: ProberFlags, log: Pr
   log.info({ port: server.port }, "prober started");
 }
 
-function end(error: unknown, log: ProcessLog): never {
+function exitWithError(error: unknown, log: ProcessLog): never {
   log.error({ error }, error instanceof Failure ? error.message : "the prober is exiting because of a bug");
   log.flush();
   process.exit(1);
@@ -42,5 +42,5 @@ function end(error: unknown, log: ProcessLog): never {
 
 const flags = parseFlagsOrExit(PROBER_PROGRAM, parseProberFlags);
 const log = createLog({ level: flags.logLevel, role: "prober" });
-process.on("uncaughtException", (error) => end(error, log));
-await serve(flags, log).catch((error: unknown) => end(error, log));
+process.on("uncaughtException", (error) => exitWithError(error, log));
+await serve(flags, log).catch((error: unknown) => exitWithError(error, log));

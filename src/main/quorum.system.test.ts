@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { aRequest } from "../../test/fixtures/quorum/records.ts";
-import { createAuthority, issueCertificate } from "../platform/net/pki.ts";
+import { ensureCaDirectory, issueCertificate } from "../platform/net/pki.ts";
 import { QuorumConnection } from "../replication/quorum/client/quorum-connection.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { type TlsFiles } from "../lib/endpoint.ts";
@@ -17,7 +17,7 @@ const children: ChildProcess[] = [];
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "quorum-main-"));
-  await createAuthority(directory);
+  await ensureCaDirectory(directory);
   const files = await issueCertificate(directory, { identity: { service: "quorum", name: "q" } });
   node = await issueCertificate(directory, { identity: { service: "node", name: "a" } });
   tls = ["--cert", files.certPath, "--key", files.keyPath, "--ca", files.caPath];
@@ -37,16 +37,16 @@ type Run = {
 function start(args: readonly string[]): Run & { readonly port: Promise<number> } {
   const child = spawn(process.execPath, [SCRIPT, ...args], { stdio: ["ignore", "pipe", "pipe"] });
   children.push(child);
-  let said = "";
+  let output = "";
   const ended = new Promise<{ status: number | null; said: string }>((resolve) => {
     child.once("close", (status) => {
-      resolve({ status, said });
+      resolve({ status, said: output });
     });
   });
   const port = new Promise<number>((resolve, reject) => {
     const take = (chunk: Buffer): void => {
-      said += chunk.toString();
-      const found = /"port":([0-9]+),/.exec(said)?.[1];
+      output += chunk.toString();
+      const found = /"port":([0-9]+),/.exec(output)?.[1];
       if (found !== undefined) {
         resolve(Number(found));
       }
@@ -54,7 +54,7 @@ function start(args: readonly string[]): Run & { readonly port: Promise<number> 
     child.stdout.on("data", take);
     child.stderr.on("data", take);
     void ended.then(() => {
-      reject(new Error(said));
+      reject(new Error(output));
     });
   });
   port.catch(() => undefined);
@@ -65,23 +65,23 @@ const listen = ["--listen", "127.0.0.1:0"] as const;
 
 describe("the process", () => {
   test("wrong flags: status 2, what is wrong, and the usage", async () => {
-    const { status, said } = await start(["--lisen", "a:1"]).ended;
+    const { status, said: output } = await start(["--lisen", "a:1"]).ended;
     expect(status).toBe(2);
-    expect(said).toContain("Unknown option '--lisen'");
-    expect(said).toContain("usage: twinrun quorum --listen");
+    expect(output).toContain("Unknown option '--lisen'");
+    expect(output).toContain("usage: twinrun quorum --listen");
   });
 
   test("serves, keeps its records over kill -9, refuses a second one on its store, ends cleanly on SIGTERM", async () => {
     const args = [...listen, "--store", `file:${join(directory, "store")}`, ...tls];
     const first = start(args);
     const credentials = await TlsCredentials.open(node);
-    const ask = async (port: number, act: (quorum: QuorumConnection) => Promise<unknown>): Promise<unknown> => {
+    const send = async (port: number, act: (quorum: QuorumConnection) => Promise<unknown>): Promise<unknown> => {
       const quorum = new QuorumConnection({ endpoints: [{ host: "127.0.0.1", port }], credentials });
       const result = await act(quorum);
       quorum.close();
       return result;
     };
-    expect(await ask(await first.port, (quorum) => quorum.ask(aRequest()))).toMatchObject({ tag: "granted" });
+    expect(await send(await first.port, (quorum) => quorum.submit(aRequest()))).toMatchObject({ tag: "granted" });
 
     const second = await start(args).ended;
     expect(second.status).toBe(1);
@@ -90,15 +90,15 @@ describe("the process", () => {
     first.child.kill("SIGKILL");
     await first.ended;
     const third = start(args);
-    expect(await ask(await third.port, (quorum) => quorum.read("guest"))).toMatchObject({
+    expect(await send(await third.port, (quorum) => quorum.read("guest"))).toMatchObject({
       tag: "read",
       record: { owner: "a" },
     });
 
     third.child.kill("SIGTERM");
-    const { status, said } = await third.ended;
+    const { status, said: output } = await third.ended;
     expect(status).toBe(0);
-    expect(said).toContain('"signal":"SIGTERM"');
+    expect(output).toContain('"signal":"SIGTERM"');
     credentials.close();
   });
 
@@ -114,8 +114,8 @@ describe("the process", () => {
       "--ca",
       "/c",
     ];
-    const { status, said } = await start(args).ended;
+    const { status, said: output } = await start(args).ended;
     expect(status).toBe(1);
-    expect(said).toContain("/nowhere.crt");
+    expect(output).toContain("/nowhere.crt");
   });
 });

@@ -26,7 +26,7 @@ import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
-const ANSWERS_LEAVE_MS = 200;
+const RESPONSE_FLUSH_MS = 200;
 
 async function openStore(choice: StoreChoice, log: ProcessLog): Promise<RecordStore> {
   switch (choice.tag) {
@@ -37,16 +37,16 @@ async function openStore(choice: StoreChoice, log: ProcessLog): Promise<RecordSt
     case "file":
       return await FileStore.open(choice.directory, {
         onBroken: (failure) => {
-          setTimeout(() => end(failure, 1, log), ANSWERS_LEAVE_MS);
+          setTimeout(() => exitWithError(failure, 1, log), RESPONSE_FLUSH_MS);
         },
       });
   }
 }
 
 /** Uses the credentials of KUBECONFIG, or those of the pod's service account. */
-async function openLeaseStore(wanted: string | undefined): Promise<RecordStore> {
+async function openLeaseStore(configured: string | undefined): Promise<RecordStore> {
   const source = findAccess();
-  const namespace = wanted ?? (await source.read()).namespace;
+  const namespace = configured ?? (await source.read()).namespace;
   if (namespace === undefined) {
     throw new FlagFailure("--namespace is missing: give the namespace of the Leases");
   }
@@ -82,7 +82,7 @@ async function serve(flags: QuorumFlags, log: ProcessLog): Promise<void> {
   process.on("SIGTERM", stop).on("SIGINT", stop);
 }
 
-function end(error: unknown, status: number, log?: ProcessLog): never {
+function exitWithError(error: unknown, status: number, log?: ProcessLog): never {
   log?.error({ error }, error instanceof Failure ? error.message : "the quorum is exiting because of a bug");
   log?.flush();
   if (log === undefined) {
@@ -93,9 +93,9 @@ function end(error: unknown, status: number, log?: ProcessLog): never {
 
 const flags = parseFlagsOrExit(QUORUM_PROGRAM, parseQuorumFlags);
 const log = createLog({ level: flags.logLevel, role: "quorum" });
-process.on("uncaughtException", (error) => end(error, 1, log));
+process.on("uncaughtException", (error) => exitWithError(error, 1, log));
 try {
   await serve(flags, log);
 } catch (error) {
-  end(error, 1, log);
+  exitWithError(error, 1, log);
 }

@@ -1,12 +1,12 @@
 /** Vault server. vault.ts loads it only when serving. */
 import { type VaultConfig } from "../recovery/api/vault-config.ts";
 import { Failure } from "../lib/failure.ts";
-import { openFiguresEndpoint } from "../platform/net/metrics-endpoint.ts";
+import { openMetricsEndpoint } from "../platform/net/metrics-endpoint.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { HealthFiles } from "../platform/telemetry/health-files.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
 import { ConfigFile } from "../recovery/vault/config-file.ts";
-import { assertAlone, openControlServer } from "../recovery/vault/control-server.ts";
+import { assertNoOtherVault, openControlServer } from "../recovery/vault/control-server.ts";
 import { VaultControl } from "../recovery/vault/vault-control.ts";
 import { VaultServer } from "../recovery/vault/server/vault-server.ts";
 import { Vault } from "../recovery/vault/vault.ts";
@@ -16,11 +16,11 @@ import { CertificateWatch } from "../platform/net/certificate-watch.ts";
 export async function serveVault(configPath: string): Promise<void> {
   const file = ConfigFile.open(configPath);
   const log = createLog({ level: file.config.logLevel, role: "vault" });
-  process.on("uncaughtException", (error) => end(error, 1, log));
+  process.on("uncaughtException", (error) => exitWithError(error, 1, log));
   try {
     await openAll(file, log);
   } catch (error) {
-    end(error, 1, log);
+    exitWithError(error, 1, log);
   }
 }
 
@@ -28,18 +28,18 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
   const { config } = file;
   const credentials = await TlsCredentials.open(config.tls);
   const certificates = new CertificateWatch({ credentials, log }).start();
-  await assertAlone(config.runDirectory);
+  await assertNoOtherVault(config.runDirectory);
   const vault = await Vault.open(config, log);
   const control = await openControlServer(config.runDirectory, new VaultControl(vault, certificates), log);
   const server = await VaultServer.open({ listen: config.listen, credentials, host: vault, log });
-  const figures =
+  const metricsServer =
     config.metrics &&
-    (await openFiguresEndpoint(config.metrics, credentials, () => vault.metrics.write() + certificates.writeMetrics()));
+    (await openMetricsEndpoint(config.metrics, credentials, () => vault.metrics.write() + certificates.formatMetrics()));
   const health = HealthFiles.open(config.runDirectory, () => Promise.resolve(true));
   warnOfLockExtension(config, log);
-  file.follow(log, (next) => {
+  file.watch(log, (next) => {
     warnOfLockExtension(next, log);
-    void takeUp(next, vault, server);
+    void applyConfig(next, vault, server);
   });
   let isStopping = false;
   const stop = async (signal: string): Promise<void> => {
@@ -51,7 +51,7 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
     file.close();
     health.close();
     control.close();
-    await Promise.all([server.close(), figures?.close()]);
+    await Promise.all([server.close(), metricsServer?.close()]);
     await vault.close();
     credentials.close();
     log.flush();
@@ -64,16 +64,16 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
  * Disconnects all peers, which may no longer be authorized, and reopens stores with the new retention. Peers reconnect
  * automatically.
  */
-async function takeUp(config: VaultConfig, vault: Vault, server: VaultServer): Promise<void> {
-  const isOther = (choose: (config: VaultConfig) => unknown): boolean =>
-    JSON.stringify(choose(config)) !== JSON.stringify(choose(vault.config));
-  const hasOtherPeers = isOther(({ sites, operators }) => [Object.keys(sites), operators]);
-  const hasOtherRetention = isOther(planRetention);
+async function applyConfig(config: VaultConfig, vault: Vault, server: VaultServer): Promise<void> {
+  const hasChanged = (select: (config: VaultConfig) => unknown): boolean =>
+    JSON.stringify(select(config)) !== JSON.stringify(select(vault.config));
+  const hasNewPeers = hasChanged(({ sites, operators }) => [Object.keys(sites), operators]);
+  const hasNewRetention = hasChanged(planRetention);
   vault.config = config;
-  if (hasOtherPeers || hasOtherRetention) {
+  if (hasNewPeers || hasNewRetention) {
     await server.disconnect();
   }
-  if (hasOtherRetention) {
+  if (hasNewRetention) {
     await vault.closeStores();
   }
 }
@@ -85,7 +85,7 @@ function warnOfLockExtension(config: VaultConfig, log: ProcessLog): void {
   }
 }
 
-function end(error: unknown, status: number, log: ProcessLog): never {
+function exitWithError(error: unknown, status: number, log: ProcessLog): never {
   log.error({ error }, error instanceof Failure ? error.message : "the vault is exiting because of a bug");
   log.flush();
   process.exit(status);

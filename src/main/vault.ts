@@ -11,11 +11,11 @@ import { InputFailure } from "../api/checked-input.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { oneLine } from "../lib/table.ts";
-import { decidePaint } from "../lib/colors.ts";
+import { choosePalette } from "../lib/colors.ts";
 import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
 import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
 import { NotConfirmed, openVerbTerminal, runVaultVerb } from "../recovery/vault/cli/run-vault-verb.ts";
-import { asksStore, parseVaultCommand, VAULT_PROGRAM, type VaultCommand } from "../recovery/vault/cli/vault-command.ts";
+import { isCopyCommand, parseVaultCommand, VAULT_PROGRAM, type VaultCommand } from "../recovery/vault/cli/vault-command.ts";
 import { formatProgramUsage } from "../lib/usage-text.ts";
 
 function readCommand(): VaultCommand {
@@ -43,13 +43,13 @@ try {
   // The server and the S3 client are loaded on demand: they would nearly double the time of a verb such as `start`.
   if (command.tag === "serve") {
     await (await import("./vault-service.ts")).serveVault(command.configPath);
-  } else if (asksStore(command)) {
-    const terminal = openVerbTerminal(decidePaint(process.stdout.isTTY, process.env));
+  } else if (isCopyCommand(command)) {
+    const terminal = openVerbTerminal(choosePalette(process.stdout.isTTY, process.env));
     const runCopyVerb = (await import("../recovery/vault/cli/run-copy-verb.ts")).runCopyVerb;
     await runCopyVerb({ command, config: readCopiesConfig(command.configPath), terminal });
   } else {
     const { runDirectory } = ConfigFile.open(command.configPath).config;
-    const terminal = openVerbTerminal(decidePaint(process.stdout.isTTY, process.env));
+    const terminal = openVerbTerminal(choosePalette(process.stdout.isTTY, process.env));
     process.exitCode = await runVaultVerb({ command, runDirectory, terminal });
   }
 } catch (error) {

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../lib/failure.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { VaultReader } from "../recovery/client/vault-reader.ts";
-import { bringToPoint } from "../recovery/client/point-change.ts";
+import { updateToPoint } from "../recovery/client/point-change.ts";
 import { fillFromPoint } from "../recovery/client/point-fill.ts";
 import { serveVolume } from "../transfer/volume/volume-server.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
@@ -22,7 +22,7 @@ import { VOLUME_PROGRAM } from "../transfer/volume/volume-flags.ts";
 /** This file is touched at every request; it is in the pod's own memory. */
 const USED_PATH = "/tmp/used";
 /** The pod exits after this idle time. Until then, a repeated command resumes the transfer. */
-const UNUSED_MS_MAX = 15 * 60_000;
+const IDLE_TIMEOUT_MS = 15 * 60_000;
 
 async function hold(): Promise<void> {
   process.once("SIGTERM", () => {
@@ -31,11 +31,11 @@ async function hold(): Promise<void> {
   await writeFile(USED_PATH, "");
   for (;;) {
     const { mtimeMs } = await stat(USED_PATH);
-    const leftMs = mtimeMs + UNUSED_MS_MAX - Date.now();
+    const leftMs = mtimeMs + IDLE_TIMEOUT_MS - Date.now();
     if (leftMs <= 0) {
       return;
     }
-    await sleep(Math.min(UNUSED_MS_MAX, Math.max(1_000, leftMs)));
+    await sleep(Math.min(IDLE_TIMEOUT_MS, Math.max(1_000, leftMs)));
   }
 }
 
@@ -46,7 +46,7 @@ async function serve(access: string, path: string): Promise<boolean> {
     access: access === "read" ? "read" : "write",
     input: process.stdin,
     output: process.stdout,
-    onQuestion: () => {
+    onRequest: () => {
       const nowMs = Date.now();
       if (elapsedSince(touchedAtMs, nowMs) > 10_000) {
         touchedAtMs = nowMs;
@@ -63,21 +63,21 @@ async function fill(words: readonly string[]): Promise<void> {
   const { tls, since, guest, point, disk, bytes, "vault-host": host, "vault-port": port } = flags;
   const files = { certPath: join(tls, "tls.crt"), keyPath: join(tls, "tls.key"), caPath: join(tls, "ca.crt") };
   const credentials = await TlsCredentials.open(files);
-  const tell = (line: object): void => {
+  const report = (line: object): void => {
     process.stdout.write(`${JSON.stringify(line)}\n`);
   };
-  const filling = {
+  const options = {
     path: args[0] ?? "",
     disk: { guest, point, disk, bytes },
     connect: () => VaultReader.open({ target: { host, port }, credentials }),
     onProgress: (filledBytes: number) => {
-      tell({ filledBytes });
+      report({ filledBytes });
     },
-    onTrouble: ({ message }: Error) => {
-      tell({ trouble: message });
+    onError: ({ message }: Error) => {
+      report({ trouble: message });
     },
   };
-  await (since === undefined ? fillFromPoint(filling) : bringToPoint(filling, since));
+  await (since === undefined ? fillFromPoint(options) : updateToPoint(options, since));
   credentials.close();
 }
 
@@ -90,10 +90,10 @@ if (verb === "hold") {
   process.exitCode = (await serve(access, path)) ? 0 : 1;
 } else if (verb === "fill") {
   await fill(process.argv.slice(2)).catch(async (error: unknown) => {
-    const says = messageOf(error);
-    process.stderr.write(`${says}\n`);
+    const message = messageOf(error);
+    process.stderr.write(`${message}\n`);
     // Without this file Kubernetes would show the log's earlier lines, too.
-    await writeFile("/dev/termination-log", says.slice(0, 4_000)).catch(() => undefined);
+    await writeFile("/dev/termination-log", message.slice(0, 4_000)).catch(() => undefined);
     process.exitCode = 1;
   });
 } else {

@@ -14,8 +14,8 @@ import { parseWatchdogConfig, type WatchdogConfig } from "../monitoring/api/watc
 import { decodeText } from "../lib/decode-text.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { decidePaint } from "../lib/colors.ts";
-import { openFiguresEndpoint } from "../platform/net/metrics-endpoint.ts";
+import { choosePalette } from "../lib/colors.ts";
+import { openMetricsEndpoint } from "../platform/net/metrics-endpoint.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { HealthFiles } from "../platform/telemetry/health-files.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
@@ -48,8 +48,8 @@ async function serve(config: WatchdogConfig, log: ProcessLog): Promise<void> {
   const certificates = new CertificateWatch({ credentials, log }).start();
   const watchdog = new Watchdog(config, log, {}, () => certificates.all);
   const server = await openWatchdogServer({ listen: config.listen, credentials, watchdog, log });
-  const writeFigures = (): string => watchdog.metrics.write(watchdog.state) + certificates.writeMetrics();
-  const figures = config.metrics && (await openFiguresEndpoint(config.metrics, credentials, writeFigures));
+  const formatMetrics = (): string => watchdog.metrics.format(watchdog.state) + certificates.formatMetrics();
+  const metricsServer = config.metrics && (await openMetricsEndpoint(config.metrics, credentials, formatMetrics));
   const { healthDirectory } = config;
   const health =
     healthDirectory === undefined ? undefined : HealthFiles.open(healthDirectory, () => Promise.resolve(true));
@@ -63,7 +63,7 @@ async function serve(config: WatchdogConfig, log: ProcessLog): Promise<void> {
     isStopping = true;
     log.info({ signal }, "watchdog stopping");
     health?.close();
-    await Promise.all([server.close(), figures?.close()]);
+    await Promise.all([server.close(), metricsServer?.close()]);
     await watchdog.close();
     credentials.close();
     log.flush();
@@ -72,7 +72,7 @@ async function serve(config: WatchdogConfig, log: ProcessLog): Promise<void> {
   process.on("SIGTERM", (signal) => void stop(signal)).on("SIGINT", (signal) => void stop(signal));
 }
 
-function end(error: unknown, log: ProcessLog): never {
+function exitWithError(error: unknown, log: ProcessLog): never {
   log.error({ error }, error instanceof Failure ? error.message : "the watchdog is exiting because of a bug");
   log.flush();
   process.exit(1);
@@ -108,13 +108,13 @@ try {
   const config = readConfig(command.configPath);
   if (command.tag === "serve") {
     const log = createLog({ level: config.logLevel, role: "watchdog" });
-    process.on("uncaughtException", (error) => end(error, log));
-    await serve(config, log).catch((error: unknown) => end(error, log));
+    process.on("uncaughtException", (error) => exitWithError(error, log));
+    await serve(config, log).catch((error: unknown) => exitWithError(error, log));
   } else {
     process.exitCode = await runWatchdogVerb(command, config, {
-      paint: decidePaint(process.stdout.isTTY, process.env),
+      paint: choosePalette(process.stdout.isTTY, process.env),
       print: (line) => void process.stdout.write(`${line}\n`),
-      say: (line) => void process.stderr.write(`${line}\n`),
+      warn: (line) => void process.stderr.write(`${line}\n`),
     });
   }
 } catch (error) {

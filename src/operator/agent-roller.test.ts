@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
 import { buildPairOn, type PairOn } from "../../test/fixtures/cluster/pairs-on.ts";
-import { ROLL_PATIENCE_MS, SUCCESSOR_PLACING_MS } from "./core/agent-roll.ts";
+import { ROLLOUT_TIMEOUT_MS, SUCCESSOR_SCHEDULING_MS } from "./core/agent-roll.ts";
 import { type ResourceKind } from "../platform/kube/kube-object.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type AgentRollerOptions, keepRollingAgents } from "./agent-roller.ts";
+import { type AgentRollerOptions, runAgentRollout } from "./agent-roller.ts";
 
 const labels = (revision: string): object => ({ labels: { "controller-revision-hash": revision } });
 const longAgo = "2026-01-31T08:30:00Z";
@@ -29,7 +29,7 @@ async function listEvicted(
     })),
   };
   const stop = new AbortController();
-  await keepRollingAgents({
+  await runAgentRollout({
     cluster: {
       list: ({ kind }: ResourceKind) => {
         setTimeout(() => {
@@ -79,9 +79,9 @@ describe("with successors", () => {
   const running = { containerStatuses: [{ state: { running: { startedAt: longAgo } } }] };
   const statuses: Readonly<Record<string, object>> = { ready, waiting: running, stuck: {} };
 
-  function buildPod(says: string): object {
-    const [nodeName, revision = "", state = ""] = says.split(" ");
-    return { metadata: { name: says, ...labels(revision) }, spec: { nodeName }, status: statuses[state] };
+  function buildPod(message: string): object {
+    const [nodeName, revision = "", state = ""] = message.split(" ");
+    return { metadata: { name: message, ...labels(revision) }, spec: { nodeName }, status: statuses[state] };
   }
 
   function list({ kind }: ResourceKind, { labelSelector }: { readonly labelSelector: string }): Promise<object> {
@@ -105,7 +105,7 @@ describe("with successors", () => {
     jest.useFakeTimers({ now: Date.parse(longAgo) + 3_600_000 });
     [pods, wanted, evicted, stop] = [first, "v2", [], new AbortController()];
     const nodes = ["a", "b", "c"].map((name) => ({ metadata: { name }, status: ready }));
-    void keepRollingAgents({
+    void runAgentRollout({
       cluster: { list, createSubresource: evict },
       caches: { pairs: { list: () => [] }, nodes: { list: () => nodes } },
       namespace: "twinrun",
@@ -126,23 +126,23 @@ describe("with successors", () => {
 
   test("an upgrade that follows a stuck one gets the full scheduling timeout", async () => {
     beginRoll("a v1 ready", "a v2 stuck");
-    expect(await listEvictedAfter(2 * ROLL_PATIENCE_MS)).toEqual([]);
+    expect(await listEvictedAfter(2 * ROLLOUT_TIMEOUT_MS)).toEqual([]);
     [wanted, pods] = ["v3", ["a v1 ready"]];
-    expect(await listEvictedAfter(SUCCESSOR_PLACING_MS - 1)).toEqual([]);
+    expect(await listEvictedAfter(SUCCESSOR_SCHEDULING_MS - 1)).toEqual([]);
     expect(await listEvictedAfter(10_000)).toEqual(["a v1 ready"]);
   });
 
   test("such an upgrade also gets the full startup timeout", async () => {
     beginRoll("a v1 ready", "a v2 stuck", "b v1 ready", "b v2 stuck");
-    expect(await listEvictedAfter(2 * ROLL_PATIENCE_MS)).toEqual([]);
+    expect(await listEvictedAfter(2 * ROLLOUT_TIMEOUT_MS)).toEqual([]);
     [wanted, pods] = ["v3", ["a v1 ready", "a v3 stuck", "b v1 ready", "b v3 waiting"]];
-    expect(await listEvictedAfter(ROLL_PATIENCE_MS - 1)).toEqual([]);
+    expect(await listEvictedAfter(ROLLOUT_TIMEOUT_MS - 1)).toEqual([]);
     expect(await listEvictedAfter(10_000)).toEqual(["b v1 ready"]);
   });
 
   test("one that does not run delays all other nodes once, and not each of them", async () => {
     beginRoll("a v1 ready", "a v2 stuck", "b v1 ready", "b v2 waiting", "c v1 ready", "c v2 waiting");
-    expect(await listEvictedAfter(ROLL_PATIENCE_MS - 1)).toEqual([]);
+    expect(await listEvictedAfter(ROLLOUT_TIMEOUT_MS - 1)).toEqual([]);
     expect(await listEvictedAfter(10_000)).toEqual(["b v1 ready", "c v1 ready"]);
   });
 });

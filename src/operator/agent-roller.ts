@@ -11,13 +11,13 @@ import {
 import {
   type ClusterNode,
   findCondition,
-  isGoing,
+  isTerminating,
   type Pod,
   REVISION_LABEL,
 } from "../cluster/core/objects/cluster-objects.ts";
 import { isEtcdChanging } from "./core/etcd-roll.ts";
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
-import { type PairBrief, summarizePair } from "../cluster/core/objects/pair-brief.ts";
+import { type PairSummary, summarizePair } from "../cluster/core/objects/pair-summary.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { type Log } from "../platform/telemetry/log.ts";
@@ -41,48 +41,48 @@ type Revision = KubeObject & { readonly revision?: number };
 /**
  * Timestamps of the rollout to one revision. A second upgrade in mid-rollout resets them, because it has new successors.
  */
-type RollTimes = Pick<AgentRollView, "beganMs" | "lastStepMs"> & { readonly wanted: string | undefined };
-type RollLook = { readonly roll: AgentRoll; readonly times: RollTimes };
+type RollTimes = Pick<AgentRollView, "startedAtMs" | "lastStepMs"> & { readonly desired: string | undefined };
+type RolloutPoll = { readonly roll: AgentRoll; readonly times: RollTimes };
 
 const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
 const quorumSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=quorum";
 const checkEveryMs = 5_000;
 /** Polls faster after a replacement, because guests may be unprotected until the next one. */
-const haste = { checkEveryMs: 500, forMs: 30_000 };
+const fastPoll = { checkEveryMs: 500, forMs: 30_000 };
 
 /** Runs until the signal is aborted; never rejects. */
-export async function keepRollingAgents(options: AgentRollerOptions): Promise<void> {
+export async function runAgentRollout(options: AgentRollerOptions): Promise<void> {
   const { log, signal } = options;
   let times: RollTimes | undefined;
-  let hasteUntilMs = 0;
-  let said = "";
+  let fastPollUntilMs = 0;
+  let lastLogged = "";
   while (!signal.aborted) {
-    const look = await rollAgents(options, times).catch((error: unknown) => {
+    const poll = await rollAgents(options, times).catch((error: unknown) => {
       log.warn({ error }, "the agent rollout failed; retrying");
       return undefined;
     });
-    if (look !== undefined) {
-      const { roll } = look;
+    if (poll !== undefined) {
+      const { roll } = poll;
       times =
-        roll.tag === "wait" ? look.times : roll.tag === "done" ? undefined : { ...look.times, lastStepMs: Date.now() };
-      hasteUntilMs = roll.tag === "replace" ? Date.now() + haste.forMs : hasteUntilMs;
-      said = sayWait(roll, said, log);
+        roll.tag === "wait" ? poll.times : roll.tag === "done" ? undefined : { ...poll.times, lastStepMs: Date.now() };
+      fastPollUntilMs = roll.tag === "replace" ? Date.now() + fastPoll.forMs : fastPollUntilMs;
+      lastLogged = logWait(roll, lastLogged, log);
     }
-    await sleep(Date.now() < hasteUntilMs ? haste.checkEveryMs : checkEveryMs, signal);
+    await sleep(Date.now() < fastPollUntilMs ? fastPoll.checkEveryMs : checkEveryMs, signal);
   }
 }
 
-/** Logs what the rollout waits for, unless it equals `said`. Returns that message, or "" if it is not waiting. */
-function sayWait(roll: AgentRoll, said: string, log: Log): string {
-  const says = roll.tag === "wait" ? `outdated agents wait until ${roll.until}` : "";
-  if (says !== said && says !== "") {
-    log.info({}, says);
+/** Logs what the rollout waits for, unless it equals `lastLogged`. Returns that message, or "" if it is not waiting. */
+function logWait(roll: AgentRoll, lastLogged: string, log: Log): string {
+  const message = roll.tag === "wait" ? `outdated agents wait until ${roll.until}` : "";
+  if (message !== lastLogged && message !== "") {
+    log.info({}, message);
   }
-  return says;
+  return message;
 }
 
 /** Returns the plan and the times that it rests on; undefined while too little is known. */
-async function rollAgents(options: AgentRollerOptions, before: RollTimes | undefined): Promise<RollLook | undefined> {
+async function rollAgents(options: AgentRollerOptions, before: RollTimes | undefined): Promise<RolloutPoll | undefined> {
   const { cluster, caches, namespace, log, signal } = options;
   const scope = { namespace, labelSelector };
   const sets = await cluster.list<DaemonSet>(kindOf("apps/v1", "DaemonSet"), scope, { signal });
@@ -91,22 +91,22 @@ async function rollAgents(options: AgentRollerOptions, before: RollTimes | undef
     return undefined;
   }
   const revisions = await cluster.list<Revision>(kindOf("apps/v1", "ControllerRevision"), scope, { signal });
-  const wanted = findWanted(revisions.items);
-  const times = continueTimes(before, wanted);
+  const desired = findDesiredRevision(revisions.items);
+  const times = continueTimes(before, desired);
   const pods = await cluster.list<KubeObject & Pod>(cachedKinds.pod, scope, { signal });
   const nodes = caches.nodes.list();
   const agents = pods.items
-    .map((pod) => readAgent(pod, wanted))
-    .filter(({ node }) => nodes.some((each) => each.metadata.name === node && isThere(each)));
+    .map((pod) => readAgent(pod, desired))
+    .filter(({ node }) => nodes.some((each) => each.metadata.name === node && hasReadyCondition(each)));
   const roll = planAgentRoll({
     agents,
     isSurging: set.spec?.updateStrategy?.type === "RollingUpdate",
     pairs: summarizePairs(caches),
-    restingNodes: new Set(nodes.filter(isResting).map(({ metadata }) => metadata.name)),
+    outOfServiceNodes: new Set(nodes.filter(isOutOfService).map(({ metadata }) => metadata.name)),
     // Only an outdated agent has to wait for it.
     isQuorumChanging: agents.some(({ isOutdated }) => isOutdated) && (await isQuorumChanging(options)),
     nowMs: Date.now(),
-    beganMs: times.beganMs,
+    startedAtMs: times.startedAtMs,
     lastStepMs: times.lastStepMs,
   });
   if (roll.tag === "replace") {
@@ -119,14 +119,14 @@ async function rollAgents(options: AgentRollerOptions, before: RollTimes | undef
   return { roll, times };
 }
 
-function findWanted(revisions: readonly Revision[]): string | undefined {
+function findDesiredRevision(revisions: readonly Revision[]): string | undefined {
   const [latest] = revisions.toSorted((one, other) => (other.revision ?? 0) - (one.revision ?? 0));
   return latest?.metadata.labels?.[REVISION_LABEL];
 }
 
-function continueTimes(before: RollTimes | undefined, wanted: string | undefined): RollTimes {
+function continueTimes(before: RollTimes | undefined, desired: string | undefined): RollTimes {
   const nowMs = Date.now();
-  return before !== undefined && before.wanted === wanted ? before : { wanted, beganMs: nowMs, lastStepMs: nowMs };
+  return before !== undefined && before.desired === desired ? before : { desired, startedAtMs: nowMs, lastStepMs: nowMs };
 }
 
 /** The quorum's Deployment replaces its replicas in turn, each as soon as the previous replica is ready. */
@@ -141,19 +141,19 @@ async function isQuorumChanging(options: AgentRollerOptions): Promise<boolean> {
   );
 }
 
-const summarizePairs = ({ pairs, vmis }: Pick<ObjectCaches, "pairs" | "vmis">): readonly PairBrief[] =>
+const summarizePairs = ({ pairs, vmis }: Pick<ObjectCaches, "pairs" | "vmis">): readonly PairSummary[] =>
   pairs.list().map((pair) => summarizePair(pair, (name) => vmis.get(keyOf(name))));
 
-const isThere = (node: ClusterNode): boolean => findCondition(node, "Ready")?.status === "True";
+const hasReadyCondition = (node: ClusterNode): boolean => findCondition(node, "Ready")?.status === "True";
 
-const isResting = (node: ClusterNode): boolean =>
-  !isThere(node) || node.spec?.unschedulable === true || findMaintenance(node) !== undefined;
+const isOutOfService = (node: ClusterNode): boolean =>
+  !hasReadyCondition(node) || node.spec?.unschedulable === true || findMaintenance(node) !== undefined;
 
-function readAgent(pod: Pod, wanted: string | undefined): AgentPod {
+function readAgent(pod: Pod, desired: string | undefined): AgentPod {
   return {
     name: pod.metadata.name,
     node: pod.spec?.nodeName ?? "",
-    isOutdated: wanted !== undefined && pod.metadata.labels?.[REVISION_LABEL] !== wanted,
+    isOutdated: desired !== undefined && pod.metadata.labels?.[REVISION_LABEL] !== desired,
     ...readPhase(pod),
     runsSinceMs: readStart(pod),
   };
@@ -165,11 +165,11 @@ function readStart({ status }: Pod): number | undefined {
 }
 
 /** An unscheduled pod has no transition time for Ready. */
-function readPhase(pod: Pod): Pick<AgentPod, "isGoing" | "isReady" | "sinceMs"> {
+function readPhase(pod: Pod): Pick<AgentPod, "isTerminating" | "isReady" | "sinceMs"> {
   const ready = findCondition(pod, "Ready");
   const sinceMs = Date.parse(ready?.lastTransitionTime ?? pod.metadata.creationTimestamp ?? "");
   return {
-    isGoing: isGoing(pod),
+    isTerminating: isTerminating(pod),
     isReady: ready?.status === "True",
     sinceMs: Number.isNaN(sinceMs) ? undefined : sinceMs,
   };

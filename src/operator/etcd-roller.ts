@@ -1,5 +1,5 @@
 /** etcd rollout controller: replaces outdated members of the chart's etcd one at a time. Runs only on the leader. */
-import { findCondition, isGoing, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import { findCondition, isTerminating, type Pod } from "../cluster/core/objects/cluster-objects.ts";
 import { chooseOutdatedMember, type EtcdMember, type EtcdPod } from "./core/etcd-roll.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
@@ -25,7 +25,7 @@ const revisionLabel = "controller-revision-hash";
 const checkEveryMsByDefault = 10_000;
 
 /** Runs until the signal is aborted; never rejects. */
-export async function keepRollingEtcd(options: EtcdRollerOptions): Promise<void> {
+export async function runEtcdRollout(options: EtcdRollerOptions): Promise<void> {
   const { log, signal, checkEveryMs = checkEveryMsByDefault } = options;
   while (!signal.aborted) {
     await rollEtcd(options).catch((error: unknown) => {
@@ -65,7 +65,7 @@ async function rollEtcd(options: EtcdRollerOptions): Promise<void> {
 
 function readMember({ metadata, status }: StatefulSet, pods: readonly Pod[]): EtcdMember {
   const member = metadata.labels?.[memberLabel];
-  const pod = pods.find((each) => each.metadata.labels?.[memberLabel] === member && !isGoing(each));
+  const pod = pods.find((each) => each.metadata.labels?.[memberLabel] === member && !isTerminating(each));
   const revision = status?.updateRevision;
   return {
     name: metadata.name,

@@ -11,11 +11,11 @@ const ALIVE = { host: "192.0.2.2", port: 7400 };
 
 /** Deletes the record of a guest that has both quorums, of which LOST does not respond. */
 async function deleteRecord(quorum: SplitSitePair["spec"]["quorum"]): Promise<readonly string[]> {
-  const asked: string[] = [];
+  const requested: string[] = [];
   const quorumRecords: KubeClusterOptions["quorumRecords"] = {
     isInLeases: false,
     remove: (_guest, [replica] = []) => {
-      asked.push(replica?.host ?? "");
+      requested.push(replica?.host ?? "");
       const failure = new QuorumFailure({ code: "QuorumUnreachable", endpoints: [LOST.host] }, "it does not answer");
       return replica === LOST ? Promise.reject(failure) : Promise.resolve();
     },
@@ -24,7 +24,7 @@ async function deleteRecord(quorum: SplitSitePair["spec"]["quorum"]): Promise<re
   const splitSitePair = { spec: { quorum } } as SplitSitePair;
   const action: Action = { tag: "deleteRecord", guest: "shop", quorums: [[LOST], [ALIVE]] };
   await cluster.perform(action, { splitSitePair } as Observed);
-  return asked;
+  return requested;
 }
 
 test("a deletion waits until the record is removed from a quorum that is still in use", async () => {

@@ -16,22 +16,22 @@ import {
   type OperatorSettings,
   type PlannedEvent,
 } from "../cluster/core/guest/plan-types.ts";
-import { listLinkUses } from "../cluster/core/objects/link-capacity.ts";
-import { findPlaceTaken } from "../cluster/core/pair/misplacement.ts";
+import { listLinkUsage } from "../cluster/core/objects/link-capacity.ts";
+import { findPlacementRace } from "../cluster/core/pair/misplacement.ts";
 import { type Neighbour } from "../cluster/core/objects/neighbours.ts";
-import { summarizePair } from "../cluster/core/objects/pair-brief.ts";
+import { summarizePair } from "../cluster/core/objects/pair-summary.ts";
 import { isNamedQuorum } from "../cluster/core/pair/pair-quorum.ts";
 import { viewRecovered } from "../recovery/core/plan/recovered-view.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { type EventRecorder } from "../platform/kube/event-recorder.ts";
 import { hasKubeCode } from "../platform/kube/kube-failure.ts";
 import { keyOf, type KubeObject, type ResourceKind } from "../platform/kube/kube-object.ts";
-import { type SchemaFit } from "../platform/kube/crd-compatibility.ts";
+import { type CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
 import { Failure } from "../lib/failure.ts";
 import { type Json } from "../lib/json-merge.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { cachedKinds, type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
-import { type Remembered, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
+import { type ReconcileMemo, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
 import { authorizeDataVolume, CloneRefused } from "./clone-authorization.ts";
 import { explainSidecarGate, isSidecarGateRefusal } from "./sidecar-gate.ts";
 import { type QuorumRecords } from "./quorum-records.ts";
@@ -47,7 +47,7 @@ import { takeOverFields } from "../platform/kube/field-ownership.ts";
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
 
 export type KubeClusterOptions = {
-  readonly schemaFit: SchemaFit;
+  readonly schemaFit: CrdCompatibility;
   readonly cluster: Cluster;
   readonly caches: ObjectCaches;
   readonly events: Pick<EventRecorder, "record">;
@@ -83,7 +83,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     this.#options = options;
   }
 
-  observe(key: string, remembered: Remembered, nowMs: number): Observed | undefined {
+  observe(key: string, remembered: ReconcileMemo, nowMs: number): Observed | undefined {
     const { caches, settings } = this.#options;
     const stored = caches.protectedVms.get(key);
     if (stored === undefined) {
@@ -97,7 +97,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       pairs: caches.pairs.listBy("owner", key),
       volumes: [...caches.dataVolumes.listBy("owner", key), ...caches.claims.listBy("owner", key)],
     };
-    const guest = chooseGuestName({ protectedVm, previous, namesakes }, (name) => this.#findNewest(name));
+    const guest = chooseGuestName({ protectedVm, previous, sameName: namesakes }, (name) => this.#findNewest(name));
     const machineKey = this.#machineKeyOf(protectedVm);
     const own = machineKey === undefined ? undefined : caches.vmis.get(machineKey);
     const find = ({ namespace, name: of }: ObjectName): string => keyOf({ namespace, name: of });
@@ -107,10 +107,10 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       protectedVm,
       previous,
       guest,
-      namesakes,
+      sameName: namesakes,
       settings,
       virtualMachine: machineKey === undefined ? undefined : caches.machines.get(machineKey),
-      rivals: this.#listRivals(protectedVm, machineKey),
+      conflictingVms: this.#listConflicting(protectedVm, machineKey),
       splitSitePair: this.#findSites(protectedVm),
       drPolicy: this.#findPolicy(protectedVm),
       nodes: caches.nodes.list(),
@@ -140,8 +140,8 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       get others() {
         return others().map((pair) => summarizePair(pair, (each) => caches.vmis.get(find(each))));
       },
-      get linkUses() {
-        return listLinkUses(others());
+      get linkUsage() {
+        return listLinkUsage(others());
       },
       get neighbours() {
         return listNeighbours();
@@ -171,7 +171,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     return name === undefined ? undefined : keyOf({ namespace: metadata.namespace, name });
   }
 
-  #listRivals({ metadata }: ProtectedVm, machineKey: string | undefined): readonly ProtectedVm[] {
+  #listConflicting({ metadata }: ProtectedVm, machineKey: string | undefined): readonly ProtectedVm[] {
     const rivals = machineKey === undefined ? [] : this.#options.caches.protectedVms.listBy("machine", machineKey);
     return rivals
       .filter((rival) => rival.metadata.uid !== metadata.uid)
@@ -181,9 +181,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   /** Lists only the neighbours that can matter: for most guests these are the few that want to be apart from others. */
   #listNeighbours({ metadata: { namespace = "", uid: own }, spec }: ProtectedVm): readonly Neighbour[] {
     const { placement, failover, start } = spec;
-    const mindsOthers = placement.apartFrom !== undefined || failover.group !== undefined || start.order > 0;
+    const dependsOnOthers = placement.apartFrom !== undefined || failover.group !== undefined || start.order > 0;
     const neighbours = this.#options.caches.protectedVms
-      .listBy(mindsOthers ? "namespace" : "apart", namespace)
+      .listBy(dependsOnOthers ? "namespace" : "apart", namespace)
       .filter(({ metadata }) => metadata.uid !== own);
     const { caches, settings } = this.#options;
     const find = (vm: KubeObject["metadata"]): GuestPair | undefined =>
@@ -286,9 +286,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       case "deleteRecord":
         return this.#deleteRecord(action, observed);
       case "clearRequest":
-        return this.#clearRequest(protectedVm, { ...action.leaves, [action.annotation]: null });
+        return this.#clearRequest(protectedVm, { ...action.resultAnnotations, [action.annotation]: null });
       case "forgetReports":
-        return this.#forgetReports(pair, action.nodes);
+        return this.#removeReports(pair, action.nodes);
       case "recover":
         return this.#options.recoveries.perform(action.step, protectedVm);
     }
@@ -362,9 +362,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const { name } = pair.metadata;
     const { port, sides } = pair.spec;
     // The guest may have moved to the replaced side meanwhile. Other stale changes are corrected by the next plan.
-    const isKept = ({ node, vmi }: (typeof sides)[number]): boolean =>
+    const isRetained = ({ node, vmi }: (typeof sides)[number]): boolean =>
       sides.some((side) => side.node === node && side.vmi.namespace === vmi.namespace);
-    if (observed.pair?.spec.sides.every(isKept) === false) {
+    if (observed.pair?.spec.sides.every(isRetained) === false) {
       await this.#assertUnchanged(observed.pair);
     }
     const used = listUsedPorts(this.#listPairs().filter(({ metadata }) => metadata.name !== name));
@@ -372,7 +372,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     if (!isFree(port, used, nodes)) {
       throw new Outdated({ code: "Outdated" }, `port ${port} was given to another VM in the same moment`);
     }
-    const taken = findPlaceTaken(observed, nodes);
+    const taken = findPlacementRace(observed, nodes);
     if (taken !== undefined) {
       throw new Outdated({ code: "Outdated" }, taken);
     }
@@ -399,14 +399,14 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const resource = kind === "Secret" ? cachedKinds.secret : cachedKinds.configMap;
     const found = await cluster.read<KubeObject & Json>({ kind: resource, ...source });
     if (found === undefined) {
-      const says = `the VM's volumes name ${kind} ${source.name}, which is not in namespace ${source.namespace}; create it`;
-      throw new SourceMissing({ code: "SourceMissing" }, says);
+      const message = `the VM's volumes name ${kind} ${source.name}, which is not in namespace ${source.namespace}; create it`;
+      throw new SourceMissing({ code: "SourceMissing" }, message);
     }
     const { data, binaryData, type } = found;
     const existing = await cluster.read<KubeObject>({ kind: resource, ...target });
     if (existing !== undefined && existing.metadata.labels?.[GUEST_LABEL] !== metadata.labels[GUEST_LABEL]) {
-      const says = `${kind} ${target.namespace}/${target.name} is another VM's; give ${source.name} another name`;
-      throw new SourceMissing({ code: "SourceMissing" }, says);
+      const message = `${kind} ${target.namespace}/${target.name} is another VM's; give ${source.name} another name`;
+      throw new SourceMissing({ code: "SourceMissing" }, message);
     }
     await cluster.apply<KubeObject>(
       { apiVersion: "v1", kind, metadata: { ...target, ...metadata }, ...defined({ data, binaryData, type }) },
@@ -453,7 +453,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     }
   }
 
-  async #forgetReports(pair: GuestPair | undefined, nodes: readonly string[]): Promise<void> {
+  async #removeReports(pair: GuestPair | undefined, nodes: readonly string[]): Promise<void> {
     if (pair === undefined) {
       return;
     }

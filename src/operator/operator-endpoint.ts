@@ -21,28 +21,28 @@ export type ServerCertificate = {
   readonly ca: string | Buffer;
 };
 
-export type Readers = {
+export type MetricsAuthOptions = {
   /** Checks whether the client's certificate may read metrics. */
   readonly isReader: (socket: TLSSocket) => boolean;
   /** Registers a callback for renewed certificates. */
-  readonly renewed: (use: (next: ServerCertificate) => void) => void;
+  readonly onRenewed: (use: (next: ServerCertificate) => void) => void;
 };
 
-export interface OperatorFacts {
+export interface OperatorStatusSource {
   readonly isReady: boolean;
-  writeMetrics(): string;
+  formatMetrics(): string;
 }
 
 const TIMEOUT_MS = 15_000;
 const CONNECTIONS_MAX = 64;
 
 export class OperatorEndpoint {
-  readonly #facts: OperatorFacts;
+  readonly #source: OperatorStatusSource;
   readonly #log: Log;
   readonly #servers: (Server | SecureServer)[] = [];
 
-  constructor(facts: OperatorFacts, log: Log) {
-    this.#facts = facts;
+  constructor(source: OperatorStatusSource, log: Log) {
+    this.#source = source;
     this.#log = log;
   }
 
@@ -55,11 +55,11 @@ export class OperatorEndpoint {
     return this.#open(server, address);
   }
 
-  listenForMetrics(address: Address, certificate: ServerCertificate, { isReader, renewed }: Readers): Promise<number> {
+  listenForMetrics(address: Address, certificate: ServerCertificate, { isReader, onRenewed }: MetricsAuthOptions): Promise<number> {
     const settings = { requestCert: true, rejectUnauthorized: true, minVersion: "TLSv1.3" as const };
     const server = createSecureServer({ ...certificate, ...settings }, this.#listener(["/metrics"]));
     admitPeers(server, CONNECTIONS_MAX, isReader);
-    renewed((next) => {
+    onRenewed((next) => {
       server.setSecureContext({ ...next, minVersion: settings.minVersion });
     });
     return this.#open(server, address);
@@ -78,18 +78,18 @@ export class OperatorEndpoint {
       const path = url.split("?")[0] ?? "";
       const isKnown = method === "GET" && paths.includes(path);
       const { code, type, body } = isKnown
-        ? this.#answer(path)
+        ? this.#respond(path)
         : { code: 404, type: "text/plain", body: "not found\n" };
       response.writeHead(code, { "content-type": type }).end(body);
     };
   }
 
-  #answer(path: string): { readonly code: number; readonly type: string; readonly body: string } {
+  #respond(path: string): { readonly code: number; readonly type: string; readonly body: string } {
     if (path === "/metrics") {
-      return { code: 200, type: METRICS_CONTENT_TYPE, body: this.#facts.writeMetrics() };
+      return { code: 200, type: METRICS_CONTENT_TYPE, body: this.#source.formatMetrics() };
     }
-    const isWell = path === "/healthz" || this.#facts.isReady;
-    return { code: isWell ? 200 : 503, type: "text/plain", body: isWell ? "ok\n" : "not yet\n" };
+    const isOk = path === "/healthz" || this.#source.isReady;
+    return { code: isOk ? 200 : 503, type: "text/plain", body: isOk ? "ok\n" : "not yet\n" };
   }
 
   async #open(server: Server | SecureServer, { host, port }: Address): Promise<number> {

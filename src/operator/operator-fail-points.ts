@@ -19,12 +19,12 @@ export function openFailPoints(
     return undefined;
   }
   return (step) => {
-    const [wanted = "", skip = "0"] = readLine(path);
-    if (wanted !== step && wanted !== "any") {
+    const [armedStep = "", skip = "0"] = readLine(path);
+    if (armedStep !== step && armedStep !== "any") {
       return;
     }
     if (Number(skip) > 0) {
-      writeFileSync(path, `${wanted} ${Number(skip) - 1}\n`);
+      writeFileSync(path, `${armedStep} ${Number(skip) - 1}\n`);
       return;
     }
     rmSync(path, { force: true });

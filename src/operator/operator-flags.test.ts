@@ -65,8 +65,8 @@ describe("the operator's flags", () => {
     { args: [...calm, "--cert=c"], says: "--key" },
     { args: [...calm, "--guests-namespace=twinrun"], says: [] },
     { args: [...calm, "--what"], says: "--what" },
-  ])("$args is refused", ({ args, says }) => {
+  ])("$args is refused", ({ args, says: message }) => {
     expect(() => parseOperatorFlags(args)).toThrow(FlagFailure);
-    expect(() => parseOperatorFlags(args)).toThrow(failureWith("BadFlag", says));
+    expect(() => parseOperatorFlags(args)).toThrow(failureWith("BadFlag", message));
   });
 });

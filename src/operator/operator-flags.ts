@@ -22,7 +22,7 @@ import { parseFlags } from "../platform/linux/flag-parser.ts";
 export type OperatorFlags = {
   readonly settings: OperatorSettings;
   /** The issuer of the installation's CAs. */
-  readonly authority: AuthoritySource;
+  readonly authority: CaSource;
   /** The Service and other addresses of the quorum, where records of guests are removed; none if the records are Leases. */
   readonly quorumService: string | undefined;
   readonly quorum: readonly Address[];
@@ -43,8 +43,8 @@ export type OperatorFlags = {
   readonly probing: ProberSettings | undefined;
 };
 
-const AUTHORITIES = ["operator", "cert-manager"] as const;
-export type AuthoritySource = (typeof AUTHORITIES)[number];
+const CA_SOURCES = ["operator", "cert-manager"] as const;
+export type CaSource = (typeof CA_SOURCES)[number];
 const BOOLEAN = enumValue(["true", "false"]);
 const HOOK_MODES: readonly HookMode[] = ["Sidecar", "NetworkBinding", "Plugin"];
 
@@ -61,7 +61,7 @@ export const OPERATOR_PROGRAM = {
     "allowed-sidecar-images": { value: "IMAGE,...", help: "other hook sidecars allowed in the shared namespace" },
     "max-replicas-per-node": { value: integerValue(), default: "100", help: "the replica limit of a node; 0 for none" },
     ports: { value: "LOW-HIGH", default: "7100-8099", help: "the port range for replication, one port per VM" },
-    authority: { value: enumValue(AUTHORITIES), default: "operator", help: "the issuer of the CA certificates" },
+    authority: { value: enumValue(CA_SOURCES), default: "operator", help: "the issuer of the CA certificates" },
     "quorum-service": { value: "NAME", help: "the Service of the quorum servers" },
     quorum: { value: HOST_PORT_VALUE, multiple: true, help: "a quorum server outside the cluster" },
     watchdog: { value: HOST_PORT_VALUE, multiple: true, help: "a watchdog to report to" },

@@ -53,7 +53,7 @@ test.each<[string, Partial<OperatorView>, readonly string[]]>([
   ["is not reported from a dead node", { ...buildGuest({ runsOn }, "NotReported", { primary }), nodes: [] }, []],
   ["has lost both nodes", buildGuest({ runsOn }, "Stalled"), ["shop web web-0a1b2c3d node-a 0"]],
   ["is not started anew yet", buildGuest({ runsOn }, "NotRunning", { primary }), ["shop web web-0a1b2c3d node-a 0"]],
-  ["shut itself down", buildGuest({ rests: true }, "NotRunning"), []],
+  ["shut itself down", buildGuest({ isShutDown: true }, "NotRunning"), []],
   ["was never started", buildGuest({ isNew: true }, "Creating", { term: undefined }), []],
   ["is copied while it runs", buildMigrating("Memory"), []],
   ["stands still in its switch", buildMigrating("Switch"), ["shop web web-0a1b2c3d node-a 0"]],

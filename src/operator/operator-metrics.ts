@@ -6,9 +6,9 @@ import { type DrPolicyStatus } from "../api/dr-policy.ts";
 import { type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { type ClusterNode, type Pod } from "../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
-import { findNodeObstacle, type NodeObstacle, isNodeReady } from "../cluster/core/objects/node-fitness.ts";
-import { listLatest, type PairLike, summarizePair } from "../cluster/core/objects/pair-brief.ts";
-import { findToldMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
+import { findNodeBlocker, type NodeBlocker, isNodeReady } from "../cluster/core/objects/node-eligibility.ts";
+import { listLatestReports, type PairLike, summarizePair } from "../cluster/core/objects/pair-summary.ts";
+import { findReportedMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
 
 type ProtectedVmView = {
@@ -95,7 +95,7 @@ export class OperatorMetrics {
     this.#leader.set(isLeader ? 1 : 0);
   }
 
-  finished({ durationMs, isFailed }: { readonly durationMs: number; readonly isFailed: boolean }): void {
+  recordReconcile({ durationMs, isFailed }: { readonly durationMs: number; readonly isFailed: boolean }): void {
     this.#duration.observe(durationMs / 1_000);
     if (isFailed) {
       this.#failures.add(1);
@@ -230,11 +230,11 @@ const findReason = (status: ProtectedVmStatus | undefined): string | undefined =
 
 /** A guest that migrates into its first protection is like one that was not started yet, unless it is paused for the switch. */
 function findRunning(status: ProtectedVmStatus, pair: PairLike): { runs: boolean; node: string } | undefined {
-  const migration = findToldMigration(pair);
+  const migration = findReportedMigration(pair);
   if (migration !== undefined) {
     return migration.isStill ? { runs: false, node: migration.node } : undefined;
   }
-  return isToRun(status, pair) ? { runs: isRunning(status), node: findLastNode(status, pair) } : undefined;
+  return shouldRun(status, pair) ? { runs: isRunning(status), node: findLastNode(status, pair) } : undefined;
 }
 
 /** On a Ready node the gauge stays even without reports, because the alerts on the VM's services depend on it. */
@@ -243,8 +243,8 @@ const isPrimaryUnreachable = (status: ProtectedVmStatus, nodes: readonly Cluster
   !isNodeReady(nodes.find(({ metadata }) => metadata.name === status.primary?.node));
 
 /** A guest that was never started has no term yet, and one that shut itself down is to stay so. */
-function isToRun(status: ProtectedVmStatus, pair: PairLike): boolean {
-  const hasEnded = status.primary === undefined && listLatest(pair).some(({ role }) => role === "ended");
+function shouldRun(status: ProtectedVmStatus, pair: PairLike): boolean {
+  const hasEnded = status.primary === undefined && listLatestReports(pair).some(({ role }) => role === "ended");
   return status.term !== undefined && !hasEnded && findReason(status) !== "Deleting";
 }
 
@@ -257,7 +257,7 @@ const findLastNode = ({ primary }: ProtectedVmStatus, pair: PairLike): string =>
 
 type NodeSidesState = (typeof NODE_STATES)[number];
 
-const STATES: { readonly [Obstacle in NodeObstacle]?: NodeSidesState } = {
+const STATES: { readonly [Blocker in NodeBlocker]?: NodeSidesState } = {
   notReady: "NotReady",
   agentMissing: "AgentMissing",
   agentNotReady: "AgentMissing",
@@ -268,6 +268,6 @@ function stateOf(node: ClusterNode | undefined, agents: readonly Pod[]): NodeSid
   if (node === undefined || findMaintenance(node) !== undefined) {
     return node === undefined ? "NotReady" : "InMaintenance";
   }
-  const obstacle = findNodeObstacle(node, agents);
-  return (obstacle && STATES[obstacle]) ?? "Ready";
+  const blocker = findNodeBlocker(node, agents);
+  return (blocker && STATES[blocker]) ?? "Ready";
 }

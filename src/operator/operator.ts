@@ -8,15 +8,15 @@ import { type Cluster } from "../platform/kube/cluster.ts";
 import { EventRecorder } from "../platform/kube/event-recorder.ts";
 import { LeaderElection, type ElectionEnd, type Leadership } from "../platform/kube/leader-election.ts";
 import { type KubeObject } from "../platform/kube/kube-object.ts";
-import { SchemaFit } from "../platform/kube/crd-compatibility.ts";
+import { CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
 import { WorkQueue } from "../platform/kube/work-queue.ts";
-import { encodeOperatorNews } from "../monitoring/watchdog/core/operator-report.ts";
+import { encodeOperatorReport } from "../monitoring/watchdog/core/operator-report.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { type Certificates, startCertificates } from "../cluster/certificates/certificates.ts";
 import { DrPolicyReconciler, NO_POLICY } from "../recovery/operator/dr-policy-reconciler.ts";
-import { keepRollingAgents } from "./agent-roller.ts";
-import { keepRollingEtcd } from "./etcd-roller.ts";
-import { keepAnsweringDrains } from "./given-back.ts";
+import { runAgentRollout } from "./agent-roller.ts";
+import { runEtcdRollout } from "./etcd-roller.ts";
+import { runDrainController } from "./released-vmi-drains.ts";
 import { KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 import { MonitoringLoop } from "../monitoring/operator/monitoring-loop.ts";
 import { type OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
@@ -53,7 +53,7 @@ export type OperatorOptions = {
   /** Different for every process that ever ran. */
   readonly identity: string;
   /** Is called after every action with the action's tag. */
-  readonly pass?: ((step: string) => void) | undefined;
+  readonly afterAction?: ((step: string) => void) | undefined;
   readonly log: Log;
 };
 
@@ -127,13 +127,13 @@ export class Operator {
   }
 
   async #lead(leadership: Leadership): Promise<void> {
-    const { cluster, settings, quorumRecords, recoveries, identity, log, pass } = this.#options;
+    const { cluster, settings, quorumRecords, recoveries, identity, log, afterAction } = this.#options;
     const events = new EventRecorder({ cluster, controller: "twinrun.dev/operator", instance: identity, log });
     const certificates = this.#startCertificates();
     const monitoring = this.#openMonitoring(leadership, certificates, events);
     const view = new KubeProtectedVmCluster({
       cluster,
-      schemaFit: new SchemaFit(log),
+      schemaFit: new CrdCompatibility(log),
       caches: this.#caches,
       events,
       settings,
@@ -146,12 +146,12 @@ export class Operator {
       cluster: view,
       nowMs: Date.now,
       log,
-      ...(pass === undefined ? {} : { pass }),
+      ...(afterAction === undefined ? {} : { afterAction }),
     });
     const queue = new WorkQueue({
       work: (key) => reconciler.reconcile(key),
       onFinished: (run) => {
-        this.metrics.finished(run);
+        this.metrics.recordReconcile(run);
       },
       log,
     });
@@ -168,11 +168,11 @@ export class Operator {
     const sitesQueue = this.#startSites(() => leadership.isCertain());
     const policiesQueue = this.#startPolicies(() => leadership.isCertain());
     const roller = { cluster, namespace: settings.namespace, log, signal: leadership.signal };
-    const rolling = [
+    const controllers = [
       new ServiceRouter({ ...roller, caches: this.#caches, leadership }).run(),
-      keepRollingEtcd(roller),
-      keepRollingAgents({ ...roller, caches: this.#caches }),
-      keepAnsweringDrains({ ...roller, caches: this.#caches, events }),
+      runEtcdRollout(roller),
+      runAgentRollout({ ...roller, caches: this.#caches }),
+      runDrainController({ ...roller, caches: this.#caches, events }),
       monitoring?.run(leadership.signal) ?? Promise.resolve(),
     ];
     await new Promise<void>((resolve) => {
@@ -185,7 +185,7 @@ export class Operator {
     this.#sitesQueue = undefined;
     this.#policiesQueue = undefined;
     this.metrics.setLeader(false);
-    await Promise.all([queue.stop(), sitesQueue.stop(), policiesQueue.stop(), certificates.stop(), ...rolling]);
+    await Promise.all([queue.stop(), sitesQueue.stop(), policiesQueue.stop(), certificates.stop(), ...controllers]);
     await events.stop();
   }
 
@@ -193,7 +193,7 @@ export class Operator {
     const { cluster, settings, recoveries, log } = this.#options;
     return startCertificates(cluster, {
       namespace: settings.namespace,
-      isOfCertManager: this.#options.usesCertManager,
+      usesCertManager: this.#options.usesCertManager,
       servesStreams: this.#options.servesStreams,
       hasVault: recoveries.isVaultOurs,
       hasWatchdog: this.#options.hasWatchdog,
@@ -220,7 +220,7 @@ export class Operator {
       record: (regarding, { type, reason, message }) => {
         events.record({ regarding, type, reason, action: reason, note: message });
       },
-      onNews: (key) => {
+      onStatusChanged: (key) => {
         this.#queue?.add(key);
       },
       isLeader: () => leadership.isCertain(),
@@ -269,16 +269,16 @@ export class Operator {
   }
 
   /** Only the leader reports to the watchdog, because the other replicas may know less. */
-  writeNews(): string | undefined {
+  encodeWatchdogReport(): string | undefined {
     const { nodes, agents, pairs, splitSitePairs, protectedVms } = this.#caches;
     const facts = { nodes: nodes.list(), agents: agents.list(), pairs: pairs.list(), sitePairs: splitSitePairs.list() };
     const certificates = this.#options.certificateWatch?.expiring ?? [];
     return this.#queue === undefined
       ? undefined
-      : encodeOperatorNews({ ...facts, certificates, protectedVms: protectedVms.list() });
+      : encodeOperatorReport({ ...facts, certificates, protectedVms: protectedVms.list() });
   }
 
-  writeMetrics(): string {
+  formatMetrics(): string {
     const own = this.metrics.write({
       waitingCount: this.#queue?.waitingCount ?? 0,
       failingCount: this.#queue?.failingCount ?? 0,
@@ -288,12 +288,12 @@ export class Operator {
       nodes: this.#caches.nodes.list(),
       agents: this.#caches.agents.list(),
     });
-    return own + this.probeMetrics.write() + (this.#options.certificateWatch?.writeMetrics() ?? "");
+    return own + this.probeMetrics.format() + (this.#options.certificateWatch?.formatMetrics() ?? "");
   }
 }
 
 function fitStatuses(cluster: Cluster, log: Log): Pick<Cluster, "applyStatus"> {
-  const schemaFit = new SchemaFit(log);
+  const schemaFit = new CrdCompatibility(log);
   return {
     applyStatus: <T extends KubeObject>(intent: T, fieldManager: string): Promise<T> =>
       schemaFit.apply(intent, (fitted) => cluster.applyStatus(fitted, fieldManager)),

@@ -8,13 +8,13 @@
 import { type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { type Action, type Observed, type Plan, type PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { planProtectedVm } from "./core/protected-vm.ts";
-import { decideStatusWrite, withoutFigures } from "../cluster/core/objects/status-write.ts";
+import { decideStatusWrite, withoutMetrics } from "../cluster/core/objects/status-write.ts";
 import { Failure } from "../lib/failure.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 
 /** State of a ProtectedVM that is carried from one reconcile to the next. */
-export type Remembered = {
+export type ReconcileMemo = {
   readonly previous: ProtectedVmStatus | undefined;
   readonly refusal: string | undefined;
 };
@@ -25,7 +25,7 @@ export class Outdated extends Failure<{ readonly code: "Outdated" }> {}
 /** The reconciler's interface to the cluster; implemented over src/platform/kube, and by a simulated cluster in tests. */
 export interface ProtectedVmCluster {
   /** Reads from caches; undefined if the ProtectedVM does not exist. `key` is NAMESPACE/NAME. */
-  observe(key: string, remembered: Remembered, nowMs: number): Observed | undefined;
+  observe(key: string, memo: ReconcileMemo, nowMs: number): Observed | undefined;
   writeStatus(protectedVm: ProtectedVm, status: ProtectedVmStatus): Promise<void>;
   /** Throws {@link Outdated} when the action is no longer right. */
   perform(action: Action, observed: Observed): Promise<void>;
@@ -41,34 +41,34 @@ export type ReconcilerOptions = {
   readonly nowMs: () => number;
   readonly log: Log;
   /** Is called after every action with the action's tag. */
-  readonly pass?: (step: string) => void;
+  readonly afterAction?: (step: string) => void;
 };
 
-type Known = {
+type ReconcileState = {
   /** The uid of the ProtectedVM; another object may get the same name later. */
   uid: string | undefined;
   status: ProtectedVmStatus | undefined;
   statusAtMs: number | undefined;
   refusal: string | undefined;
-  readonly told: Map<string, number>;
+  readonly recordedEvents: Map<string, number>;
 };
 
-const forgetful = (): Known => ({
+const emptyState = (): ReconcileState => ({
   uid: undefined,
   status: undefined,
   statusAtMs: undefined,
   refusal: undefined,
-  told: new Map(),
+  recordedEvents: new Map(),
 });
 
 const REFUSED_RECHECK_MS = 30_000;
 /** Requeue delay after a stale cache read. */
 const OUTDATED_RECHECK_MS = 50;
-const TOLD_FOR_MS = 60_000;
+const EVENT_DEDUP_MS = 60_000;
 
 export class ProtectedVmReconciler {
   readonly #options: ReconcilerOptions;
-  readonly #known = new Map<string, Known>();
+  readonly #states = new Map<string, ReconcileState>();
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
@@ -79,95 +79,95 @@ export class ProtectedVmReconciler {
     const { cluster, log } = this.#options;
     const observed = this.#observe(key);
     if (observed === undefined) {
-      this.#known.delete(key);
+      this.#states.delete(key);
       return undefined;
     }
-    const known = this.#recall(key);
+    const states = this.#getState(key);
     const plan = planProtectedVm(observed);
-    const statusAfterMs = await this.#report(observed, known, plan);
+    const statusAfterMs = await this.#report(observed, states, plan);
     try {
       for (const action of plan.actions) {
         log.info({ protectedVm: key, ...describe(action) }, "performing an action");
         await cluster.perform(action, observed);
-        this.#options.pass?.(action.tag);
+        this.#options.afterAction?.(action.tag);
       }
     } catch (error) {
       if (error instanceof Outdated) {
         log.debug({ protectedVm: key, why: error.message }, "the plan is stale; replanning");
         return OUTDATED_RECHECK_MS;
       }
-      return await this.#refuse(key, known, error);
+      return await this.#refuse(key, states, error);
     }
-    known.refusal = undefined;
+    states.refusal = undefined;
     const soonestMs = Math.min(plan.recheckAfterMs ?? Infinity, statusAfterMs ?? Infinity);
     return Number.isFinite(soonestMs) ? soonestMs : undefined;
   }
 
-  #recall(key: string): Known {
-    const known = this.#known.get(key) ?? forgetful();
-    this.#known.set(key, known);
-    return known;
+  #getState(key: string): ReconcileState {
+    const states = this.#states.get(key) ?? emptyState();
+    this.#states.set(key, states);
+    return states;
   }
 
   #observe(key: string): Observed | undefined {
     const { cluster, nowMs } = this.#options;
-    const known = this.#recall(key);
-    const observed = cluster.observe(key, { previous: known.status, refusal: known.refusal }, nowMs());
+    const states = this.#getState(key);
+    const observed = cluster.observe(key, { previous: states.status, refusal: states.refusal }, nowMs());
     const uid = observed?.protectedVm.metadata.uid;
-    if (observed === undefined || known.uid === undefined || known.uid === uid) {
-      known.uid = uid;
+    if (observed === undefined || states.uid === undefined || states.uid === uid) {
+      states.uid = uid;
       return observed;
     }
-    this.#known.set(key, { ...forgetful(), uid });
+    this.#states.set(key, { ...emptyState(), uid });
     return cluster.observe(key, { previous: undefined, refusal: undefined }, nowMs());
   }
 
   /** Returns the delay after which a rate-limited change of messages or metrics may be written. */
   async #report(
     { protectedVm, previous, nowMs }: Observed,
-    known: Known,
+    states: ReconcileState,
     { status, events, changes }: Plan,
   ): Promise<number | undefined> {
-    const decision = decideStatusWrite({ status: previous, atMs: known.statusAtMs }, status, { withoutFigures, nowMs });
+    const decision = decideStatusWrite({ status: previous, atMs: states.statusAtMs }, status, { withoutMetrics, nowMs });
     if (decision.tag === "write") {
       await this.#options.cluster.writeStatus(protectedVm, status);
-      known.status = status;
-      known.statusAtMs = nowMs;
-      this.#options.pass?.("writeStatus");
+      states.status = status;
+      states.statusAtMs = nowMs;
+      this.#options.afterAction?.("writeStatus");
       for (const change of changes) {
         this.#options.cluster.record(protectedVm, change);
       }
     }
     for (const event of events) {
-      this.#tell(protectedVm, known, { event, nowMs });
+      this.#recordOnce(protectedVm, states, { event, nowMs });
     }
     return decision.tag === "later" ? decision.afterMs : undefined;
   }
 
   /** The same plan is made again until the cache shows its results; its events are sent only once. */
-  #tell(protectedVm: ProtectedVm, { told }: Known, { event, nowMs }: { event: PlannedEvent; nowMs: number }): void {
+  #recordOnce(protectedVm: ProtectedVm, { recordedEvents }: ReconcileState, { event, nowMs }: { event: PlannedEvent; nowMs: number }): void {
     const text = `${event.reason} ${event.message}`;
-    const toldAtMs = told.get(text);
-    for (const [old, atMs] of told) {
-      if (elapsedSince(atMs, nowMs) >= TOLD_FOR_MS) {
-        told.delete(old);
+    const recordedAtMs = recordedEvents.get(text);
+    for (const [old, atMs] of recordedEvents) {
+      if (elapsedSince(atMs, nowMs) >= EVENT_DEDUP_MS) {
+        recordedEvents.delete(old);
       }
     }
-    if (toldAtMs === undefined || elapsedSince(toldAtMs, nowMs) >= TOLD_FOR_MS) {
-      told.set(text, nowMs);
+    if (recordedAtMs === undefined || elapsedSince(recordedAtMs, nowMs) >= EVENT_DEDUP_MS) {
+      recordedEvents.set(text, nowMs);
       this.#options.cluster.record(protectedVm, event);
     }
   }
 
-  async #refuse(key: string, known: Known, error: unknown): Promise<number> {
+  async #refuse(key: string, states: ReconcileState, error: unknown): Promise<number> {
     const refusal = await this.#options.cluster.explainRefusal(error);
     if (refusal === undefined) {
       throw error;
     }
     this.#options.log.warn({ protectedVm: key, refusal }, "refused by the API server");
-    known.refusal = refusal;
+    states.refusal = refusal;
     const observed = this.#observe(key);
-    const laterMs = observed && (await this.#report(observed, known, planProtectedVm(observed)));
+    const laterMs = observed && (await this.#report(observed, states, planProtectedVm(observed)));
     return Math.min(REFUSED_RECHECK_MS, laterMs ?? Infinity);
   }
 }
@@ -178,15 +178,15 @@ type Description = { readonly action: string; readonly object?: string };
 export function describe(action: Action): Description {
   switch (action.tag) {
     case "createObject":
-      return { action: "create", object: `${action.object.kind} ${sayName(action.object.metadata)}` };
+      return { action: "create", object: `${action.object.kind} ${formatName(action.object.metadata)}` };
     case "patchObject":
-      return { action: "patch", object: `${action.kind} ${sayName(action.name)}` };
+      return { action: "patch", object: `${action.kind} ${formatName(action.name)}` };
     case "deleteObject":
-      return { action: "delete", object: `${action.kind} ${sayName(action.name)} (${action.why})` };
+      return { action: "delete", object: `${action.kind} ${formatName(action.name)} (${action.reason})` };
     case "thawInstance":
-      return { action: "thaw", object: `VirtualMachineInstance ${sayName(action.name)}` };
+      return { action: "thaw", object: `VirtualMachineInstance ${formatName(action.name)}` };
     case "copyReference":
-      return { action: "copy", object: `${action.kind} ${action.source.name} to ${sayName(action.target)}` };
+      return { action: "copy", object: `${action.kind} ${action.source.name} to ${formatName(action.target)}` };
     case "applyPair":
       return { action: "apply", object: `GuestPair ${action.pair.metadata.name}` };
     case "clearRequest":
@@ -203,5 +203,5 @@ export function describe(action: Action): Description {
   }
 }
 
-const sayName = ({ namespace, name }: { readonly namespace?: string | undefined; readonly name: string }): string =>
+const formatName = ({ namespace, name }: { readonly namespace?: string | undefined; readonly name: string }): string =>
   `${namespace ?? ""}/${name}`;

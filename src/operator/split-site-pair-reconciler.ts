@@ -1,7 +1,7 @@
 /** SplitSitePair reconciler. It only maintains the status. */
 import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseSplitSitePair, type SplitSitePairStatus } from "../api/split-site-pair.ts";
-import { planSplitSiteStatus, withoutSiteFigures } from "./core/split-sites.ts";
+import { planSplitSiteStatus, withoutSiteMetrics } from "./core/split-sites.ts";
 import { decideStatusWrite } from "../cluster/core/objects/status-write.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
 import { hasKubeCode } from "../platform/kube/kube-failure.ts";
@@ -51,7 +51,7 @@ export class SplitSitePairReconciler {
       agents: caches.agents.list(),
     });
     const decision = decideStatusWrite({ status: previous, atMs: written?.atMs }, status, {
-      withoutFigures: withoutSiteFigures,
+      withoutMetrics: withoutSiteMetrics,
       nowMs: now,
     });
     if (decision.tag === "write" && isLeader()) {

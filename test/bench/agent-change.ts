@@ -4,14 +4,14 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { clientClockMs } from "../lab/clients/conversation.ts";
+import { clientClockMs } from "../lab/clients/client-session.ts";
 import { type Cluster } from "../lab/cluster.ts";
 import { withLab } from "../lab/hosts.ts";
 import { type PairHost } from "../lab/placement.ts";
 import { type LoggedTransition } from "../lab/transition-log.ts";
 import { type Bench } from "./bench.ts";
 import { measureMoves } from "./moves.ts";
-import { type Figure, median, quantilesOf } from "./row.ts";
+import { type BenchResult, median, quantilesOf } from "./row.ts";
 import { type Interval } from "./samples.ts";
 
 const changesCount = 10;
@@ -23,17 +23,17 @@ const guestName = "upgraded";
 
 type AgentChange = Interval & { readonly unprotectedMs: number; readonly copyMs: number };
 
-export function measureAgentChanges(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureAgentChanges(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", guestName);
     const cluster = await bench.protect(lab, [guest]);
-    const figures: Figure[] = [];
+    const results: BenchResult[] = [];
     for (const host of ["b", "a"] as const) {
-      const wish = { lab, guest, times: bench.count(changesCount), load: "synced writes" } as const;
-      const { moves, gaps } = await measureMoves(wish, () => changeAgent(cluster, host));
-      figures.push(summarizeChanges(host, moves, gaps));
+      const options = { lab, guest, times: bench.count(changesCount), load: "synced writes" } as const;
+      const { moves, gaps } = await measureMoves(options, () => changeAgent(cluster, host));
+      results.push(summarizeChanges(host, moves, gaps));
     }
-    return figures;
+    return results;
   });
 }
 
@@ -42,7 +42,7 @@ async function changeAgent(cluster: Cluster, host: PairHost): Promise<AgentChang
   log.read();
   const knownCount = log.all.length;
   const fromMs = clientClockMs();
-  await cluster.succeedAgent(host, () => sleep(successorStartMs));
+  await cluster.replaceAgent(host, () => sleep(successorStartMs));
   await cluster.waitUntilProtected(protectTimeoutMs);
   log.read();
   return { fromMs, toMs: clientClockMs(), ...timeChange(log.all.slice(knownCount)) };
@@ -63,7 +63,7 @@ function timeChange(transitions: readonly LoggedTransition[]): Omit<AgentChange,
   return { unprotectedMs: protectedAtMs - lost.atMs, copyMs: protectedAtMs - findLastMs("syncing") };
 }
 
-function summarizeChanges(host: PairHost, changes: readonly AgentChange[], gaps: readonly number[]): Figure {
+function summarizeChanges(host: PairHost, changes: readonly AgentChange[], gaps: readonly number[]): BenchResult {
   const { p50, p99, max } = quantilesOf(changes.map(({ unprotectedMs, copyMs }) => unprotectedMs - copyMs));
   const detail = { copyMs: median(changes.map(({ copyMs }) => copyMs)), longestWaitMs: Math.max(...gaps) };
   const name = `a successor replaces the ${host === "a" ? "primary" : "standby"}'s agent: unprotected beyond the copy`;

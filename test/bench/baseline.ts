@@ -5,13 +5,13 @@
 import { join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
 import { buildSourceTree } from "../e2e/releases.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Cluster } from "../lab/cluster.ts";
 import { createLab, type Lab, removeLabsOnSignal } from "../lab/hosts.ts";
 import { type Bench, type ProtectOptions, samplesOf } from "./bench.ts";
 import { pgbench } from "./database.ts";
-import { readThreadMs, readThreadsMs } from "./processor-time.ts";
-import { type Figure, median, quantilesOf } from "./row.ts";
+import { readThreadMs, readThreadsMs } from "./cpu-time.ts";
+import { type BenchResult, median, quantilesOf } from "./row.ts";
 
 const guestName = "shop";
 const turnsCount = 6;
@@ -42,12 +42,12 @@ const targets = [
   { key: "tps", name: "pgbench, 2 clients", unit: "tps", bound: "≥", ratio: 1.6 },
 ] as const;
 
-export async function compareWithBaseline(bench: Bench, commit: string): Promise<Figure[]> {
+export async function compareWithBaseline(bench: Bench, commit: string): Promise<BenchResult[]> {
   // `withLab` would exit on a signal as soon as the first of the two labs is removed.
   const restoreSignals = removeLabsOnSignal();
   const labs: Lab[] = [];
   const addLab = async (): Promise<Lab> => {
-    const lab = await createLab({ say: bench.say, idSuffix: `_${labs.length}` });
+    const lab = await createLab({ log: bench.log, idSuffix: `_${labs.length}` });
     labs.push(lab);
     return lab;
   };
@@ -79,7 +79,7 @@ async function takeTurns(bench: Bench, clusters: Readonly<Record<keyof Turns, Cl
     for (const name of order) {
       const turn = await measureTurn(bench, clusters[name], turnSeconds);
       turns[name].push(turn);
-      bench.say(`  ${name}: ${JSON.stringify(turn)}`);
+      bench.log(`  ${name}: ${JSON.stringify(turn)}`);
     }
     order.reverse();
   }
@@ -121,7 +121,7 @@ async function measureTurn(bench: Bench, cluster: Cluster, seconds: number): Pro
   };
 }
 
-function summarize(target: (typeof targets)[number], commit: string, turns: Turns): Figure {
+function summarize(target: (typeof targets)[number], commit: string, turns: Turns): BenchResult {
   const { key, name, unit, bound } = target;
   const [before, after] = [turns.baseline.map((turn) => turn[key]), turns.current.map((turn) => turn[key])];
   const ratio = round(median(after) / median(before));

@@ -4,14 +4,14 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { runClient, type ClientOptions } from "../lab/clients/client-process.ts";
-import { type ConversationResult } from "../lab/clients/conversation.ts";
+import { type ClientResult } from "../lab/clients/client-session.ts";
 import { waitForPostgres } from "../lab/clients/pgbench.ts";
 import { createCluster, quickFailover, type Cluster, type ClusterOptions } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { type GuestImage, type GuestKind, type GuestOptions } from "../lab/guests.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { placeGuest, startUnprotected, type PlacedGuest } from "../lab/placement.ts";
-import { countProcessorTime, type ProcessorShares } from "./processor-time.ts";
+import { startCpuMeter, type CpuShares } from "./cpu-time.ts";
 import {
   readClientSamples,
   readEngineSamples,
@@ -20,7 +20,7 @@ import {
   type TimedSample,
 } from "./samples.ts";
 
-export type Load = { readonly result: ConversationResult; readonly samples: readonly TimedSample[] };
+export type Load = { readonly result: ClientResult; readonly samples: readonly TimedSample[] };
 
 /** Overrides of the default hardware of a VM kind. */
 export type GuestHardware = {
@@ -38,23 +38,23 @@ export type Measured<T> = {
   readonly value: T;
   readonly engine: EngineSamples;
   readonly seconds: number;
-  readonly processor: ProcessorShares;
+  readonly processor: CpuShares;
 };
 
 const bootTimeoutMs = 300_000;
 const protectTimeoutMs = 300_000;
 
 export class Bench {
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
   readonly #images: Readonly<Record<GuestKind, GuestImage>>;
   readonly #timeFactor: number;
   #loadsCount = 0;
 
   /** A `timeFactor` below 1 is for testing the benchmark itself. */
-  constructor(images: Readonly<Record<GuestKind, GuestImage>>, timeFactor: number, say: (line: string) => void) {
+  constructor(images: Readonly<Record<GuestKind, GuestImage>>, timeFactor: number, log: (line: string) => void) {
     this.#images = images;
     this.#timeFactor = timeFactor;
-    this.say = say;
+    this.log = log;
   }
 
   durationMs(seconds: number): number {
@@ -136,11 +136,11 @@ export class Bench {
 
   /** Runs `body` and returns what the engines of `guests` measured meanwhile. */
   async withEngineSamples<T>(lab: Lab, guests: readonly PlacedGuest[], body: () => Promise<T>): Promise<Measured<T>> {
-    const endProcessorTime = countProcessorTime(lab);
+    const stopCpuMeter = startCpuMeter(lab);
     const fromMs = Date.now();
     const value = await body();
     const toMs = Date.now();
-    const processor = endProcessorTime();
+    const processor = stopCpuMeter();
     const names = guests.map(({ name }) => name);
     const engine = await this.readEngineSamples(lab, names, { fromMs, toMs });
     return { value, engine, seconds: (toMs - fromMs) / 1000, processor };

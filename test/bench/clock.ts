@@ -1,11 +1,11 @@
 /** Clock drift of a protected VM against its host, across checkpoints and a failover. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { addClock, type ClockWatch, settleMs, watchClock } from "../lab/clock-watch.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { type Bench } from "./bench.ts";
-import { type Figure } from "./row.ts";
+import { type BenchResult } from "./row.ts";
 
 const seconds = 600;
 const epochsPerSecond = 40;
@@ -15,9 +15,9 @@ const windowMs = 10_000;
 const takeoverTimeoutMs = 30_000;
 const guestName = "clock";
 
-export function measureClock(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
-    const image = await addClock(lab, await provideImage("busybox", bench.say));
+export function measureClock(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
+    const image = await addClock(lab, await provideImage("busybox", bench.log));
     const guest = bench.place(lab, "busybox", guestName, { image });
     const checkpoint = { minIntervalMs: 5, maxIntervalMs: 1000 / epochsPerSecond };
     const cluster = await bench.protect(lab, [guest], { checkpoint });
@@ -38,14 +38,14 @@ export function measureClock(bench: Bench): Promise<Figure[]> {
   });
 }
 
-type Moments = {
+type Timestamps = {
   readonly fromMs: number;
   readonly toMs: number;
   readonly backMs: number;
   readonly epochsCount: number;
 };
 
-function summarize(watch: ClockWatch, { fromMs, toMs, backMs, epochsCount }: Moments): Figure {
+function summarize(watch: ClockWatch, { fromMs, toMs, backMs, epochsCount }: Timestamps): BenchResult {
   const first = watch.aheadMs(fromMs, fromMs + windowMs);
   const last = watch.aheadMs(toMs - windowMs, toMs);
   const measuredMs = toMs - fromMs - windowMs;

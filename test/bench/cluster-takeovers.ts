@@ -8,8 +8,8 @@ const podKind = kindOf("v1", "Pod");
 const agentSelector = "app.kubernetes.io/component=agent";
 const isRunning = /^activating -> alone/;
 
-/** Milliseconds from `strikeMs` (Unix time) until network output was released, for each VM that failed over. */
-export async function readTakeovers(platform: Platform, node: string, strikeMs: number): Promise<readonly number[]> {
+/** Milliseconds from `faultAtMs` (Unix time) until network output was released, for each VM that failed over. */
+export async function readTakeovers(platform: Platform, node: string, faultAtMs: number): Promise<readonly number[]> {
   const scope = { namespace: systemNamespace, labelSelector: agentSelector, fieldSelector: `spec.nodeName=${node}` };
   const { items } = await platform.cluster.list<KubeObject>(podKind, scope);
   const { metadata } = present(items[0], `an agent on ${node}`);
@@ -17,7 +17,7 @@ export async function readTakeovers(platform: Platform, node: string, strikeMs: 
   return log.split("\n").flatMap((line) => {
     const { msg, time } = parseLine(line);
     const atMs = new Date(time).getTime();
-    return isRunning.test(msg) && atMs >= strikeMs ? [Math.round(atMs - strikeMs)] : [];
+    return isRunning.test(msg) && atMs >= faultAtMs ? [Math.round(atMs - faultAtMs)] : [];
   });
 }
 

@@ -16,7 +16,7 @@ import { kindOf, type KubeObject, type ResourceKind } from "../../src/platform/k
 import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type Json } from "../../src/lib/json-merge.ts";
-import { buildProtectedGuest, type ManifestWish } from "../e2e/guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "../e2e/guest-manifests.ts";
 import {
   isReady,
   type Platform,
@@ -26,16 +26,16 @@ import {
   tenantNamespace,
 } from "../e2e/platform.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
-import { clientClockMs } from "../lab/clients/conversation.ts";
-import { round } from "../lab/clients/figures.ts";
+import { clientClockMs } from "../lab/clients/client-session.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { removeLabsOnSignal } from "../lab/hosts.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { type Bench } from "./bench.ts";
 import { measureBoots } from "./boots.ts";
 import { readTakeovers } from "./cluster-takeovers.ts";
-import { readClusterProcessor } from "./cluster-processor.ts";
+import { readClusterCpu } from "./cluster-cpu.ts";
 import { listLoads, type LoadName, loads } from "./moves.ts";
-import { type Figure, quantilesOf } from "./row.ts";
+import { type BenchResult, quantilesOf } from "./row.ts";
 import { type Interval, longestWaitIn, readClientSamples, type TimedSample } from "./samples.ts";
 import { summarizeSwitchovers } from "./switchover.ts";
 
@@ -45,7 +45,7 @@ const idleSeconds = 40;
 const failovers = { withApiServer: 5, without: 3 };
 const switchoversCount = 10;
 const targets = { percent: 5, failoverMs: 1_000 };
-const patienceMs = 300_000;
+const timeoutMs = 300_000;
 const unprotected = "plain";
 const connectionsCount = 4;
 
@@ -57,31 +57,31 @@ const kinds = {
   pod: kindOf("v1", "Pod"),
 };
 
-export const measureCluster = (bench: Bench): Promise<Figure[]> =>
+export const measureCluster = (bench: Bench): Promise<BenchResult[]> =>
   withPlatform(bench, "etcd", (platform) => measureOn(bench, platform));
 
 /** Returns no results if Kubernetes is not installed: it is optional and takes ten minutes to build. */
 export async function withPlatform(
   bench: Bench,
   store: PlatformOptions["store"],
-  measure: (platform: Platform) => Promise<Figure[]>,
-): Promise<Figure[]> {
+  measure: (platform: Platform) => Promise<BenchResult[]>,
+): Promise<BenchResult[]> {
   const programs = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"] as const;
   const remedy = findRemedy([...programs, "kube-proxy", "helm"]);
   if (remedy !== undefined) {
-    bench.say(`left out: ${remedy}`);
+    bench.log(`left out: ${remedy}`);
     return [];
   }
-  const letSignalsBe = removeLabsOnSignal();
+  const restoreSignals = removeLabsOnSignal();
   try {
-    const platform = await startPlatform({ store, kinds: ["busybox"], say: bench.say });
+    const platform = await startPlatform({ store, kinds: ["busybox"], log: bench.log });
     return await measure(platform).finally(() => platform.stop());
   } finally {
-    letSignalsBe();
+    restoreSignals();
   }
 }
 
-async function measureOn(bench: Bench, platform: Platform): Promise<Figure[]> {
+async function measureOn(bench: Bench, platform: Platform): Promise<BenchResult[]> {
   await sleep(bench.durationMs(10)); // Lets startup work finish.
   const before = await withoutGuests(bench, platform);
   const applied = [await measureApply(bench, platform, guests[0])];
@@ -90,8 +90,8 @@ async function measureOn(bench: Bench, platform: Platform): Promise<Figure[]> {
     applied.push(await measureApply(bench, platform, guest));
   }
   const idle = await measureIdle(bench, platform, before);
-  bench.say(`  idle, per guest: ${JSON.stringify(idle.row.detail?.["perGuest"])}`);
-  const switchovers: Figure[] = [];
+  bench.log(`  idle, per guest: ${JSON.stringify(idle.row.detail?.["perGuest"])}`);
+  const switchovers: BenchResult[] = [];
   for (const load of listLoads()) {
     switchovers.push(...(await measureSwitchovers(bench, platform, load)));
   }
@@ -120,7 +120,7 @@ async function removeGuests(platform: Platform): Promise<void> {
 
 const addressOf = (guest: string): string => `10.77.0.${60 + [...guests, unprotected].indexOf(guest)}`;
 
-const wishFor = (guest: string): ManifestWish => ({
+const specFor = (guest: string): ManifestOptions => ({
   name: guest,
   kind: "busybox",
   address: addressOf(guest),
@@ -138,14 +138,14 @@ async function measureApply(bench: Bench, platform: Platform, guest: string): Pr
     reached.set(phase, reached.get(phase) ?? Math.round(performance.now() - fromMs));
   });
   const fromMs = performance.now();
-  await platform.apply(buildProtectedGuest(wishFor(guest)));
-  const deadlineMs = fromMs + patienceMs;
+  await platform.apply(buildProtectedGuest(specFor(guest)));
+  const deadlineMs = fromMs + timeoutMs;
   while (!reached.has("ready")) {
     assert(performance.now() < deadlineMs, `${guest} is not Ready: ${JSON.stringify([...reached])}`);
     await sleep(20);
   }
   await watch.stop();
-  bench.say(`  ${guest}: ${[...reached].map(([phase, ms]) => `${phase} ${ms}`).join(", ")}`);
+  bench.log(`  ${guest}: ${[...reached].map(([phase, ms]) => `${phase} ${ms}`).join(", ")}`);
   // A copy can finish before its start is reported.
   return Object.fromEntries(phaseNames.map((name) => [name, reached.get(name) ?? reached.get("inSync")])) as Phases;
 }
@@ -157,7 +157,7 @@ type Side = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];
 async function watchPhases(
   platform: Platform,
   guest: string,
-  tell: (phase: Phase) => void,
+  onPhase: (phase: Phase) => void,
 ): Promise<{ stop(): Promise<void> }> {
   const { cluster } = platform;
   const vms = new Reflector<KubeObject & ProtectedVm>({ cluster, kind: kinds.vm });
@@ -172,27 +172,27 @@ async function watchPhases(
   const earlier = new Set(pods.keys());
   vms.onChange(({ after }) => {
     if (after?.metadata.name === guest && after.status !== undefined) {
-      tell("seen");
+      onPhase("seen");
       if (isReady(after)) {
-        tell("ready");
+        onPhase("ready");
       }
     }
   });
   instances.onChange(() => {
-    const made = instances.list().filter(({ metadata }) => isOf(metadata.labels?.[GUEST_LABEL], guest));
-    if (made.length === 2) {
-      tell("instances");
+    const created = instances.list().filter(({ metadata }) => isOf(metadata.labels?.[GUEST_LABEL], guest));
+    if (created.length === 2) {
+      onPhase("instances");
     }
   });
   pods.onChange(() => {
     const fresh = pods.keys().filter((key) => !earlier.has(key));
     if (fresh.filter((key) => pods.get(key)?.status?.phase === "Running").length === 2) {
-      tell("pods");
+      onPhase("pods");
     }
   });
   pairs.onChange(({ after }) => {
     if (isOf(after?.metadata.name, guest)) {
-      listPairPhases(after?.status?.sides ?? []).forEach(tell);
+      listPairPhases(after?.status?.sides ?? []).forEach(onPhase);
     }
   });
   return {
@@ -220,7 +220,7 @@ function listPairPhases(sides: readonly Side[]): readonly Phase[] {
   ];
 }
 
-function summarizeApply(applied: readonly Phases[]): Figure {
+function summarizeApply(applied: readonly Phases[]): BenchResult {
   const { p50, max } = quantilesOf(applied.map(({ ready }) => ready));
   const medians = phaseNames.map((name) => [name, quantilesOf(applied.map((phases) => phases[name])).p50]);
   return {
@@ -242,10 +242,10 @@ type Usage = Readonly<Record<string, number>>;
 /** CPU usage by component over `ms`, in percent of a core. */
 async function measureUsage(platform: Platform, ms: number): Promise<Usage> {
   const { items } = await platform.cluster.list(kinds.pod);
-  const before = readClusterProcessor(items);
+  const before = readClusterCpu(items);
   const fromMs = performance.now();
   await sleep(ms);
-  const after = readClusterProcessor(items);
+  const after = readClusterCpu(items);
   const passedMs = performance.now() - fromMs;
   return Object.fromEntries(
     Object.entries(after).map(([name, usedMs]) => [name, round((100 * (usedMs - (before[name] ?? 0))) / passedMs)]),
@@ -256,7 +256,7 @@ const withoutGuests = (bench: Bench, platform: Platform): Promise<Usage> =>
   measureUsage(platform, bench.durationMs(idleSeconds / 2));
 
 /** Compares with an identical unprotected VM that idles at the same time. */
-async function measureIdle(bench: Bench, platform: Platform, before: Usage): Promise<Figure> {
+async function measureIdle(bench: Bench, platform: Platform, before: Usage): Promise<BenchResult> {
   await startUnprotected(platform);
   await sleep(bench.durationMs(15));
   const used = await measureUsage(platform, bench.durationMs(idleSeconds));
@@ -292,7 +292,7 @@ async function measureIdle(bench: Bench, platform: Platform, before: Usage): Pro
 
 /** The same guest as a plain VirtualMachineInstance; resolves when it answers. */
 async function startUnprotected(platform: Platform): Promise<void> {
-  const { spec } = buildProtectedGuest(wishFor(unprotected)) as KubeObject & { readonly spec: Json };
+  const { spec } = buildProtectedGuest(specFor(unprotected)) as KubeObject & { readonly spec: Json };
   type Template = {
     readonly dataVolumeTemplates: readonly { readonly metadata: { readonly name: string }; readonly spec: Json }[];
     readonly template: { readonly spec: Json };
@@ -304,7 +304,7 @@ async function startUnprotected(platform: Platform): Promise<void> {
   }
   const nodeSelector = { "kubernetes.io/hostname": nodes[0] };
   await apply(platform, kinds.vmi, unprotected, { ...template.spec, nodeSelector });
-  const client = startClient(platform.lab, "counted", { host: addressOf(unprotected), connectTimeoutMs: patienceMs });
+  const client = startClient(platform.lab, "counted", { host: addressOf(unprotected), connectTimeoutMs: timeoutMs });
   while (client.progress.repliesCount < 10) {
     await sleep(100);
   }
@@ -316,20 +316,20 @@ async function apply(platform: Platform, { apiVersion, kind }: ResourceKind, nam
 }
 
 /** Requests a switchover of each VM in turn. The gap is the longest wait for a reply on any client connection. */
-async function measureSwitchovers(bench: Bench, platform: Platform, load: LoadName): Promise<Figure[]> {
+async function measureSwitchovers(bench: Bench, platform: Platform, load: LoadName): Promise<BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
   const watched = guests.map((guest) => watch(platform, guest, directory, load));
   const spans: (Interval & { readonly guest: string; readonly runsAfterMs: number })[] = [];
   for (let time = 0; time < bench.count(switchoversCount); time += 1) {
     const guest = guests[time % guests.length] ?? guests[0];
-    const { status } = await platform.waitUntilReady(guest, patienceMs);
+    const { status } = await platform.waitUntilReady(guest, timeoutMs);
     await sleep(bench.durationMs(2));
-    const heir = present(status?.standby?.node, "a standby");
+    const targetNode = present(status?.standby?.node, "a standby");
     const fromMs = clientClockMs();
-    await switchOver(platform, guest, heir);
+    await switchOver(platform, guest, targetNode);
     const toMs = clientClockMs();
-    const [runsAfterMs] = await readTakeovers(platform, heir, fromMs);
-    spans.push({ guest, fromMs, toMs, runsAfterMs: present(runsAfterMs, `${guest} ran on ${heir}`) });
+    const [runsAfterMs] = await readTakeovers(platform, targetNode, fromMs);
+    spans.push({ guest, fromMs, toMs, runsAfterMs: present(runsAfterMs, `${guest} ran on ${targetNode}`) });
   }
   await sleep(1_000);
   const results = await Promise.all(watched.map(({ client }) => client.stop()));
@@ -338,7 +338,7 @@ async function measureSwitchovers(bench: Bench, platform: Platform, load: LoadNa
   const samples = new Map(watched.map(({ guest, samplesPath }) => [guest, readClientSamples(samplesPath)]));
   rmSync(directory, { recursive: true });
   const gaps = spans.map((span) => longestWaitIn(samples.get(span.guest) ?? [], span));
-  bench.say(`  switchovers under ${load}: ${gaps.join(", ")} ms`);
+  bench.log(`  switchovers under ${load}: ${gaps.join(", ")} ms`);
   const repliesCount = results.reduce((sum, result) => sum + result.repliesCount, 0);
   const runsAfterMs = spans.map((span) => span.runsAfterMs);
   return summarizeSwitchovers(`cluster: switchover under ${load}`, { gaps, runsAfterMs, repliesCount });
@@ -366,33 +366,33 @@ async function switchOver(platform: Platform, guest: string, node: string): Prom
 
 type Watched = { readonly guest: string; readonly client: Client; readonly samplesPath: string };
 /** `takeoversMs` is the time from the power loss until each VM ran on the other node. */
-type Strike = { readonly atMs: number; readonly takeoversMs: readonly number[]; readonly hadApiServer: boolean };
+type PowerLoss = { readonly atMs: number; readonly takeoversMs: readonly number[]; readonly hadApiServer: boolean };
 
 /** Measures failovers with all VMs on the node that loses power. Each VM has a client with four connections. */
-async function measureFailovers(bench: Bench, platform: Platform, names: readonly string[]): Promise<Figure[]> {
+async function measureFailovers(bench: Bench, platform: Platform, names: readonly string[]): Promise<BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
   const watched = names.map((guest) => watch(platform, guest, directory));
   while (watched.some(({ client }) => client.progress.repliesCount === 0)) {
     await sleep(100); // A guest that is protected may still boot.
   }
-  const strikes: Strike[] = [];
+  const powerLosses: PowerLoss[] = [];
   const count = { with: bench.count(failovers.withApiServer), without: bench.count(failovers.without) };
   for (let time = 0; time < count.with + count.without; time += 1) {
-    strikes.push(await strikeOnce(bench, platform, watched, time < count.with));
+    powerLosses.push(await injectOnce(bench, platform, watched, time < count.with));
   }
   const results = await Promise.all(watched.map(({ client }) => client.stop()));
   const faults = results.flatMap((result) => result.faults);
   assert(faults.length === 0, `clients saw faults: ${JSON.stringify(faults)}`);
   const waits = watched.map(({ samplesPath }) => {
     const samples = readClientSamples(samplesPath);
-    return strikes.map(({ atMs }) => longestWait(samples, atMs));
+    return powerLosses.map(({ atMs }) => longestWait(samples, atMs));
   });
   rmSync(directory, { recursive: true });
   const repliesCount = results.reduce((sum, result) => sum + result.repliesCount, 0);
   const name = `cluster: failover of ${names.length === 1 ? "one guest" : `${names.length} guests at once`}, from power off`;
   return [true, false].flatMap((had) => {
-    const ran = strikes.flatMap(({ takeoversMs, hadApiServer }) => (hadApiServer === had ? takeoversMs : []));
-    const replied = waits.flatMap((each) => each.filter((_, index) => strikes[index]?.hadApiServer === had));
+    const ran = powerLosses.flatMap(({ takeoversMs, hadApiServer }) => (hadApiServer === had ? takeoversMs : []));
+    const replied = waits.flatMap((each) => each.filter((_, index) => powerLosses[index]?.hadApiServer === had));
     const how = had ? "" : ", API server stopped";
     return [
       summarizeFailovers(`${name} until the guest runs${how}`, ran, repliesCount),
@@ -404,10 +404,10 @@ async function measureFailovers(bench: Bench, platform: Platform, names: readonl
 /**
  * Time from the fault until every connection has a reply from the new primary. Each sends a request within its think time.
  */
-function longestWait(samples: readonly TimedSample[], strikeMs: number): number {
+function longestWait(samples: readonly TimedSample[], faultAtMs: number): number {
   const waits = samples
-    .filter(({ atMs, value }) => atMs <= strikeMs + 100 && atMs + value > strikeMs)
-    .map(({ atMs, value }) => atMs + value - strikeMs);
+    .filter(({ atMs, value }) => atMs <= faultAtMs + 100 && atMs + value > faultAtMs)
+    .map(({ atMs, value }) => atMs + value - faultAtMs);
   assert(
     waits.length >= connectionsCount,
     `each connection had a pending request at the power loss: ${JSON.stringify(waits)}`,
@@ -415,15 +415,15 @@ function longestWait(samples: readonly TimedSample[], strikeMs: number): number 
   return Math.round(Math.max(...waits));
 }
 
-function summarizeFailovers(name: string, waits: readonly number[], repliesCount: number): Figure {
-  const { count, ...figures } = quantilesOf(waits);
+function summarizeFailovers(name: string, waits: readonly number[], repliesCount: number): BenchResult {
+  const { count, ...quantiles } = quantilesOf(waits);
   return {
     row: {
       name,
       unit: "ms",
-      ...figures,
+      ...quantiles,
       target: `max ≤ ${targets.failoverMs}`,
-      met: figures.max <= targets.failoverMs,
+      met: quantiles.max <= targets.failoverMs,
       detail: { failoversCount: count, waits, repliesChecked: repliesCount },
     },
     samples: { waits },
@@ -431,12 +431,12 @@ function summarizeFailovers(name: string, waits: readonly number[], repliesCount
 }
 
 /** Power-cycles the node that runs all VMs. */
-async function strikeOnce(
+async function injectOnce(
   bench: Bench,
   platform: Platform,
   watched: readonly Watched[],
   hasApiServer: boolean,
-): Promise<Strike> {
+): Promise<PowerLoss> {
   const victim = await waitForOneNode(
     platform,
     watched.map(({ guest }) => guest),
@@ -457,7 +457,7 @@ async function strikeOnce(
   if (!hasApiServer) {
     await platform.lab.startApiServer();
   }
-  bench.say(`  ${victim} lost power${hasApiServer ? "" : " while there was no API server"}`);
+  bench.log(`  ${victim} lost power${hasApiServer ? "" : " while there was no API server"}`);
   const survivor = present(
     nodes.find((node) => node !== victim),
     "the other node",
@@ -473,13 +473,13 @@ async function strikeOnce(
 async function waitForOneNode(platform: Platform, names: readonly string[]): Promise<string> {
   const vms = [];
   for (const guest of names) {
-    vms.push(await platform.waitUntilReady(guest, patienceMs));
+    vms.push(await platform.waitUntilReady(guest, timeoutMs));
   }
   const node = present(vms[0]?.status?.primary?.node, "a primary");
   for (const { metadata, status } of vms) {
     if (status?.primary?.node !== node) {
       await switchOver(platform, metadata.name, node);
-      await platform.waitUntilReady(metadata.name, patienceMs);
+      await platform.waitUntilReady(metadata.name, timeoutMs);
     }
   }
   return node;
@@ -496,7 +496,7 @@ async function waitForPods(platform: Platform, node: string, sinceMs: number): P
         condition.status === "True" &&
         Date.parse((condition as Condition & { lastTransitionTime: string }).lastTransitionTime) > sinceMs,
     ) === true;
-  const deadlineMs = Date.now() + patienceMs;
+  const deadlineMs = Date.now() + timeoutMs;
   for (;;) {
     const scope = { namespace: systemNamespace, fieldSelector: `spec.nodeName=${node}` };
     const { items } = await platform.cluster.list<Pod>(kinds.pod, scope);

@@ -23,9 +23,9 @@ const findSample = (name: string): Sample =>
     samples.find(({ metadata }) => metadata.name === name),
     name,
   );
-const [whole, stalled] = [findSample("web"), findSample("ledger")];
+const [healthy, stalled] = [findSample("web"), findSample("ledger")];
 
-export class ManyMachines {
+export class BenchApiServer {
   readonly #server: Http2SecureServer;
   readonly #sockets = new Set<Socket>();
   readonly #watchers = new Set<Http2ServerResponse>();
@@ -39,15 +39,15 @@ export class ManyMachines {
   private constructor({ certPath, keyPath }: Certificate) {
     const tls = { cert: readFileSync(certPath), key: readFileSync(keyPath) };
     this.#server = createSecureServer({ ...tls, allowHTTP1: true, maxSessionMemory: 1_000 }, (request, response) => {
-      this.#answer(request.resume(), response);
+      this.#respond(request.resume(), response);
     });
     this.#server.on("connection", (socket: Socket) => {
       this.#sockets.add(socket.once("close", () => this.#sockets.delete(socket)));
     });
   }
 
-  static async open(certificate: Certificate): Promise<ManyMachines> {
-    const opened = new ManyMachines(certificate);
+  static async open(certificate: Certificate): Promise<BenchApiServer> {
+    const opened = new BenchApiServer(certificate);
     await once(opened.#server.listen(0, "127.0.0.1"), "listening");
     return opened;
   }
@@ -63,7 +63,7 @@ export class ManyMachines {
   /** Sets the number of VMs in subsequent lists. */
   fill(count: number): void {
     this.#changes.clear();
-    this.#machines = Array.from({ length: count }, (_none, index) => this.#write(index, index === 0 ? stalled : whole));
+    this.#machines = Array.from({ length: count }, (_none, index) => this.#serialize(index, index === 0 ? stalled : healthy));
   }
 
   /** Updates the stats of `count` VMs, round-robin. */
@@ -71,11 +71,11 @@ export class ManyMachines {
     for (let left = count; left > 0; left -= 1) {
       this.#next = (this.#next % (this.#machines.length - 1)) + 1;
       const checkpoint = {
-        ...whole.status.checkpoint,
+        ...healthy.status.checkpoint,
         epoch: this.#version,
         addedLatency: { p50Ms: 12, p99Ms: 20 + (this.#version % 19) },
       };
-      this.#put(this.#next, { ...whole, status: { ...whole.status, checkpoint } });
+      this.#put(this.#next, { ...healthy, status: { ...healthy.status, checkpoint } });
     }
   }
 
@@ -92,14 +92,14 @@ export class ManyMachines {
     await closed;
   }
 
-  #write(index: number, sample: Sample): string {
+  #serialize(index: number, sample: Sample): string {
     this.#version += 1;
     const own = { name: `vm-${index}`, namespace: "load", uid: `uid-${index}`, resourceVersion: String(this.#version) };
     return JSON.stringify({ ...sample, metadata: { ...sample.metadata, ...own } });
   }
 
   #put(index: number, sample: Sample): void {
-    const text = this.#write(index, sample);
+    const text = this.#serialize(index, sample);
     this.#machines[index] = text;
     const line = Buffer.from(`{"type":"MODIFIED","object":${text}}\n`);
     this.#changes.delete(index);
@@ -107,7 +107,7 @@ export class ManyMachines {
     this.#watchers.forEach((watcher) => watcher.write(line));
   }
 
-  #answer({ method, url }: Http2ServerRequest, response: Http2ServerResponse): void {
+  #respond({ method, url }: Http2ServerRequest, response: Http2ServerResponse): void {
     const { pathname, searchParams: query } = new URL(url, this.url);
     const isOfMachines = pathname.endsWith("/protectedvms");
     response.writeHead(200, { "content-type": "application/json" });

@@ -12,16 +12,16 @@ import { type WebSocket } from "ws";
 import { assert, present } from "../../src/lib/assert.ts";
 import { findChromium } from "../console/console-browser.ts";
 import { ConsoleProcess } from "../fixtures/ui/console-process.ts";
-import { ConsoleVisit } from "../fixtures/ui/console-visit.ts";
+import { ConsoleClient } from "../fixtures/ui/console-client.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { launchTrusting } from "../fixtures/ui/trusting-chromium.ts";
-import { round } from "../lab/clients/figures.ts";
-import { type Certificate, LabAuthority } from "../lab/kubernetes/certificates.ts";
+import { round } from "../lab/clients/latency-stats.ts";
+import { type Certificate, LabCa } from "../lab/kubernetes/certificates.ts";
 import { type Bench } from "./bench.ts";
-import { ManyMachines } from "./console-cluster.ts";
+import { BenchApiServer } from "./console-cluster.ts";
 import { type FirstView, TimedList } from "./console-page.ts";
-import { readMebibytes } from "./processor-time.ts";
-import { type Figure, quantilesOf } from "./row.ts";
+import { readMebibytes } from "./cpu-time.ts";
+import { type BenchResult, quantilesOf } from "./row.ts";
 
 const CLUSTER = "bench";
 const FEW = 6;
@@ -32,45 +32,45 @@ const CHANGES_PER_SECOND = MANY / 10;
 /** The hour is compressed: its changes come as fast as the page takes them. */
 const HOUR_CHANGES = 3_600 * CHANGES_PER_SECOND;
 
-type Scene = { readonly bench: Bench; readonly api: ManyMachines; readonly certificate: Certificate };
+type Setup = { readonly bench: Bench; readonly api: BenchApiServer; readonly certificate: Certificate };
 
-export async function measureConsole(bench: Bench): Promise<Figure[]> {
+export async function measureConsole(bench: Bench): Promise<BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
-  const authority = await LabAuthority.create(directory, "ca");
-  const certificate = await authority.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
-  const scene = { bench, certificate, api: await ManyMachines.open(certificate) };
+  const ca = await LabCa.create(directory, "ca");
+  const certificate = await ca.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
+  const setup = { bench, certificate, api: await BenchApiServer.open(certificate) };
   try {
-    const tabs = await withConsole(scene, measureTabs);
-    return [...(await withConsole(scene, measurePages)), ...tabs];
+    const tabs = await withConsole(setup, measureTabs);
+    return [...(await withConsole(setup, measurePages)), ...tabs];
   } finally {
-    await scene.api.close();
+    await setup.api.close();
     rmSync(directory, { recursive: true });
   }
 }
 
-async function withConsole<T>(scene: Scene, measure: (scene: Scene, server: ConsoleProcess) => Promise<T>): Promise<T> {
-  const { api, certificate } = scene;
+async function withConsole<T>(setup: Setup, measure: (setup: Setup, server: ConsoleProcess) => Promise<T>): Promise<T> {
+  const { api, certificate } = setup;
   const config = { clusters: [{ name: CLUSTER, server: api.url, caPath: certificate.authorityPath }] };
   const server = await ConsoleProcess.start({ port: await findFreePort(), certificate, config, isCompiled: true });
   try {
-    return await measure(scene, server);
+    return await measure(setup, server);
   } finally {
     await server.stop();
   }
 }
 
-async function signIn({ certificate }: Scene, { address }: ConsoleProcess, token: string): Promise<ConsoleVisit> {
-  const visit = new ConsoleVisit(address, readFileSync(certificate.authorityPath));
-  assert((await visit.ask("sign-in", { cluster: CLUSTER, token })).status === 200, "the console lets the user in");
-  return visit;
+async function signIn({ certificate }: Setup, { address }: ConsoleProcess, token: string): Promise<ConsoleClient> {
+  const session = new ConsoleClient(address, readFileSync(certificate.authorityPath));
+  assert((await session.post("sign-in", { cluster: CLUSTER, token })).status === 200, "the console lets the user in");
+  return session;
 }
 
-function timeFigure(
+function summarizeTimes(
   name: string,
   samples: readonly number[],
   limit: { readonly of: "p50" | "max"; readonly ms: number },
   detail = {},
-): Figure {
+): BenchResult {
   const { count, ...quantiles } = quantilesOf(samples);
   const verdict = { target: `${limit.of} ≤ ${limit.ms}`, met: quantiles[limit.of] <= limit.ms };
   return {
@@ -79,26 +79,26 @@ function timeFigure(
   };
 }
 
-async function measurePages(scene: Scene, server: ConsoleProcess): Promise<Figure[]> {
-  const browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), scene.certificate);
+async function measurePages(setup: Setup, server: ConsoleProcess): Promise<BenchResult[]> {
+  const browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), setup.certificate);
   try {
     const context = await browser.newContext({ viewport: { width: 1_280, height: 860 } });
-    const { cookies } = await signIn(scene, server, "browser");
+    const { cookies } = await signIn(setup, server, "browser");
     await context.addCookies([...cookies].map(([name, value]) => ({ name, value, url: server.address, secure: true })));
     const address = `${server.address}/${CLUSTER}/machines`;
-    const few = await viewFirst(scene, context, address, FEW);
-    const many = await viewFirst(scene, context, address, MANY);
+    const few = await viewFirst(setup, context, address, FEW);
+    const many = await viewFirst(setup, context, address, MANY);
     const list = await TimedList.open(context, address);
     await list.readFirstView();
     const kilobytes = round(Math.max(...few.map(({ scriptBytes }) => scriptBytes)) / 1_000);
     const script = { name: "console: script of the first page, over the line", unit: "kB", p50: kilobytes };
     return [
       { row: { ...script, target: "≤ 150", met: kilobytes <= 150 }, samples: { few } },
-      viewFigure("first page usable after its data", few),
-      viewFigure("2,000 machines shown after their data", many),
-      await measureKeys(scene, list),
-      await measureChanges(scene, list),
-      await measureHour(scene, list),
+      summarizeViews("first page usable after its data", few),
+      summarizeViews("2,000 machines shown after their data", many),
+      await measureKeys(setup, list),
+      await measureChanges(setup, list),
+      await measureHour(setup, list),
     ];
   } finally {
     await browser.close();
@@ -106,12 +106,12 @@ async function measurePages(scene: Scene, server: ConsoleProcess): Promise<Figur
 }
 
 async function viewFirst(
-  { bench, api }: Scene,
+  { bench, api }: Setup,
   context: BrowserContext,
   address: string,
   count: number,
 ): Promise<FirstView[]> {
-  bench.say(`the first view of ${count} machines`);
+  bench.log(`the first view of ${count} machines`);
   api.fill(count);
   const views: FirstView[] = [];
   while (views.length < bench.count(5)) {
@@ -122,23 +122,23 @@ async function viewFirst(
   return views;
 }
 
-const viewFigure = (name: string, views: readonly FirstView[]): Figure =>
-  timeFigure(
+const summarizeViews = (name: string, views: readonly FirstView[]): BenchResult =>
+  summarizeTimes(
     name,
     views.map(({ afterDataMs }) => afterDataMs),
     { of: "max", ms: 1_000 },
     { afterAddressMs: quantilesOf(views.map(({ afterStartMs }) => afterStartMs)) },
   );
 
-async function measureKeys({ bench }: Scene, list: TimedList): Promise<Figure> {
-  bench.say("a name is typed and erased");
+async function measureKeys({ bench }: Setup, list: TimedList): Promise<BenchResult> {
+  bench.log("a name is typed and erased");
   const name = ["v", "m", "-", "1", "2", "3", "4"];
   const keys = Array.from({ length: bench.count(4) }, () => [...name, ...name.map(() => "Backspace")]).flat();
-  return timeFigure("2,000 machines filtered, a key", await list.type(keys), { of: "p50", ms: 50 });
+  return summarizeTimes("2,000 machines filtered, a key", await list.type(keys), { of: "p50", ms: 50 });
 }
 
 /** Runs `body` while the stats of all VMs change at the operator's maximum rate. */
-async function whileChanging<T>(api: ManyMachines, body: () => Promise<T>): Promise<T> {
+async function whileChanging<T>(api: BenchApiServer, body: () => Promise<T>): Promise<T> {
   const timer = setInterval(() => api.change(CHANGES_PER_SECOND / 10), 100);
   try {
     return await body();
@@ -147,8 +147,8 @@ async function whileChanging<T>(api: ManyMachines, body: () => Promise<T>): Prom
   }
 }
 
-async function measureChanges({ bench, api }: Scene, list: TimedList): Promise<Figure> {
-  bench.say(`a machine changes among ${CHANGES_PER_SECOND} changes a second`);
+async function measureChanges({ bench, api }: Setup, list: TimedList): Promise<BenchResult> {
+  bench.log(`a machine changes among ${CHANGES_PER_SECOND} changes a second`);
   const times: number[] = [];
   await whileChanging(api, async () => {
     while (times.length < bench.count(20)) {
@@ -158,7 +158,7 @@ async function measureChanges({ bench, api }: Scene, list: TimedList): Promise<F
       times.push(performance.now() - atMs);
     }
   });
-  return timeFigure(
+  return summarizeTimes(
     "state on the page after the object changed",
     times,
     { of: "max", ms: 2_000 },
@@ -166,10 +166,10 @@ async function measureChanges({ bench, api }: Scene, list: TimedList): Promise<F
   );
 }
 
-async function measureHour({ bench, api }: Scene, list: TimedList): Promise<Figure> {
+async function measureHour({ bench, api }: Setup, list: TimedList): Promise<BenchResult> {
   const rounds = bench.count(HOUR_CHANGES / MANY);
-  bench.say(`an hour of changes, compressed: ${rounds * MANY} of them`);
-  const play = async (count: number): Promise<number> => {
+  bench.log(`an hour of changes, compressed: ${rounds * MANY} of them`);
+  const applyChanges = async (count: number): Promise<number> => {
     for (let left = count; left > 0; left -= 1) {
       api.change(MANY);
       await list.waitFor(api.moveFirst());
@@ -177,8 +177,8 @@ async function measureHour({ bench, api }: Scene, list: TimedList): Promise<Figu
     return round(await list.readHeapMebibytes());
   };
   // The first rounds make the browser compile the page's code, which is a one-time memory cost.
-  const before = await play(5);
-  const after = await play(rounds);
+  const before = await applyChanges(5);
+  const after = await applyChanges(rounds);
   const growth = round(after - before);
   const name = "console: growth of the page's memory in an hour of changes, compressed";
   const detail = { before, after, changesCount: rounds * MANY };
@@ -186,15 +186,15 @@ async function measureHour({ bench, api }: Scene, list: TimedList): Promise<Figu
 }
 
 /** The tabs are WebSockets of fifty users, who all come at once, as they do when the other replica is lost. */
-async function measureTabs(scene: Scene, server: ConsoleProcess): Promise<Figure[]> {
-  const { bench, api } = scene;
-  bench.say(`${TABS} tabs with ${MANY} machines each`);
+async function measureTabs(setup: Setup, server: ConsoleProcess): Promise<BenchResult[]> {
+  const { bench, api } = setup;
+  bench.log(`${TABS} tabs with ${MANY} machines each`);
   api.fill(MANY);
   const idle = readMebibytes(server.pid, "VmRSS");
   const own: number[] = [];
   const tabs: WebSocket[] = [];
   while (tabs.length < TABS) {
-    tabs.push(await (await signIn(scene, server, `user-${tabs.length}`)).openWatches());
+    tabs.push(await (await signIn(setup, server, `user-${tabs.length}`)).openWatches());
   }
   for (const tab of tabs) {
     ["ProtectedVM", "Node", "Event"].forEach((kind, id) =>
@@ -215,7 +215,7 @@ async function measureTabs(scene: Scene, server: ConsoleProcess): Promise<Figure
     }
   });
   const max = readMebibytes(server.pid, "VmHWM");
-  bench.say(`the server had ${idle} MiB without tabs, and ${max} MiB at most`);
+  bench.log(`the server had ${idle} MiB without tabs, and ${max} MiB at most`);
   assert(areOpen(), "every tab has stayed open");
   tabs.forEach((tab) => tab.terminate());
   const name = `console: its server with ${TABS} tabs of 2,000 machines`;

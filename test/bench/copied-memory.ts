@@ -8,27 +8,27 @@ import { FaultyDisk } from "../lab/faulty-disk.ts";
 import { withLab } from "../lab/hosts.ts";
 import { compareMemory, type DifferingPage } from "../lab/memory-comparison.ts";
 import { type Bench } from "./bench.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 const guestName = "reader";
 const copiesCount = 20;
 /** Simulates network storage with a latency of a few milliseconds, so that a request is always in flight. */
 const requestsPerSecond = 150;
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 
-export function measureCopiedMemory(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureCopiedMemory(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const options = { directDisk: true, rereads: "vda", secondMonitor: true } as const;
     const guest = bench.place(lab, "busybox", guestName, { options });
     const disk = await FaultyDisk.insert(lab, "a", present(guest.specs.a.disks[0], "a disk").path);
     const cluster = await bench.protect(lab, [guest]);
-    await disk.slowDown(requestsPerSecond);
+    await disk.limitIops(requestsPerSecond);
     const runs: (readonly DifferingPage[])[] = [];
     for (let run = 0; run < bench.count(copiesCount); run += 1) {
       await replaceStandby(cluster);
       const { differing } = await compareMemory(cluster, guestName);
       runs.push(differing);
-      bench.say(`  first copy ${run + 1}: ${differing.length} pages of the standby differ`);
+      bench.log(`  first copy ${run + 1}: ${differing.length} pages of the standby differ`);
     }
     return [summarize(runs)];
   });
@@ -41,12 +41,12 @@ async function replaceStandby(cluster: Cluster): Promise<void> {
   const [view] = await cluster.waitFor(
     "a new standby is in sync",
     ([now]) => now?.isProtected === true && now.sides.b?.qemu?.pid !== before,
-    patienceMs,
+    timeoutMs,
   );
   assert(view?.primary === "a", "the guest has moved: nothing was copied from the slow disk's host");
 }
 
-function summarize(runs: readonly (readonly DifferingPage[])[]): Figure {
+function summarize(runs: readonly (readonly DifferingPage[])[]): BenchResult {
   const counts = runs.map((differing) => differing.length);
   const { p50, max } = quantilesOf(counts);
   return {

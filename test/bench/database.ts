@@ -1,7 +1,7 @@
 /** Database benchmark on a Debian VM with PostgreSQL and Redis: initial copy, checkpoint pauses and throughput. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { runPgbench } from "../lab/clients/pgbench.ts";
 import { measureStream } from "../lab/clients/stream.ts";
 import { type Cluster } from "../lab/cluster.ts";
@@ -10,7 +10,7 @@ import { type PlacedGuest } from "../lab/placement.ts";
 import { samplesOf, type Bench, type Load, type Measured } from "./bench.ts";
 import { summarizePause } from "./pause.ts";
 import { countPerSecond } from "./samples.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 const turnsCount = 4;
 const turnSeconds = 5;
@@ -21,10 +21,10 @@ const mebibyte = 1024 * 1024;
 /** One turn of a load: mean and per-second throughput, and the latency of each operation. */
 type Rate = { readonly mean: number; readonly perSecond: readonly number[]; readonly latenciesMs: readonly number[] };
 
-export function measureDatabase(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureDatabase(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const stream = await measureStream(lab, ["a", "b"], "replication1", streamBytes);
-    bench.say(`raw TCP stream between the hosts: ${stream.mebibytesPerSecond.toFixed(0)} MiB/s`);
+    bench.log(`raw TCP stream between the hosts: ${stream.mebibytesPerSecond.toFixed(0)} MiB/s`);
     const guest = bench.place(lab, "debian", "shop", { index: 1 });
     const cluster = await bench.prepare(lab, [guest], {});
     const copy = await measureFirstCopy(bench, cluster, guest);
@@ -38,9 +38,9 @@ export function measureDatabase(bench: Bench): Promise<Figure[]> {
 type Twins = { readonly lab: Lab; readonly bare: PlacedGuest; readonly guest: PlacedGuest };
 
 /** Results of a load on both VMs by turn, with the engine samples and CPU usage of the protected turns. */
-type Turns<T> = { readonly alone: readonly T[]; readonly guarded: readonly T[]; readonly profile: Measured<unknown> };
+type Turns<T> = { readonly alone: readonly T[]; readonly withProtection: readonly T[]; readonly profile: Measured<unknown> };
 
-async function measureLoads(bench: Bench, twins: Twins): Promise<Figure[]> {
+async function measureLoads(bench: Bench, twins: Twins): Promise<BenchResult[]> {
   const { lab } = twins;
   const redis = (connectionsCount: number): Promise<Turns<Load>> =>
     takeTurns(bench, twins, (host) =>
@@ -75,7 +75,7 @@ async function takeTurns<T>(
     alone.push(await load(bare.address));
     measured.push(await bench.withEngineSamples(lab, [guest], () => load(guest.address)));
   }
-  return { alone, guarded: measured.map(({ value }) => value), profile: joinProfiles(measured) };
+  return { alone, withProtection: measured.map(({ value }) => value), profile: joinProfiles(measured) };
 }
 
 /** Combines the engine samples of all turns with the CPU usage of the last one. */
@@ -145,7 +145,7 @@ async function measureFirstCopy(bench: Bench, cluster: Cluster, guest: PlacedGue
   return { ms, sentBytes: bytes, mebibytesPerSecond: round(bytes / mebibyte / (ms / 1000)) };
 }
 
-function compareCopy(copy: FirstCopy, streamMebibytesPerSecond: number): Figure {
+function compareCopy(copy: FirstCopy, streamMebibytesPerSecond: number): BenchResult {
   const ratio = round(copy.mebibytesPerSecond / streamMebibytesPerSecond);
   return {
     row: {
@@ -165,8 +165,8 @@ function compareCopy(copy: FirstCopy, streamMebibytesPerSecond: number): Figure 
 const listLatencies = (loads: readonly Load[]): number[] =>
   loads.flatMap(({ samples }) => samples.map(({ value }) => value));
 
-function compareRedisLatency({ alone, guarded, profile }: Turns<Load>): Figure {
-  const samples = { unprotectedMs: listLatencies(alone), protectedMs: listLatencies(guarded) };
+function compareRedisLatency({ alone, withProtection, profile }: Turns<Load>): BenchResult {
+  const samples = { unprotectedMs: listLatencies(alone), protectedMs: listLatencies(withProtection) };
   const { count, ...latency } = quantilesOf(samples.protectedMs);
   const before = quantilesOf(samples.unprotectedMs);
   return {
@@ -184,27 +184,27 @@ function compareRedisLatency({ alone, guarded, profile }: Turns<Load>): Figure {
   };
 }
 
-function compareRedisRate({ alone, guarded, profile }: Turns<Load>): Figure {
+function compareRedisRate({ alone, withProtection, profile }: Turns<Load>): BenchResult {
   const rateOf = (load: Load): Rate => ({
     mean: load.result.perSecond,
     perSecond: countPerSecond(load.samples),
     latenciesMs: listLatencies([load]),
   });
-  const rates = { alone: alone.map(rateOf), guarded: guarded.map(rateOf), profile };
+  const rates = { alone: alone.map(rateOf), withProtection: withProtection.map(rateOf), profile };
   return compareRates({ name: "redis SET, 50 clients", unit: "per s", ratioMin: 0.55 }, rates);
 }
 
-function comparePgbench(clientsCount: number, turns: Turns<Rate>): Figure {
+function comparePgbench(clientsCount: number, turns: Turns<Rate>): BenchResult {
   const ratioMin = clientsCount === 2 ? 0.4 : 0.35;
   return compareRates({ name: `pgbench, ${clientsCount} clients`, unit: "tps", ratioMin }, turns);
 }
 
 type RateTarget = { readonly name: string; readonly unit: string; readonly ratioMin: number };
 
-function compareRates({ name, unit, ratioMin }: RateTarget, { alone, guarded, profile }: Turns<Rate>): Figure {
+function compareRates({ name, unit, ratioMin }: RateTarget, { alone, withProtection, profile }: Turns<Rate>): BenchResult {
   const average = (rates: readonly Rate[]): number => rates.reduce((sum, { mean }) => sum + mean, 0) / rates.length;
-  const { p50, max } = quantilesOf(guarded.flatMap(({ perSecond }) => perSecond));
-  const ratio = round(average(guarded) / average(alone));
+  const { p50, max } = quantilesOf(withProtection.flatMap(({ perSecond }) => perSecond));
+  const ratio = round(average(withProtection) / average(alone));
   return {
     row: {
       name,
@@ -216,13 +216,13 @@ function compareRates({ name, unit, ratioMin }: RateTarget, { alone, guarded, pr
       target: `≥ ${ratioMin} × unprotected`,
       met: ratio >= ratioMin,
       detail: {
-        mean: round(average(guarded)),
-        ratiosOfTurns: guarded.map(({ mean }, turn) => round(mean / (alone[turn]?.mean ?? NaN))),
-        latencyMs: quantilesOf(guarded.flatMap(({ latenciesMs }) => latenciesMs)),
+        mean: round(average(withProtection)),
+        ratiosOfTurns: withProtection.map(({ mean }, turn) => round(mean / (alone[turn]?.mean ?? NaN))),
+        latencyMs: quantilesOf(withProtection.flatMap(({ latenciesMs }) => latenciesMs)),
         unprotectedLatencyMs: quantilesOf(alone.flatMap(({ latenciesMs }) => latenciesMs)),
         ...explain(profile),
       },
     },
-    samples: { unprotected: alone, protected: guarded },
+    samples: { unprotected: alone, protected: withProtection },
   };
 }

@@ -11,20 +11,20 @@ import { PageCopy } from "../../src/platform/memory/page-copy.ts";
 import { PageRuns } from "../../src/platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
 import { type Cluster } from "../lab/cluster.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { addressOf, type Lab, withLab } from "../lab/hosts.ts";
 import { type PairHost } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";
 import { type Bench } from "./bench.ts";
-import { readProcessorSeconds } from "./processor-time.ts";
-import { type Figure } from "./row.ts";
+import { readCpuSeconds } from "./cpu-time.ts";
+import { type BenchResult } from "./row.ts";
 
 const MIB = 2 ** 20;
 const guestName = "filled";
 const filledMiB = 1024;
 /** Memory that the guest kernel uses, below the filled range. */
 const usedMiB = 128;
-const patienceMs = 300_000;
+const timeoutMs = 300_000;
 const secondsForGiBMax = { a: 1.5, b: 2 } as const;
 const shareOfTcpMin = 0.4;
 const streamPort = 7900;
@@ -39,8 +39,8 @@ type Costs = {
   readonly tcpMiBPerSecond: number;
 };
 
-export function measureFirstCopy(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureFirstCopy(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const options = { memoryMiB: usedMiB + filledMiB + 128, usedMiB };
     const guest = bench.place(lab, "busybox", guestName, { options });
     const cluster = await bench.prepare(lab, [guest], {});
@@ -52,7 +52,7 @@ export function measureFirstCopy(bench: Bench): Promise<Figure[]> {
     const tcpMiBPerSecond = await measureStream(lab);
     cluster.startAgent("b");
     const before = await readWhenCopyBegins(cluster);
-    await cluster.waitUntilProtected(patienceMs);
+    await cluster.waitUntilProtected(timeoutMs);
     const after = await readEngines(cluster);
     const copy = present(readResyncs(lab, "a").at(-1), "a copy");
     assert(copy.mib >= filledMiB, `only ${copy.mib} MiB were copied`);
@@ -102,7 +102,7 @@ async function measureStream(lab: Lab): Promise<number> {
 
 /** The start of the standby's engine is not part of the copy. */
 async function readWhenCopyBegins(cluster: Cluster): Promise<Record<PairHost, EngineUse>> {
-  const deadlineMs = Date.now() + patienceMs;
+  const deadlineMs = Date.now() + timeoutMs;
   while (Date.now() < deadlineMs) {
     cluster.transitions.b.read();
     if (cluster.transitions.b.all.some(({ guest, to }) => guest === guestName && to === "receiving")) {
@@ -119,7 +119,7 @@ async function readEngines(cluster: Cluster): Promise<Record<PairHost, EngineUse
   const { sides } = await cluster.readGuest(guestName);
   const read = (host: PairHost): EngineUse => {
     const pid = present(sides[host]?.enginePid, `the engine on host ${host}`);
-    return { seconds: readProcessorSeconds(pid), residentPeakMiB: readResidentPeakMiB(pid) };
+    return { seconds: readCpuSeconds(pid), residentPeakMiB: readResidentPeakMiB(pid) };
   };
   return { a: read("a"), b: read("b") };
 }
@@ -129,7 +129,7 @@ function readResidentPeakMiB(pid: number): number {
   return Math.round(Number(present(line?.[1], `the peak memory of ${pid}`)) / 1024);
 }
 
-function summarizeEngine(host: PairHost, costs: Costs): Figure {
+function summarizeEngine(host: PairHost, costs: Costs): BenchResult {
   const secondsForGiB = round((costs.seconds[host] * 1024) / costs.copiedMiB);
   const max = secondsForGiBMax[host];
   return {
@@ -145,7 +145,7 @@ function summarizeEngine(host: PairHost, costs: Costs): Figure {
   };
 }
 
-function summarizeSpeed(costs: Costs): Figure {
+function summarizeSpeed(costs: Costs): BenchResult {
   const share = round(costs.copiedMiB / costs.copySeconds / costs.tcpMiBPerSecond);
   return {
     row: {

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
-import { clientClockMs } from "../lab/clients/conversation.ts";
+import { clientClockMs } from "../lab/clients/client-session.ts";
 import { listGuestArguments, qemuBinary } from "../lab/guests.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
@@ -17,7 +17,7 @@ import { type Interval } from "./samples.ts";
 
 const migrationTimeoutMs = 60_000;
 const startMs = 10_000;
-const lookMs = 20;
+const pollMs = 20;
 /** Delays the old QEMU's exit, so that it does not compete with the VM that has just resumed. */
 const settleMs = 1_000;
 
@@ -25,7 +25,7 @@ type Running = { readonly host: PairHost; readonly qemu: ChildProcess; readonly 
 
 /** The longest client wait in each of `times` migrations, in milliseconds, by load. */
 export function measureMigrations(bench: Bench, times: number): Promise<ReadonlyMap<LoadName, readonly number[]>> {
-  return withLab({ say: bench.say }, async (lab) => {
+  return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", "migrant");
     let running = await startOn(lab, guest, "a");
     await bench.waitForServices(lab, guest);
@@ -34,14 +34,14 @@ export function measureMigrations(bench: Bench, times: number): Promise<Readonly
       const next = await startOn(lab, guest, otherHost(running.host), incomingOf(lab));
       const span = await migrate(running.monitor, incomingOf(lab));
       await sleep(settleMs);
-      await end(running);
+      await stop(running);
       running = next;
       return span;
     };
     const gapsOf = new Map<LoadName, readonly number[]>();
     for (const load of listLoads()) {
       const { gaps } = await measureMoves({ lab, guest, times, load }, migrateOnce);
-      bench.say(`  moved by QEMU alone under ${load}: ${gaps.join(", ")} ms`);
+      bench.log(`  moved by QEMU alone under ${load}: ${gaps.join(", ")} ms`);
       gapsOf.set(load, gaps);
     }
     return gapsOf;
@@ -61,7 +61,7 @@ async function startOn(lab: Lab, guest: PlacedGuest, host: PairHost, incoming?: 
   return { host, qemu, monitor: await connectWithRetry(monitorPath, { withinMs: startMs }) };
 }
 
-async function end({ qemu, monitor }: Running): Promise<void> {
+async function stop({ qemu, monitor }: Running): Promise<void> {
   const ended = once(qemu, "exit");
   monitor.close();
   qemu.kill("SIGKILL");
@@ -78,7 +78,7 @@ async function migrate(monitor: QmpClient, uri: string): Promise<Interval> {
 async function awaitMigration(monitor: QmpClient): Promise<void> {
   const deadlineMs = performance.now() + migrationTimeoutMs;
   for (let status = ""; status !== "completed";) {
-    await sleep(lookMs);
+    await sleep(pollMs);
     status = present((await monitor.execute("query-migrate", {})).status, "a migration");
     assert(status !== "failed" && performance.now() < deadlineMs, `the migration is ${status}`);
   }

@@ -15,13 +15,13 @@ import { OrdinaryMachine } from "../e2e/ordinary-machine.ts";
 import { type Platform } from "../e2e/platform.ts";
 import { waitUntil } from "../e2e/wait-until.ts";
 import { startClient } from "../lab/clients/client-process.ts";
-import { clientClockMs } from "../lab/clients/conversation.ts";
-import { round } from "../lab/clients/figures.ts";
+import { clientClockMs } from "../lab/clients/client-session.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Bench } from "./bench.ts";
 import { withPlatform } from "./cluster.ts";
 import { migrateByLibvirt, removeReceiver } from "./libvirt-migration.ts";
 import { listLoads, type LoadName, loads, restSeconds } from "./moves.ts";
-import { type Figure, quantilesOf } from "./row.ts";
+import { type BenchResult, quantilesOf } from "./row.ts";
 import { longestWaitIn, readClientSamples } from "./samples.ts";
 
 /** Waits of either kind differ by a factor of two from round to round. */
@@ -34,7 +34,7 @@ type Move = { readonly switchedAtMs: number; readonly pauseMs?: number | undefin
 type Waits = { readonly untilSwitchedMs: number; readonly wholeWayMs: number };
 type Turn = { readonly waits: ReadonlyMap<LoadName, Waits>; readonly pauseMs: number | undefined };
 
-export function measureLiveProtection(bench: Bench): Promise<Figure[]> {
+export function measureLiveProtection(bench: Bench): Promise<BenchResult[]> {
   return withPlatform(bench, "lease", async (platform) => {
     const turns = { twinrun: [] as Turn[], libvirt: [] as Turn[] };
     for (let index = 0; index < 2 * bench.count(roundsCount); index += 1) {
@@ -45,7 +45,7 @@ export function measureLiveProtection(bench: Bench): Promise<Figure[]> {
         address: `10.77.0.${70 + index}`,
       });
       const turn = await measureTurn(platform, machine, () => movers[by](platform, machine, bench));
-      bench.say(`  ${by}, ${machine.source} to ${machine.target}: ${JSON.stringify(Object.fromEntries(turn.waits))}`);
+      bench.log(`  ${by}, ${machine.source} to ${machine.target}: ${JSON.stringify(Object.fromEntries(turn.waits))}`);
       turns[by].push(turn);
       if (by === "libvirt") {
         await removeReceiver(platform, machine);
@@ -61,8 +61,8 @@ const movers = {
     await migrateByLibvirt(platform, machine);
     return { switchedAtMs: clientClockMs() };
   },
-  twinrun: async (platform: Platform, machine: OrdinaryMachine, { say }: Bench): Promise<Move> => {
-    const watch = new MigrationWatch(platform, machine, say);
+  twinrun: async (platform: Platform, machine: OrdinaryMachine, { log }: Bench): Promise<Move> => {
+    const watch = new MigrationWatch(platform, machine, log);
     try {
       await machine.protect();
       // Polling the API server would take CPU time from the switch, and libvirt's turn has no such load.
@@ -78,9 +78,9 @@ const movers = {
 /** Runs one client per load throughout. Any fault that a client sees invalidates the measurement. */
 async function measureTurn(platform: Platform, machine: OrdinaryMachine, move: () => Promise<Move>): Promise<Turn> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
-  const asks = { host: machine.address, connectionsCount: 2, thinkMs: 20 };
+  const clientOptions = { host: machine.address, connectionsCount: 2, thinkMs: 20 };
   const clients = listLoads().map((load) =>
-    startClient(platform.lab, "counted", { ...asks, ...loads[load], samplesPath: join(directory, load) }),
+    startClient(platform.lab, "counted", { ...clientOptions, ...loads[load], samplesPath: join(directory, load) }),
   );
   try {
     await waitUntil("the clients have replies", () => clients.every(({ progress }) => progress.repliesCount > 0));
@@ -103,7 +103,7 @@ async function measureTurn(platform: Platform, machine: OrdinaryMachine, move: (
   }
 }
 
-function summarize(load: LoadName, twinrun: readonly Turn[], libvirt: readonly Turn[]): Figure[] {
+function summarize(load: LoadName, twinrun: readonly Turn[], libvirt: readonly Turn[]): BenchResult[] {
   const pick = (turns: readonly Turn[], span: keyof Waits): number[] =>
     turns.map(({ waits }) => present(waits.get(load), `waits under ${load}`)[span]);
   const own = pick(libvirt, "untilSwitchedMs");

@@ -27,18 +27,18 @@ import { measureMonitoring } from "./monitoring.ts";
 import { measureMonitoringTurns } from "./monitoring-turns.ts";
 import { measureNeighbour } from "./neighbour.ts";
 import { measureOperator } from "./operator.ts";
-import { measureProcessor } from "./processor.ts";
-import { type ProcessorShares } from "./processor-time.ts";
+import { measureCpu } from "./cpu.ts";
+import { type CpuShares } from "./cpu-time.ts";
 import { measureRecoveryCost, measureRecoveryTakeover } from "./recovery-cost.ts";
-import { measureRecoveryLine } from "./recovery-line.ts";
+import { measureRecoveryWan } from "./recovery-wan.ts";
 import { measureRecoveryResume } from "./recovery-resume.ts";
 import { measureRecoveryStart } from "./recovery-start.ts";
 import { measureRequestReply } from "./request-reply.ts";
 import { measureResync } from "./resync.ts";
-import { formatTable, type Figure } from "./row.ts";
+import { formatTable, type BenchResult } from "./row.ts";
 import { measureScans } from "./scan.ts";
 import { measureSizes } from "./size.ts";
-import { measureCrowd, measureIdle } from "./standing.ts";
+import { measureConcurrent, measureIdle } from "./steady-state.ts";
 import { measureStorm } from "./storm.ts";
 import { measureSwitchovers } from "./switchover.ts";
 import { measureTakeovers } from "./takeover.ts";
@@ -46,11 +46,11 @@ import { measureVaultCost } from "./vault-cost.ts";
 import { measureVaultStore } from "./vault-store.ts";
 import { measureWatchdog } from "./watchdog.ts";
 
-const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
+const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> = {
   "request-reply": measureRequestReply,
   database: measureDatabase,
   baseline: (bench) => compareWithBaseline(bench, flags.baseline),
-  processor: measureProcessor,
+  processor: measureCpu,
   neighbour: measureNeighbour,
   takeover: measureTakeovers,
   switchover: measureSwitchovers,
@@ -63,9 +63,9 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<Figure[]>>> = {
   storm: measureStorm,
   "copied-memory": measureCopiedMemory,
   idle: measureIdle,
-  crowd: measureCrowd,
+  crowd: measureConcurrent,
   clock: measureClock,
-  "recovery-line": measureRecoveryLine,
+  "recovery-line": measureRecoveryWan,
   "recovery-cost": measureRecoveryCost,
   "recovery-takeover": measureRecoveryTakeover,
   "recovery-resume": measureRecoveryResume,
@@ -91,10 +91,10 @@ const { values: flags } = parseArgs({
 });
 
 /** CPU usage outside the lab, in percent of a core, above which a result is unreliable. */
-const disturbingPercent = 10;
+const noisePercentMax = 10;
 
 const startedAtMs = Date.now();
-const say = (line: string): void => {
+const log = (line: string): void => {
   process.stdout.write(`[${((Date.now() - startedAtMs) / 1000).toFixed(0).padStart(5)} s] ${line}\n`);
 };
 
@@ -109,19 +109,19 @@ function chooseParts(): readonly string[] {
 }
 
 /** Called after each part, so that a later failure loses no results. */
-function writeFigures(figures: readonly Figure[]): void {
+function writeResults(results: readonly BenchResult[]): void {
   const samples = `${flags.json.replace(/[.]json$/, "")}.samples`;
   mkdirSync(dirname(flags.json), { recursive: true });
   rmSync(samples, { recursive: true, force: true });
   mkdirSync(samples);
-  for (const figure of figures) {
-    const name = figure.row.name.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
-    writeFileSync(join(samples, `${name}.json`), JSON.stringify({ row: figure.row, ...figure.samples }));
+  for (const result of results) {
+    const name = result.row.name.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
+    writeFileSync(join(samples, `${name}.json`), JSON.stringify({ row: result.row, ...result.samples }));
   }
   writeFileSync(
     flags.json,
     `${JSON.stringify(
-      figures.map(({ row }) => row),
+      results.map(({ row }) => row),
       null,
       2,
     )}\n`,
@@ -129,31 +129,31 @@ function writeFigures(figures: readonly Figure[]): void {
 }
 
 const chosen = chooseParts();
-const images = { busybox: await provideImage("busybox", say), debian: await provideImage("debian", say) };
-const bench = new Bench(images, flags.quick ? 0.2 : 1, say);
-const figures: Figure[] = [];
+const images = { busybox: await provideImage("busybox", log), debian: await provideImage("debian", log) };
+const bench = new Bench(images, flags.quick ? 0.2 : 1, log);
+const results: BenchResult[] = [];
 const broken: string[] = [];
 for (const name of chosen) {
-  say(`== ${name}`);
+  log(`== ${name}`);
   try {
     const measured = await parts[name]?.(bench);
-    figures.push(...(measured ?? []));
+    results.push(...(measured ?? []));
   } catch (cause) {
     broken.push(name);
-    say(`${name} could not be measured: ${cause instanceof Error ? (cause.stack ?? cause.message) : String(cause)}`);
+    log(`${name} could not be measured: ${cause instanceof Error ? (cause.stack ?? cause.message) : String(cause)}`);
   }
-  writeFigures(figures);
+  writeResults(results);
 }
-const missed = figures.filter(({ row }) => !row.met).length;
-process.stdout.write(`\n${formatTable(figures.map(({ row }) => row))}\n\n`);
-say(`${figures.length} results in ${flags.json}, ${missed} of them off their target`);
-for (const { row } of figures) {
-  const others = (row.detail?.["processor"] as ProcessorShares | undefined)?.["others"] ?? 0;
-  if (others > disturbingPercent) {
-    say(`disturbed: other programs took ${others.toFixed(0)} % of a core while this was measured: ${row.name}`);
+const missed = results.filter(({ row }) => !row.met).length;
+process.stdout.write(`\n${formatTable(results.map(({ row }) => row))}\n\n`);
+log(`${results.length} results in ${flags.json}, ${missed} of them off their target`);
+for (const { row } of results) {
+  const others = (row.detail?.["processor"] as CpuShares | undefined)?.["others"] ?? 0;
+  if (others > noisePercentMax) {
+    log(`disturbed: other programs took ${others.toFixed(0)} % of a core while this was measured: ${row.name}`);
   }
 }
 if (broken.length > 0) {
-  say(`NOT measured: ${broken.join(", ")}`);
+  log(`NOT measured: ${broken.join(", ")}`);
   process.exitCode = 1;
 }

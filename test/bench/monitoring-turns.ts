@@ -2,13 +2,13 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
-import { readAgentFigures } from "../lab/agent-client.ts";
+import { readAgentStats } from "../lab/agent-client.ts";
 import { startClient } from "../lab/clients/client-process.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { withLab } from "../lab/hosts.ts";
 import { pairHosts } from "../lab/placement.ts";
 import { type Bench } from "./bench.ts";
-import { type Figure } from "./row.ts";
+import { type BenchResult } from "./row.ts";
 import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
 
 const measuredSeconds = 80;
@@ -16,34 +16,34 @@ const measuredSeconds = 80;
 const turnMs = 1_000;
 const warmUpMs = 4_000;
 
-export function measureMonitoringTurns(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureMonitoringTurns(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", "probed");
     await bench.protect(lab, [guest]);
-    const ask = async (): Promise<void> => {
-      const answers = await Promise.all(
-        pairHosts.map((host) => readAgentFigures(lab.runDirectory(host), [guest.name])),
+    const pollAgents = async (): Promise<void> => {
+      const responses = await Promise.all(
+        pairHosts.map((host) => readAgentStats(lab.runDirectory(host), [guest.name])),
       );
       assert(
-        answers.every((answer) => answer?.guests.length === 1),
+        responses.every((respond) => respond?.guests.length === 1),
         "both agents have stats of the VM",
       );
     };
     const samplesPath = join(lab.logDirectory, "turns.samples");
     const client = startClient(lab, "counted", { host: guest.address, samplesPath });
-    await Promise.all([sleep(warmUpMs), ask()]);
+    await Promise.all([sleep(warmUpMs), pollAgents()]);
     const turns: TakenTurn[] = [];
     for (const turn of listTurns(bench.durationMs(measuredSeconds))) {
       const fromMs = Date.now();
-      await Promise.all([sleep(turnMs), turn === "with" && ask()]);
+      await Promise.all([sleep(turnMs), turn === "with" && pollAgents()]);
       turns.push({ turn, fromMs, toMs: Date.now() });
     }
     assert((await client.stop()).faults.length === 0, "the client saw no fault");
-    return [describe(countRates(samplesPath, turns))];
+    return [summarize(countRates(samplesPath, turns))];
   });
 }
 
-function describe(rates: TurnSamples): Figure {
+function summarize(rates: TurnSamples): BenchResult {
   const { added, noise } = compareTurns(rates);
   const percentOf = (rate: number): number => round((100 * rate) / meanOf(rates.without));
   const name = "monitoring: requests with a synced write that a protected guest loses to the figures";

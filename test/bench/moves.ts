@@ -30,16 +30,16 @@ export const loads = {
 export type LoadName = keyof typeof loads;
 export const listLoads = (): readonly LoadName[] => Object.keys(loads) as LoadName[];
 
-type Wish = { readonly lab: Lab; readonly guest: PlacedGuest; readonly times: number; readonly load: LoadName };
+type MoveOptions = { readonly lab: Lab; readonly guest: PlacedGuest; readonly times: number; readonly load: LoadName };
 
 /** Runs four client connections throughout. Any fault that they see invalidates the measurement. */
 export async function measureMoves<Move extends Interval>(
-  { lab, guest, times, load }: Wish,
+  { lab, guest, times, load }: MoveOptions,
   move: () => Promise<Move>,
 ): Promise<Moves<Move>> {
   const samplesPath = join(lab.logDirectory, `${load}.samples`);
-  const asks = { host: guest.address, connectionsCount: 4, thinkMs: 20, samplesPath };
-  const client = startClient(lab, "counted", { ...asks, ...loads[load] });
+  const clientOptions = { host: guest.address, connectionsCount: 4, thinkMs: 20, samplesPath };
+  const client = startClient(lab, "counted", { ...clientOptions, ...loads[load] });
   const moves: Move[] = [];
   for (let time = 0; time < times; time += 1) {
     moves.push(await move());

@@ -3,21 +3,21 @@
  * link is saturated and its buffer fills. Measured first without and then with bandwidth shares.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { round } from "../lab/clients/figures.ts";
-import { askGuest } from "../lab/guest-acts.ts";
+import { round } from "../lab/clients/latency-stats.ts";
+import { queryGuest } from "../lab/guest-commands.ts";
 import { withLab } from "../lab/hosts.ts";
 import { type Bench, type Load } from "./bench.ts";
-import { quantilesOf, type Figure, type Quantiles } from "./row.ts";
+import { quantilesOf, type BenchResult, type Quantiles } from "./row.ts";
 
 const seconds = 20;
 const settleMs = 10_000;
 const linkMiBPerSecond = 10;
 const boundMs = 50;
 
-export function measureNeighbour(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureNeighbour(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const guests = [bench.place(lab, "busybox", "quiet"), bench.place(lab, "busybox", "loud", { index: 1 })] as const;
-    const [quiet, loud] = guests;
+    const [quiet, noisy] = guests;
     lab.fillBuffers("a");
     const checkpoint = { maxAddedLatencyMs: boundMs };
     const cluster = await bench.protect(lab, guests, { checkpoint, failover: { detectionTimeoutMs: 5_000 } });
@@ -29,7 +29,7 @@ export function measureNeighbour(bench: Bench): Promise<Figure[]> {
       return bench.run(lab, "counted", { host: quiet.address, memoryOnly: true, thinkMs: 10 }, seconds);
     };
     const alone = await measure();
-    await askGuest(lab, loud, "churn 16", 60_000);
+    await queryGuest(lab, noisy, "churn 16", 60_000);
     const beside = await measure();
     const linkCapacity = { ownMiBPerSecond: linkMiBPerSecond, peerMiBPerSecond: linkMiBPerSecond };
     guests.forEach(({ name }) => {
@@ -42,7 +42,7 @@ export function measureNeighbour(bench: Bench): Promise<Figure[]> {
 
 type Loads = { readonly alone: Load; readonly beside: Load; readonly limited: Load };
 
-function compare({ alone, beside, limited }: Loads): Figure[] {
+function compare({ alone, beside, limited }: Loads): BenchResult[] {
   const base = waitsOf(alone);
   const [free, shared] = [waitsOf(beside), waitsOf(limited)];
   const [addedFree, addedShared] = [addedTo(base, free), addedTo(base, shared)];

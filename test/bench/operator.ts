@@ -1,6 +1,6 @@
 /**
  * Operator benchmark against a real API server: cost of 200 idle ProtectedVMs, time to reconcile all of them after a
- * restart, write rate in steady state, and scaling to 2,000 objects. No VMs run; see played-cluster.ts.
+ * restart, write rate in steady state, and scaling to 2,000 objects. No VMs run; see fake-cluster.ts.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -17,23 +17,23 @@ import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts"
 import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { present } from "../../src/lib/assert.ts";
 import { parsePrometheusText } from "../fixtures/monitoring/prometheus-text.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { type Bench } from "./bench.ts";
-import { nodePairs, PlayedCluster, systemNamespace } from "./played-cluster.ts";
-import { readMebibytes, readProcessorSeconds } from "./processor-time.ts";
-import { type Figure } from "./row.ts";
+import { nodePairs, FakeCluster, systemNamespace } from "./fake-cluster.ts";
+import { readMebibytes, readCpuSeconds } from "./cpu-time.ts";
+import { type BenchResult } from "./row.ts";
 import { type TlsFiles } from "../../src/lib/endpoint.ts";
 
 const idleCount = 200;
-const crowdCount = 2_000;
+const scaleCount = 2_000;
 const idleSeconds = 60;
 /** Time for JIT compilation and initial writes to finish. */
 const settleSeconds = 45;
 const tenantNamespace = "shop";
 /** Creating all objects takes minutes on two cores. */
-const patienceMs = 900_000;
+const timeoutMs = 900_000;
 const targets = { mebibytes: 200, percent: 2, caughtUpMs: 5_000, writesPerTenSeconds: 1 };
 const root = join(import.meta.dirname, "../..");
 const kinds = {
@@ -45,43 +45,43 @@ const kinds = {
 };
 
 /** Returns no results if Kubernetes is not installed: it is optional and takes ten minutes to build. */
-export async function measureOperator(bench: Bench): Promise<Figure[]> {
+export async function measureOperator(bench: Bench): Promise<BenchResult[]> {
   const remedy = findRemedy(["etcd", "kube-apiserver"]);
   if (remedy !== undefined) {
-    bench.say(`left out: ${remedy}`);
+    bench.log(`left out: ${remedy}`);
     return [];
   }
   const plane = await startControlPlane();
   const cluster = Cluster.fromKubeconfig(plane.kubeconfigPath);
-  let stage: Stage | undefined;
+  let harness: Harness | undefined;
   try {
-    stage = await Stage.open(bench, plane, cluster);
-    const idle = await measureIdle(stage, bench.count(idleCount));
-    const crowd = await measureCrowd(stage);
-    return [...idle, ...crowd];
+    harness = await Harness.open(bench, plane, cluster);
+    const idle = await measureIdle(harness, bench.count(idleCount));
+    const atScale = await measureScale(harness);
+    return [...idle, ...atScale];
   } finally {
-    await stage?.close();
+    await harness?.close();
     cluster.close();
     await plane.stop();
   }
 }
 
-async function measureIdle(stage: Stage, count: number): Promise<Figure[]> {
-  const { bench } = stage;
-  const readyAfterMs = await stage.grow(count, readSample());
-  bench.say(`${count} ProtectedVMs are Ready after ${readyAfterMs} ms`);
+async function measureIdle(harness: Harness, count: number): Promise<BenchResult[]> {
+  const { bench } = harness;
+  const readyAfterMs = await harness.grow(count, readSample());
+  bench.log(`${count} ProtectedVMs are Ready after ${readyAfterMs} ms`);
   await sleep(bench.durationMs(settleSeconds));
-  const { pid } = stage.operator;
-  const [before, writesBefore] = [readProcessorSeconds(pid), await stage.readWritesCount()];
+  const { pid } = harness.operator;
+  const [before, writesBefore] = [readCpuSeconds(pid), await harness.readWritesCount()];
   const fromMs = performance.now();
-  const endCounting = await countWrites(stage.cluster);
+  const stopCounting = await countWrites(harness.cluster);
   await sleep(bench.durationMs(idleSeconds));
-  const perObject = await endCounting();
+  const perObject = await stopCounting();
   const seconds = (performance.now() - fromMs) / 1000;
-  const percent = round((100 * (readProcessorSeconds(pid) - before)) / seconds);
-  const requests = (await stage.readWritesCount()) - writesBefore;
+  const percent = round((100 * (readCpuSeconds(pid) - before)) / seconds);
+  const requests = (await harness.readWritesCount()) - writesBefore;
   const memory = { residentNow: readMebibytes(pid, "VmRSS"), peak: readMebibytes(pid, "VmHWM") };
-  const restarts = await measureRestarts(stage, count);
+  const restarts = await measureRestarts(harness, count);
   const worst = round((10 * Math.max(0, ...perObject.values())) / seconds);
   const detail = { readyAfterMs, seconds: round(seconds), ...memory };
   const writes = {
@@ -114,22 +114,22 @@ async function measureIdle(stage: Stage, count: number): Promise<Figure[]> {
   ];
 }
 
-async function measureCrowd(stage: Stage): Promise<Figure[]> {
-  const { bench } = stage;
-  const count = bench.count(crowdCount);
-  const readyAfterMs = await stage.grow(count, withoutDisks(readSample()));
-  bench.say(`${count} ProtectedVMs are Ready after ${readyAfterMs} ms`);
+async function measureScale(harness: Harness): Promise<BenchResult[]> {
+  const { bench } = harness;
+  const count = bench.count(scaleCount);
+  const readyAfterMs = await harness.grow(count, withoutDisks(readSample()));
+  bench.log(`${count} ProtectedVMs are Ready after ${readyAfterMs} ms`);
   await sleep(bench.durationMs(15));
-  const { pid } = stage.operator;
-  const before = readProcessorSeconds(pid);
+  const { pid } = harness.operator;
+  const before = readCpuSeconds(pid);
   const fromMs = performance.now();
   await sleep(bench.durationMs(20));
-  const percent = round((100 * (readProcessorSeconds(pid) - before)) / ((performance.now() - fromMs) / 1000));
+  const percent = round((100 * (readCpuSeconds(pid) - before)) / ((performance.now() - fromMs) / 1000));
   const memory = { residentNow: readMebibytes(pid, "VmRSS"), peak: readMebibytes(pid, "VmHWM") };
-  const restarts = await measureRestarts(stage, count);
+  const restarts = await measureRestarts(harness, count);
   const afterRestart = {
-    residentNow: readMebibytes(stage.operator.pid, "VmRSS"),
-    peak: readMebibytes(stage.operator.pid, "VmHWM"),
+    residentNow: readMebibytes(harness.operator.pid, "VmRSS"),
+    peak: readMebibytes(harness.operator.pid, "VmHWM"),
   };
   const detail = { readyAfterMs, percentOfACore: percent, ...memory, afterRestart };
   return [
@@ -168,25 +168,25 @@ const sum = (values: Iterable<number>): number => [...values].reduce((total, val
  * Time from process start until every object is reconciled. Restarts are graceful and release the leader lease, as in a
  * rollout.
  */
-async function measureRestarts(stage: Stage, count: number): Promise<readonly number[]> {
+async function measureRestarts(harness: Harness, count: number): Promise<readonly number[]> {
   const times: number[] = [];
-  stage.played.isSilent = true; // A repeated reconcile would count as another object's first.
+  harness.fake.isSilent = true; // A repeated reconcile would count as another object's first.
   for (let time = 0; time < 3; time += 1) {
-    await stage.stopOperator();
+    await harness.stopOperator();
     const startedAtMs = performance.now();
-    await stage.startOperator();
-    await stage.waitUntil(
-      async () => (await stage.readMetric("twinrun_operator_reconcile_seconds_count")) >= count,
+    await harness.startOperator();
+    await harness.waitUntil(
+      async () => (await harness.readMetric("twinrun_operator_reconcile_seconds_count")) >= count,
       20,
     );
     times.push(Math.round(performance.now() - startedAtMs));
     await sleep(2_000);
   }
-  stage.played.isSilent = false;
+  harness.fake.isSilent = false;
   return times;
 }
 
-function restartRow(count: number, times: readonly number[]): Figure {
+function restartRow(count: number, times: readonly number[]): BenchResult {
   const worst = Math.max(...times);
   return row(
     { name: `operator restarted: every one of ${count} ProtectedVMs looked at`, unit: "ms" },
@@ -197,7 +197,7 @@ function restartRow(count: number, times: readonly number[]): Figure {
 
 type Rest = { readonly max: number; readonly limit: number; readonly detail: Readonly<Record<string, unknown>> };
 
-function row({ name, unit }: { readonly name: string; readonly unit: string }, p50: number, rest: Rest): Figure {
+function row({ name, unit }: { readonly name: string; readonly unit: string }, p50: number, rest: Rest): BenchResult {
   const { max, limit, detail } = rest;
   return { row: { name, unit, p50, max, target: `≤ ${limit}`, met: max <= limit, detail }, samples: detail };
 }
@@ -206,7 +206,7 @@ function row({ name, unit }: { readonly name: string; readonly unit: string }, p
 async function countWrites(cluster: Cluster): Promise<() => Promise<ReadonlyMap<string, number>>> {
   const counts = new Map<string, number>();
   const reflectors = Object.values(kinds).map((kind) => {
-    const reflector = new Reflector<KubeObject, string>({ cluster, kind, keep: ({ metadata }) => metadata.uid ?? "" });
+    const reflector = new Reflector<KubeObject, string>({ cluster, kind, toEntry: ({ metadata }) => metadata.uid ?? "" });
     reflector.start();
     return { reflector, kind };
   });
@@ -226,10 +226,10 @@ async function countWrites(cluster: Cluster): Promise<() => Promise<ReadonlyMap<
 type Running = { readonly child: ChildProcess; readonly pid: number };
 
 /** The operator and its environment. */
-class Stage {
+class Harness {
   readonly bench: Bench;
   readonly cluster: Cluster;
-  readonly played: PlayedCluster;
+  readonly fake: FakeCluster;
   readonly #plane: ControlPlane;
   readonly #certificate: TlsFiles;
   readonly #port: number;
@@ -240,11 +240,11 @@ class Stage {
 
   private constructor(
     bench: Bench,
-    parts: { plane: ControlPlane; cluster: Cluster; played: PlayedCluster; certificate: TlsFiles; port: number },
+    parts: { plane: ControlPlane; cluster: Cluster; fake: FakeCluster; certificate: TlsFiles; port: number },
   ) {
     this.bench = bench;
     this.cluster = parts.cluster;
-    this.played = parts.played;
+    this.fake = parts.fake;
     this.#plane = parts.plane;
     this.#certificate = parts.certificate;
     this.#port = parts.port;
@@ -254,7 +254,7 @@ class Stage {
     this.#agent = new Agent({ keepAlive: true, cert, key, ca, checkServerIdentity: () => undefined });
   }
 
-  static async open(bench: Bench, plane: ControlPlane, cluster: Cluster): Promise<Stage> {
+  static async open(bench: Bench, plane: ControlPlane, cluster: Cluster): Promise<Harness> {
     await installKinds(cluster);
     for (const name of [systemNamespace, `${systemNamespace}-guests`, tenantNamespace]) {
       await cluster.create({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
@@ -265,16 +265,16 @@ class Stage {
       });
     }
     const certificate = await issueCertificate(plane);
-    const played = await PlayedCluster.start(cluster);
-    const stage = new Stage(bench, { plane, cluster, played, certificate, port: await findFreePort() });
-    await stage.startOperator();
-    return stage;
+    const fake = await FakeCluster.start(cluster);
+    const harness = new Harness(bench, { plane, cluster, fake, certificate, port: await findFreePort() });
+    await harness.startOperator();
+    return harness;
   }
 
   async close(): Promise<void> {
     this.#agent.destroy();
     await this.stopOperator();
-    await this.played.stop();
+    await this.fake.stop();
   }
 
   get operator(): Running {
@@ -299,7 +299,7 @@ class Stage {
     // A kubelet does the same.
     child.once("exit", () => {
       if (this.#operator === running) {
-        this.bench.say("  the operator exited unexpectedly; restarting it");
+        this.bench.log("  the operator exited unexpectedly; restarting it");
         void this.startOperator();
       }
     });
@@ -332,9 +332,9 @@ class Stage {
     return Math.round(performance.now() - fromMs);
   }
 
-  async waitUntil(holds: () => Promise<boolean>, everyMs: number): Promise<void> {
-    const deadlineMs = performance.now() + patienceMs;
-    while (!(await holds())) {
+  async waitUntil(condition: () => Promise<boolean>, everyMs: number): Promise<void> {
+    const deadlineMs = performance.now() + timeoutMs;
+    while (!(await condition())) {
       if (performance.now() > deadlineMs) {
         throw new Error(`timed out; the operator's metrics:\n${(await this.#readMetrics()) ?? "nothing"}`);
       }
@@ -375,10 +375,10 @@ class Stage {
   #readMetrics(): Promise<string | undefined> {
     return new Promise((resolve) => {
       const options = { host: "127.0.0.1", port: this.#port, path: "/metrics", agent: this.#agent };
-      const sent = get(options, (answer) => {
+      const sent = get(options, (respond) => {
         let text = "";
-        answer.setEncoding("utf8").on("data", (part: string) => (text += part));
-        answer
+        respond.setEncoding("utf8").on("data", (part: string) => (text += part));
+        respond
           .on("end", () => {
             resolve(text);
           })

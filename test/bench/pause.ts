@@ -1,11 +1,11 @@
 /** The row of a checkpoint's pause, with its phases. */
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { samplesOf, type Measured } from "./bench.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 export type PauseTarget = { readonly p50Ms: number; readonly p99Ms: number; readonly epochsPerSecond: number };
 
-export function summarizePause(name: string, measured: Measured<unknown>, target: PauseTarget): Figure {
+export function summarizePause(name: string, measured: Measured<unknown>, target: PauseTarget): BenchResult {
   const { engine, seconds, processor } = measured;
   const { count, ...pause } = quantilesOf(samplesOf(engine, "pause"));
   const epochsPerSecond = round(count / seconds);

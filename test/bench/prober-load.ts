@@ -12,13 +12,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseProbeResults, PROBER_PORT } from "../../src/monitoring/api/prober-protocol.ts";
 import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { createAuthority, issueCertificate } from "../../src/platform/net/pki.ts";
-import { KeptClient } from "../../src/monitoring/operator/prober-client.ts";
+import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
+import { KeepAliveClient } from "../../src/monitoring/operator/prober-client.ts";
 import { TlsCredentials } from "../../src/platform/net/tls.ts";
 import { encodePostgresMessage } from "../../src/monitoring/prober/postgres-messages.ts";
-import { createTalker, listenAsGuest, playPostgres, POSTGRES_READY } from "../fixtures/monitoring/fake-services.ts";
+import { createScriptedServer, listenAsGuest, fakePostgresResponse, POSTGRES_READY } from "../fixtures/monitoring/fake-services.ts";
 import { MONITORED_COUNT, type ProberCost } from "./monitoring-cost.ts";
-import { readMebibytes, readThreadsMs } from "./processor-time.ts";
+import { readMebibytes, readThreadsMs } from "./cpu-time.ts";
 
 const page = `HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 1024\r\n\r\n${"x".repeat(1024)}`;
 const rows = ["T", "D", "C"].map((type) => encodePostgresMessage(type, Buffer.alloc(16)));
@@ -29,7 +29,7 @@ const protocols = [
   {
     name: "postgres",
     probe: { postgres: { credentialsSecretRef: { name: "probe" } } },
-    answer: (turn: number) => playPostgres(turn, result),
+    answer: (turn: number) => fakePostgresResponse(turn, result),
   },
 ];
 
@@ -38,8 +38,8 @@ const directory = mkdtempSync(join(tmpdir(), "twinrun-prober-bench-"));
 const children: ChildProcess[] = [];
 
 /** Real VMs respond at different times, and each response wakes the prober. Simultaneous responses would be cheaper. */
-function answerLater(socket: Socket, answer: Buffer | string): void {
-  setTimeout(() => socket.write(answer), 2 + Math.random() * 48);
+function respondLater(socket: Socket, respond: Buffer | string): void {
+  setTimeout(() => socket.write(respond), 2 + Math.random() * 48);
 }
 
 async function startProber(port: number, name: string): Promise<number> {
@@ -60,10 +60,10 @@ async function measure(
   port: number,
   credentials: TlsCredentials,
 ): Promise<ProberCost> {
-  const talker = createTalker((socket, _said, turn) => {
-    answerLater(socket, protocol.answer(turn));
+  const responder = createScriptedServer((socket, _request, turn) => {
+    respondLater(socket, protocol.answer(turn));
   });
-  const service = await listenAsGuest(talker, "0.0.0.0");
+  const service = await listenAsGuest(responder, "0.0.0.0");
   const pid = await startProber(port, protocol.name);
   const probe = { name: "probe", port: service.port, ...protocol.probe };
   const targets = Array.from({ length: MONITORED_COUNT }, (_, at) => ({
@@ -71,14 +71,14 @@ async function measure(
     address: `10.99.0.${at + 1}`,
     probe,
   }));
-  const order = { targets, paths: ["10.99.0.101", "10.99.0.102"] };
+  const request = { targets, paths: ["10.99.0.101", "10.99.0.102"] };
   const endpoint = { host: "127.0.0.1", port };
-  const client = new KeptClient({ endpoint, credentials, expected: { service: "prober" }, timeoutMs: 30_000 });
-  const askFor = async (durationMs: number): Promise<number> => {
+  const client = new KeepAliveClient({ endpoint, credentials, expected: { service: "prober" }, timeoutMs: 30_000 });
+  const pollFor = async (durationMs: number): Promise<number> => {
     let samplesCount = 0;
     for (let waitedMs = 0; waitedMs < durationMs; waitedMs += ROUND_MS) {
       await sleep(ROUND_MS);
-      const results = parseProbeResults(await client.post("/round", order), "the prober's answer");
+      const results = parseProbeResults(await client.post("/round", request), "the prober's answer");
       const samples = results.targets.flatMap((target) => target.samples);
       const failure = samples.find((sample) => sample.failure !== undefined)?.failure;
       assert(failure === undefined, `a probe has failed: ${failure?.message}`);
@@ -86,10 +86,10 @@ async function measure(
     }
     return samplesCount;
   };
-  await client.post("/round", order);
-  await askFor(warmMs);
+  await client.post("/round", request);
+  await pollFor(warmMs);
   const [fromMs, usedMs] = [performance.now(), readThreadsMs(pid)];
-  const samplesCount = await askFor(measureMs);
+  const samplesCount = await pollFor(measureMs);
   const elapsedMs = performance.now() - fromMs;
   assert(samplesCount > (0.8 * MONITORED_COUNT * elapsedMs) / 1000, `only ${samplesCount} requests were made`);
   return {
@@ -110,7 +110,7 @@ try {
   mkdirSync(join(directory, "probe"));
   writeFileSync(join(directory, "probe/username"), "probe");
   writeFileSync(join(directory, "probe/password"), "unused");
-  await createAuthority(directory);
+  await ensureCaDirectory(directory);
   const operator = await issueCertificate(directory, { identity: { service: "operator", name: "bench" } });
   const credentials = await TlsCredentials.open(operator);
   const costs = await Promise.all(

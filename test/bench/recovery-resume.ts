@@ -12,45 +12,45 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { RecoverySource } from "../../src/replication/engine/journal/recovery-source.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type RecoveryOrder } from "../../src/replication/core/journal/recovery-order.ts";
+import { type RecoverySpec } from "../../src/replication/core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { issueShared } from "../fixtures/replication/agent-host.ts";
 import { CourierChild } from "../fixtures/recovery/courier-child.ts";
 import { buildRecoveryOrder } from "../fixtures/replication/guest-assignment.ts";
-import { PlayedLine } from "../fixtures/recovery/fake-wan.ts";
-import { readWholePoint, VaultProcess } from "../fixtures/recovery/vault-process.ts";
-import { round } from "../lab/clients/figures.ts";
-import { type Figure } from "./row.ts";
+import { FakeWan } from "../fixtures/recovery/fake-wan.ts";
+import { readFullPoint, VaultProcess } from "../fixtures/recovery/vault-process.ts";
+import { round } from "../lab/clients/latency-stats.ts";
+import { type BenchResult } from "./row.ts";
 
 const writeBytes = 64 * 1024;
-const placesCount = 8192;
-const diskBytes = placesCount * writeBytes;
+const blocksCount = 8192;
+const diskBytes = blocksCount * writeBytes;
 /** With one write a second that is 1.3 GiB, more than the log takes. */
 const outageSeconds = 6 * 3600;
 /** Data that was buffered when the link failed is sent twice. */
 const ratioMax = 1.25;
-const patienceMs = 600_000;
+const timeoutMs = 600_000;
 
 type Setup = {
   readonly path: string;
   readonly source: RecoverySource;
   readonly courier: CourierChild;
-  readonly line: PlayedLine;
+  readonly wan: FakeWan;
   readonly vault: VaultProcess;
 };
 
-export async function measureRecoveryResume(): Promise<Figure[]> {
+export async function measureRecoveryResume(): Promise<BenchResult[]> {
   const directory = await mkdtemp(join(tmpdir(), "twinrun-resume-"));
   const path = join(directory, "root.raw");
   await writeFile(path, "");
   await truncate(path, diskBytes);
   const vault = await VaultProcess.start(directory);
-  const line = await PlayedLine.open(vault.port);
-  line.setSilent(true);
+  const wan = await FakeWan.open(vault.port);
+  wan.setSilent(true);
   const tls = await issueShared("here", "site");
   const order = buildRecoveryOrder({
-    vault: { host: "127.0.0.1", port: line.port },
+    vault: { host: "127.0.0.1", port: wan.port },
     tls,
     directory,
     objectiveSeconds: 5,
@@ -58,34 +58,34 @@ export async function measureRecoveryResume(): Promise<Figure[]> {
   const source = openSource(order, path);
   const courier = new CourierChild({ order, node: "a", sourceSocket: join(directory, SOURCE_SOCKET) });
   try {
-    const setup = { path, source, courier, line, vault };
+    const setup = { path, source, courier, wan, vault };
     const random = new Random(1);
-    const wholeDisk = Array.from({ length: placesCount }, (_, place) => place);
-    const halfOfDisk = Array.from({ length: outageSeconds }, () => random.below(placesCount / 2));
+    const wholeDisk = Array.from({ length: blocksCount }, (_, block) => block);
+    const halfOfDisk = Array.from({ length: outageSeconds }, () => random.below(blocksCount / 2));
     return [
       await measureTransfer(setup, "the first copy", wholeDisk),
       await measureTransfer(setup, "catching up after six hours", halfOfDisk),
     ];
   } finally {
     await courier.kill();
-    await Promise.all([source.close(), line.close(), vault.close()]);
+    await Promise.all([source.close(), wan.close(), vault.close()]);
     await rm(directory, { recursive: true });
   }
 }
 
 /** The recording of a guest that runs without a standby. */
-function openSource(order: RecoveryOrder, path: string): RecoverySource {
+function openSource(order: RecoverySpec, path: string): RecoverySource {
   const source = new RecoverySource({
     guest: "web",
     runDirectory: order.directory,
     log: silentLog,
     term: () => 1,
-    tellPeer: () => false,
-    askFreeze: () => false,
-    group: { tellAgent: () => undefined, delayAcknowledgements: () => undefined },
-    onDutyChanged: () => undefined,
+    sendToPeer: () => false,
+    requestFreeze: () => false,
+    group: { sendToAgent: () => undefined, delayAcknowledgements: () => undefined },
+    onSenderRoleChanged: () => undefined,
   });
-  source.follow(order);
+  source.configure(order);
   source.setSide({ as: "primary", session: undefined, maySend: true });
   const disks = [{ id: "root", bytes: diskBytes, path }];
   source.openDisks({ disks, writer: "1/1", writerBefore: null, settle: () => Promise.resolve() });
@@ -93,29 +93,29 @@ function openSource(order: RecoveryOrder, path: string): RecoverySource {
 }
 
 /** Writes these blocks while the link is down, then counts the bytes transferred until the next point. */
-async function measureTransfer(setup: Setup, what: string, places: readonly number[]): Promise<Figure> {
-  const { path, source, courier, line } = setup;
-  line.setSilent(true);
+async function measureTransfer(setup: Setup, what: string, blocks: readonly number[]): Promise<BenchResult> {
+  const { path, source, courier, wan } = setup;
+  wan.setSilent(true);
   const file = await open(path, "r+");
-  for (const place of places) {
+  for (const block of blocks) {
     const data = randomBytes(writeBytes);
-    await file.write(data, 0, writeBytes, place * writeBytes);
-    source.writeDisk(0, place * writeBytes, data);
+    await file.write(data, 0, writeBytes, block * writeBytes);
+    source.writeDisk(0, block * writeBytes, data);
   }
   await file.close();
-  const changedBytes = new Set(places).size * writeBytes;
-  const [fromMs, bytesBefore] = [Date.now(), line.carriedBytes];
-  line.setSilent(false);
+  const changedBytes = new Set(blocks).size * writeBytes;
+  const [fromMs, bytesBefore] = [Date.now(), wan.transferredBytes];
+  wan.setSilent(false);
   let connectionsCount = 0;
   while (courier.report?.points.some(({ at }) => Date.parse(at) >= fromMs) !== true) {
-    assert(Date.now() < fromMs + patienceMs, `${what} does not end`);
-    if (!line.willBreak) {
-      line.breakAfter("toVault", changedBytes / 4);
+    assert(Date.now() < fromMs + timeoutMs, `${what} does not end`);
+    if (!wan.willBreak) {
+      wan.breakAfter("toVault", changedBytes / 4);
       connectionsCount += 1;
     }
     await sleep(20);
   }
-  const detail = { lineBytes: line.carriedBytes - bytesBefore, changedBytes, breaksCount: connectionsCount - 1 };
+  const detail = { lineBytes: wan.transferredBytes - bytesBefore, changedBytes, breaksCount: connectionsCount - 1 };
   await assertNewestIsDisk(setup);
   const ratio = round(detail.lineBytes / changedBytes);
   const name = `recovery points: bytes over a line that keeps breaking for each changed byte, ${what}`;
@@ -128,7 +128,7 @@ async function measureTransfer(setup: Setup, what: string, places: readonly numb
 async function assertNewestIsDisk({ vault, path }: Setup): Promise<void> {
   const [content] = await vault.read(async (reader) => {
     const guest = present((await reader.listGuests(null))[0], "the guest");
-    return readWholePoint(reader, guest, present(guest.points[0], "a point").number);
+    return readFullPoint(reader, guest, present(guest.points[0], "a point").number);
   });
   assert(content?.equals(await readFile(path)) === true, "the newest point differs from the disk");
 }

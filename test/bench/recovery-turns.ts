@@ -2,17 +2,17 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { type Cluster } from "../lab/cluster.ts";
-import { orderPoints, type PointOrder } from "../lab/far-vault.ts";
+import { configureRecovery, type RecoveryOptions } from "../lab/remote-vault.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { otherHost, pairHosts } from "../lab/placement.ts";
-import { type Figure, quantilesOf } from "./row.ts";
+import { type BenchResult, quantilesOf } from "./row.ts";
 import { compareTurns, type TurnSamples } from "./turns.ts";
 
-const patienceMs = 600_000;
+const timeoutMs = 600_000;
 
 /** Resolves when the guest is protected and its standby sends the points, or without an order when no side records writes. */
-export async function switchPoints(cluster: Cluster, guest: string, order: PointOrder | undefined): Promise<void> {
-  orderPoints(cluster.lab, guest, order);
+export async function switchPoints(cluster: Cluster, guest: string, order: RecoveryOptions | undefined): Promise<void> {
+  configureRecovery(cluster.lab, guest, order);
   await cluster.waitFor(
     "the order for recovery points is in force",
     ([view]) => {
@@ -24,7 +24,7 @@ export async function switchPoints(cluster: Cluster, guest: string, order: Point
         ? pairHosts.every((host) => view.sides[host]?.report?.recovery === undefined)
         : report?.recovery?.hasDuty === true && recovery?.state === "current";
     },
-    patienceMs,
+    timeoutMs,
   );
 }
 
@@ -57,7 +57,7 @@ function readCommandLine(pid: number): string {
 }
 
 /** A result whose target is that points add no more than the noise. */
-export function describeAdded(what: string, unit: string, samples: TurnSamples): Figure {
+export function summarizeOverhead(what: string, unit: string, samples: TurnSamples): BenchResult {
   const { added, noise } = compareTurns(samples);
   return {
     row: {

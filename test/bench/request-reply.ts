@@ -1,9 +1,9 @@
 /** Request-reply benchmark on small VMs: checkpoint pauses, and the latency added to a request with a synced write. */
 import { withLab } from "../lab/hosts.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Bench, type Load, type GuestHardware } from "./bench.ts";
 import { summarizePause } from "./pause.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 const seconds = 20;
 const warmUpSeconds = 4;
@@ -15,18 +15,18 @@ const guests: readonly { readonly name: string; readonly clients: string; readon
   { name: "busybox guest with 4 vCPUs", clients: "four clients, 4 vCPUs", hardware: { vcpuCount: 4 } },
 ];
 
-export async function measureRequestReply(bench: Bench): Promise<Figure[]> {
-  const figures: Figure[] = [];
+export async function measureRequestReply(bench: Bench): Promise<BenchResult[]> {
+  const results: BenchResult[] = [];
   for (const guest of guests) {
-    figures.push(...(await measureGuest(bench, guest)));
+    results.push(...(await measureGuest(bench, guest)));
   }
-  return figures;
+  return results;
 }
 
-function measureGuest(bench: Bench, { name, clients, hardware }: (typeof guests)[number]): Promise<Figure[]> {
+function measureGuest(bench: Bench, { name, clients, hardware }: (typeof guests)[number]): Promise<BenchResult[]> {
   const { disksCount = 1, vcpuCount = 1 } = hardware;
   const load = { disksCount, connectionsCount: Math.max(disksCount, vcpuCount) };
-  return withLab({ say: bench.say }, async (lab) => {
+  return withLab({ log: bench.log }, async (lab) => {
     const bare = bench.place(lab, "busybox", "bare", hardware);
     const alone = await bench.withUnprotected(lab, [bare], async () => {
       await bench.run(lab, "counted", { host: bare.address, ...load }, warmUpSeconds);
@@ -49,8 +49,8 @@ function measureGuest(bench: Bench, { name, clients, hardware }: (typeof guests)
  * Added latency is the protected quantile minus the unprotected one. Both targets are relative to the unprotected
  * median, so they do not depend on the spread of the unprotected distribution.
  */
-function compareLatency(name: string, alone: Load, guarded: Load): Figure {
-  const [before, after] = [alone, guarded].map(({ samples }) => quantilesOf(samples.map(({ value }) => value)));
+function compareLatency(name: string, alone: Load, withProtection: Load): BenchResult {
+  const [before, after] = [alone, withProtection].map(({ samples }) => quantilesOf(samples.map(({ value }) => value)));
   const base = before ?? quantilesOf([]);
   const added = {
     p50: round((after?.p50 ?? NaN) - base.p50),
@@ -68,6 +68,6 @@ function compareLatency(name: string, alone: Load, guarded: Load): Figure {
       met: added.p50 <= 0.6 * base.p50 && added.p99 <= 1.5 * base.p50,
       detail: { unprotectedQuantiles: base, protectedQuantiles: after, ratioP99: round(added.p99 / base.p50) },
     },
-    samples: { unprotected: alone.samples, protected: guarded.samples },
+    samples: { unprotected: alone.samples, protected: withProtection.samples },
   };
 }

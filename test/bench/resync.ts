@@ -11,7 +11,7 @@ import { type Lab, withLab } from "../lab/hosts.ts";
 import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import { type LoggedResync, readResyncs, touchGranules } from "../lab/resyncs.ts";
 import { type Bench } from "./bench.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 const guestName = "resync";
 const GIB = 1024 ** 3;
@@ -20,11 +20,11 @@ const diskBytes = 4 * GIB;
 /** 640 granules of 64 KiB are one percent of 4 GiB, less a little: whole regions of the service are written. */
 const changedGranules = 640;
 const timesEach = 5;
-const patienceMs = 300_000;
+const timeoutMs = 300_000;
 const target = 20;
 
-export function measureResync(bench: Bench): Promise<Figure[]> {
-  return withLab({ say: bench.say }, async (lab) => {
+export function measureResync(bench: Bench): Promise<BenchResult[]> {
+  return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", guestName);
     fillDisks(guest);
     const cluster = await bench.protect(lab, [guest]);
@@ -33,7 +33,7 @@ export function measureResync(bench: Bench): Promise<Figure[]> {
     for (let time = 0; time < bench.count(timesEach); time += 1) {
       deltas.push(await resyncDelta(lab, cluster, guest));
       fulls.push(await resyncFull(lab, cluster, `full-${time}`));
-      bench.say(`  resync: ${deltas.at(-1)?.seconds ?? 0} s for 1 %, ${fulls.at(-1)?.seconds ?? 0} s for everything`);
+      bench.log(`  resync: ${deltas.at(-1)?.seconds ?? 0} s for 1 %, ${fulls.at(-1)?.seconds ?? 0} s for everything`);
     }
     const [a, b] = pairHosts.map((host) => present(guest.specs[host].disks[0], "a disk").path);
     const { differingOffsets } = await compareDisks(present(a, "disk on A"), present(b, "disk on B"), 10_000);
@@ -60,7 +60,7 @@ async function resyncDelta(lab: Lab, cluster: Cluster, guest: PlacedGuest): Prom
   const before = readResyncs(lab, "a").length;
   lab.cutLink("replication1");
   lab.cutLink("replication2");
-  await cluster.waitFor("A is alone", ([view]) => view?.sides.a?.report?.state === "alone", patienceMs);
+  await cluster.waitFor("A is alone", ([view]) => view?.sides.a?.report?.state === "alone", timeoutMs);
   await touchGranules(lab, guest, changedGranules);
   lab.restoreLink("replication1");
   lab.restoreLink("replication2");
@@ -86,12 +86,12 @@ async function waitForResync(
     readResyncs(lab, "a")
       .slice(before)
       .find((resync) => resync.disks === disks);
-  await cluster.waitFor(`a ${disks} copy is complete`, () => find() !== undefined, patienceMs);
-  await cluster.waitUntilProtected(patienceMs);
+  await cluster.waitFor(`a ${disks} copy is complete`, () => find() !== undefined, timeoutMs);
+  await cluster.waitUntilProtected(timeoutMs);
   return present(find(), "a copy");
 }
 
-function summarize(deltas: readonly LoggedResync[], fulls: readonly LoggedResync[]): Figure {
+function summarize(deltas: readonly LoggedResync[], fulls: readonly LoggedResync[]): BenchResult {
   const [delta, full] = [deltas, fulls].map((all) => quantilesOf(all.map(({ seconds }) => seconds)).p50);
   const ratio = (full ?? 0) / (delta ?? 1);
   return {

@@ -9,12 +9,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LayerStats, type MeasuredGuest } from "../../src/monitoring/agent/layer-stats.ts";
 import { splitStat } from "../../src/platform/linux/linux-process.ts";
 import { monitoring } from "../../src/api/monitoring.ts";
-import { parseNodeFigures } from "../../src/monitoring/api/node-stats.ts";
-import { parseProbeOrder, parseProbeResults } from "../../src/monitoring/api/prober-protocol.ts";
+import { parseNodeStats } from "../../src/monitoring/api/node-stats.ts";
+import { parseProbeAssignment, parseProbeResults } from "../../src/monitoring/api/prober-protocol.ts";
 import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
-import { keepOrdered } from "../../src/monitoring/core/probing/guest-round.ts";
+import { filterAssigned } from "../../src/monitoring/core/probing/guest-round.ts";
 import { type ProbedGuest, type ProbedVm } from "../../src/monitoring/core/probing/probed-guest.ts";
-import { nameProbeTarget, type ReadyProber } from "../../src/monitoring/core/probing/round-plan.ts";
+import { formatProbeTargetId, type ReadyProber } from "../../src/monitoring/core/probing/round-plan.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { GuestFindings } from "../../src/monitoring/operator/guest-findings.ts";
 import { ProbeMetrics } from "../../src/monitoring/operator/probe-metrics.ts";
@@ -29,7 +29,7 @@ const spec = monitoring.parse({ probes: [{ name: "shop", port: 80, http: {}, obj
 const guests = Array.from({ length: MONITORED_COUNT }, (_, at): ProbedGuest => {
   const name = `guest-${at}`;
   const [primary, standby] = ["a", "b"].map((node) => ({ node, claims: { root: `${name}-${node}` } }));
-  const unused = { nodes: [], network: undefined, tolerations: [], target: undefined, trouble: undefined };
+  const unused = { nodes: [], network: undefined, tolerations: [], target: undefined, problem: undefined };
   return {
     ...unused,
     namespace: "shop",
@@ -44,23 +44,23 @@ const guests = Array.from({ length: MONITORED_COUNT }, (_, at): ProbedGuest => {
   };
 });
 const names = guests.map(({ name }) => name);
-const order = parseProbeOrder({
+const order = parseProbeAssignment({
   targets: guests.map((guest) => ({
-    id: nameProbeTarget(guest, "shop"),
+    id: formatProbeTargetId(guest, "shop"),
     address: "10.99.0.1",
     probe: spec.probes?.[0],
   })),
   paths: [path],
 });
-const vantage = { prober: { node: "b", name: "prober-b" } as ReadyProber, path };
+const source = { prober: { node: "b", name: "prober-b" } as ReadyProber, path };
 const findings = new GuestFindings(new ProbeMetrics());
-findings.follow(guests.map(({ namespace, name, uid }) => ({ metadata: { namespace, name, uid } }) as ProbedVm));
+findings.track(guests.map(({ namespace, name, uid }) => ({ metadata: { namespace, name, uid } }) as ProbedVm));
 
 const { pid } = process;
 const qemu = { pid, startTime: splitStat(readFileSync("/proc/self/stat", "utf8"))[19] ?? "", vcpuThreads: [pid] };
 const phaseNames = ["hold", "pause", "stop", "mark", "deviceState", "scan", "copy", "resume", "ship", "acknowledge"];
 
-function writeTotals(role: string, index: number): string {
+function formatTotals(role: string, index: number): string {
   const count = 100 * (index + 1);
   const total = { count, ms: count * Math.PI };
   const phases = Object.fromEntries(phaseNames.map((name) => [name, total]));
@@ -76,9 +76,9 @@ function writeTotals(role: string, index: number): string {
 }
 
 /** Returns a function that builds the node's response for a round from the totals that each engine sends. */
-function playAgent(node: string, role: "primary" | "standby"): (totals: string, atMs: number) => Promise<string> {
-  let sent = writeTotals(role, 0);
-  const playGuest = (): MeasuredGuest => {
+function createFakeAgent(node: string, role: "primary" | "standby"): (totals: string, atMs: number) => Promise<string> {
+  let sent = formatTotals(role, 0);
+  const createFakeGuest = (): MeasuredGuest => {
     const engineView = { pid, report: buildReport({ role }), totals: JSON.parse(sent) as EngineTotals };
     const refreshTotals = (): Promise<void> => {
       engineView.totals = JSON.parse(sent) as EngineTotals;
@@ -88,7 +88,7 @@ function playAgent(node: string, role: "primary" | "standby"): (totals: string, 
   };
   const layers = new LayerStats({
     node,
-    guests: new Map(names.map((name) => [name, playGuest()])),
+    guests: new Map(names.map((name) => [name, createFakeGuest()])),
     readRttMs: () => 0.2,
   });
   return async (totals, atMs) => {
@@ -97,7 +97,7 @@ function playAgent(node: string, role: "primary" | "standby"): (totals: string, 
   };
 }
 
-function writeSamples(): string {
+function formatSamples(): string {
   const samples = [4_500, 3_500, 2_500, 1_500, 500].map((ageMs) => {
     const ms = Math.round(20_000 + 5_000 * Math.random()) / 1_000;
     return { ageMs, ms, phases: { processing: ms, transfer: 0 }, roundTripsCount: 1 };
@@ -107,13 +107,13 @@ function writeSamples(): string {
   return JSON.stringify({ targets: order.targets.map(({ id }) => ({ id, samples })), paths, own });
 }
 
-function judge(samples: string, figures: readonly string[], atMs: number): void {
-  const answer = { atMs, results: parseProbeResults(keepOrdered(JSON.parse(samples), order), "the samples") };
-  const [primary, standby] = figures.map((text) => parseNodeFigures(JSON.parse(text), "the figures"));
+function evaluate(samples: string, stats: readonly string[], atMs: number): void {
+  const respond = { atMs, results: parseProbeResults(filterAssigned(JSON.parse(samples), order), "the samples") };
+  const [primary, standby] = stats.map((text) => parseNodeStats(JSON.parse(text), "the figures"));
   assert(primary?.guests[0]?.vcpus !== undefined, "the agent has not read the kernel's files");
-  const findService = (): { trouble: string } => ({ trouble: "there is none" });
+  const findService = (): { problem: string } => ({ problem: "there is none" });
   for (const guest of guests) {
-    findings.step({ guest, vantage, answer, primary, standby, dependencies: {}, findService }, spec);
+    findings.step({ guest, source, response: respond, primary, standby, dependencies: {}, findService }, spec);
   }
 }
 
@@ -123,23 +123,23 @@ function readUsedMs(): number {
   return (user + system) / 1_000;
 }
 
-const [askPrimary, askStandby] = [playAgent("a", "primary"), playAgent("b", "standby")];
+const [queryPrimary, queryStandby] = [createFakeAgent("a", "primary"), createFakeAgent("b", "standby")];
 const startedAtMs = Date.now();
 const costs: RoundCost[] = [];
 for (let index = 0; index < warmCount + Number(process.argv[2]); index += 1) {
   const pauseMs = index < warmCount ? 0 : ROUND_MS / 2;
   const [samples, ofPrimary, ofStandby] = [
-    writeSamples(),
-    writeTotals("primary", index),
-    writeTotals("standby", index),
+    formatSamples(),
+    formatTotals("primary", index),
+    formatTotals("standby", index),
   ];
   const fromMs = readUsedMs();
-  const figures = [await askPrimary(ofPrimary, index * ROUND_MS), await askStandby(ofStandby, index * ROUND_MS)];
+  const stats = [await queryPrimary(ofPrimary, index * ROUND_MS), await queryStandby(ofStandby, index * ROUND_MS)];
   await sleep(pauseMs);
-  const answeredMs = readUsedMs();
-  judge(samples, figures, startedAtMs + index * ROUND_MS);
+  const respondedMs = readUsedMs();
+  evaluate(samples, stats, startedAtMs + index * ROUND_MS);
   await sleep(pauseMs);
-  costs.push({ agentsMs: answeredMs - fromMs, operatorMs: readUsedMs() - answeredMs });
+  costs.push({ agentsMs: respondedMs - fromMs, operatorMs: readUsedMs() - respondedMs });
 }
 const state = findings.readNewest("shop", "guest-0")?.probes[0]?.state;
 assert(state === "Met", `the fake VM is ${state}`);

@@ -1,5 +1,5 @@
 /** Benchmark results with their targets, and their formatting as a table. */
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 
 export type Row = {
   readonly name: string;
@@ -18,7 +18,7 @@ export type Row = {
 };
 
 /** A row and the samples it was made from, for the file beside it. */
-export type Figure = { readonly row: Row; readonly samples: Readonly<Record<string, unknown>> };
+export type BenchResult = { readonly row: Row; readonly samples: Readonly<Record<string, unknown>> };
 
 export type Quantiles = { readonly p50: number; readonly p99: number; readonly max: number; readonly count: number };
 

@@ -7,16 +7,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { takeAtOnce } from "../../src/platform/memory/cooperative-yield.ts";
+import { runStepsSync } from "../../src/platform/memory/cooperative-yield.ts";
 import { DirtyLog } from "../../src/platform/memory/dirty-log.ts";
 import { DirtyLogTracker } from "../../src/platform/memory/dirty-log-tracker.ts";
 import { PageRuns } from "../../src/platform/memory/page-runs.ts";
 import { planLayout } from "../../src/platform/memory/ram-blocks.ts";
 import { allocateState, Checkpointer } from "../../src/platform/qemu/device-state.ts";
 import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Bench } from "./bench.ts";
-import { median, quantilesOf, type Figure } from "./row.ts";
+import { median, quantilesOf, type BenchResult } from "./row.ts";
 
 const sizesGiB = [1, 16, 64];
 const roundsCount = 200;
@@ -26,22 +26,22 @@ const targetMs = 1.5;
 
 type Sample = { readonly qemuMs: number; readonly engineMs: number; readonly pageCount: number };
 
-export async function measureScans(bench: Bench): Promise<Figure[]> {
+export async function measureScans(bench: Bench): Promise<BenchResult[]> {
   const build = present((await provideQemuBuilds()).at(-1), "a QEMU");
-  const figures: Figure[] = [];
+  const results: BenchResult[] = [];
   for (const gib of sizesGiB) {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-scan-"));
     const machine = { machine: "q35", memoryMiB: gib * 1024, extra: ["-vga", "std"] } as const;
     const guest = await GuestQemu.start({ build, directory, load: ["disk", "memory"], ...machine });
     try {
       await guest.waitForTick(5);
-      figures.push(summarize(gib, await sampleScans(guest, bench.count(roundsCount))));
+      results.push(summarize(gib, await sampleScans(guest, bench.count(roundsCount))));
     } finally {
       await guest.kill();
       rmSync(directory, { recursive: true });
     }
   }
-  return figures;
+  return results;
 }
 
 async function sampleScans(guest: GuestQemu, count: number): Promise<Sample[]> {
@@ -50,7 +50,7 @@ async function sampleScans(guest: GuestQemu, count: number): Promise<Sample[]> {
   const checkpointer = await Checkpointer.open(guest.qmp, join(guest.directory, "state.fifo"));
   const [runs, state] = [new PageRuns(), allocateState()];
   const samples: Sample[] = [];
-  takeAtOnce(tracker.start());
+  runStepsSync(tracker.start());
   while (samples.length < count) {
     await sleep(epochMs);
     await checkpointer.capture(() => {
@@ -65,7 +65,7 @@ async function sampleScans(guest: GuestQemu, count: number): Promise<Sample[]> {
   return samples;
 }
 
-function summarize(gib: number, samples: readonly Sample[]): Figure {
+function summarize(gib: number, samples: readonly Sample[]): BenchResult {
   const totals = samples.map(({ qemuMs, engineMs }) => round(qemuMs + engineMs));
   const { p50, p99, max } = quantilesOf(totals);
   const medianOf = (field: keyof Sample): number => round(median(samples.map((sample) => sample[field])));

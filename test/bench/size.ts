@@ -3,30 +3,30 @@
  * The rest is unallocated, but is tracked and replicated like any other memory. The time from the first attempt until
  * the VM is protected is compared with that of the copy alone, which exposes retries.
  */
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { withLab } from "../lab/hosts.ts";
 import { readResyncs } from "../lab/resyncs.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type Bench } from "./bench.ts";
 import { fillMemory } from "./first-copy.ts";
-import { type Figure } from "./row.ts";
+import { type BenchResult } from "./row.ts";
 
 const guestName = "large";
 const sizesGiB = [64, 256] as const;
 const usedMiB = 128;
-const patienceMs = 600_000;
+const timeoutMs = 600_000;
 const ratioMax = 1.2;
 
-export async function measureSizes(bench: Bench): Promise<Figure[]> {
-  const figures: Figure[] = [];
+export async function measureSizes(bench: Bench): Promise<BenchResult[]> {
+  const results: BenchResult[] = [];
   for (const gib of sizesGiB) {
-    figures.push(await measureSize(bench, gib));
+    results.push(await measureSize(bench, gib));
   }
-  return figures;
+  return results;
 }
 
-function measureSize(bench: Bench, gib: number): Promise<Figure> {
-  return withLab({ say: bench.say }, async (lab) => {
+function measureSize(bench: Bench, gib: number): Promise<BenchResult> {
+  return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", guestName, { options: { memoryMiB: gib * 1024, usedMiB } });
     const cluster = await bench.prepare(lab, [guest], {});
     cluster.startQuorum();
@@ -35,7 +35,7 @@ function measureSize(bench: Bench, gib: number): Promise<Figure> {
     const { qemu } = present((await cluster.readGuest(guestName)).sides.a, "the guest on A");
     fillMemory(present(qemu, "its QEMU").pid, usedMiB);
     cluster.startAgent("b");
-    await cluster.waitUntilProtected(patienceMs);
+    await cluster.waitUntilProtected(timeoutMs);
     const steps = cluster.listTransitions(guestName, 0);
     const begins = steps.filter(({ to }) => to === "receiving");
     const end = present(

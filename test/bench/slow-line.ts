@@ -1,12 +1,12 @@
 /**
- * A TCP relay with the rate and delay of a WAN link, for kernels without netem. Takes {@link SlowLineOptions} as JSON
+ * A TCP relay with the rate and delay of a WAN link, for kernels without netem. Takes {@link SlowLinkOptions} as JSON
  * in its first argument. Replies to each IPC message with the bytes transferred in both directions.
  */
 import { connect, createServer, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Endpoint } from "../../src/lib/endpoint.ts";
 
-export type SlowLineOptions = {
+export type SlowLinkOptions = {
   readonly listen: Endpoint;
   readonly target: Endpoint;
   /** For each direction, like `delayMs`. */
@@ -14,13 +14,13 @@ export type SlowLineOptions = {
   readonly delayMs: number;
 };
 
-const { listen, target, bytesPerSecond, delayMs } = JSON.parse(process.argv[2] ?? "{}") as SlowLineOptions;
-let carriedBytes = 0;
+const { listen, target, bytesPerSecond, delayMs } = JSON.parse(process.argv[2] ?? "{}") as SlowLinkOptions;
+let transferredBytes = 0;
 
-async function carry(from: Socket, to: Socket): Promise<void> {
+async function forward(from: Socket, to: Socket): Promise<void> {
   for await (const chunk of from as AsyncIterable<Buffer>) {
     await sleep((1000 * chunk.length) / bytesPerSecond);
-    carriedBytes += chunk.length;
+    transferredBytes += chunk.length;
     setTimeout(() => to.write(chunk), delayMs);
   }
 }
@@ -28,13 +28,13 @@ async function carry(from: Socket, to: Socket): Promise<void> {
 function joinSockets(from: Socket, to: Socket): void {
   from.setNoDelay(true).on("error", () => undefined);
   const end = (): void => void setTimeout(() => to.end(), delayMs);
-  carry(from, to).then(end, end);
+  forward(from, to).then(end, end);
 }
 
-createServer((near) => {
-  const far = connect(target);
-  joinSockets(near, far);
-  joinSockets(far, near);
+createServer((client) => {
+  const upstream = connect(target);
+  joinSockets(client, upstream);
+  joinSockets(upstream, client);
 }).listen(listen);
-process.on("message", () => process.send?.(carriedBytes));
+process.on("message", () => process.send?.(transferredBytes));
 process.on("disconnect", () => process.exit(0));

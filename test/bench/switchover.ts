@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
-import { clientClockMs } from "../lab/clients/conversation.ts";
-import { round } from "../lab/clients/figures.ts";
+import { clientClockMs } from "../lab/clients/client-session.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Cluster, type Takeover } from "../lab/cluster.ts";
 import { withLab } from "../lab/hosts.ts";
 import { otherHost } from "../lab/placement.ts";
@@ -14,7 +14,7 @@ import { type Bench } from "./bench.ts";
 import { measureMigrations } from "./live-migration.ts";
 import { listLoads, measureMoves, restSeconds } from "./moves.ts";
 import { type Interval } from "./samples.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 const switchoversCount = 30;
 const migrationsCount = 15;
@@ -23,26 +23,26 @@ const protectTimeoutMs = 120_000;
 const targetMs = 250;
 const guestName = "mover";
 
-export async function measureSwitchovers(bench: Bench): Promise<Figure[]> {
+export async function measureSwitchovers(bench: Bench): Promise<BenchResult[]> {
   const unprotectedGaps = await measureMigrations(bench, bench.count(migrationsCount));
-  return withLab({ say: bench.say }, async (lab) => {
+  return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", guestName);
     const cluster = await bench.protect(lab, [guest]);
-    const figures: Figure[] = [];
+    const results: BenchResult[] = [];
     for (const load of listLoads()) {
-      const wish = { lab, guest, times: bench.count(switchoversCount), load };
-      const { moves, gaps, repliesCount } = await measureMoves(wish, async () => {
+      const options = { lab, guest, times: bench.count(switchoversCount), load };
+      const { moves, gaps, repliesCount } = await measureMoves(options, async () => {
         await cluster.waitUntilProtected(protectTimeoutMs);
         await sleep(bench.durationMs(restSeconds));
         return switchOver(cluster);
       });
-      bench.say(`  switchovers under ${load}: ${gaps.join(", ")} ms`);
+      bench.log(`  switchovers under ${load}: ${gaps.join(", ")} ms`);
       const seen = { gaps, runsAfterMs: moves.map(({ totalMs }) => totalMs), repliesCount };
-      figures.push(
+      results.push(
         ...summarizeSwitchovers(`switchover under ${load}`, { ...seen, unprotectedGaps: unprotectedGaps.get(load) }),
       );
     }
-    return figures;
+    return results;
   });
 }
 
@@ -55,22 +55,22 @@ export type Switchovers = {
   readonly unprotectedGaps?: readonly number[] | undefined;
 };
 
-export function summarizeSwitchovers(name: string, switchovers: Switchovers): Figure[] {
+export function summarizeSwitchovers(name: string, switchovers: Switchovers): BenchResult[] {
   const { gaps, runsAfterMs, unprotectedGaps } = switchovers;
   const rows = [
     { what: "the longest wait of a client", samples: gaps, unprotectedSamples: unprotectedGaps },
     { what: "from the request until the guest runs there", samples: runsAfterMs },
   ];
   return rows.map(({ what, samples, unprotectedSamples }) => {
-    const { count, ...figures } = quantilesOf(samples);
+    const { count, ...quantiles } = quantilesOf(samples);
     const unprotected = unprotectedSamples === undefined ? undefined : quantilesOf(unprotectedSamples);
     const row = {
       name: `${name}, ${what}`,
       unit: "ms",
-      ...figures,
-      ...(unprotected && { unprotected: unprotected.p50, ratio: round(figures.p50 / unprotected.p50) }),
+      ...quantiles,
+      ...(unprotected && { unprotected: unprotected.p50, ratio: round(quantiles.p50 / unprotected.p50) }),
       target: `max ≤ ${targetMs}`,
-      met: figures.max <= targetMs,
+      met: quantiles.max <= targetMs,
       detail: { switchoversCount: count, repliesChecked: switchovers.repliesCount, unprotected },
     };
     return { row, samples: { samples, unprotected: unprotectedSamples } };
@@ -82,11 +82,11 @@ type Switchover = Interval & Pick<Takeover, "totalMs">;
 async function switchOver(cluster: Cluster): Promise<Switchover> {
   const { primary } = await cluster.readGuest(guestName);
   const from = present(primary, "a primary");
-  const heir = otherHost(from);
+  const targetHost = otherHost(from);
   const fromMs = clientClockMs();
-  const answer = await cluster.switchOver(from, guestName);
-  assert(answer.accepted, answer.message);
-  const takeover = await cluster.awaitTakeover(heir, guestName, fromMs, switchoverTimeoutMs);
-  const { totalMs } = present(takeover, `the guest runs on host ${heir}`);
+  const respond = await cluster.switchOver(from, guestName);
+  assert(respond.accepted, respond.message);
+  const takeover = await cluster.awaitTakeover(targetHost, guestName, fromMs, switchoverTimeoutMs);
+  const { totalMs } = present(takeover, `the guest runs on host ${targetHost}`);
   return { fromMs, toMs: clientClockMs(), totalMs };
 }

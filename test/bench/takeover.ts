@@ -10,83 +10,83 @@ import { withLab } from "../lab/hosts.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts } from "../lab/load.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
 import { type Bench } from "./bench.ts";
-import { quantilesOf, type Figure } from "./row.ts";
+import { quantilesOf, type BenchResult } from "./row.ts";
 
 const takeoverTimeoutMs = 30_000;
 const protectTimeoutMs = 120_000;
-export const takenGuestName = "mover";
+export const takeoverGuestName = "mover";
 
 type Fault = {
   readonly name: string;
   readonly times: number;
   readonly targetMs: number;
-  readonly strike: (cluster: Cluster, host: PairHost) => Promise<number>;
-  readonly mend: (cluster: Cluster, host: PairHost) => void;
+  readonly inject: (cluster: Cluster, host: PairHost) => Promise<number>;
+  readonly repair: (cluster: Cluster, host: PairHost) => void;
 };
 
-export const processDeath: Fault = {
+export const processCrash: Fault = {
   name: "takeover after death of the process",
   times: 30,
   targetMs: 100,
-  strike: (cluster, host) => cluster.killQemu(host, takenGuestName),
-  mend: () => undefined,
+  inject: (cluster, host) => cluster.killQemu(host, takeoverGuestName),
+  repair: () => undefined,
 };
 
 const faults: readonly Fault[] = [
-  processDeath,
+  processCrash,
   {
     name: "takeover after silence of the host, detection included",
     times: 12,
     targetMs: 1000,
-    strike: (cluster, host) => cluster.powerOff(host),
-    mend: (cluster, host) => {
+    inject: (cluster, host) => cluster.powerOff(host),
+    repair: (cluster, host) => {
       cluster.powerOn(host);
     },
   },
 ];
 
-export async function measureTakeovers(bench: Bench): Promise<Figure[]> {
-  const figures: Figure[] = [];
+export async function measureTakeovers(bench: Bench): Promise<BenchResult[]> {
+  const results: BenchResult[] = [];
   for (const fault of faults) {
-    figures.push(await measureFault(bench, fault));
+    results.push(await measureFault(bench, fault));
   }
-  return figures;
+  return results;
 }
 
-function measureFault(bench: Bench, fault: Fault): Promise<Figure> {
-  return withLab({ say: bench.say }, async (lab) => {
-    const guest = bench.place(lab, "busybox", takenGuestName);
+function measureFault(bench: Bench, fault: Fault): Promise<BenchResult> {
+  return withLab({ log: bench.log }, async (lab) => {
+    const guest = bench.place(lab, "busybox", takeoverGuestName);
     const cluster = await bench.protect(lab, [guest]);
-    const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
+    const clients = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
     const random = new Random(1);
     const takeovers: Takeover[] = [];
     for (let time = 0; time < bench.count(fault.times); time += 1) {
       await cluster.waitUntilProtected(protectTimeoutMs);
       await sleep(500 + random.below(500));
-      takeovers.push(await strikeOnce(cluster, fault));
-      bench.say(`  ${fault.name}: ${takeovers.at(-1)?.totalMs ?? 0} ms`);
+      takeovers.push(await injectOnce(cluster, fault));
+      bench.log(`  ${fault.name}: ${takeovers.at(-1)?.totalMs ?? 0} ms`);
     }
-    const verdicts = sumVerdicts(await stopWitnesses(witnesses));
+    const verdicts = sumVerdicts(await stopWitnesses(clients));
     assert(isFlawless(verdicts), `clients saw faults: ${JSON.stringify(verdicts)}`);
     return summarize(fault, takeovers, verdicts.replies);
   });
 }
 
-export async function strikeOnce(cluster: Cluster, fault: Fault): Promise<Takeover> {
-  const { primary } = await cluster.readGuest(takenGuestName);
+export async function injectOnce(cluster: Cluster, fault: Fault): Promise<Takeover> {
+  const { primary } = await cluster.readGuest(takeoverGuestName);
   const victim = present(primary, "a primary");
-  const heir = otherHost(victim);
-  const atMs = await fault.strike(cluster, victim);
+  const targetHost = otherHost(victim);
+  const atMs = await fault.inject(cluster, victim);
   await cluster.waitFor(
-    `the guest runs on host ${heir}`,
-    () => cluster.findTakeover(heir, takenGuestName, atMs) !== undefined,
+    `the guest runs on host ${targetHost}`,
+    () => cluster.findTakeover(targetHost, takeoverGuestName, atMs) !== undefined,
     takeoverTimeoutMs,
   );
-  fault.mend(cluster, victim);
-  return present(cluster.findTakeover(heir, takenGuestName, atMs), "a takeover");
+  fault.repair(cluster, victim);
+  return present(cluster.findTakeover(targetHost, takeoverGuestName, atMs), "a takeover");
 }
 
-function summarize(fault: Fault, takeovers: readonly Takeover[], repliesCount: number): Figure {
+function summarize(fault: Fault, takeovers: readonly Takeover[], repliesCount: number): BenchResult {
   const { count, ...total } = quantilesOf(takeovers.map(({ totalMs }) => totalMs));
   const detection = quantilesOf(takeovers.map(({ detectionMs }) => detectionMs));
   const switching = quantilesOf(takeovers.map(({ totalMs, detectionMs }) => totalMs - detectionMs));

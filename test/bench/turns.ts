@@ -1,7 +1,7 @@
 /**
  * A/B measurements in alternating turns on one VM. Adjacent turns are compared, so that changes in host speed cancel out.
  */
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Interval, readClientSamples } from "./samples.ts";
 
 export type Turn = "with" | "without";

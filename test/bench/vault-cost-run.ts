@@ -19,7 +19,7 @@ import type * as Streams from "../../src/recovery/vault/guests/point-stream.ts";
 import type * as Stores from "../../src/recovery/vault/store/guest-store.ts";
 import type * as Benches from "../fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../fixtures/recovery/vault-peer.ts";
-import { readProcessorSeconds } from "./processor-time.ts";
+import { readCpuSeconds } from "./cpu-time.ts";
 
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
@@ -44,10 +44,10 @@ const opened = Promise.withResolvers<Stores.GuestStore>();
 const openStore = GuestStore.open.bind(GuestStore);
 GuestStore.open = (directory, options) => {
   const time = { wallMs: () => Date.UTC(2026, 0, 5) + uptimeMs, uptimeMs: () => uptimeMs, bootId: "bench" };
-  const passStep = async (step: string): Promise<void> => {
+  const onStep = async (step: string): Promise<void> => {
     mergesCount += Number(step === "layersRemoved");
   };
-  opened.resolve(openStore(directory, { ...options, time, passStep }));
+  opened.resolve(openStore(directory, { ...options, time, onStep }));
   return opened.promise;
 };
 
@@ -67,20 +67,20 @@ const random = new Random(1);
 
 const write = (offset: number, bytes: number): Promise<void> =>
   peer.send(encodeBlocks(0, [{ offset, bytes }], randomBytes(bytes)));
-const readStoredBytes = async (): Promise<number> => (await store.room()).usedBytes;
-const readCpuMs = (): number => 1000 * (readProcessorSeconds(process.pid) + readProcessorSeconds(daemon));
+const readStoredBytes = async (): Promise<number> => (await store.usage()).usedBytes;
+const readCpuMs = (): number => 1000 * (readCpuSeconds(process.pid) + readCpuSeconds(daemon));
 
-async function keep(afterMs = POINT_EVERY_MS): Promise<void> {
+async function commit(afterMs = POINT_EVERY_MS): Promise<void> {
   uptimeMs += afterMs;
   peer.endPoint(`point-${uptimeMs}`);
   await peer.expect("pointKept");
-  await store.tidy();
+  await store.compact();
 }
 
-async function keepSmall(count: number, afterMs?: number): Promise<void> {
+async function commitSmall(count: number, afterMs?: number): Promise<void> {
   for (let index = 0; index < count; index++) {
     await write(PAGE_BYTES * random.below(1024), PAGE_BYTES);
-    await keep(afterMs);
+    await commit(afterMs);
   }
 }
 
@@ -88,36 +88,36 @@ async function keepSmall(count: number, afterMs?: number): Promise<void> {
 async function measureCpuMs(act: () => Promise<void>): Promise<number> {
   const beforeMs = readCpuMs();
   await act();
-  for (let seconds = -1; seconds !== readProcessorSeconds(daemon);) {
-    seconds = readProcessorSeconds(daemon);
+  for (let seconds = -1; seconds !== readCpuSeconds(daemon);) {
+    seconds = readCpuSeconds(daemon);
     await sleep(500);
   }
   return readCpuMs() - beforeMs;
 }
 
-async function keepFirst(): Promise<void> {
+async function commitFirst(): Promise<void> {
   for (const offset of [0, diskBytes / 4, diskBytes / 2, diskBytes - 4 * MIB]) {
     await write(offset, 4 * MIB);
   }
-  await keep();
+  await commit();
 }
 
 /** The cost of a point of 4 KiB with its merge. */
 async function measurePoints(count: number): Promise<Record<string, number>> {
-  const [pointsBefore, daemonBefore] = [store.points.length, readProcessorSeconds(daemon)];
+  const [pointsBefore, daemonBefore] = [store.points.length, readCpuSeconds(daemon)];
   mergesCount = 0;
-  const pointMs = (await measureCpuMs(() => keepSmall(count))) / count;
+  const pointMs = (await measureCpuMs(() => commitSmall(count))) / count;
   assert(mergesCount > 0 && store.points.length <= pointsBefore + 1, "points are merged as fast as they arrive");
-  const daemonMs = (1000 * (readProcessorSeconds(daemon) - daemonBefore)) / count;
+  const daemonMs = (1000 * (readCpuSeconds(daemon) - daemonBefore)) / count;
   return { pointMs, daemonMs, cores: pointMs / POINT_EVERY_MS, mergesCount, pointsCount: store.points.length };
 }
 
 async function measureIdle(days: number): Promise<Record<string, number>> {
   await measureCpuMs(async () => {
-    await keepFirst();
-    await keepSmall(days, 24 * HOUR_MS);
-    await keepSmall(24, HOUR_MS);
-    await keepSmall(40);
+    await commitFirst();
+    await commitSmall(days, 24 * HOUR_MS);
+    await commitSmall(24, HOUR_MS);
+    await commitSmall(40);
   });
   return measurePoints(20);
 }
@@ -140,31 +140,31 @@ async function countFlushes(act: () => Promise<void>): Promise<number> {
 
 const scenarios: Readonly<Record<string, () => Promise<Record<string, number>>>> = {
   merge: async () => {
-    await measureCpuMs(() => keepFirst().then(() => keepSmall(4)));
+    await measureCpuMs(() => commitFirst().then(() => commitSmall(4)));
     return measurePoints(5);
   },
   idle: () => measureIdle(8),
   // 150 points, as with a year of retention.
   deep: () => measureIdle(95),
   scattered: async () => {
-    await measureCpuMs(keepFirst);
+    await measureCpuMs(commitFirst);
     const beforeBytes = await readStoredBytes();
     const pages = Array.from({ length: 1000 }, () => random.below(diskBytes / PAGE_BYTES));
     const runs = pages.toSorted((a, b) => a - b).map((page) => ({ offset: page * PAGE_BYTES, bytes: PAGE_BYTES }));
     const flushes = await countFlushes(async () => {
       await peer.send(encodeBlocks(0, runs, randomBytes(runs.length * PAGE_BYTES)));
-      await keep();
+      await commit();
     });
     return { mebibytes: ((await readStoredBytes()) - beforeBytes) / MIB, flushes };
   },
   // The first point is locked, so the trim frees nothing. The figure is the peak until the trim is merged.
   trim: async () => {
-    await measureCpuMs(() => keepFirst().then(() => keepSmall(4)));
+    await measureCpuMs(() => commitFirst().then(() => commitSmall(4)));
     const beforeBytes = await readStoredBytes();
     await peer.send(encodeZeros(0, [{ offset: 0, bytes: diskBytes }]));
     let peakBytes = 0;
     for (let count = 0; count < 5; count++) {
-      await keep();
+      await commit();
       peakBytes = Math.max(peakBytes, await readStoredBytes());
     }
     return { percent: (100 * (peakBytes - beforeBytes)) / beforeBytes, beforeBytes, peakBytes };
@@ -177,7 +177,7 @@ const scenarios: Readonly<Record<string, () => Promise<Record<string, number>>>>
         const frame = await peer.hear();
         hashBytes += frame?.tag === "hashes" ? frame.hashes.length : 0;
       }
-      await keepFirst();
+      await commitFirst();
     });
     const exportMs = await measureCpuMs(async () => {
       const reader = await store.openPoint(1);

@@ -7,12 +7,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { buildSourceTree } from "../e2e/releases.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { type Bench } from "./bench.ts";
-import { type Figure } from "./row.ts";
+import { type BenchResult } from "./row.ts";
 
 /** Returns one metric of a run of vault-cost-run.ts with these arguments. */
-type Read = (run: string, figure: string) => Promise<number>;
+type Read = (run: string, metric: string) => Promise<number>;
 type Target = {
   readonly name: string;
   readonly unit: string;
@@ -72,23 +72,23 @@ const targets: readonly Target[] = [
   },
 ];
 
-export async function measureVaultCost(bench: Bench, commit: string): Promise<Figure[]> {
+export async function measureVaultCost(bench: Bench, commit: string): Promise<BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-vault-cost-"));
   try {
     buildSourceTree(commit, join(directory, "baseline"));
     const readBaseline = openTree(join(directory, "baseline"));
     const readCurrent = openTree(join(import.meta.dirname, "../.."));
-    const figures: Figure[] = [];
+    const results: BenchResult[] = [];
     for (const { name, unit, max, measure } of targets) {
       const [current, baseline] = [round(await measure(readCurrent)), round(await measure(readBaseline))];
-      bench.say(`  ${name}: ${current} ${unit}, baseline ${baseline}`);
+      bench.log(`  ${name}: ${current} ${unit}, baseline ${baseline}`);
       const target = `≤ ${max}; ${commit} has ${baseline}`;
-      figures.push({
+      results.push({
         row: { name: `vault: ${name}`, unit, p50: current, target, met: current <= max, detail: { baseline } },
         samples: { current, baseline },
       });
     }
-    return figures;
+    return results;
   } finally {
     rmSync(directory, { recursive: true });
   }
@@ -96,10 +96,10 @@ export async function measureVaultCost(bench: Bench, commit: string): Promise<Fi
 
 function openTree(tree: string): Read {
   const outputs = new Map<string, string>();
-  return async (run, figure) => {
+  return async (run, metric) => {
     const args = [join(import.meta.dirname, "vault-cost-run.ts"), tree, ...run.split(" ")];
     const output = outputs.get(run) ?? (await promisify(execFile)(process.execPath, args)).stdout;
     outputs.set(run, output);
-    return (JSON.parse(output) as Record<string, number>)[figure] ?? NaN;
+    return (JSON.parse(output) as Record<string, number>)[metric] ?? NaN;
   };
 }

@@ -6,10 +6,10 @@ import { randomBytes } from "node:crypto";
 import { Random } from "../../src/lib/random.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { GuestStore, type StoreOptions } from "../../src/recovery/vault/store/guest-store.ts";
-import { round } from "../lab/clients/figures.ts";
+import { round } from "../lab/clients/latency-stats.ts";
 import { DEFAULT_RETENTION } from "../fixtures/recovery/vault-retention.ts";
 import { type Bench } from "./bench.ts";
-import { type Figure, quantilesOf } from "./row.ts";
+import { type BenchResult, quantilesOf } from "./row.ts";
 
 const mebibyte = 2 ** 20;
 const diskBytes = 4096 * mebibyte;
@@ -19,7 +19,7 @@ const pointMebibytes = 64;
 const pointsCount = 30;
 const targetMebibytes = 50;
 
-export async function measureVaultStore(bench: Bench): Promise<Figure[]> {
+export async function measureVaultStore(bench: Bench): Promise<BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-vault-bench-"));
   let mergesCount = 0;
   const options: StoreOptions = {
@@ -27,7 +27,7 @@ export async function measureVaultStore(bench: Bench): Promise<Figure[]> {
     disks: [{ id: "root", bytes: diskBytes }],
     retention: { ...DEFAULT_RETENTION, recentMax: layersMax, hourlyMs: 0, dailyMs: 0, layersMax },
     log: silentLog,
-    passStep: (step) => {
+    onStep: (step) => {
       mergesCount += Number(step === "layersMerged");
       return Promise.resolve();
     },
@@ -37,16 +37,16 @@ export async function measureVaultStore(bench: Bench): Promise<Figure[]> {
     const writer = new StoreWriter(store);
     await store.begin();
     while (store.points.length < layersMax) {
-      await writer.makePoint(1);
+      await writer.createPoint(1);
     }
     mergesCount = 0;
     const rates: number[] = [];
     for (let count = bench.count(pointsCount); count > 0; count -= 1) {
       const fromMs = performance.now();
-      await writer.makePoint(pointMebibytes);
+      await writer.createPoint(pointMebibytes);
       rates.push((pointMebibytes * 1000) / (performance.now() - fromMs));
     }
-    return [describe(rates, mergesCount)];
+    return [summarize(rates, mergesCount)];
   } finally {
     await store.close();
     rmSync(directory, { recursive: true });
@@ -64,24 +64,24 @@ class StoreWriter {
   }
 
   /** Creates a point from this many MiB of random writes. */
-  async makePoint(mebibytes: number): Promise<void> {
+  async createPoint(mebibytes: number): Promise<void> {
     for (let bytes = 0; bytes < mebibytes * mebibyte; bytes += writeBytes) {
       await this.#store.write(0, writeBytes * this.#random.below(diskBytes / writeBytes), this.#data);
     }
     this.#count += 1;
-    await this.#store.keep({ id: String(this.#count), atMs: Date.now(), epoch: 0, kind: "Crash", bytes: 0 });
+    await this.#store.commit({ id: String(this.#count), atMs: Date.now(), epoch: 0, kind: "Crash", bytes: 0 });
   }
 }
 
-function describe(rates: readonly number[], mergesCount: number): Figure {
-  const { count, ...figures } = quantilesOf(rates);
+function summarize(rates: readonly number[], mergesCount: number): BenchResult {
+  const { count, ...quantiles } = quantilesOf(rates);
   return {
     row: {
       name: `vault with ${layersMax} layers a disk, ${writeBytes / 1024} KiB writes into points while others are merged`,
       unit: "MiB/s",
-      p50: round(figures.p50),
+      p50: round(quantiles.p50),
       target: `≥ ${targetMebibytes}`,
-      met: figures.p50 >= targetMebibytes && mergesCount > 0,
+      met: quantiles.p50 >= targetMebibytes && mergesCount > 0,
       detail: { pointsCount: count, mergesCount },
     },
     samples: { rates },

@@ -42,7 +42,7 @@ export function encodeRules(rules: readonly AlertRule[]): string {
 }
 
 /** Returns promtool's errors, or an empty string if exactly the expected alerts fire. */
-export function judgeAlerts(cases: readonly AlertCase[]): string {
+export function evaluateAlerts(cases: readonly AlertCase[]): string {
   const rules = readRules();
   const tests = cases.map(({ when, series, atMinute, fires }) => ({
     name: when,

@@ -1,6 +1,6 @@
 /** Alert rule tests with promtool: each alert fires at the right time for the right node, and no other fires. */
 import { expect, test } from "@jest/globals";
-import { type Alert, type AlertCase, judgeAlerts, readRules, type Series } from "./alert-rules.ts";
+import { type Alert, type AlertCase, evaluateAlerts, readRules, type Series } from "./alert-rules.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
@@ -82,10 +82,10 @@ const calm: Series = {
 };
 
 /** The series of an unresponsive agent. Prometheus reports the target as down while its pod exists. */
-function silence(node: Node, isPodThere = true): Series {
+function silence(node: Node, hasPod = true): Series {
   const own = Object.keys(calm).filter((name) => name.includes(`instance="${node}:9443"`));
   const silent = Object.fromEntries(own.map((name) => [name, calm[name]?.replace("x60", "x9 stale") ?? vanishes]));
-  return { ...silent, [ofAgent(node, "up")]: isPodThere ? ends : vanishes };
+  return { ...silent, [ofAgent(node, "up")]: hasPod ? ends : vanishes };
 }
 
 const ofKubernetes = (node: Node, state: string): Series => ({
@@ -143,11 +143,11 @@ const ofNodes: readonly AlertCase[] = [
       ],
     },
   },
-  ...[true, false].map((isPodThere) => ({
-    when: `both nodes are lost, their pods are ${isPodThere ? "still there" : "deleted"}`,
+  ...[true, false].map((hasPod) => ({
+    when: `both nodes are lost, their pods are ${hasPod ? "still there" : "deleted"}`,
     series: {
-      ...silence("node-a", isPodThere),
-      ...silence("node-b", isPodThere),
+      ...silence("node-a", hasPod),
+      ...silence("node-b", hasPod),
       ...isDown,
       ...ofKubernetes("node-a", "NotReady"),
       ...ofKubernetes("node-b", "NotReady"),
@@ -215,7 +215,7 @@ const ofNodes: readonly AlertCase[] = [
   },
 ];
 
-type OneAlert = { readonly alert: string; readonly series: Series; readonly labels: Labels; readonly says: string };
+type OneAlert = { readonly alert: string; readonly series: Series; readonly labels: Labels; readonly summary: string };
 const guest = "guest-3";
 
 const ofOne: readonly OneAlert[] = [
@@ -226,31 +226,31 @@ const ofOne: readonly OneAlert[] = [
       [condition("node-b", guest, "InSync", "True")]: ends,
     },
     labels: { guest, node: "node-a" },
-    says: "VM guest-3 runs on node-a without a standby in sync.",
+    summary: "VM guest-3 runs on node-a without a standby in sync.",
   },
   {
     alert: "TwinrunGuestNotRunning",
     series: { [role("node-a", guest, "primary")]: ends, [running(guest)]: ends },
     labels: { namespace: "shop", name: guest, guest, node: "node-a" },
-    says: "VM guest-3 is not running. It last ran on node-a.",
+    summary: "VM guest-3 is not running. It last ran on node-a.",
   },
   {
     alert: "TwinrunQuorumUnreachable",
     series: Object.fromEntries(guests.map((each) => [condition("node-b", each, "QuorumReachable", "False"), begins])),
     labels: { node: "node-b" },
-    says: "node-b cannot reach the quorum, so failover is blocked. Affected VMs: 10.",
+    summary: "node-b cannot reach the quorum, so failover is blocked. Affected VMs: 10.",
   },
   {
     alert: "TwinrunLatencyBoundExceeded",
     series: { [condition("node-a", guest, "LatencyWithinBound", "False")]: begins },
     labels: { guest, node: "node-a" },
-    says: "The added latency of VM guest-3 on node-a exceeds its limit.",
+    summary: "The added latency of VM guest-3 on node-a exceeds its limit.",
   },
   {
     alert: "TwinrunGuestHeldToShare",
     series: { [ofAgent("node-a", "twinrun_link_share_used_up", { guest })]: begins },
     labels: { guest, node: "node-a" },
-    says: "VM guest-3 is throttled to its share of the replication bandwidth on node-a.",
+    summary: "VM guest-3 is throttled to its share of the replication bandwidth on node-a.",
   },
   {
     alert: "TwinrunDiskFailed",
@@ -259,7 +259,7 @@ const ofOne: readonly OneAlert[] = [
       [ofAgent("node-b", "twinrun_component_state", { guest, component: "disk/root", state: "OutOfService" })]: begins,
     },
     labels: { guest, node: "node-b" },
-    says: "A disk of VM guest-3 on node-b failed.",
+    summary: "A disk of VM guest-3 on node-b failed.",
   },
   {
     alert: "TwinrunStandbyDiffered",
@@ -273,7 +273,7 @@ const ofOne: readonly OneAlert[] = [
       })]: "_x9 1x50",
     },
     labels: { guest, node: "node-b" },
-    says: "The standby of VM guest-3 on node-b differed from the primary and was repaired.",
+    summary: "The standby of VM guest-3 on node-b differed from the primary and was repaired.",
   },
   {
     alert: "TwinrunComponentOutOfService",
@@ -281,7 +281,7 @@ const ofOne: readonly OneAlert[] = [
       [ofAgent("node-a", "twinrun_component_state", { guest, component: "qemu", state: "OutOfService" })]: begins,
     },
     labels: { guest, node: "node-a", component: "qemu" },
-    says: "qemu of node-a is out of service for VM guest-3.",
+    summary: "qemu of node-a is out of service for VM guest-3.",
   },
   {
     alert: "TwinrunComponentIsolated",
@@ -294,7 +294,7 @@ const ofOne: readonly OneAlert[] = [
       })]: "_x9 1x50",
     },
     labels: { namespace: "shop", name: "orders", node: "node-a", component: "disk/root" },
-    says: "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",
+    summary: "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",
   },
   {
     alert: "TwinrunComponentIsolated",
@@ -305,19 +305,19 @@ const ofOne: readonly OneAlert[] = [
       }),
     ),
     labels: { node: "node-a", component: "host" },
-    says: "host of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: 10.",
+    summary: "host of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: 10.",
   },
   {
     alert: "TwinrunReplicationLinkDown",
     series: { [ofAgent("node-b", "twinrun_node_link_up", { peer: "node-a", link: "ring" })]: ends },
     labels: { instance: "node-b:9443", node: "node-b", peer: "node-a", link: "ring" },
-    says: "Replication link ring from node-b to node-a is down.",
+    summary: "Replication link ring from node-b to node-a is down.",
   },
   {
     alert: "TwinrunUplinkDown",
     series: { [ofAgent("node-b", "twinrun_node_uplink_up", { uplink: "eth0" })]: ends },
     labels: { instance: "node-b:9443", node: "node-b", uplink: "eth0" },
-    says: "Uplink eth0 of node-b is down: its VMs switch over.",
+    summary: "Uplink eth0 of node-b is down: its VMs switch over.",
   },
   {
     alert: "TwinrunHardwareFailing",
@@ -330,7 +330,7 @@ const ofOne: readonly OneAlert[] = [
       })]: begins,
     },
     labels: { node: "node-a", part: "disk/sda@Slot_04", code: "DiskFailing" },
-    says: "disk/sda@Slot_04 of node-a predicts a failure (DiskFailing).",
+    summary: "disk/sda@Slot_04 of node-a predicts a failure (DiskFailing).",
   },
   {
     alert: "TwinrunHardwareDegraded",
@@ -343,55 +343,55 @@ const ofOne: readonly OneAlert[] = [
       })]: begins,
     },
     labels: { node: "node-a", part: "power/AC0", code: "PowerSupplyLost" },
-    says: "power/AC0 of node-a needs attention (PowerSupplyLost).",
+    summary: "power/AC0 of node-a needs attention (PowerSupplyLost).",
   },
   {
     alert: "TwinrunTakeover",
     series: { [ofAgent("node-b", "twinrun_takeovers_total", { guest })]: begins },
     labels: { guest, node: "node-b" },
-    says: "VM guest-3 failed over to node-b within the last ten minutes.",
+    summary: "VM guest-3 failed over to node-b within the last ten minutes.",
   },
   {
     alert: "TwinrunRecoveryPointLate",
     series: { [ofOperator("twinrun_recovery_point_fresh", ofRecovery(guest))]: ends },
     labels: ofRecovery(guest),
-    says: "The newest recovery point of shop/guest-3 is older than the RPO of DRPolicy far-away.",
+    summary: "The newest recovery point of shop/guest-3 is older than the RPO of DRPolicy far-away.",
   },
   {
     alert: "TwinrunRecoveryCopyLate",
     series: { [nameSeries("twinrun_vault_guest_copy_late", { job: "twinrun/twinrun-vault", ...ofCopy })]: begins },
     labels: ofCopy,
-    says: "Recovery points of shop/web from site hamburg are overdue for their S3 copy.",
+    summary: "Recovery points of shop/web from site hamburg are overdue for their S3 copy.",
   },
   {
     alert: "TwinrunVaultPointLate",
     series: { [nameSeries("twinrun_vault_guest_late", ofCopy)]: begins },
     labels: ofCopy,
-    says: "The vault reports a missed RPO for shop/web from site hamburg.",
+    summary: "The vault reports a missed RPO for shop/web from site hamburg.",
   },
   {
     alert: "TwinrunRecoveryTestNotPassed",
     series: { [nameSeries("twinrun_vault_guest_test_passed", ofCopy)]: ends },
     labels: ofCopy,
-    says: "VM shop/web from site hamburg did not pass its last recovery test.",
+    summary: "VM shop/web from site hamburg did not pass its last recovery test.",
   },
   {
     alert: "TwinrunRecoveryPointsDamaged",
     series: { [nameSeries("twinrun_vault_guest_damaged_points", ofCopy)]: begins },
     labels: ofCopy,
-    says: "Recovery points of shop/web from site hamburg are damaged.",
+    summary: "Recovery points of shop/web from site hamburg are damaged.",
   },
   {
     alert: "TwinrunUnusualChange",
     series: { [nameSeries("twinrun_vault_guest_unusual_change", ofCopy)]: begins },
     labels: ofCopy,
-    says: "VM shop/web from site hamburg writes far more incompressible data than usual.",
+    summary: "VM shop/web from site hamburg writes far more incompressible data than usual.",
   },
   {
     alert: "TwinrunRecoveryClockSkew",
     series: { [nameSeries("twinrun_vault_guest_source_ahead_seconds", ofCopy)]: "0x9 -30x50" },
     labels: { site: "hamburg" },
-    says: "The clocks of site hamburg and of the vault differ by more than 5 s.",
+    summary: "The clocks of site hamburg and of the vault differ by more than 5 s.",
   },
   {
     alert: "TwinrunRecoveryTargetUnreachable",
@@ -400,7 +400,7 @@ const ofOne: readonly OneAlert[] = [
       [ofOperator("twinrun_recovery_target_reachable", { policy: "far-away" })]: ends,
     },
     labels: { policy: "far-away" },
-    says: "The vault of DRPolicy far-away is unreachable: its VMs get no new recovery points.",
+    summary: "The vault of DRPolicy far-away is unreachable: its VMs get no new recovery points.",
   },
   {
     alert: "TwinrunGuestSuperseded",
@@ -409,13 +409,13 @@ const ofOne: readonly OneAlert[] = [
       [ofOperator("twinrun_recovery_superseded", ofRecovery(guest))]: begins,
     },
     labels: ofRecovery(guest),
-    says: "VM shop/guest-3 was started at another site from its recovery points.",
+    summary: "VM shop/guest-3 was started at another site from its recovery points.",
   },
   {
     alert: "TwinrunEngineRestarts",
     series: { [ofAgent("node-b", "twinrun_engine_ends_total", { guest, reason: "crashed" })]: "0x9 1+1x50" },
     labels: { guest, node: "node-b" },
-    says: "The engine of VM guest-3 on node-b is restarting repeatedly.",
+    summary: "The engine of VM guest-3 on node-b is restarting repeatedly.",
   },
   {
     alert: "TwinrunCertificateExpiring",
@@ -426,13 +426,13 @@ const ofOne: readonly OneAlert[] = [
         `${31 * 86_400}x60`,
     },
     labels: { certificate: "quorum/third" },
-    says: "Certificate quorum/third expires within 30 days, or has expired.",
+    summary: "Certificate quorum/third expires within 30 days, or has expired.",
   },
   {
     alert: "TwinrunWatchdogUnreached",
     series: { [ofAgent("node-b", "twinrun_watchdog_reached", { watchdog: "third:7700" })]: ends },
     labels: { node: "node-b", watchdog: "third:7700" },
-    says: "The agent on node-b cannot reach the watchdog at third:7700.",
+    summary: "The agent on node-b cannot reach the watchdog at third:7700.",
   },
   {
     alert: "TwinrunWatchdogUnheard",
@@ -441,13 +441,13 @@ const ofOne: readonly OneAlert[] = [
       [nameSeries("twinrun_watchdog_notifications_total", { result: "failed" })]: "0x9 1+1x50",
     },
     labels: {},
-    says: "The watchdog cannot deliver notifications to any receiver.",
+    summary: "The watchdog cannot deliver notifications to any receiver.",
   },
 ];
 
-const ofOneCases = ofOne.map(({ alert, series, labels, says }): AlertCase => {
+const ofOneCases = ofOne.map(({ alert, series, labels, summary }): AlertCase => {
   const isOfLater = ["TwinrunGuestHeldToShare", "TwinrunEngineRestarts"].includes(alert);
-  return { when: alert, series, atMinute: isOfLater ? 14 : 11, fires: { [alert]: [{ labels, summary: says }] } };
+  return { when: alert, series, atMinute: isOfLater ? 14 : 11, fires: { [alert]: [{ labels, summary: summary }] } };
 });
 
 const ofProbe = (name: string, metric: string, labels: Labels = {}): string =>
@@ -462,11 +462,11 @@ const slowDisk: Series = {
   [ofProbe(guest, "twinrun_slowdown_seconds", { layer: "Unexplained" })]: "_x10 0.042x50",
 };
 const diskCause = ofProbe(guest, "twinrun_slowdown_cause", { layer: "Disk", subject: "volume data on node-a" });
-const saySlow = (summary: string): AlertCase["fires"] => ({
+const slowAlerts = (summary: string): AlertCase["fires"] => ({
   TwinrunServiceSlow: [{ labels: { namespace: "shop", name: guest }, summary: `shop/guest-3 is slow${summary}` }],
 });
-const slowedByDisk = saySlow(": 354ms instead of 94ms. 218ms is caused by volume data on node-a.");
-const allTroubled = { ...inState("Slow", guests.slice(0, 5)), ...inState("Failing", guests.slice(5)) };
+const slowedByDisk = slowAlerts(": 354ms instead of 94ms. 218ms is caused by volume data on node-a.");
+const allUnhealthy = { ...inState("Slow", guests.slice(0, 5)), ...inState("Failing", guests.slice(5)) };
 
 const ofServices: readonly AlertCase[] = [
   {
@@ -479,13 +479,13 @@ const ofServices: readonly AlertCase[] = [
     when: "a slowdown has no known cause",
     series: slowDisk,
     atMinute: 12,
-    fires: saySlow(": 354ms instead of 94ms. The cause is unknown."),
+    fires: slowAlerts(": 354ms instead of 94ms. The cause is unknown."),
   },
   {
     when: "a slowdown outlasts the operator's leader",
     series: { [ofProbe(guest, "twinrun_probe_state", { state: "Slow" })]: "0x9 1x12 stale 1x20" },
     atMinute: 12,
-    fires: saySlow(". The cause is unknown."),
+    fires: slowAlerts(". The cause is unknown."),
   },
   {
     when: "a guest is slowed by one that is slow itself",
@@ -527,20 +527,20 @@ const ofServices: readonly AlertCase[] = [
       ...join(
         guests.map((each) => ({ [running(each)]: vanishes, [running(each).replace("node-a", "node-b")]: "_x10 1x50" })),
       ),
-      ...allTroubled,
+      ...allUnhealthy,
     },
     atMinute: 12,
     fires: { TwinrunNodeLost: [lost("node-a")] },
   },
   {
     when: "services suffer from maintenance",
-    series: { ...ofKubernetes("node-a", "InMaintenance"), ...allTroubled },
+    series: { ...ofKubernetes("node-a", "InMaintenance"), ...allUnhealthy },
     atMinute: 12,
     fires: {},
   },
   {
     when: "the probes of guests that are down fail",
-    series: { ...isDown, ...allTroubled },
+    series: { ...isDown, ...allUnhealthy },
     atMinute: 12,
     fires: { TwinrunGuestNotRunning: stopped },
   },
@@ -551,7 +551,7 @@ test("each alert fires for the node that it is about, and no other does", () => 
     ...each,
     series: { ...calm, ...each.series },
   }));
-  expect(judgeAlerts(cases)).toBe("");
+  expect(evaluateAlerts(cases)).toBe("");
   const tried = new Set(cases.flatMap(({ fires }) => Object.keys(fires)));
   expect(readRules().flatMap(({ alert }) => (tried.has(alert) ? [] : [alert]))).toEqual([]);
 });

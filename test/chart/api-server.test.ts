@@ -34,13 +34,13 @@ function helm(args: readonly string[], values?: Json): string {
 
 /** The API server's responses to the workloads and Services that it refuses. */
 async function listRefusals(objects: readonly ChartObject[]): Promise<unknown[]> {
-  const answers = [];
+  const responses = [];
   for (const body of objects.filter(({ apiVersion, kind }) => apiVersion === "apps/v1" || kind === "Service")) {
     const group = body.kind === "Service" ? "/api/v1" : "/apis/apps/v1";
     const path = `${group}/namespaces/${systemNamespace}/${body.kind.toLowerCase()}s`;
-    answers.push(await plane.admin.send("POST", `${path}?dryRun=All&fieldValidation=Strict`, { body }));
+    responses.push(await plane.admin.send("POST", `${path}?dryRun=All&fieldValidation=Strict`, { body }));
   }
-  return answers.filter(({ status }) => status !== 201);
+  return responses.filter(({ status }) => status !== 201);
 }
 
 describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an API server", () => {

@@ -43,7 +43,7 @@ export const chartPath = join(root, "charts/twinrun");
 /** The namespace used in all examples. */
 export const systemNamespace = "twinrun";
 
-type Ran = { readonly status: number | null; readonly stdout: string; readonly stderr: string };
+type HelmResult = { readonly status: number | null; readonly stdout: string; readonly stderr: string };
 
 /** The minimal values that enable each optional component. */
 export const optionalParts = {
@@ -52,18 +52,18 @@ export const optionalParts = {
   console: { enabled: true, address: "https://twinrun.example.org", tlsSecret: "console-tls" },
 };
 
-export function runHelm(...args: string[]): Ran {
+export function runHelm(...args: string[]): HelmResult {
   const helm = present(requirePrograms(["helm"]).get("helm"), "helm");
   return spawnSync(helm, args, { encoding: "utf8", maxBuffer: 64 * 2 ** 20 });
 }
 
 /** Runs `helm template` and returns its exit status and output. */
-export function templateChart(values: Json = {}, ...more: string[]): Ran {
+export function templateChart(values: Json = {}, ...more: string[]): HelmResult {
   return runHelmWithValues(values, "template", "twinrun", chartPath, ...more);
 }
 
 /** Runs Helm in the system namespace. */
-export function runHelmWithValues(values: Json, ...args: string[]): Ran {
+export function runHelmWithValues(values: Json, ...args: string[]): HelmResult {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-chart-"));
   try {
     const file = join(directory, "values.json");

@@ -10,7 +10,7 @@ import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
 import { buildNode, buildPod } from "../fixtures/ui/doctor-facts.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { buildPairOn } from "../fixtures/cluster/pairs-on.ts";
-import { buildAnswer, buildProbedRound, slowedByDisk, timedOutAnswer } from "../fixtures/monitoring/probed-round.ts";
+import { buildProbeSample, buildProbedRound, slowedByDisk, timedOutSample } from "../fixtures/monitoring/probed-round.ts";
 import { hasAlertmanager, planAlertmanager } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
@@ -28,7 +28,7 @@ const names = ["orders", ...Array.from({ length: 9 }, (_, index) => `guest-${ind
 const guestOf = (name: string): string => `${name}-0a1b2c3d`;
 
 /** node-b runs ten guests. The service of the first is slow, whatever else has happened. */
-function writeOperator(lost: readonly string[]): ScrapedPod {
+function buildOperatorPod(lost: readonly string[]): ScrapedPod {
   const nodes = ["node-a", "node-b"];
   const metrics = new OperatorMetrics();
   metrics.setLeader(true);
@@ -46,11 +46,11 @@ function writeOperator(lost: readonly string[]): ScrapedPod {
     agents: nodes.map((node) => buildPod("agent", node)),
   });
   const probes = new ProbeMetrics();
-  probes.note(buildProbedRound([buildAnswer(354), timedOutAnswer]), slowedByDisk);
-  return { component: "operator", node: "node-c", text: own + probes.write() };
+  probes.record(buildProbedRound([buildProbeSample(354), timedOutSample]), slowedByDisk);
+  return { component: "operator", node: "node-c", text: own + probes.format() };
 }
 
-function writeAgent(isPeerLost: boolean): ScrapedPod {
+function buildAgentPod(isPeerLost: boolean): ScrapedPod {
   const metrics = new AgentMetrics("node-b");
   const seen = { tag: "faulted", node: "node-a", component: "host", code: "HostSilent", message: "silent" } as const;
   const faults = isPeerLost ? stepFaults([], seen, 0).records : [];
@@ -59,7 +59,7 @@ function writeAgent(isPeerLost: boolean): ScrapedPod {
   for (const { guest } of guests) {
     metrics.reported(guest, buildReport({ role: "primary", conditions: [inSync] }));
   }
-  const text = metrics.write({ guests, recoveries: [], links: [], uplinks: [] });
+  const text = metrics.format({ guests, recoveries: [], links: [], uplinks: [] });
   return { component: "agent", node: "node-b", text };
 }
 
@@ -101,8 +101,8 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
   });
   await alertmanager.start();
   await waitToSee("the person is told", () => person.posts[expected.length - 1]);
-  const told = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
-  const delivery = { prometheus, told: listSummaries(told) };
+  const delivered = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
+  const delivery = { prometheus, told: listSummaries(delivered) };
   // On a busy machine a scrape can miss its one second. Other alerts rightly fire then, so the scenario is repeated.
   const isDisturbed =
     delivery.told.join() !== expected.join() && (await prometheus.countSeries("min_over_time(up[10m]) == 0")) !== 0;
@@ -114,7 +114,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
     "[alert-once-per-node] once of a lost node with ten guests, and of that node",
     async () => {
       const expected = ["node-a is lost. Affected VMs: 10."];
-      expect((await deliver([writeOperator(["node-a"]), writeAgent(true)], expected)).told).toEqual(expected);
+      expect((await deliver([buildOperatorPod(["node-a"]), buildAgentPod(true)], expected)).told).toEqual(expected);
     },
     WAIT_MS,
   );
@@ -126,7 +126,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
         ...names.map((name) => `VM ${guestOf(name)} is not running. It last ran on node-b.`),
         ...["node-a", "node-b"].map((node) => `${node} is lost. Affected VMs: 10.`),
       ].sort();
-      expect((await deliver([writeOperator(["node-a", "node-b"])], expected)).told).toEqual(expected);
+      expect((await deliver([buildOperatorPod(["node-a", "node-b"])], expected)).told).toEqual(expected);
     },
     WAIT_MS,
   );
@@ -135,8 +135,8 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
     "of a slow service and its cause, and the dashboard's panels of probes have data",
     async () => {
       const expected = ["shop/orders is slow: 354ms instead of 94ms. 218ms is caused by volume orders-data on node-a."];
-      const { prometheus, told } = await deliver([writeOperator([]), writeAgent(false)], expected);
-      expect(told).toEqual(expected);
+      const { prometheus, told: delivered } = await deliver([buildOperatorPod([]), buildAgentPod(false)], expected);
+      expect(delivered).toEqual(expected);
       const { panels } = JSON.parse(readFileSync(join(chartPath, "files/dashboard.json"), "utf8")) as {
         readonly panels: readonly { readonly targets: readonly { readonly expr: string }[] }[];
       };

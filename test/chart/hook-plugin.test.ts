@@ -7,7 +7,7 @@ import { parseHookFlags } from "../../src/cluster/hook/hook-flags.ts";
 import { PLUGIN_SOCKET } from "../../src/cluster/hook/hook-socket.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
-import { type ApiAnswer } from "../lab/kubernetes/api-client.ts";
+import { type ApiResponse } from "../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { type ChartContainer, type ChartObject, type Json, renderChart, templateChart } from "./chart.ts";
@@ -25,7 +25,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
   let plane: ControlPlane;
   let objects: readonly ChartObject[];
 
-  function admit(spec: Json = {}, labels: Json = { ...launcher, [HOOK_LABEL]: "plugin" }): Promise<ApiAnswer> {
+  function admit(spec: Json = {}, labels: Json = { ...launcher, [HOOK_LABEL]: "plugin" }): Promise<ApiResponse> {
     const base = {
       containers: [{ name: "compute", image: "launcher" }],
       volumes: [sockets],
@@ -35,7 +35,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
     return plane.admin.send("POST", "/api/v1/namespaces/default/pods?dryRun=All", { body });
   }
 
-  const listInitContainers = ({ body }: ApiAnswer): readonly ChartContainer[] =>
+  const listInitContainers = ({ body }: ApiResponse): readonly ChartContainer[] =>
     (readPath(body, "spec", "initContainers") ?? []) as readonly ChartContainer[];
 
   beforeAll(async () => {
@@ -50,8 +50,8 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
       expect(await plane.admin.send("POST", `${path}?fieldValidation=Strict`, { body })).toMatchObject({ status: 201 });
     }
     // A policy takes effect a moment after it was made, and is unavailable until the API server has read the schema of pods.
-    for (let answer = await admit(); listInitContainers(answer).length === 0; answer = await admit()) {
-      expect([201, 503].includes(answer.status) ? undefined : answer.body).toBeUndefined();
+    for (let response = await admit(); listInitContainers(response).length === 0; response = await admit()) {
+      expect([201, 503].includes(response.status) ? undefined : response.body).toBeUndefined();
       await sleep(100);
     }
   }, 240_000);
@@ -83,13 +83,13 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
 
   test("a guaranteed pod stays guaranteed", async () => {
     const containers = [{ name: "compute", image: "launcher", resources: { limits: { cpu: "2", memory: "1Gi" } } }];
-    const answer = await admit({ containers });
-    expect([listInitContainers(answer).length, readPath(answer.body, "status", "qosClass")]).toEqual([1, "Guaranteed"]);
+    const response = await admit({ containers });
+    expect([listInitContainers(response).length, readPath(response.body, "status", "qosClass")]).toEqual([1, "Guaranteed"]);
   });
 
   test.each([launcher, { [HOOK_LABEL]: "plugin" }])("a pod with only %j is left alone", async (labels) => {
-    const answer = await admit({}, labels);
-    expect([answer.status, listInitContainers(answer)]).toEqual([201, []]);
+    const response = await admit({}, labels);
+    expect([response.status, listInitContainers(response)]).toEqual([201, []]);
   });
 
   test("without KubeVirt's feature gate the pod is refused, so no guest starts without the hook", async () => {

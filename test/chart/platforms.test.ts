@@ -16,9 +16,9 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
 (remedy === undefined ? describe : describe.skip)("the chart", () => {
   test.each(Object.entries(optionalParts))(
     "[gke-priority] lets its %s use a critical priority class on GKE",
-    (part, wanted) => {
+    (part, expected) => {
       const none = { priorityClassName: "" };
-      const critical = { ...wanted, priorityClassName: "system-cluster-critical" };
+      const critical = { ...expected, priorityClassName: "system-cluster-critical" };
       const objects = renderChart({ operator: none, quorum: none, agent: none, [part]: critical });
       expect(findObject(objects, "ResourceQuota", "twinrun-priority")).toMatchObject({
         spec: { scopeSelector: { matchExpressions: [{ values: ["system-cluster-critical"] }] } },

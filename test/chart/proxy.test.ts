@@ -7,28 +7,28 @@ import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createAuthority, issueCertificate } from "../../src/platform/net/pki.ts";
-import { askWeb } from "../../src/platform/net/web-request.ts";
+import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
+import { sendWebRequest } from "../../src/platform/net/web-request.ts";
 import { parseCopiesReaderConfig } from "../../src/recovery/api/vault-config.ts";
 import { ObjectStore } from "../../src/recovery/vault/s3/object-store.ts";
-import { openProviderFetch } from "../../src/ui/console/provider-fetch.ts";
+import { createProviderFetch } from "../../src/ui/console/provider-fetch.ts";
 
 const host = "behind-proxy.invalid";
 const directory = mkdtempSync(join(tmpdir(), "twinrun-proxy-"));
 const sockets: Socket[] = [];
 const lock = "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>";
-const answer: RequestListener = (request, response) => {
+const response: RequestListener = (request, response) => {
   const body = request.url?.includes("retention") === true ? lock : request.headers.host;
   request.resume().on("end", () => response.setHeader("x-amz-version-id", "7").end(body));
 };
-const proxy = createServer(answer).on("connection", (socket) => sockets.push(socket));
+const proxy = createServer(response).on("connection", (socket) => sockets.push(socket));
 let caPath: string;
 
 beforeAll(async () => {
-  await createAuthority(directory);
+  await ensureCaDirectory(directory);
   const files = await issueCertificate(directory, { identity: { service: "vault", name: "a" }, hosts: [host] });
   caPath = files.caPath;
-  const server = createTlsServer({ cert: readFileSync(files.certPath), key: readFileSync(files.keyPath) }, answer);
+  const server = createTlsServer({ cert: readFileSync(files.certPath), key: readFileSync(files.keyPath) }, response);
   proxy.on("connect", (_request, socket) => {
     socket.write("HTTP/1.1 200 OK\r\n\r\n");
     server.emit("connection", socket);
@@ -46,11 +46,11 @@ afterAll(() => {
 });
 
 test.each(["http", "https"])("a notification over %s", async (scheme) => {
-  expect(await askWeb({ url: `${scheme}://${host}`, caPath }, "/alerts", [])).toBe(host);
+  expect(await sendWebRequest({ url: `${scheme}://${host}`, caPath }, "/alerts", [])).toBe(host);
 });
 
 test("the server's certificate is still verified", async () => {
-  await expect(askWeb({ url: `https://${host}` }, "")).rejects.toMatchObject({
+  await expect(sendWebRequest({ url: `https://${host}` }, "")).rejects.toMatchObject({
     cause: { code: "UNABLE_TO_VERIFY_LEAF_SIGNATURE" },
   });
 });
@@ -73,6 +73,6 @@ test.each(["http", "https"])("an S3 copy over %s", async (scheme) => {
 
 test("a request to the OpenID provider", async () => {
   const options = { method: "GET", headers: {}, body: undefined, redirect: "manual" } as const;
-  const response = await openProviderFetch(readFileSync(caPath))(`https://${host}`, options);
+  const response = await createProviderFetch(readFileSync(caPath))(`https://${host}`, options);
   expect(await response.text()).toBe(host);
 });

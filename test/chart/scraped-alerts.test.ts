@@ -22,12 +22,12 @@ if (remedy !== undefined) {
 const at = "2026-12-22T12:00:00Z";
 
 /** node-a fell silent, and node-b runs the guest. */
-function writeAgent(): string {
+function formatAgentMetrics(): string {
   const metrics = new AgentMetrics("node-b");
   metrics.reported("orders", buildReport());
   const seen = { tag: "faulted", node: "node-a", component: "host", code: "HostSilent", message: "silent" } as const;
   const { records: faults } = stepFaults([], seen, Date.parse(at));
-  return metrics.write({
+  return metrics.format({
     guests: [{ guest: "orders", enginePid: null, faults }],
     recoveries: [],
     links: [],
@@ -36,7 +36,7 @@ function writeAgent(): string {
 }
 
 /** The disk of node-a was isolated before, for shop/orders. */
-function writeOperator(): string {
+function formatOperatorMetrics(): string {
   const metrics = new OperatorMetrics();
   metrics.setLeader(true);
   const fault: FaultStatus = {
@@ -63,8 +63,8 @@ function writeOperator(): string {
   beforeAll(async () => {
     const monitors = renderChart({}, "--api-versions", "monitoring.coreos.com/v1");
     const pods = [
-      { component: "agent", node: "node-b", text: writeAgent() },
-      { component: "operator", node: "node-c", text: writeOperator() },
+      { component: "agent", node: "node-b", text: formatAgentMetrics() },
+      { component: "operator", node: "node-c", text: formatOperatorMetrics() },
     ] as const;
     prometheus = await Prometheus.start(
       monitors.filter(({ kind }) => kind === "PodMonitor"),

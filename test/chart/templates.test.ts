@@ -343,7 +343,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
   describe("the console", () => {
     const certificateAuthority = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
-    const wanted = {
+    const expected = {
       enabled: true,
       address: "https://twinrun.example.org",
       tlsSecret: "console-tls",
@@ -360,7 +360,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     });
 
     test("has no permissions or token, and is configured from the values", () => {
-      const objects = renderChart({ console: wanted });
+      const objects = renderChart({ console: expected });
       const spec = findPodSpec(objects, "Deployment twinrun-console");
       expect(spec).toMatchObject({ serviceAccountName: "twinrun-console", automountServiceAccountToken: false });
       const bindings = objects.filter(({ kind }) => /RoleBinding$/.test(kind));
@@ -368,7 +368,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       const map = ofKind(objects, "ConfigMap").find(({ metadata }) => metadata.name === "twinrun-console");
       const { data = {} } = map as unknown as { readonly data?: Readonly<Record<string, string>> };
       expect(parseConsoleConfig(parse(data["console.yaml"] ?? ""), "console.yaml")).toMatchObject({
-        address: wanted.address,
+        address: expected.address,
         systemNamespace,
         clusters: [
           { name: "local", trustsOidc: false },
@@ -395,8 +395,8 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
         secretName: "console-oidc",
         certificateAuthority,
       };
-      const clusters = [...wanted.clusters, { ...wanted.clusters[0], name: "bremen", trustsOidc: true }];
-      const objects = renderChart({ console: { ...wanted, clusters, oidc } });
+      const clusters = [...expected.clusters, { ...expected.clusters[0], name: "bremen", trustsOidc: true }];
+      const objects = renderChart({ console: { ...expected, clusters, oidc } });
       const map = ofKind(objects, "ConfigMap").find(({ metadata }) => metadata.name === "twinrun-console");
       const { data = {} } = map as unknown as { readonly data?: Readonly<Record<string, string>> };
       expect(parseConsoleConfig(parse(data["console.yaml"] ?? ""), "console.yaml")).toMatchObject({
@@ -411,7 +411,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       expect(JSON.stringify(findPodSpec(objects, "Deployment twinrun-console"))).toContain(
         '"secretName":"console-oidc"',
       );
-      expect(templateChart({ console: { ...wanted, oidc: { issuer: oidc.issuer } } }).stderr).toContain(
+      expect(templateChart({ console: { ...expected, oidc: { issuer: oidc.issuer } } }).stderr).toContain(
         "console.oidc.clientId",
       );
     });
@@ -573,13 +573,13 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
   describe("CRDs", () => {
     test("are retained on uninstall by default", () => {
-      const keep = (values: Json): unknown[] =>
+      const listResourcePolicies = (values: Json): unknown[] =>
         ofKind(renderChart(values), "CustomResourceDefinition").map(
           ({ metadata }) => metadata.annotations?.["helm.sh/resource-policy"],
         );
-      expect(keep({})).toEqual(customResources.map(() => "keep"));
-      expect(keep({ crds: { keep: false } })).toEqual(customResources.map(() => undefined));
-      expect(keep({ crds: { install: false } })).toEqual([]);
+      expect(listResourcePolicies({})).toEqual(customResources.map(() => "keep"));
+      expect(listResourcePolicies({ crds: { keep: false } })).toEqual(customResources.map(() => undefined));
+      expect(listResourcePolicies({ crds: { install: false } })).toEqual([]);
     });
 
     test("are otherwise those of crds/", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { parsePath, type Route, writePath } from "../../src/ui/web/route.ts";
+import { parsePath, type Route, formatRoutePath } from "../../src/ui/web/route.ts";
 
 test("every route survives a round trip through its URL, with any cluster name", () => {
   const cluster = "arn:aws:eks:eu-central-1:1:cluster/shop & co";
@@ -19,13 +19,13 @@ test("every route survives a round trip through its URL, with any cluster name",
         "doctor",
         "incidents",
       ] as const
-    ).map((tag) => ({ cluster, place: { tag } })),
+    ).map((tag) => ({ cluster, page: { tag } })),
     ...(["machine", "yaml", "screen", "serial", "points", "change", "check"] as const).map((tag) => ({
       cluster,
-      place: { tag, namespace: "shop", name: "web.db" },
+      page: { tag, namespace: "shop", name: "web.db" },
     })),
   ];
-  expect(routes.map(writePath).map(parsePath)).toEqual(routes);
+  expect(routes.map(formatRoutePath).map(parsePath)).toEqual(routes);
   expect(parsePath("/")).toBeUndefined();
-  expect(parsePath("/berlin/nothing/%zz")).toEqual({ cluster: "berlin", place: { tag: "machines" } });
+  expect(parsePath("/berlin/nothing/%zz")).toEqual({ cluster: "berlin", page: { tag: "machines" } });
 });

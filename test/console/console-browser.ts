@@ -8,9 +8,9 @@ import { ConsoleServer } from "../../src/ui/console/console-server.ts";
 import { LocalAuthenticator } from "../../src/ui/console/local-authenticator.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { CHROMIUM_FLAGS } from "../fixtures/ui/chromium-flags.ts";
-import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { buildSampleCluster } from "./sample-clusters.ts";
-import { playWatchdog } from "./sample-installation.ts";
+import { fakeWatchdog } from "./sample-installation.ts";
 
 const TOKEN = "annas-token";
 const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
@@ -19,19 +19,19 @@ const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/
 export const findChromium = (): string | undefined =>
   (process.env["PATH"] ?? "")
     .split(delimiter)
-    .flatMap((folder) => ["chromium", "chromium-browser", "google-chrome"].map((name) => join(folder, name)))
+    .flatMap((directory) => ["chromium", "chromium-browser", "google-chrome"].map((name) => join(directory, name)))
     .find((path) => existsSync(path));
 
 /** The browser's console message for a failed request. */
-export const ANSWER_REFUSED = /^Failed to load resource/;
+export const FAILED_REQUEST_LOG = /^Failed to load resource/;
 /** As long as the test timeout, because the host may be busy. */
-const PATIENCE_MS = 240_000;
+const TIMEOUT_MS = 240_000;
 
-export type Look = { readonly dark?: boolean; readonly width?: number };
+export type Appearance = { readonly dark?: boolean; readonly width?: number };
 export type OpenPage = {
   readonly page: Page;
   /** Errors on the page's console, including CSP violations. */
-  readonly said: readonly string[];
+  readonly errors: readonly string[];
   readonly close: () => Promise<void>;
 };
 
@@ -39,31 +39,31 @@ export type OpenPage = {
  * Both clusters have the same API server, unless a test gives the second one its own. A closed server no longer knows its
  * address.
  */
-type SecondCluster = { own: { readonly api: PlayedApiServer; readonly url: URL } | undefined };
+type SecondCluster = { own: { readonly api: FakeApiServer; readonly url: URL } | undefined };
 
 export class ConsoleBrowser {
-  readonly api: PlayedApiServer;
+  readonly api: FakeApiServer;
   readonly #server: ConsoleServer;
-  readonly #visitor: LocalAuthenticator;
+  readonly #authenticator: LocalAuthenticator;
   readonly #browser: Browser;
   readonly #second: SecondCluster;
 
   private constructor(parts: {
-    readonly api: PlayedApiServer;
+    readonly api: FakeApiServer;
     readonly server: ConsoleServer;
-    readonly visitor: LocalAuthenticator;
+    readonly authenticator: LocalAuthenticator;
     readonly browser: Browser;
     readonly second: SecondCluster;
   }) {
     this.api = parts.api;
     this.#server = parts.server;
-    this.#visitor = parts.visitor;
+    this.#authenticator = parts.authenticator;
     this.#browser = parts.browser;
     this.#second = parts.second;
   }
 
   static async open(executablePath: string): Promise<ConsoleBrowser> {
-    const api = await PlayedApiServer.open({ [TOKEN]: "anna" });
+    const api = await FakeApiServer.open({ [TOKEN]: "anna" });
     const second: SecondCluster = { own: undefined };
     const { url } = api;
     const sourceOf = (find: () => URL) => ({
@@ -74,19 +74,19 @@ export class ConsoleBrowser {
       ["plant-berlin", sourceOf(() => url)],
       ["plant-hamburg", sourceOf(() => second.own?.url ?? url)],
     ]);
-    const visitor = new LocalAuthenticator({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
+    const authenticator = new LocalAuthenticator({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
     const files = readPageFiles();
-    const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, visitors: visitor, files, log: silentLog });
+    const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator: authenticator, files, log: silentLog });
     const browser = await chromium.launch({ executablePath, args: [...CHROMIUM_FLAGS] });
-    return new ConsoleBrowser({ api, server, visitor, browser, second });
+    return new ConsoleBrowser({ api, server, authenticator, browser, second });
   }
 
   /** Gives the API server a fresh sample cluster, and nothing else. */
-  showSamples(): void {
+  loadSamples(): void {
     this.api.clear();
     this.api.put(...buildSampleCluster({ nowMs: Date.now() }));
     this.api.onStream = (_kind, query) => (socket) => {
-      playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() });
+      fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() });
     };
   }
 
@@ -97,26 +97,26 @@ export class ConsoleBrowser {
   }
 
   /** Gives plant-hamburg an empty API server of its own, until the pages are closed. */
-  async openSecondApi(): Promise<PlayedApiServer> {
-    const api = await PlayedApiServer.open({ [TOKEN]: "anna" });
+  async openSecondApi(): Promise<FakeApiServer> {
+    const api = await FakeApiServer.open({ [TOKEN]: "anna" });
     this.#second.own = { api, url: api.url };
     return api;
   }
 
   /** `path` is below the cluster, such as `machines/shop/web`. Errors that match `expected` are not counted. */
-  async openPage(path: string, { dark = false, width = 1_280 }: Look = {}, expected?: RegExp): Promise<OpenPage> {
+  async openPage(path: string, { dark = false, width = 1_280 }: Appearance = {}, expected?: RegExp): Promise<OpenPage> {
     const context = await this.#openContext(dark, width);
     const page = await context.newPage();
-    page.setDefaultTimeout(PATIENCE_MS);
-    const said: string[] = [];
+    page.setDefaultTimeout(TIMEOUT_MS);
+    const errors: string[] = [];
     page.on("console", (message) => {
       if (message.type() === "error" && expected?.test(message.text()) !== true) {
-        said.push(message.text().slice(0, 300));
+        errors.push(message.text().slice(0, 300));
       }
     });
-    page.on("pageerror", (error) => said.push(error.message));
-    await page.goto(`${this.#server.address}/plant-berlin/${path}#ticket=${this.#visitor.makeTicket(false)}`);
-    return { page, said, close: () => context.close() };
+    page.on("pageerror", (error) => errors.push(error.message));
+    await page.goto(`${this.#server.address}/plant-berlin/${path}#ticket=${this.#authenticator.createTicket(false)}`);
+    return { page, errors, close: () => context.close() };
   }
 
   async close(): Promise<void> {
@@ -190,8 +190,8 @@ export async function listUnreachable(page: Page): Promise<readonly string[]> {
 }
 
 /** Waits until something has happened outside of the page. */
-export async function findOne(isThere: () => boolean | undefined): Promise<void> {
-  while (isThere() !== true) {
+export async function waitForCondition(condition: () => boolean | undefined): Promise<void> {
+  while (condition() !== true) {
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }

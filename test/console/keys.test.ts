@@ -2,8 +2,8 @@
 import { expect, test } from "@jest/globals";
 import { type Locator, type Page } from "playwright-core";
 import { type WebSocket } from "ws";
-import { playScreen } from "../fixtures/ui/fake-screen.ts";
-import { awaitNoDialog, type ConsoleBrowser, findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { serveFakeVnc } from "../fixtures/ui/fake-vnc.ts";
+import { awaitNoDialog, type ConsoleBrowser, waitForCondition, listDefects, waitUntil } from "./console-browser.ts";
 import { awaitNodeChoice } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { findSample } from "./sample-clusters.ts";
@@ -35,14 +35,14 @@ const showsGrey = (page: Page, grey: number): Promise<void> =>
   );
 
 /** The first connection shows grey level 100, each later one 50 more. `keys` has the keysyms of all of them. */
-async function openScreen(browser: ConsoleBrowser) {
+async function openVnc(browser: ConsoleBrowser) {
   const sockets: WebSocket[] = [];
-  const screens: ReturnType<typeof playScreen>[] = [];
+  const screens: ReturnType<typeof serveFakeVnc>[] = [];
   browser.api.onStream = () => (socket) => {
-    screens.push(playScreen(socket, 100 + 50 * sockets.length));
+    screens.push(serveFakeVnc(socket, 100 + 50 * sockets.length));
     sockets.push(socket);
   };
-  const { page, said } = await browser.openPage("machines/shop/web/screen");
+  const { page, errors: said } = await browser.openPage("machines/shop/web/screen");
   await showsGrey(page, 100);
   const received: Buffer[] = [];
   sockets[0]?.on("message", (data: Buffer) => void received.push(data));
@@ -54,14 +54,14 @@ async function openScreen(browser: ConsoleBrowser) {
 
 describePages("the console by keyboard", (browser) => {
   test("the VNC console gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
-    const { page, said, sockets, isLetGo, listKeys } = await openScreen(browser());
+    const { page, said, sockets, isLetGo, listKeys } = await openVnc(browser());
     await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
     await tabAndEnter(enter);
     await page.keyboard.type("gn/");
     await page.keyboard.press("Tab");
     await page.keyboard.press("Control+]");
-    await findOne(() => isLetGo(CTRL));
+    await waitForCondition(() => isLetGo(CTRL));
     expect(listKeys()).toEqual([0x67, 0x6e, 0x2f, TAB, CTRL]);
     expect(await hasFocus(enter)).toBe(true);
 
@@ -74,16 +74,16 @@ describePages("the console by keyboard", (browser) => {
     browser().api.onStream = onStream;
     await showsGrey(page, 150);
     await page.keyboard.type("x");
-    await findOne(() => listKeys().at(-1) === 0x78);
+    await waitForCondition(() => listKeys().at(-1) === 0x78);
     expect([page.url().endsWith("/screen"), await page.getByRole("dialog").count(), ...said]).toEqual([true, 0]);
   });
 
   test("keys that a browser intercepts are sent by buttons", async () => {
-    const { page, isLetGo, listKeys } = await openScreen(browser());
+    const { page, isLetGo, listKeys } = await openVnc(browser());
     for (const name of ["Ctrl Alt Del", "Ctrl Alt F1", "Ctrl Alt F2", "Ctrl Alt F7", "Alt Tab", "Windows key"]) {
       await tabAndEnter(findButton(page, name));
     }
-    await findOne(() => isLetGo(0xffeb));
+    await waitForCondition(() => isLetGo(0xffeb));
     const withCtrlAlt = [0xffff, 0xffbe, 0xffbf, 0xffc4].flatMap((last) => [CTRL, ALT, last]);
     expect(listKeys()).toEqual([...withCtrlAlt, ALT, TAB, 0xffeb]);
     expect(listKeys().filter((keysym) => !isLetGo(keysym))).toEqual([]);
@@ -94,7 +94,7 @@ describePages("the console by keyboard", (browser) => {
     browser().api.onStream = () => (socket) => {
       socket.on("message", (data: Buffer) => (typed += data.toString()));
     };
-    const { page, said } = await browser().openPage("machines/shop/web/serial");
+    const { page, errors: said } = await browser().openPage("machines/shop/web/serial");
     await see(page, "Connected.");
     await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
@@ -105,12 +105,12 @@ describePages("the console by keyboard", (browser) => {
     expect(await hasFocus(enter)).toBe(true);
     await page.keyboard.press("Enter");
     await page.keyboard.type("x");
-    await findOne(() => typed.endsWith("x"));
+    await waitForCondition(() => typed.endsWith("x"));
     expect([typed, ...said]).toEqual(["gn/?\tx"]);
   });
 
   test("a VM is protected", async () => {
-    const { page, said } = await browser().openPage("machines");
+    const { page, errors: said } = await browser().openPage("machines");
     await see(page, "2 of 5 would stop");
     await tabAndEnter(page.getByRole("link", { name: "Protect a VM" }));
     await awaitNodeChoice(page);
@@ -148,7 +148,7 @@ describePages("the console by keyboard", (browser) => {
   });
 
   test("? and a button list the shortcuts, and / finds a VM from any page", async () => {
-    const { page, said } = await browser().openPage("nodes");
+    const { page, errors: said } = await browser().openPage("nodes");
     await see(page, "replication-1 to node-c");
     const list = page.getByRole("dialog", { name: "Shortcuts" });
     await page.keyboard.press("?");

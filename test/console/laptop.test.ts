@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 
 const root = join(import.meta.dirname, "../..");
 const directory = mkdtempSync(join(tmpdir(), "twinrun-console-"));
@@ -18,7 +18,7 @@ afterEach(() => {
 });
 
 test("the printed address opens every cluster of the kubeconfig, the browser gets its ticket in a private file, and ^C ends it", async () => {
-  const api = await PlayedApiServer.open({});
+  const api = await FakeApiServer.open({});
   const names = ["berlin", "hamburg"];
   const kubeconfig = {
     "current-context": "hamburg",
@@ -41,13 +41,13 @@ test("the printed address opens every cluster of the kubeconfig, the browser get
   const [address] = (await once(createInterface({ input: command.stdout }), "line")) as [string];
   const { origin, hash } = new URL(address);
   expect(origin).toMatch(/^http:\/\/127[.]0[.]0[.]1:\d+$/);
-  const ask = async (name: string, body: object, key = ""): Promise<unknown> => {
+  const post = async (name: string, body: object, key = ""): Promise<unknown> => {
     const headers = { "x-twinrun": "1", "x-twinrun-key": key };
-    const answer = await fetch(`${origin}/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) });
-    return answer.json();
+    const response = await fetch(`${origin}/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) });
+    return response.json();
   };
-  const { key } = (await ask("sign-in", { ticket: hash.replace("#ticket=", "") })) as { readonly key: string };
-  expect(await ask("clusters", {}, key)).toMatchObject({
+  const { key } = (await post("sign-in", { ticket: hash.replace("#ticket=", "") })) as { readonly key: string };
+  expect(await post("clusters", {}, key)).toMatchObject({
     clusters: [{ name: "berlin" }, { name: "hamburg" }],
     current: "hamburg",
   });
@@ -59,7 +59,7 @@ test("the printed address opens every cluster of the kubeconfig, the browser get
   expect(page).not.toContain("ticket");
   expect(statSync(page).mode & 0o777).toBe(0o600);
   const [, target, ticket] = /url=(.*?)\/#ticket=([\w-]+)/.exec(readFileSync(page, "utf8")) ?? [];
-  expect([target, await ask("sign-in", { ticket })]).toEqual([origin, { key }]);
+  expect([target, await post("sign-in", { ticket })]).toEqual([origin, { key }]);
   command.kill("SIGINT");
   expect(await once(command, "exit")).toEqual([0, null]);
   expect(existsSync(page)).toBe(false);

@@ -1,6 +1,6 @@
 /** Page states of a VM during live protection. */
 import { type Json } from "../../src/lib/json-merge.ts";
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildLiveVm, changeSample } from "./sample-clusters.ts";
 import { ago, condition } from "./sample-installation.ts";
@@ -9,7 +9,7 @@ const path = "machines/shop/billing";
 
 const withLive =
   (live: Json, stalled?: string) =>
-  (api: PlayedApiServer): void => {
+  (api: FakeApiServer): void => {
     const since = ago(Date.now(), 2);
     const conditions =
       stalled === undefined
@@ -32,7 +32,7 @@ export const liveStates = {
       secondsLeft: 74,
       message: "waiting for the copy of the disks from node-b to node-c",
     }),
-    says: "billing runs on node-b alone. Waiting for the copy of the disks from node-b to node-c: 43 %, about 74s left.",
+    expectedText: "billing runs on node-b alone. Waiting for the copy of the disks from node-b to node-c: 43 %, about 74s left.",
   },
   "live-standing": {
     path,
@@ -41,7 +41,7 @@ export const liveStates = {
       percent: 100,
       message: "waiting for the switch from node-b to node-c: the quorum does not answer",
     }),
-    says: "The VM is paused, waiting for the switch from node-b to node-c: the quorum does not answer.",
+    expectedText: "The VM is paused, waiting for the switch from node-b to node-c: the quorum does not answer.",
   },
   "live-refused": {
     path,
@@ -49,7 +49,7 @@ export const liveStates = {
       { phase: "Refused", reason: "MemoryTooBusy", neededPauseMs: 1_800, sourceNode: undefined, targetNode: undefined },
       "billing changes its memory faster than the link carries: allow a pause of 1800 ms, or one restart",
     ),
-    says: "billing runs without a copy. It cannot be protected while it runs.",
+    expectedText: "billing runs without a copy. It cannot be protected while it runs.",
   },
   "live-moved": {
     path: "machines/shop/web",
@@ -57,6 +57,6 @@ export const liveStates = {
       const moved = { phase: "Moved", sourceNode: "node-c", targetNode: "node-b", pauseMs: 212 };
       changeSample(api, "ProtectedVM", "web", { status: { liveProtection: { ...moved, since: ago(Date.now(), 40) } } });
     },
-    says: "virtctl on VirtualMachine web now shows the standby on node-c.",
+    expectedText: "virtctl on VirtualMachine web now shows the standby on node-c.",
   },
 } satisfies Record<string, PageState>;

@@ -1,10 +1,10 @@
 /** The pages while VMs are down or unreported, and while no operator runs. */
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { buildOperatorLease } from "../fixtures/cluster/operator-lease.ts";
 import { changeSample } from "./sample-clusters.ts";
 import { ago, condition } from "./sample-installation.ts";
 
-function withLostNodes(api: PlayedApiServer): void {
+function withLostNodes(api: FakeApiServer): void {
   const since = ago(Date.now(), 5);
   const lost = "away for more than 60 s: node-b: it is not Ready; node-c: it is not Ready; bring it back";
   const conditions = [
@@ -20,7 +20,7 @@ function withLostNodes(api: PlayedApiServer): void {
   changeSample(api, "ProtectedVM", "orders-db", { status: { conditions: [unreported] } });
 }
 
-function withoutOperator(api: PlayedApiServer): void {
+function withoutOperator(api: FakeApiServer): void {
   api.forbidden.add("nodes");
   api.put(buildOperatorLease(600_000));
 }
@@ -29,10 +29,10 @@ export const outageStates = {
   "machines-down": {
     path: "machines",
     arrange: withLostNodes,
-    says: "1 of 5 is down. The state of 1 of 5 is unknown.",
+    expectedText: "1 of 5 is down. The state of 1 of 5 is unknown.",
   },
-  "machine-down": { path: "machines/shop/web", arrange: withLostNodes, says: "No node runs web." },
-  "machine-unknown": { path: "machines/shop/web", arrange: withoutOperator, says: /^It is not known whether web runs/ },
-  "sites-unknown": { path: "sites", arrange: withoutOperator, says: /^No operator has updated/ },
-  "recovery-unknown": { path: "recovery", arrange: withoutOperator, says: /^No operator has updated/ },
+  "machine-down": { path: "machines/shop/web", arrange: withLostNodes, expectedText: "No node runs web." },
+  "machine-unknown": { path: "machines/shop/web", arrange: withoutOperator, expectedText: /^It is not known whether web runs/ },
+  "sites-unknown": { path: "sites", arrange: withoutOperator, expectedText: /^No operator has updated/ },
+  "recovery-unknown": { path: "recovery", arrange: withoutOperator, expectedText: /^No operator has updated/ },
 };

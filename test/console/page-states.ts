@@ -1,12 +1,12 @@
 /** Every state of every page: the cluster setup, the user's actions, and the expected text. */
 import { type Page } from "playwright-core";
-import { beginChangeTask, encodeChangeTask } from "../../src/ui/core/change-steps.ts";
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
-import { playScreen } from "../fixtures/ui/fake-screen.ts";
-import { ANSWER_REFUSED, type ConsoleBrowser, type Look, type OpenPage } from "./console-browser.ts";
+import { createChangeTask, encodeChangeTask } from "../../src/ui/core/change-steps.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { serveFakeVnc } from "../fixtures/ui/fake-vnc.ts";
+import { FAILED_REQUEST_LOG, type ConsoleBrowser, type Appearance, type OpenPage } from "./console-browser.ts";
 import { liveStates } from "./live-states.ts";
-import { endSession, forgetSession, loseApiServer, loseConsoleServer, visitAsStranger } from "./played-troubles.ts";
-import { buildArrivals, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
+import { endSession, clearSession, loseApiServer, loseConsoleServer, visitSignedOut } from "./fake-outages.ts";
+import { buildRecoveredVms, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, buildSites, condition } from "./sample-installation.ts";
 import { serviceStates } from "./service-states.ts";
 import { viewStates } from "./view-states.ts";
@@ -15,9 +15,9 @@ import { outageStates } from "./outage-states.ts";
 export type PageState = {
   /** Relative to the cluster's URL. */
   readonly path: string;
-  readonly arrange?: (api: PlayedApiServer) => void;
-  readonly act?: (page: Page, api: PlayedApiServer) => Promise<unknown>;
-  readonly says: string | RegExp;
+  readonly arrange?: (api: FakeApiServer) => void;
+  readonly act?: (page: Page, api: FakeApiServer) => Promise<unknown>;
+  readonly expectedText: string | RegExp;
   /** The API server refuses something, which the browser logs on its console. */
   readonly isRefused?: true;
 };
@@ -31,32 +31,32 @@ export const fill = (page: Page, label: string, text: string): Promise<void> =>
   page.getByLabel(label, { exact: true }).fill(text);
 export const openMore = (page: Page): Promise<void> => page.getByText("More", { exact: true }).click();
 
-const withNothing = (api: PlayedApiServer): void => {
+const withNothing = (api: FakeApiServer): void => {
   api.clear();
 };
-const withoutRight =
+const withoutPermission =
   (plural: string) =>
-  (api: PlayedApiServer): void =>
+  (api: FakeApiServer): void =>
     void api.forbidden.add(plural);
-const withArrivals = (api: PlayedApiServer): void => {
-  api.put(...buildArrivals(now()));
+const withRecoveredVms = (api: FakeApiServer): void => {
+  api.put(...buildRecoveredVms(now()));
 };
 const withWeb =
   (status: Readonly<Record<string, unknown>>) =>
-  (api: PlayedApiServer): void => {
+  (api: FakeApiServer): void => {
     changeSample(api, "ProtectedVM", "web", { status });
   };
 
 /** Sets up a started change of web's memory. With `isEnded` its ProtectedVM is already deleted. */
 const withChange =
   ({ isEnded = true, isChanged = false }) =>
-  (api: PlayedApiServer): void => {
+  (api: FakeApiServer): void => {
     const web = findSample(api, "ProtectedVM", "web");
     changeSample(
       api,
       "VirtualMachine",
       "web",
-      encodeChangeTask({ ...beginChangeTask(web, { memory: "8Gi" }), isChanged }),
+      encodeChangeTask({ ...createChangeTask(web, { memory: "8Gi" }), isChanged }),
     );
     if (isEnded) {
       api.remove(web);
@@ -99,53 +99,53 @@ const pressingInMore =
 const switchOver = pressing("Switch over to node-c", "Switch over");
 
 const shellStates = {
-  "sign-in": { path: "machines", act: visitAsStranger, says: "Sign in at login.example.org" },
+  "sign-in": { path: "machines", act: visitSignedOut, expectedText: "Sign in at login.example.org" },
   "sign-in-refused": {
     path: "machines",
     act: async (page) => {
-      await visitAsStranger(page);
+      await visitSignedOut(page);
       await fill(page, "Token", "two words");
       await press(page, "Sign in");
     },
-    says: /a token without spaces/,
+    expectedText: /a token without spaces/,
     isRefused: true,
   },
-  "sign-in-laptop": { path: "machines", act: forgetSession, says: /^Open the address that/ },
-  "session-ended": { path: "machines/shop/web", act: endSession, says: "Sign in again", isRefused: true },
+  "sign-in-laptop": { path: "machines", act: clearSession, expectedText: /^Open the address that/ },
+  "session-ended": { path: "machines/shop/web", act: endSession, expectedText: "Sign in again", isRefused: true },
   "console-away": {
     path: "machines",
     act: loseConsoleServer,
-    says: /^The console server is not responding[.] This data/,
+    expectedText: /^The console server is not responding[.] This data/,
   },
-  "api-away": { path: "machines/shop/web", act: loseApiServer, says: /^The API server is not responding[.] This data/ },
-  keys: { path: "machines", act: pressing("Shortcuts"), says: "Leave the VNC or serial console" },
+  "api-away": { path: "machines/shop/web", act: loseApiServer, expectedText: /^The API server is not responding[.] This data/ },
+  keys: { path: "machines", act: pressing("Shortcuts"), expectedText: "Leave the VNC or serial console" },
 } satisfies Record<string, PageState>;
 
 const machineStates = {
-  machines: { path: "machines", says: "2 of 5 would stop if their node failed now." },
-  "machines-none": { path: "machines", arrange: withNothing, says: "No virtual machine is protected yet" },
+  machines: { path: "machines", expectedText: "2 of 5 would stop if their node failed now." },
+  "machines-none": { path: "machines", arrange: withNothing, expectedText: "No virtual machine is protected yet" },
   "machines-forbidden": {
     path: "machines",
-    arrange: withoutRight("protectedvms"),
-    says: /^You cannot see the ProtectedVMs/,
+    arrange: withoutPermission("protectedvms"),
+    expectedText: /^You cannot see the ProtectedVMs/,
   },
-  "machines-changing": { path: "machines", arrange: withChange({}), says: "Continue changing web" },
-  machine: { path: "machines/shop/web", says: "If either node fails now, web keeps running on the other one." },
-  "machine-menu": { path: "machines/shop/web", act: openMore, says: "Change to HighAvailability" },
+  "machines-changing": { path: "machines", arrange: withChange({}), expectedText: "Continue changing web" },
+  machine: { path: "machines/shop/web", expectedText: "If either node fails now, web keeps running on the other one." },
+  "machine-menu": { path: "machines/shop/web", act: openMore, expectedText: "Change to HighAvailability" },
   "machine-question": {
     path: "machines/shop/web",
     act: pressing("Switch over to node-c"),
-    says: "Open connections stay open.",
+    expectedText: "Open connections stay open.",
   },
   "machine-fail-over": {
     path: "machines/shop/web",
     act: pressingInMore("Fail over"),
-    says: "Kill the primary of web?",
+    expectedText: "Kill the primary of web?",
   },
   "machine-end-protection": {
     path: "machines/shop/web",
     act: pressingInMore("End protection"),
-    says: "End the protection of web?",
+    expectedText: "End the protection of web?",
   },
   "machine-no-right": {
     path: "machines/shop/web",
@@ -153,9 +153,9 @@ const machineStates = {
       api.allowsChanges = false;
     },
     act: (page) => page.getByRole("button", { name: "Switch over to node-c", disabled: true }).focus(),
-    says: "You have no permission to patch protectedvms in shop.",
+    expectedText: "You have no permission to patch protectedvms in shop.",
   },
-  "operation-waiting": { path: "machines/shop/web", act: switchOver, says: "Waiting for the operator." },
+  "operation-waiting": { path: "machines/shop/web", act: switchOver, expectedText: "Waiting for the operator." },
   "operation-refused": {
     path: "machines/shop/web",
     act: async (page, api) => {
@@ -163,7 +163,7 @@ const machineStates = {
       await page.getByText("Waiting for the operator.").waitFor();
       changeSample(api, "ProtectedVM", "web", { metadata: { annotations: { "twinrun.dev/switchover-to": "node-d" } } });
     },
-    says: "Another user requested node-d meanwhile.",
+    expectedText: "Another user requested node-d meanwhile.",
   },
   "operation-not-admitted": {
     path: "machines/shop/web",
@@ -171,59 +171,59 @@ const machineStates = {
       api.admit = ({ method }) => (method === "PATCH" ? "no changes during the stocktaking" : undefined);
     },
     act: switchOver,
-    says: "no changes during the stocktaking",
+    expectedText: "no changes during the stocktaking",
     isRefused: true,
   },
   "machine-conditions": {
     path: "machines/shop/web",
     act: (page) => page.getByText("All conditions").click(),
-    says: "True (Reachable)",
+    expectedText: "True (Reachable)",
   },
-  "machine-copying": { path: "machines/shop/orders-db", says: /Resyncing to node-c: 62 %, about 74s left/ },
+  "machine-copying": { path: "machines/shop/orders-db", expectedText: /Resyncing to node-c: 62 %, about 74s left/ },
   "machine-stalled": {
     path: "machines/bank/ledger",
-    says: "ledger runs on node-b alone. If that node fails, it stops.",
+    expectedText: "ledger runs on node-b alone. If that node fails, it stops.",
   },
-  "machine-off": { path: "machines/office/test-old", says: "The guest has shut itself down." },
+  "machine-off": { path: "machines/office/test-old", expectedText: "The guest has shut itself down." },
   "machine-paused": {
     path: "machines/shop/web",
     arrange: withWeb({ guestState: "Paused" }),
-    says: "the VM is paused",
+    expectedText: "the VM is paused",
   },
   "machine-verifying": {
     path: "machines/shop/web",
     arrange: withWeb({ verification: { percent: 43 } }),
-    says: "Being verified",
+    expectedText: "Being verified",
   },
-  "machine-test": { path: "machines/plant/mes-recovery-test", arrange: withArrivals, says: "Recovery test" },
-  "machine-missing": { path: "machines/shop/nothing", says: "There is no protected VM with this name." },
+  "machine-test": { path: "machines/plant/mes-recovery-test", arrange: withRecoveredVms, expectedText: "Recovery test" },
+  "machine-missing": { path: "machines/shop/nothing", expectedText: "There is no protected VM with this name." },
   screen: {
     path: "machines/shop/web/screen",
     arrange: (api) => {
-      api.onStream = () => (socket) => void playScreen(socket, 60);
+      api.onStream = () => (socket) => void serveFakeVnc(socket, 60);
     },
-    says: /^Connected[.]$/,
+    expectedText: /^Connected[.]$/,
   },
   "screen-taken": {
     path: "machines/shop/web/screen",
     arrange: (api) => {
       api.onStream = () => 409;
     },
-    says: "Take it over",
+    expectedText: "Take it over",
   },
   "screen-forbidden": {
     path: "machines/shop/web/screen",
     arrange: (api) => {
       api.onStream = () => 403;
     },
-    says: /efused with 403/,
+    expectedText: /efused with 403/,
   },
   "screen-reconnecting": {
     path: "machines/shop/web/screen",
     arrange: (api) => {
       api.onStream = () => 503;
     },
-    says: "Reconnecting.",
+    expectedText: "Reconnecting.",
   },
   serial: {
     path: "machines/shop/web/serial",
@@ -232,15 +232,15 @@ const machineStates = {
         socket.send(Buffer.from("Debian GNU/Linux 13 web ttyS0\r\n\r\nweb login: "));
       };
     },
-    says: "web login:",
+    expectedText: "web login:",
   },
-  yaml: { path: "machines/shop/web/yaml", says: "Its VirtualMachine" },
-  check: { path: "machines/bank/ledger/check", says: /disk\/orders of node-c is isolated/ },
+  yaml: { path: "machines/shop/web/yaml", expectedText: "Its VirtualMachine" },
+  check: { path: "machines/bank/ledger/check", expectedText: /disk\/orders of node-c is isolated/ },
 } satisfies Record<string, PageState>;
 
 const clusterStates = {
-  nodes: { path: "nodes", says: "replication-1 to node-c" },
-  "nodes-question": { path: "nodes", act: pressing("Start maintenance"), says: "It is recorded, with your name." },
+  nodes: { path: "nodes", expectedText: "replication-1 to node-c" },
+  "nodes-question": { path: "nodes", act: pressing("Start maintenance"), expectedText: "It is recorded, with your name." },
   "nodes-maintenance": {
     path: "nodes",
     arrange: (api) => {
@@ -262,10 +262,10 @@ const clusterStates = {
       const pair = { apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", metadata, spec: { sides } };
       api.put(pair);
     },
-    says: /node-c must not be switched off yet/,
+    expectedText: /node-c must not be switched off yet/,
   },
-  "nodes-forbidden": { path: "nodes", arrange: withoutRight("nodes"), says: /^You cannot see the Nodes/ },
-  sites: { path: "sites", says: "If either site is lost now, the protected VMs continue at the other one." },
+  "nodes-forbidden": { path: "nodes", arrange: withoutPermission("nodes"), expectedText: /^You cannot see the Nodes/ },
+  sites: { path: "sites", expectedText: "If either site is lost now, the protected VMs continue at the other one." },
   "sites-broken": {
     path: "sites",
     arrange: (api) => {
@@ -274,66 +274,66 @@ const clusterStates = {
         conditions: [condition("QuorumReachable", "False", since(), "Unreachable", "the quorum does not answer")],
       })(api);
     },
-    says: "does not reach the preferred quorum",
+    expectedText: "does not reach the preferred quorum",
   },
-  "sites-none": { path: "sites", arrange: withNothing, says: /^No sites are defined/ },
+  "sites-none": { path: "sites", arrange: withNothing, expectedText: /^No sites are defined/ },
   "sites-forbidden": {
     path: "sites",
-    arrange: withoutRight("splitsitepairs"),
-    says: /^You cannot see the SplitSitePairs/,
+    arrange: withoutPermission("splitsitepairs"),
+    expectedText: /^You cannot see the SplitSitePairs/,
   },
-  faults: { path: "faults", says: /need attention/ },
-  "faults-none": { path: "faults", arrange: withNothing, says: "Nothing has failed." },
-  incidents: { path: "incidents", says: "See why node-a is off, and switch it on again." },
-  "incidents-question": { path: "incidents", act: pressing("Acknowledge"), says: "Acknowledge node/node-a?" },
+  faults: { path: "faults", expectedText: /need attention/ },
+  "faults-none": { path: "faults", arrange: withNothing, expectedText: "Nothing has failed." },
+  incidents: { path: "incidents", expectedText: "See why node-a is off, and switch it on again." },
+  "incidents-question": { path: "incidents", act: pressing("Acknowledge"), expectedText: "Acknowledge node/node-a?" },
   "incidents-no-watchdog": {
     path: "incidents",
     arrange: withNothing,
-    says: /^There is no watchdog in namespace twinrun/,
+    expectedText: /^There is no watchdog in namespace twinrun/,
   },
-  activity: { path: "activity", says: /resumed from checkpoint/ },
+  activity: { path: "activity", expectedText: /resumed from checkpoint/ },
   "activity-none": {
     path: "activity",
     arrange: withNothing,
-    says: "Kubernetes keeps events for an hour, and there are none.",
+    expectedText: "Kubernetes keeps events for an hour, and there are none.",
   },
-  doctor: { path: "doctor", says: /the fallback tracker is softDirty/ },
-  "doctor-bundle": { path: "doctor", act: pressing("Support bundle"), says: /^Secrets are never read/ },
+  doctor: { path: "doctor", expectedText: /the fallback tracker is softDirty/ },
+  "doctor-bundle": { path: "doctor", act: pressing("Support bundle"), expectedText: /^Secrets are never read/ },
   "doctor-forbidden": {
     path: "doctor",
-    arrange: withoutRight("nodes"),
-    says: "retry as a user with permission to read it",
+    arrange: withoutPermission("nodes"),
+    expectedText: "retry as a user with permission to read it",
   },
   "doctor-failed": {
     path: "doctor",
     arrange: (api) => void api.unknown.add(""),
-    says: /^The cluster could not be checked/,
+    expectedText: /^The cluster could not be checked/,
     isRefused: true,
   },
 } satisfies Record<string, PageState>;
 
 const recoveryStates = {
-  recovery: { path: "recovery", arrange: withArrivals, says: "Points are late" },
-  "recovery-none": { path: "recovery", arrange: withNothing, says: /^No VM sends recovery points/ },
+  recovery: { path: "recovery", arrange: withRecoveredVms, expectedText: "Points are late" },
+  "recovery-none": { path: "recovery", arrange: withNothing, expectedText: /^No VM sends recovery points/ },
   "recovery-credentials": {
     path: "recovery",
     act: pressing("Credentials for a site", "Save"),
-    says: /name of the site must have only lower-case letters/,
+    expectedText: /name of the site must have only lower-case letters/,
   },
   "recovery-forbidden": {
     path: "recovery",
-    arrange: withoutRight("drpolicies"),
-    says: /^You cannot see the DRPolicies/,
+    arrange: withoutPermission("drpolicies"),
+    expectedText: /^You cannot see the DRPolicies/,
   },
-  points: { path: "machines/shop/web/points", says: "Test it at plant-hamburg" },
-  "points-late": { path: "machines/bank/ledger/points", says: /\(LinkTooSlow\), ongoing for/ },
-  "points-none": { path: "machines/office/mail/points", says: "Send points" },
-  "points-return": { path: "machines/plant/historian/points", arrange: withArrivals, says: "Failback to hamburg" },
-  recover: { path: "recover?guest=shop/till&verb=start", says: "The vault records it, with your name." },
+  points: { path: "machines/shop/web/points", expectedText: "Test it at plant-hamburg" },
+  "points-late": { path: "machines/bank/ledger/points", expectedText: /\(LinkTooSlow\), ongoing for/ },
+  "points-none": { path: "machines/office/mail/points", expectedText: "Send points" },
+  "points-return": { path: "machines/plant/historian/points", arrange: withRecoveredVms, expectedText: "Failback to hamburg" },
+  recover: { path: "recover?guest=shop/till&verb=start", expectedText: "The vault records it, with your name." },
   "recover-wrong": {
     path: "recover",
     act: pressing("Check"),
-    says: "Source VM must be NAMESPACE/NAME, such as shop/web.",
+    expectedText: "Source VM must be NAMESPACE/NAME, such as shop/web.",
   },
   "recover-question": {
     path: "recover?guest=shop/till&verb=move",
@@ -341,27 +341,27 @@ const recoveryStates = {
       await fill(page, "Reason", "new switches");
       await pressing("Check", "Move shop/till")(page);
     },
-    says: "Run shop/till here from now on?",
+    expectedText: "Run shop/till here from now on?",
   },
 } satisfies Record<string, PageState>;
 
 const formStates = {
-  protect: { path: "protect", act: (page) => chooseMachine(page, "shop/billing"), says: "When its node fails, it" },
+  protect: { path: "protect", act: (page) => chooseMachine(page, "shop/billing"), expectedText: "When its node fails, it" },
   "protect-none": {
     path: "protect",
     arrange: withNothing,
-    says: "There are no unprotected VMs.",
+    expectedText: "There are no unprotected VMs.",
   },
   "protect-impossible": {
     path: "protect",
     act: (page) => chooseMachine(page, "shop/render"),
-    says: /cannot follow to another host/,
+    expectedText: /cannot follow to another host/,
   },
   "protect-without-nodes": {
     path: "protect",
-    arrange: withoutRight("nodes"),
+    arrange: withoutPermission("nodes"),
     act: pressing("Check"),
-    says: /^Primary node must be a name/,
+    expectedText: /^Primary node must be a name/,
   },
   "protect-to-mend": {
     path: "protect",
@@ -372,24 +372,24 @@ const formStates = {
       await chooseMachine(page, "shop/billing");
       await press(page, "Check");
     },
-    says: "Create despite the failed check",
+    expectedText: "Create despite the failed check",
   },
-  create: { path: "create", act: fillNewMachine, says: "It is protected from its first boot." },
+  create: { path: "create", act: fillNewMachine, expectedText: "It is protected from its first boot." },
   "create-iso": {
     path: "create",
     act: (page) => page.getByLabel(/^An ISO/).check(),
-    says: "The second node fetches this CD, too.",
+    expectedText: "The second node fetches this CD, too.",
   },
   "create-template": {
     path: "create",
     act: (page) => page.getByLabel(/^A template/).check(),
-    says: /^A stopped, unprotected VM/,
+    expectedText: /^A stopped, unprotected VM/,
   },
-  "create-wrong": { path: "create", act: pressing("Check"), says: /^Image URL must begin with/ },
+  "create-wrong": { path: "create", act: pressing("Check"), expectedText: /^Image URL must begin with/ },
   "create-without-cdi": {
     path: "create",
     arrange: (api) => void api.unknown.add("datavolumes"),
-    says: /install CDI, or import a file/,
+    expectedText: /install CDI, or import a file/,
   },
   "create-checked": {
     path: "create",
@@ -397,7 +397,7 @@ const formStates = {
       await fillNewMachine(page);
       await press(page, "Check");
     },
-    says: "Create and protect wiki",
+    expectedText: "Create and protect wiki",
   },
   "create-refused": {
     path: "create",
@@ -409,35 +409,35 @@ const formStates = {
       await fillNewMachine(page);
       await press(page, "Check");
     },
-    says: /xceeded quota: small/,
+    expectedText: /xceeded quota: small/,
     isRefused: true,
   },
-  change: { path: "machines/shop/web/change", act: (page) => fill(page, "Memory", "8Gi"), says: "Size of disk orders" },
+  change: { path: "machines/shop/web/change", act: (page) => fill(page, "Memory", "8Gi"), expectedText: "Size of disk orders" },
   "change-wrong": {
     path: "machines/shop/web/change",
     act: async (page) => {
       await fill(page, "Size of disk orders", "1Gi");
       await press(page, "End protection");
     },
-    says: /a disk cannot shrink/,
+    expectedText: /a disk cannot shrink/,
   },
   "change-begun": {
     path: "machines/shop/web/change",
     arrange: withChange({ isEnded: false }),
-    says: "Discard this change",
+    expectedText: "Discard this change",
   },
-  "change-unprotected": { path: "machines/shop/web/change", arrange: withChange({}), says: "Leave it as it is" },
+  "change-unprotected": { path: "machines/shop/web/change", arrange: withChange({}), expectedText: "Leave it as it is" },
   "change-changed": {
     path: "machines/shop/web/change",
     arrange: withChange({ isChanged: true }),
-    says: "Restart and protect",
+    expectedText: "Restart and protect",
   },
   "change-imported": {
     path: "machines/office/archive/change",
     arrange: (api) => {
       api.put(buildImportedVm(now()));
     },
-    says: /its disks are fixed/,
+    expectedText: /its disks are fixed/,
   },
 } satisfies Record<string, PageState>;
 
@@ -455,12 +455,12 @@ export const pageStates = {
 export type StateName = keyof typeof pageStates;
 
 /** Opens the page in a fresh sample cluster, and resolves when it is in that state. */
-export async function openState(browser: ConsoleBrowser, name: StateName, look: Look = {}): Promise<OpenPage> {
-  const { path, arrange, act, says, isRefused }: PageState = pageStates[name];
-  browser.showSamples();
+export async function openState(browser: ConsoleBrowser, name: StateName, appearance: Appearance = {}): Promise<OpenPage> {
+  const { path, arrange, act, expectedText, isRefused }: PageState = pageStates[name];
+  browser.loadSamples();
   arrange?.(browser.api);
-  const opened = await browser.openPage(path, look, isRefused === true ? ANSWER_REFUSED : undefined);
+  const opened = await browser.openPage(path, appearance, isRefused === true ? FAILED_REQUEST_LOG : undefined);
   await act?.(opened.page, browser.api);
-  await opened.page.getByText(says).filter({ visible: true }).first().waitFor();
+  await opened.page.getByText(expectedText).filter({ visible: true }).first().waitFor();
   return opened;
 }

@@ -22,14 +22,14 @@ export function describePages(title: string, defineTests: (browser: () => Consol
     afterAll(() => browser.close());
     beforeEach(async () => {
       await browser.closePages();
-      browser.showSamples();
+      browser.loadSamples();
     });
     defineTests(() => browser);
   });
 }
 
 /** Checks the page in the light and dark themes, at phone width, and for keyboard access. */
-export async function expectRight(page: Page, said: readonly string[]): Promise<void> {
+export async function expectNoDefects(page: Page, errors: readonly string[]): Promise<void> {
   const light = await listDefects(page);
   // An open dialog would block the theme button.
   await page.evaluate("document.documentElement.classList.add('pf-v6-theme-dark')");
@@ -38,7 +38,7 @@ export async function expectRight(page: Page, said: readonly string[]): Promise<
   const narrow = await listDefects(page);
   // A terminal is entered through the button "Use the keyboard", see keys.test.ts.
   const unreachable = (await listUnreachable(page)).filter((each) => !each.includes("xterm-helper-textarea"));
-  expect({ light, dark, narrow, unreachable, said }).toEqual({
+  expect({ light, dark, narrow, unreachable, said: errors }).toEqual({
     light: [],
     dark: [],
     narrow: [],
@@ -51,8 +51,8 @@ export function testStates(browser: () => ConsoleBrowser, names: readonly StateN
   test.each(names)(
     "%s has no defects in light, dark and phone layouts, and is fully keyboard accessible",
     async (name) => {
-      const { page, said } = await openState(browser(), name);
-      await expectRight(page, said);
+      const { page, errors } = await openState(browser(), name);
+      await expectNoDefects(page, errors);
     },
   );
 }

@@ -5,21 +5,21 @@ import { type Locator, type Page } from "playwright-core";
 import { type WebSocket } from "ws";
 import { type CallRequest } from "../../src/ui/api/console-protocol.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
-import { playScreen, type PlayedScreen } from "../fixtures/ui/fake-screen.ts";
-import { awaitNoDialog, findOne, listDefects, waitUntil } from "./console-browser.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { serveFakeVnc, type FakeVncServer } from "../fixtures/ui/fake-vnc.ts";
+import { awaitNoDialog, waitForCondition, listDefects, waitUntil } from "./console-browser.ts";
 import { openState, press } from "./page-states.ts";
 import { describePages, see, testStates } from "./page-suite.ts";
-import { buildHarmfulCluster, buildManyVms, changeSample, findSample, HARMFUL, LONG_NAME } from "./sample-clusters.ts";
+import { buildXssCluster, buildManyVms, changeSample, findSample, XSS_PAYLOAD, LONG_NAME } from "./sample-clusters.ts";
 
 /**
  * Confirms the change of web's hardware while another client patches the VM just before each attempt. The fake API
  * server does not compare resource versions, so that is done here.
  */
-async function changeAgainst(page: Page, api: PlayedApiServer, patches: Json[]): Promise<void> {
+async function changeWithConflicts(page: Page, api: FakeApiServer, patches: Json[]): Promise<void> {
   await page.route("**/api/call", (route) => {
-    const asked = route.request().postDataJSON() as CallRequest;
-    const version = asked.verb === "patch" ? readText(asked.patch, "metadata", "resourceVersion") : undefined;
+    const requested = route.request().postDataJSON() as CallRequest;
+    const version = requested.verb === "patch" ? readText(requested.patch, "metadata", "resourceVersion") : undefined;
     if (version === undefined) {
       return route.continue();
     }
@@ -35,20 +35,20 @@ async function changeAgainst(page: Page, api: PlayedApiServer, patches: Json[]):
 }
 
 /** Lets patches reach the API server, and holds back their responses until the returned function is called. */
-async function holdPatchAnswers(page: Page): Promise<() => void> {
-  let answer = (): void => undefined;
-  const answering = new Promise<void>((resolve) => {
-    answer = resolve;
+async function holdPatchResponses(page: Page): Promise<() => void> {
+  let release = (): void => undefined;
+  const responding = new Promise<void>((resolve) => {
+    release = resolve;
   });
   await page.route("**/api/call", async (route) => {
     if ((route.request().postDataJSON() as CallRequest).verb !== "patch") {
       return route.continue();
     }
     const response = await route.fetch({ timeout: 0 });
-    await answering;
+    await responding;
     return route.fulfill({ response });
   });
-  return answer;
+  return release;
 }
 
 const findNodeD = (page: Page): Locator =>
@@ -72,7 +72,7 @@ describePages("the console's pages", (browser) => {
   ]);
 
   test("a switchover is confirmed first, sent like the CLI's, and tracked to completion", async () => {
-    const { page, said } = await browser().openPage("machines/shop/web");
+    const { page, errors: said } = await browser().openPage("machines/shop/web");
     await page.getByRole("button", { name: "Switch over to node-c" }).click();
     const dialog = page.getByRole("dialog", { name: "Switch web over to node-c?" });
     await dialog.getByText("Open connections stay open.").waitFor();
@@ -142,7 +142,7 @@ describePages("the console's pages", (browser) => {
     const { api } = browser();
     const { page } = await openState(browser(), "change-unprotected");
     const renamed = { spec: { template: { spec: { hostname: "www" } } } };
-    await changeAgainst(page, api, [{ status: { ready: true } }, renamed]);
+    await changeWithConflicts(page, api, [{ status: { ready: true } }, renamed]);
     await see(page, "Restart and protect");
     expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("8Gi"));
     expect(findSample(api, "VirtualMachine", "web")).toMatchObject(renamed);
@@ -151,7 +151,7 @@ describePages("the console's pages", (browser) => {
   test("a hardware change is not applied if it differs from the one that the user confirmed", async () => {
     const { api } = browser();
     const { page } = await openState(browser(), "change-unprotected");
-    await changeAgainst(page, api, [withMemory("16Gi")]);
+    await changeWithConflicts(page, api, [withMemory("16Gi")]);
     await see(page, "Someone else has changed web in the meantime.");
     await see(page, "Memory: 8Gi instead of 16Gi.");
     expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("16Gi"));
@@ -177,22 +177,22 @@ describePages("the console's pages", (browser) => {
       await page.evaluate(
         `history.replaceState(null, "", "?namespace=${namespace}"); dispatchEvent(new Event("popstate"))`,
       );
-      await findOne(() => api.requests.some(({ path }) => path.includes(`/namespaces/${namespace}/protectedvms`)));
+      await waitForCondition(() => api.requests.some(({ path }) => path.includes(`/namespaces/${namespace}/protectedvms`)));
     }
     await see(page, "1 of 2 would stop if their node failed now.");
   });
 
   test("names and messages are rendered as text, whatever they contain", async () => {
     browser().api.clear();
-    browser().api.put(...buildHarmfulCluster({ nowMs: Date.now() }));
+    browser().api.put(...buildXssCluster({ nowMs: Date.now() }));
     const { page } = await browser().openPage("activity");
-    await see(page, HARMFUL);
+    await see(page, XSS_PAYLOAD);
     expect(await page.title()).toBe("Activity - Twinrun");
     expect(await page.locator("main img").count()).toBe(0);
     await page.getByRole("link", { name: "Services", exact: true }).click();
-    await page.locator(".tw-map").getByText(HARMFUL).waitFor();
+    await page.locator(".tw-map").getByText(XSS_PAYLOAD).waitFor();
     await page.locator(".tw-map").getByRole("link", { name: LONG_NAME }).click();
-    await page.locator(".tw-shares").getByText(HARMFUL).first().waitFor();
+    await page.locator(".tw-shares").getByText(XSS_PAYLOAD).first().waitFor();
     expect(await page.locator("main img").count()).toBe(0);
   });
 
@@ -201,7 +201,7 @@ describePages("the console's pages", (browser) => {
     const node = findNodeD(page);
     const dialog = page.getByRole("dialog");
     const readDialog = (): Promise<string[]> => dialog.locator("h2, [type=submit], [role=alert]").allInnerTexts();
-    const answer = await holdPatchAnswers(page);
+    const release = await holdPatchResponses(page);
     await node.getByRole("button", { name: "Start maintenance" }).click();
     await page.getByLabel("Reason").fill("new fans");
     await page.keyboard.press("Enter");
@@ -210,7 +210,7 @@ describePages("the console's pages", (browser) => {
     await see(page, /by anna: new fans/);
     expect(await readDialog()).toEqual(["Start the maintenance of node-d?", "Start maintenance"]);
     expect(await page.getByLabel("Reason").inputValue()).toBe("new fans");
-    answer();
+    release();
     await awaitNoDialog(page);
     await node.getByRole("button", { name: "End maintenance" }).click();
     await dialog.getByRole("button", { name: "End maintenance" }).click();
@@ -237,7 +237,7 @@ describePages("the console's pages", (browser) => {
 
   test("the map leads from a slow service to its cause, whose remedy is a switchover, and follows the recovery", async () => {
     const { api } = browser();
-    const { page, said } = await openState(browser(), "services");
+    const { page, errors: said } = await openState(browser(), "services");
     const map = page.getByRole("group", { name: /^shop: 4 services/ });
     const latencies = await map.locator(".tw-map__label").allInnerTexts();
     expect(latencies.toSorted()).toEqual(["0.8 ms", "12.6 ms", "281 ms", "281 ms"]);
@@ -276,14 +276,14 @@ describePages("the console's pages", (browser) => {
   });
 
   test("the VNC console is displayed, accepts keys, and reconnects after a failover", async () => {
-    const screens: PlayedScreen[] = [];
+    const screens: FakeVncServer[] = [];
     const sockets: WebSocket[] = [];
     browser().api.onStream = (kind) => (socket) => {
       expect(kind).toBe("screen");
       sockets.push(socket);
-      screens.push(playScreen(socket, 100 + 50 * screens.length));
+      screens.push(serveFakeVnc(socket, 100 + 50 * screens.length));
     };
-    const { page, said } = await browser().openPage("machines/shop/web/screen");
+    const { page, errors: said } = await browser().openPage("machines/shop/web/screen");
     const showsGrey = (grey: number): Promise<void> =>
       waitUntil(
         page,
@@ -293,7 +293,7 @@ describePages("the console's pages", (browser) => {
     expect(await listDefects(page)).toEqual([]);
     await page.getByLabel("Text to type").fill("aB");
     await page.getByRole("button", { name: "Type it" }).click();
-    await findOne(() => screens[0]?.keys.includes(0x42));
+    await waitForCondition(() => screens[0]?.keys.includes(0x42));
     expect(screens[0]?.keys).toEqual([0x61, 0xffe1, 0x42]);
     sockets[0]?.close(4_001, "the guest runs on node-c now: connect again");
     await showsGrey(150);
@@ -315,12 +315,12 @@ describePages("the console's pages", (browser) => {
             socket.send(Buffer.from("\u001b[38;2;255;140;0mweb login: \u001b[0m"));
             socket.on("message", (data: Buffer) => void typed.push(data.toString()));
           };
-    const { page, said } = await browser().openPage("machines/shop/web/serial");
+    const { page, errors: said } = await browser().openPage("machines/shop/web/serial");
     await page.getByRole("button", { name: "Take it over" }).click();
     await page.locator(".xterm-rows").getByText("web login:").waitFor();
     await page.locator(".tw-screen").click();
     await page.keyboard.type("root");
-    await findOne(() => typed.join("") === "root");
+    await waitForCondition(() => typed.join("") === "root");
     expect([...said, ...(await listDefects(page))]).toEqual([]);
   });
 

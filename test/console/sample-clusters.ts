@@ -2,17 +2,17 @@
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
-import { type PlayedApiServer, type PlayedObject } from "../fixtures/cluster/fake-api-server.ts";
-import { ago, alter, buildInstallation, condition, type Moment } from "./sample-installation.ts";
+import { type FakeApiServer, type FakeObject } from "../fixtures/cluster/fake-api-server.ts";
+import { ago, withPatch, buildInstallation, condition, type Moment } from "./sample-installation.ts";
 
-type Wish = {
+type VmOptions = {
   readonly name: string;
   readonly namespace: string;
   readonly status: Json;
   readonly mode?: string;
 };
 
-const buildVm = ({ name, namespace, status, mode = "FaultTolerant" }: Wish): PlayedObject =>
+const buildVm = ({ name, namespace, status, mode = "FaultTolerant" }: VmOptions): FakeObject =>
   ({
     apiVersion: "twinrun.dev/v1alpha1",
     kind: "ProtectedVM",
@@ -25,7 +25,7 @@ const buildVm = ({ name, namespace, status, mode = "FaultTolerant" }: Wish): Pla
       storage: { first: {}, second: {} },
     },
     status,
-  }) as PlayedObject;
+  }) as FakeObject;
 
 const side = (node: string): Json => ({ node, vmi: { namespace: "twinrun-guests", name: `web-${node}` } });
 
@@ -140,7 +140,7 @@ const buildOff = ({ nowMs }: Moment): Json => ({
   conditions: [condition("Ready", "False", ago(nowMs, 190), "NotRunning", "the guest has shut itself down")],
 });
 
-const describeMachine = (name: string, disks: readonly string[]): Json => ({
+const buildMachineSpec = (name: string, disks: readonly string[]): Json => ({
   template: {
     spec: {
       domain: {
@@ -158,14 +158,14 @@ const describeMachine = (name: string, disks: readonly string[]): Json => ({
 });
 
 /** A VirtualMachine, and the claims of its disks. */
-function buildMachine(key: string, disks: readonly string[], devices: Json = {}): readonly PlayedObject[] {
+function buildMachine(key: string, disks: readonly string[], devices: Json = {}): readonly FakeObject[] {
   const [namespace = "", name = ""] = key.split("/");
   const metadata = { name, namespace, uid: `vm-${name}` };
   const machine = {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachine",
     metadata,
-    spec: describeMachine(name, disks),
+    spec: buildMachineSpec(name, disks),
   };
   const claims = disks.map((disk, index) => ({
     apiVersion: "v1",
@@ -173,11 +173,11 @@ function buildMachine(key: string, disks: readonly string[], devices: Json = {})
     metadata: { name: `${name}-${disk}`, namespace },
     spec: { storageClassName: "local", resources: { requests: { storage: index === 0 ? "20Gi" : "100Gi" } } },
   }));
-  return [alter(machine, { spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } } }), ...claims];
+  return [withPatch(machine, { spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } } }), ...claims];
 }
 
 /** Adds a DRPolicy to the VM, and recovery points of which the latest is `minutes` old. */
-function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): PlayedObject {
+function addPoints(vm: FakeObject, { nowMs }: Moment, minutes: number): FakeObject {
   const isFresh = minutes < 1;
   const test = { at: ago(nowMs, 55), passed: true, message: "the guest agent answered" };
   const points = [0, 1, 2, 60, 120].map((older) => ({
@@ -187,7 +187,7 @@ function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): Played
     bytes: (3 + older) * 1_400_000,
     ...(older === 60 ? { test } : {}),
   }));
-  const lapse = isFresh
+  const violation = isFresh
     ? { from: ago(nowMs, 3_000), until: ago(nowMs, 2_996), reason: "VaultUnreachable" }
     : { from: ago(nowMs, minutes - 1), reason: "LinkTooSlow" };
   const fresh = isFresh
@@ -195,12 +195,12 @@ function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): Played
     : condition(
         "RecoveryPointFresh",
         "False",
-        lapse.from,
+        violation.from,
         "LinkTooSlow",
         "the VM writes faster than the WAN link can replicate",
       );
-  const { conditions } = (vm as PlayedObject & { readonly status: { readonly conditions: readonly Json[] } }).status;
-  return alter(vm, {
+  const { conditions } = (vm as FakeObject & { readonly status: { readonly conditions: readonly Json[] } }).status;
+  return withPatch(vm, {
     spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
     status: {
       conditions: [...conditions, fresh],
@@ -212,17 +212,17 @@ function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): Played
         backlogBytes: minutes * 9e7,
         points,
         countedSince: ago(nowMs, 20_000),
-        lapses: [lapse],
+        lapses: [violation],
       },
     },
   });
 }
 
 /** VMs recovered from this site's vault: a passed test, a takeover in progress, and a completed one. */
-export function buildArrivals({ nowMs }: Moment): readonly PlayedObject[] {
-  const build = (name: string, use: string, status: Json, recovery: Json): PlayedObject => {
+export function buildRecoveredVms({ nowMs }: Moment): readonly FakeObject[] {
+  const build = (name: string, use: string, status: Json, recovery: Json): FakeObject => {
     const guest = `plant/${name.replace("-recovery-test", "")}`;
-    return alter(buildVm({ name, namespace: "plant", status }), {
+    return withPatch(buildVm({ name, namespace: "plant", status }), {
       spec: { virtualMachineRef: null, recoverFrom: { guest, use, reason: "flood" } },
       status: { recovery: { use, guest, site: "hamburg", point: 812, at: ago(nowMs, 95), disks: [], ...recovery } },
     });
@@ -241,26 +241,26 @@ export function buildArrivals({ nowMs }: Moment): readonly PlayedObject[] {
 }
 
 /** The ordinary VMI of a VirtualMachine of the sample cluster. */
-export function buildRunningInstance(key: string, nodeName: string): PlayedObject {
+export function buildRunningInstance(key: string, nodeName: string): FakeObject {
   const [namespace = "", name = ""] = key.split("/");
   const metadata = { name, namespace, uid: `vmi-${name}` };
-  const spec = readObject(describeMachine(name, ["system"]), "template", "spec");
-  return alter(
+  const spec = readObject(buildMachineSpec(name, ["system"]), "template", "spec");
+  return withPatch(
     { apiVersion: "kubevirt.io/v1", kind: "VirtualMachineInstance", metadata },
     { spec, status: { phase: "Running", nodeName } },
   );
 }
 
 /** A ProtectedVM for billing, which is unprotected in the sample cluster. */
-export const buildLiveVm = (status: Json): PlayedObject => buildVm({ name: "billing", namespace: "shop", status });
+export const buildLiveVm = (status: Json): FakeObject => buildVm({ name: "billing", namespace: "shop", status });
 
 /** A shut-down VM that is defined by its ProtectedVM's template. */
-export const buildImportedVm = (moment: Moment): PlayedObject =>
-  alter(buildVm({ name: "archive", namespace: "office", status: buildOff(moment) }), {
-    spec: { virtualMachineRef: null, virtualMachineTemplate: { spec: describeMachine("archive", ["disk"]) } },
+export const buildImportedVm = (moment: Moment): FakeObject =>
+  withPatch(buildVm({ name: "archive", namespace: "office", status: buildOff(moment) }), {
+    spec: { virtualMachineRef: null, virtualMachineTemplate: { spec: buildMachineSpec("archive", ["disk"]) } },
   });
 
-const buildEvent = ({ nowMs }: Moment, type: string, reason: string, note: string): PlayedObject =>
+const buildEvent = ({ nowMs }: Moment, type: string, reason: string, note: string): FakeObject =>
   ({
     apiVersion: "events.k8s.io/v1",
     kind: "Event",
@@ -270,10 +270,10 @@ const buildEvent = ({ nowMs }: Moment, type: string, reason: string, note: strin
     reason,
     note,
     regarding: { kind: "ProtectedVM", namespace: "shop", name: "web" },
-  }) as PlayedObject;
+  }) as FakeObject;
 
 /** The GuestPair of web with the reports of both agents, and one event each for it and for the standby's VMI. */
-export function buildPairOfWeb(moment: Moment): readonly PlayedObject[] {
+export function buildPairOfWeb(moment: Moment): readonly FakeObject[] {
   const report = (node: string, role: string): Json => ({
     node,
     role,
@@ -288,10 +288,10 @@ export function buildPairOfWeb(moment: Moment): readonly PlayedObject[] {
   });
   const metadata = { name: "web-0a1b2c3d", namespace: "twinrun" };
   const sides = [report("node-b", "primary"), report("node-c", "standby")];
-  const eventOf = (kind: string, { name, namespace }: typeof metadata, note: string): PlayedObject =>
-    alter(buildEvent(moment, "Normal", kind, note), { metadata: { namespace }, regarding: { kind, name, namespace } });
+  const eventOf = (kind: string, { name, namespace }: typeof metadata, note: string): FakeObject =>
+    withPatch(buildEvent(moment, "Normal", kind, note), { metadata: { namespace }, regarding: { kind, name, namespace } });
   return [
-    alter(
+    withPatch(
       { apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", metadata },
       { spec: { sides: [{ node: "node-b" }, { node: "node-c" }] }, status: { sides } },
     ),
@@ -301,10 +301,10 @@ export function buildPairOfWeb(moment: Moment): readonly PlayedObject[] {
 }
 
 /** A string that runs a script unless it is rendered as text. */
-export const HARMFUL = `<img src=x onerror="document.title='harmed'"><script>document.title='harmed'</script>\u202Etxt`;
+export const XSS_PAYLOAD = `<img src=x onerror="document.title='harmed'"><script>document.title='harmed'</script>\u202Etxt`;
 
 /** A cluster with a VM in each state. */
-export const buildSampleCluster = (moment: Moment): readonly PlayedObject[] => [
+export const buildSampleCluster = (moment: Moment): readonly FakeObject[] => [
   addPoints(buildVm({ name: "ledger", namespace: "bank", status: buildStalled(moment) }), moment, 7),
   buildVm({ name: "orders-db", namespace: "shop", status: buildCopying(moment) }),
   addPoints(buildVm({ name: "web", namespace: "shop", status: buildProtected(moment) }), moment, 0.4),
@@ -321,12 +321,12 @@ export const buildSampleCluster = (moment: Moment): readonly PlayedObject[] => [
 ];
 
 /** Protected VMs with probes. All except cache replace VMs of the sample cluster. */
-export const buildMonitoredVms = (moment: Moment): readonly PlayedObject[] =>
+export const buildMonitoredVms = (moment: Moment): readonly FakeObject[] =>
   Object.entries(buildMonitoredShop(moment.nowMs)).map(([name, parts]) =>
-    alter(buildVm({ name, namespace: name === "mail" ? "office" : "shop", status: buildProtected(moment) }), parts),
+    withPatch(buildVm({ name, namespace: name === "mail" ? "office" : "shop", status: buildProtected(moment) }), parts),
   );
 
-export const buildManyVms = (count: number, moment: Moment): readonly PlayedObject[] => {
+export const buildManyVms = (count: number, moment: Moment): readonly FakeObject[] => {
   const status = buildProtected(moment);
   return Array.from({ length: count }, (_none, index) => buildVm({ name: `vm-${index}`, namespace: "load", status }));
 };
@@ -334,21 +334,21 @@ export const buildManyVms = (count: number, moment: Moment): readonly PlayedObje
 /** The longest valid object name. */
 export const LONG_NAME = "w".repeat(253);
 
-/** The sample cluster with web called {@link LONG_NAME}, and {@link HARMFUL} in every message and in the names of other things. */
-export function buildHarmfulCluster(moment: Moment): readonly PlayedObject[] {
+/** The sample cluster with web called {@link LONG_NAME}, and {@link XSS_PAYLOAD} in every message and in the names of other things. */
+export function buildXssCluster(moment: Moment): readonly FakeObject[] {
   const { web, "orders-db": database } = buildMonitoredShop(moment.nowMs);
   const slowWeb = {
     ...web,
     status: { monitoring: { ...web.status.monitoring, slowdown: database.status.monitoring.slowdown } },
   };
   const samples = buildSampleCluster(moment).map((each) =>
-    each.kind === "ProtectedVM" && each.metadata.name === "web" ? alter(each, slowWeb) : each,
+    each.kind === "ProtectedVM" && each.metadata.name === "web" ? withPatch(each, slowWeb) : each,
   );
-  const objects = JSON.stringify([...samples, ...buildArrivals(moment)], (field, value: unknown) => {
+  const objects = JSON.stringify([...samples, ...buildRecoveredVms(moment)], (field, value: unknown) => {
     if (typeof value !== "string" || field === "kind") {
       return value;
     }
-    const isTold = ["message", "note", "remedy", "says", "subject", "command"].includes(field);
+    const isMessage = ["message", "note", "remedy", "says", "subject", "command"].includes(field);
     const isNamed = [
       "node-b",
       "campus",
@@ -359,19 +359,19 @@ export function buildHarmfulCluster(moment: Moment): readonly PlayedObject[] {
       "hamburg",
       "payments",
     ].includes(value);
-    return value === "web" ? LONG_NAME : isTold || isNamed ? `${value} ${HARMFUL}` : value;
+    return value === "web" ? LONG_NAME : isMessage || isNamed ? `${value} ${XSS_PAYLOAD}` : value;
   });
-  return JSON.parse(objects) as readonly PlayedObject[];
+  return JSON.parse(objects) as readonly FakeObject[];
 }
 
 /** The object as the API server has it now. Names of the samples are unique within their kind. */
-export const findSample = (api: PlayedApiServer, kind: string, name: string): PlayedObject =>
+export const findSample = (api: FakeApiServer, kind: string, name: string): FakeObject =>
   present(
     api.objects.find((each) => each.kind === kind && each.metadata.name === name),
     `${kind} ${name}`,
   );
 
 /** Changes an object by a merge patch, as the operator or somebody else would. */
-export function changeSample(api: PlayedApiServer, kind: string, name: string, patch: Json): void {
-  api.put(alter(findSample(api, kind, name), patch));
+export function changeSample(api: FakeApiServer, kind: string, name: string, patch: Json): void {
+  api.put(withPatch(findSample(api, kind, name), patch));
 }

@@ -8,19 +8,19 @@ import {
   buildNode,
   buildObject,
   buildPod,
-  calmKubeVirt,
-  calmWorkloads,
+  healthyKubeVirt,
+  healthyWorkloads,
   oldKernelReport,
 } from "../fixtures/ui/doctor-facts.ts";
-import { type PlayedObject } from "../fixtures/cluster/fake-api-server.ts";
+import { type FakeObject } from "../fixtures/cluster/fake-api-server.ts";
 
 export type Moment = { readonly nowMs: number };
 
 export const ago = (nowMs: number, minutes: number): string =>
   new Date(nowMs - minutes * 60_000).toISOString().replace(/[.]\d+Z/, "Z");
 
-type Words = readonly [type: string, status: string, since: string, reason: string, message: string];
-export const condition = (...[type, status, since, reason, message]: Words): Json => ({
+type ConditionArgs = readonly [type: string, status: string, since: string, reason: string, message: string];
+export const condition = (...[type, status, since, reason, message]: ConditionArgs): Json => ({
   type,
   status,
   reason,
@@ -29,14 +29,14 @@ export const condition = (...[type, status, since, reason, message]: Words): Jso
 });
 
 /** The object after a merge patch. */
-export const alter = (object: object, patch: Json): PlayedObject =>
-  mergeJson(object as Json, patch) as unknown as PlayedObject;
+export const withPatch = (object: object, patch: Json): FakeObject =>
+  mergeJson(object as Json, patch) as unknown as FakeObject;
 
 const NODES = ["node-a", "node-b", "node-c", "node-d"];
 
-const buildNodes = (): readonly PlayedObject[] =>
+const buildNodes = (): readonly FakeObject[] =>
   NODES.map((name, index) =>
-    alter(buildNode(name, { ready: index === 0 ? "Unknown" : "True" }), {
+    withPatch(buildNode(name, { ready: index === 0 ? "Unknown" : "True" }), {
       metadata: {
         uid: name,
         labels: { rack: "1", "host-model-cpu.node.kubevirt.io/EPYC-Milan": "true" },
@@ -58,35 +58,35 @@ const buildNodes = (): readonly PlayedObject[] =>
     }),
   );
 
-function buildParts(): readonly PlayedObject[] {
+function buildComponents(): readonly FakeObject[] {
   const running = { status: { phase: "Running" } };
   const pods = [
     ...NODES.map((node, index) => buildPod("agent", node, "True", index === 3 ? oldKernelReport : {})),
     buildPod("quorum", "node-d"),
-    alter(buildPod("watchdog", "node-d"), running),
+    withPatch(buildPod("watchdog", "node-d"), running),
   ];
   return [
-    ...[...calmWorkloads, ...pods].map((each) =>
-      alter(each, { metadata: { labels: { "app.kubernetes.io/name": "twinrun" } } }),
+    ...[...healthyWorkloads, ...pods].map((each) =>
+      withPatch(each, { metadata: { labels: { "app.kubernetes.io/name": "twinrun" } } }),
     ),
-    calmKubeVirt,
+    healthyKubeVirt,
     ...customResources.map(({ plural }) => buildObject("CustomResourceDefinition", `${plural}.twinrun.dev`)),
     buildObject("StorageClass", "local", { "storageclass.kubernetes.io/is-default-class": "true" }),
     ...["shop", "bank", "office"].map((namespace) =>
-      alter(buildObject("NetworkAttachmentDefinition", "lan"), {
+      withPatch(buildObject("NetworkAttachmentDefinition", "lan"), {
         metadata: { namespace },
         spec: { config: '{ "type": "bridge" }' },
       }),
     ),
-    alter(buildObject("NetworkAttachmentDefinition", "backup"), {
+    withPatch(buildObject("NetworkAttachmentDefinition", "backup"), {
       metadata: { namespace: "shop" },
       spec: { config: '{ "type": "bridge" }' },
     }),
   ];
 }
 
-const buildResource = (kind: string, name: string, rest: Json): PlayedObject =>
-  alter({ apiVersion: "twinrun.dev/v1alpha1", kind, metadata: { name, uid: name } }, rest);
+const buildResource = (kind: string, name: string, rest: Json): FakeObject =>
+  withPatch({ apiVersion: "twinrun.dev/v1alpha1", kind, metadata: { name, uid: name } }, rest);
 
 const quorums = (isReached: boolean): readonly Json[] => [
   { seat: "preferred", reachable: isReached, latencyMs: 3.4, guestsCount: 2 },
@@ -94,7 +94,7 @@ const quorums = (isReached: boolean): readonly Json[] => [
 ];
 
 /** With `isBroken` one site reaches neither the quorum nor, over one link, the other site. */
-export function buildSites({ nowMs }: Moment, name: string, isBroken: boolean): PlayedObject {
+export function buildSites({ nowMs }: Moment, name: string, isBroken: boolean): FakeObject {
   const since = ago(nowMs, 12);
   const unreached =
     "unreachable: the preferred quorum from hall-south; healthy pairs keep running, but cannot fail over; fix the network path or the quorum server";
@@ -125,7 +125,7 @@ export function buildSites({ nowMs }: Moment, name: string, isBroken: boolean): 
   });
 }
 
-const buildPolicy = ({ nowMs }: Moment): PlayedObject =>
+const buildPolicy = ({ nowMs }: Moment): FakeObject =>
   buildResource("DRPolicy", "far-away", {
     spec: {
       target: { endpoint: "vault.example.org:7443", credentialsSecretRef: { name: "far-away" } },
@@ -150,15 +150,15 @@ const buildPolicy = ({ nowMs }: Moment): PlayedObject =>
     },
   });
 
-export const buildInstallation = (moment: Moment): readonly PlayedObject[] => [
+export const buildInstallation = (moment: Moment): readonly FakeObject[] => [
   ...buildNodes(),
-  ...buildParts(),
+  ...buildComponents(),
   buildSites(moment, "campus", false),
   buildPolicy(moment),
 ];
 
 /** Responds to an exec in the watchdog's pod as the watchdog would. */
-export function playWatchdog(socket: WebSocket, words: readonly string[], { nowMs }: Moment, more = ""): void {
+export function fakeWatchdog(socket: WebSocket, args: readonly string[], { nowMs }: Moment, more = ""): void {
   const lost = {
     incident: "node/node-a",
     code: "NodeLost",
@@ -169,18 +169,18 @@ export function playWatchdog(socket: WebSocket, words: readonly string[], { nowM
     done: "Its VMs failed over to node-b.",
     remedy: "See why node-a is off, and switch it on again.",
   };
-  const mended = {
+  const resolved = {
     ...lost,
     incident: "node/node-c",
     severity: "warning",
     endedAt: ago(nowMs, 180),
     failed: "A link of node-c was down.",
   };
-  const report = { writtenAt: ago(nowMs, 0), open: [lost], over: [mended], sources: [] };
-  const says = words.includes("incidents")
+  const report = { writtenAt: ago(nowMs, 0), open: [lost], over: [resolved], sources: [] };
+  const output = args.includes("incidents")
     ? JSON.stringify(report)
-    : `alertmanager accepted it: ${words.slice(2, 4).join(" ")}`;
-  socket.send(Buffer.from(`\u0001${says}\n`));
+    : `alertmanager accepted it: ${args.slice(2, 4).join(" ")}`;
+  socket.send(Buffer.from(`\u0001${output}\n`));
   socket.send(Buffer.from(`\u0003${JSON.stringify({ status: "Success" })}`));
   socket.close();
 }

@@ -1,51 +1,51 @@
 /** States of the pages about services: the map, and the probes, slowdown and advice of a VM. */
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildMonitoredVms, changeSample } from "./sample-clusters.ts";
 
-const withProbes = (api: PlayedApiServer): void => {
+const withProbes = (api: FakeApiServer): void => {
   api.put(...buildMonitoredVms({ nowMs: Date.now() }));
 };
 
 export const serviceStates = {
-  services: { path: "services", arrange: withProbes, says: "1 failing, 2 slow, 1 in time." },
+  services: { path: "services", arrange: withProbes, expectedText: "1 failing, 2 slow, 1 in time." },
   "services-list": {
     path: "services",
     arrange: withProbes,
     act: (page) => page.getByText("The map as a list").click(),
-    says: "This closes a cycle.",
+    expectedText: "This closes a cycle.",
   },
-  "services-none": { path: "services", says: "No VM has probes." },
+  "services-none": { path: "services", expectedText: "No VM has probes." },
   "services-forbidden": {
     path: "services",
     arrange: (api) => void api.forbidden.add("protectedvms"),
-    says: /^You cannot see the ProtectedVMs/,
+    expectedText: /^You cannot see the ProtectedVMs/,
   },
   "machine-slow": {
     path: "machines/shop/orders-db",
     arrange: withProbes,
-    says: "Where the extra 260 ms of probe db go",
+    expectedText: "Where the extra 260 ms of probe db go",
   },
-  "machine-slow-dependency": { path: "machines/shop/web", arrange: withProbes, says: "Go to orders-db" },
+  "machine-slow-dependency": { path: "machines/shop/web", arrange: withProbes, expectedText: "Go to orders-db" },
   "machine-slow-before": {
     path: "machines/shop/cache",
     arrange: withProbes,
     act: (page) => page.getByText(/^The last slowdown ended/).click(),
-    says: "check the application",
+    expectedText: "check the application",
   },
-  "machine-failing": { path: "machines/office/mail", arrange: withProbes, says: "Probe smtp fails" },
+  "machine-failing": { path: "machines/office/mail", arrange: withProbes, expectedText: "Probe smtp fails" },
   "machine-stale": {
     path: "machines/shop/orders-db",
     arrange: (api) => {
       withProbes(api);
       changeSample(api, "ProtectedVM", "orders-db", buildMonitoredShop(Date.now() - 3_600_000)["orders-db"]);
     },
-    says: "last known state: slow.",
+    expectedText: "last known state: slow.",
   },
   "machine-no-probes": {
     path: "machines/shop/web",
     act: (page) => page.getByText("Services: no probes").click(),
-    says: /^Add a probe to the ProtectedVM/,
+    expectedText: /^Add a probe to the ProtectedVM/,
   },
 } satisfies Record<string, PageState>;

@@ -16,14 +16,14 @@ import { readPageFiles } from "../../src/ui/console/page-files.ts";
 import { TokenAuthenticator } from "../../src/ui/console/token-authenticator.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Log } from "../../src/platform/telemetry/log.ts";
-import { awaitEnd, ConsoleVisit } from "../fixtures/ui/console-visit.ts";
+import { awaitEnd, ConsoleClient } from "../fixtures/ui/console-client.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { ID_TOKEN_SECONDS, LoopbackProvider, providerClient } from "../fixtures/ui/loopback-provider.ts";
 import { type ProviderQuirks, providerQuirks } from "../fixtures/ui/provider-quirks.ts";
-import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
-import { buildShownVm } from "../fixtures/ui/vm-views.ts";
+import { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { buildVmView } from "../fixtures/ui/vm-views.ts";
 import { launchTrusting } from "../fixtures/ui/trusting-chromium.ts";
-import { type Certificate, LabAuthority } from "../lab/kubernetes/certificates.ts";
+import { type Certificate, LabCa } from "../lab/kubernetes/certificates.ts";
 import { findChromium, listDefects, listUnreachable } from "./console-browser.ts";
 
 const MINUTE_MS = 60_000;
@@ -36,7 +36,7 @@ const log: Log = { debug: note, info: note, warn: note, error: note, child: () =
 
 let certificate: Certificate;
 let ca: Buffer;
-let api: PlayedApiServer;
+let api: FakeApiServer;
 let provider: LoopbackProvider;
 let replica: ConsoleServer;
 let other: ConsoleServer;
@@ -46,12 +46,12 @@ const redirecting = createServer((_request, response) => {
   response.writeHead(307, { location: addressOf(canary) }).end();
 });
 const canary = createServer((request, response) => {
-  canaryHeard.push(request.url);
+  canaryRequests.push(request.url);
   response.end();
 });
-const canaryHeard: unknown[] = [];
+const canaryRequests: unknown[] = [];
 /** The provider sends browsers back to the first replica. */
-let returnAddress: string;
+let redirectUri: string;
 const addressOf = (server: typeof canary): string => `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
 
 async function openReplica(port: number): Promise<ConsoleServer> {
@@ -63,27 +63,27 @@ async function openReplica(port: number): Promise<ConsoleServer> {
   ];
   const scopes = ["email", "profile", "offline_access"];
   const client = { issuer: provider.issuer, clientId: providerClient.id, readSecret: () => secret, scopes };
-  const visitors = new TokenAuthenticator({
+  const authenticator = new TokenAuthenticator({
     clusters,
     systemNamespace: "twinrun",
     readKey: () => Buffer.alloc(32, 1),
-    provider: new IdentityProvider({ ...client, ca, returnAddress, log }),
+    provider: new IdentityProvider({ ...client, ca, redirectUri, log }),
   });
   const tls = { cert: readFileSync(certificate.certPath), key: readFileSync(certificate.keyPath) };
   const address = `https://127.0.0.1:${port}`;
-  return ConsoleServer.open({ host: "127.0.0.1", port, address, tls, visitors, files: readPageFiles(), log });
+  return ConsoleServer.open({ host: "127.0.0.1", port, address, tls, authenticator, files: readPageFiles(), log });
 }
 
 beforeAll(async () => {
-  const authority = await LabAuthority.create(directory, "ca");
+  const authority = await LabCa.create(directory, "ca");
   certificate = await authority.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
   ca = readFileSync(authority.certPath);
   await Promise.all([redirecting, canary].map((server) => once(server.listen(0, "127.0.0.1"), "listening")));
-  api = await PlayedApiServer.open({ [TOKEN]: "tenant" });
-  api.put(buildShownVm());
+  api = await FakeApiServer.open({ [TOKEN]: "tenant" });
+  api.put(buildVmView());
   const port = await findFreePort();
-  returnAddress = `https://127.0.0.1:${port}${SIGNED_IN_PATH}`;
-  provider = await LoopbackProvider.open(certificate, returnAddress);
+  redirectUri = `https://127.0.0.1:${port}${SIGNED_IN_PATH}`;
+  provider = await LoopbackProvider.open(certificate, redirectUri);
   replica = await openReplica(port);
   other = await openReplica(await findFreePort());
   reset();
@@ -97,33 +97,33 @@ afterAll(async () => {
 function reset(): void {
   jest.restoreAllMocks();
   secret = providerClient.secret;
-  provider.isAway = false;
+  provider.isDown = false;
   provider.groups = [];
   provider.onGranted = ({ id_token: token }) => api.users.set(token, "tenant");
 }
 afterEach(reset);
 
-const visit = (): ConsoleVisit => new ConsoleVisit(replica.address, ca);
+const visit = (): ConsoleClient => new ConsoleClient(replica.address, ca);
 /** The console and the provider run in this process, and both use this clock. */
 const setClock = (nowMs: number): void => void jest.spyOn(Date, "now").mockReturnValue(nowMs);
 const newestIdToken = (): string => provider.granted.at(-1)?.id_token ?? "";
 const screen = { stream: "screen", cluster: "berlin", namespace: "shop", name: "web" };
 
-async function signIn(): Promise<ConsoleVisit> {
+async function signIn(): Promise<ConsoleClient> {
   const user = visit();
   expect(await user.signInAtProvider("berlin", "tenant")).toMatchObject({ body: { returnTo: "/berlin/nodes" } });
   return user;
 }
 
-async function pasteToken(): Promise<ConsoleVisit> {
+async function pasteToken(): Promise<ConsoleClient> {
   const user = visit();
-  expect((await user.ask("sign-in", { cluster: "berlin", token: TOKEN })).status).toBe(200);
+  expect((await user.post("sign-in", { cluster: "berlin", token: TOKEN })).status).toBe(200);
   return user;
 }
 
 /** The provider's address for a new attempt of this user. */
-const begin = async (user: ConsoleVisit): Promise<URL> =>
-  new URL(String((await user.ask("sign-in", { cluster: "berlin", returnTo: "/" })).body["address"]));
+const begin = async (user: ConsoleClient): Promise<URL> =>
+  new URL(String((await user.post("sign-in", { cluster: "berlin", returnTo: "/" })).body["address"]));
 
 describe("signing in at the provider", () => {
   test("opens every cluster that trusts the provider, at every replica, and no other cluster gets the token", async () => {
@@ -131,7 +131,7 @@ describe("signing in at the provider", () => {
     expect(await user.list("hamburg", "ProtectedVM")).toEqual(["web"]);
     expect(api.requests.at(-1)?.headers.authorization).toBe(`Bearer ${newestIdToken()}`);
     expect(await user.list("partner", "ProtectedVM")).toBe("Unauthorized");
-    expect((await user.ask("sign-in", { cluster: "partner", returnTo: "/" })).body).toMatchObject({
+    expect((await user.post("sign-in", { cluster: "partner", returnTo: "/" })).body).toMatchObject({
       code: "NoProvider",
     });
   });
@@ -140,43 +140,43 @@ describe("signing in at the provider", () => {
     const user = visit();
     const address = await begin(user);
     expect(address.searchParams.get("code_challenge_method")).toBe("S256");
-    const answer = await user.ask("sign-in", { answer: await user.visitProvider(address.href, "tenant") });
+    const response = await user.post("sign-in", { answer: await user.visitProvider(address.href, "tenant") });
     const { id_token: idToken, refresh_token: refreshToken = "" } = present(provider.granted.at(-1), "tokens");
-    const seen = JSON.stringify([address, answer, [...user.cookies.values()].map((value) => atobUrl(value))]);
+    const seen = JSON.stringify([address, response, [...user.cookies.values()].map((value) => atobUrl(value))]);
     expect([idToken, refreshToken, secret].filter((each) => seen.includes(each))).toEqual([]);
     expect(
-      answer.headers["set-cookie"]?.filter((each) => !/^__Host-.*; Secure; HttpOnly; SameSite=Strict$/.test(each)),
+      response.headers["set-cookie"]?.filter((each) => !/^__Host-.*; Secure; HttpOnly; SameSite=Strict$/.test(each)),
     ).toEqual([]);
     expect([...user.cookies.keys()]).toEqual(["__Host-twinrun-_provider"]);
   });
 
   test("state: a response for another browser does not sign in", async () => {
     const [first, second] = [visit(), visit()];
-    const answer = await first.visitProvider((await begin(first)).href, "tenant");
+    const response = await first.visitProvider((await begin(first)).href, "tenant");
     const refusal = { status: 401, body: { says: expect.stringContaining("started in another browser") } };
-    expect(await second.ask("sign-in", { answer })).toMatchObject(refusal);
+    expect(await second.post("sign-in", { answer: response })).toMatchObject(refusal);
     await begin(second);
-    expect(await second.ask("sign-in", { answer })).toMatchObject(refusal);
+    expect(await second.post("sign-in", { answer: response })).toMatchObject(refusal);
     setClock(Date.now() + 11 * MINUTE_MS);
-    expect(await first.ask("sign-in", { answer })).toMatchObject(refusal);
+    expect(await first.post("sign-in", { answer: response })).toMatchObject(refusal);
   });
 
   test.each([
     ["nonce", "another-nonce", /"nonce"/],
     ["code_challenge", "A".repeat(43), /invalid_grant/],
-  ])("a code that was requested with another %s is refused", async (field, value, says) => {
+  ])("a code that was requested with another %s is refused", async (field, value, message) => {
     const user = visit();
     const address = await begin(user);
     address.searchParams.set(field, value);
-    const answer = await user.ask("sign-in", { answer: await user.visitProvider(address.href, "tenant") });
-    expect(answer.body["says"]).toMatch(says);
+    const response = await user.post("sign-in", { answer: await user.visitProvider(address.href, "tenant") });
+    expect(response.body["says"]).toMatch(message);
     expect(await user.list("berlin", "ProtectedVM")).toBe("Unauthorized");
   });
 
   test("the return path cannot redirect to another site", async () => {
     const elsewhere = new URL(addressOf(canary)).host;
     for (const returnTo of [`//${elsewhere}`, `/\\${elsewhere}`, `/\t/${elsewhere}`, addressOf(canary)]) {
-      expect((await visit().ask("sign-in", { cluster: "berlin", returnTo })).body["says"]).toEqual(
+      expect((await visit().post("sign-in", { cluster: "berlin", returnTo })).body["says"]).toEqual(
         textWith("returnTo"),
       );
     }
@@ -193,19 +193,19 @@ describe("signing in at the provider", () => {
   });
 
   test("each error is reported specifically, and a token still works while the provider is down", async () => {
-    const says = async (name = "tenant"): Promise<unknown> =>
+    const message = async (name = "tenant"): Promise<unknown> =>
       (await visit().signInAtProvider("berlin", name)).body["says"];
-    expect(await says("")).toEqual(textWith("access_denied: no name"));
+    expect(await message("")).toEqual(textWith("access_denied: no name"));
     provider.onGranted = () => undefined;
-    expect(await says()).toEqual(textWith("berlin"));
+    expect(await message()).toEqual(textWith("berlin"));
     secret = "a-wrong-secret";
-    expect(await says()).toEqual(textWith());
-    provider.isAway = true;
+    expect(await message()).toEqual(textWith());
+    provider.isDown = true;
     const fresh = await openReplica(await findFreePort());
-    const attempt = () => new ConsoleVisit(fresh.address, ca).ask("sign-in", { cluster: "berlin", returnTo: "/" });
+    const attempt = () => new ConsoleClient(fresh.address, ca).post("sign-in", { cluster: "berlin", returnTo: "/" });
     expect(await attempt()).toMatchObject({ status: 502, body: { code: "ProviderFailed" } });
     await pasteToken();
-    provider.isAway = false;
+    provider.isDown = false;
     expect((await attempt()).status).toBe(200);
     await fresh.close();
   });
@@ -216,20 +216,20 @@ describe("the end of a session", () => {
     const startMs = Date.now();
     const user = await signIn();
     const first = newestIdToken();
-    await user.ask("renew");
+    await user.post("renew");
     expect(newestIdToken()).toBe(first);
     setClock(startMs + 2 * ID_TOKEN_MS);
     expect(await user.list("berlin", "ProtectedVM")).toBe("Unauthorized");
-    expect((await user.ask("clusters")).body).toMatchObject({ renewInMs: 0 });
-    provider.isAway = true;
-    expect((await user.ask("renew")).status).toBe(502);
-    provider.isAway = false;
-    expect((await user.ask("renew")).body["renewInMs"]).toBeCloseTo(ID_TOKEN_MS / 2, -4);
+    expect((await user.post("clusters")).body).toMatchObject({ renewInMs: 0 });
+    provider.isDown = true;
+    expect((await user.post("renew")).status).toBe(502);
+    provider.isDown = false;
+    expect((await user.post("renew")).body["renewInMs"]).toBeCloseTo(ID_TOKEN_MS / 2, -4);
     expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
     expect(api.requests.at(-1)?.headers.authorization).toBe(`Bearer ${newestIdToken()}`);
     expect(newestIdToken()).not.toBe(first);
     setClock(startMs + 490 * MINUTE_MS);
-    await user.ask("renew");
+    await user.post("renew");
     expect(await user.list("berlin", "ProtectedVM")).toBe("Unauthorized");
   });
 
@@ -241,7 +241,7 @@ describe("the end of a session", () => {
     await once(stream, "message");
     const ends = [await user.openWatches(), stream].map(awaitEnd);
     const { revokedCount } = provider;
-    await user.ask("sign-out", { cluster: "berlin" });
+    await user.post("sign-out", { cluster: "berlin" });
     await Promise.all(ends);
     expect({ cookies: user.cookies.size, revoked: provider.revokedCount - revokedCount }).toEqual({
       cookies: 0,
@@ -249,7 +249,7 @@ describe("the end of a session", () => {
     });
     expect(await here.list("berlin", "ProtectedVM")).toBe("Unauthorized");
     setClock(Date.now() + ID_TOKEN_MS);
-    await there.ask("renew");
+    await there.post("renew");
     expect(there.cookies.size).toBe(0);
   });
 
@@ -258,7 +258,7 @@ describe("the end of a session", () => {
     setClock(startMs);
     const user = await pasteToken();
     setClock(startMs + 60 * MINUTE_MS - 1);
-    expect((await user.ask("clusters")).body["clusters"]).toContainEqual(expect.objectContaining({ isSignedIn: true }));
+    expect((await user.post("clusters")).body["clusters"]).toContainEqual(expect.objectContaining({ isSignedIn: true }));
     api.onStream = () => () => undefined;
     await awaitEnd(user.openStream(screen));
     setClock(startMs + 60 * MINUTE_MS);
@@ -271,7 +271,7 @@ describe("well-known providers", () => {
   async function restartWith(quirks: ProviderQuirks): Promise<void> {
     provider.quirks = quirks;
     await replica.close();
-    replica = await openReplica(Number(new URL(returnAddress).port));
+    replica = await openReplica(Number(new URL(redirectUri).port));
   }
   afterAll(() => restartWith({}));
 
@@ -282,7 +282,7 @@ describe("well-known providers", () => {
       const user = await signIn();
       expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
       const scope = (await begin(user)).searchParams.get("scope");
-      expect(scope).toBe(`openid email profile${quirks.lacksOfflineScope === true ? "" : " offline_access"}`);
+      expect(scope).toBe(`openid email profile${quirks.omitsOfflineScope === true ? "" : " offline_access"}`);
     },
   );
 
@@ -290,10 +290,10 @@ describe("well-known providers", () => {
     await restartWith({ comparesRawBasic: true });
     const user = await signIn();
     setClock(Date.now() + ID_TOKEN_MS);
-    await user.ask("renew");
+    await user.post("renew");
     expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
     const { revokedCount } = provider;
-    await user.ask("sign-out", { cluster: "berlin" });
+    await user.post("sign-out", { cluster: "berlin" });
     expect(provider.revokedCount).toBe(revokedCount + 1);
   });
 
@@ -302,10 +302,10 @@ describe("well-known providers", () => {
     const user = await signIn();
     setClock(Date.now() + ID_TOKEN_MS);
     secret = "a-wrong-secret";
-    expect((await user.ask("renew")).body).toMatchObject({ code: "ProviderRefuses" });
+    expect((await user.post("renew")).body).toMatchObject({ code: "ProviderRefuses" });
     secret = providerClient.secret;
-    await user.copy().ask("renew");
-    expect((await user.ask("renew")).status).toBe(200);
+    await user.copy().post("renew");
+    expect((await user.post("renew")).status).toBe(200);
     expect(user.cookies.size).toBe(0);
   });
 
@@ -313,9 +313,9 @@ describe("well-known providers", () => {
     await restartWith(providerQuirks.Dex);
     const user = await signIn();
     const copied = user.copy(other.address);
-    await user.ask("sign-out", { cluster: "berlin" });
+    await user.post("sign-out", { cluster: "berlin" });
     setClock(Date.now() + ID_TOKEN_MS);
-    await copied.ask("renew");
+    await copied.post("renew");
     expect(await copied.list("berlin", "ProtectedVM")).toBe("Unauthorized");
   });
 });
@@ -324,18 +324,18 @@ describe("guards", () => {
   test("an API server's redirect is not followed, by a call, a watch or a stream", async () => {
     const user = await signIn();
     const review = { verb: "create", cluster: "moved", kind: "SelfSubjectReview", spec: {} };
-    expect((await user.ask("call", review)).status).toBe(409);
+    expect((await user.post("call", review)).status).toBe(409);
     expect((await awaitEnd(user.openStream({ ...screen, cluster: "moved" }))).code).toBe(4_400);
     const socket = await user.openWatches();
     socket.send(JSON.stringify({ tag: "watch", id: 1, cluster: "moved", kind: "Node" }));
     await new Promise((resolve) => socket.on("message", (data: Buffer) => data.includes('"away"') && resolve(data)));
     socket.close();
-    expect(canaryHeard).toEqual([]);
+    expect(canaryRequests).toEqual([]);
   });
 
   test("responses are neither cached nor sniffed, and carry no header of the API server", async () => {
     const review = { verb: "create", cluster: "berlin", kind: "SelfSubjectReview", spec: {} };
-    const { status, headers } = await (await pasteToken()).ask("call", review);
+    const { status, headers } = await (await pasteToken()).post("call", review);
     expect({ status, ...headers }).toMatchObject({
       status: 200,
       "cache-control": "no-store",

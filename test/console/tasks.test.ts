@@ -6,12 +6,12 @@ import { type Page } from "playwright-core";
 import { parse, parseAllDocuments } from "yaml";
 import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { readText } from "../../src/lib/json-merge.ts";
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
-import { ANSWER_REFUSED, awaitNoDialog, findOne } from "./console-browser.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition } from "./console-browser.ts";
 import { chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
-import { ago, condition, playWatchdog } from "./sample-installation.ts";
+import { ago, condition, fakeWatchdog } from "./sample-installation.ts";
 
 /** Presses the button, and the one of its dialog. */
 async function confirm(page: Page, name: string): Promise<void> {
@@ -21,7 +21,7 @@ async function confirm(page: Page, name: string): Promise<void> {
 }
 
 /** The mutating requests, including dry runs: method, plural, name. */
-const listChanges = ({ requests }: PlayedApiServer): readonly string[] =>
+const listChanges = ({ requests }: FakeApiServer): readonly string[] =>
   requests
     .filter(({ method, path }) => method !== "GET" && !path.includes("selfsubject"))
     .map(
@@ -32,7 +32,7 @@ const listChanges = ({ requests }: PlayedApiServer): readonly string[] =>
 describePages("tasks in the console", (browser) => {
   test("a VM is protected only after doctor and a dry run, and despite a failed check only if forced", async () => {
     const { api } = browser();
-    const { page, said } = await openState(browser(), "protect-to-mend");
+    const { page, errors: said } = await openState(browser(), "protect-to-mend");
     await see(page, "There is no volume billing-system in namespace shop.");
     expect(await page.getByRole("button", { name: "Protect billing" }).getAttribute("aria-disabled")).toBe("true");
     await chooseMachine(page, "shop/render");
@@ -51,7 +51,7 @@ describePages("tasks in the console", (browser) => {
   });
 
   test("a running VM is protected with the entered pause limit, if that is valid", async () => {
-    const { page, said } = await openState(browser(), "protect");
+    const { page, errors: said } = await openState(browser(), "protect");
     await fill(page, "Maximum migration pause", "5");
     await press(page, "Check");
     await see(page, "must be a whole number from 10 to 60000");
@@ -64,7 +64,7 @@ describePages("tasks in the console", (browser) => {
   });
 
   test("after a refused live protection, a longer pause or a restart can be allowed", async () => {
-    const { page, said } = await openState(browser(), "live-refused");
+    const { page, errors: said } = await openState(browser(), "live-refused");
     await confirm(page, "Allow a longer pause");
     await see(page, "Retrying with a pause of up to 1800 ms.");
     await confirm(page, "Restart it once");
@@ -77,10 +77,10 @@ describePages("tasks in the console", (browser) => {
 
   test("a VM is created and protected as in its YAML, and is not created twice if its protection is refused at first", async () => {
     const { api } = browser();
-    const { page, said } = await browser().openPage("create", {}, ANSWER_REFUSED);
+    const { page, errors: said } = await browser().openPage("create", {}, FAILED_REQUEST_LOG);
     await fillNewMachine(page);
     await page.keyboard.press("Enter");
-    const shown = parseAllDocuments(await page.getByLabel("YAML of the objects to create").innerText()).map(
+    const displayed = parseAllDocuments(await page.getByLabel("YAML of the objects to create").innerText()).map(
       (each) => each.toJS() as Record<string, unknown>,
     );
     api.admit = ({ method, path }) => (method === "POST" && path.includes("/protectedvms") ? "not now" : undefined);
@@ -94,7 +94,7 @@ describePages("tasks in the console", (browser) => {
       "POST shop/virtualmachines dry",
       "POST shop/virtualmachines",
     ]);
-    expect([findSample(api, "VirtualMachine", "wiki"), findSample(api, "ProtectedVM", "wiki")]).toMatchObject(shown);
+    expect([findSample(api, "VirtualMachine", "wiki"), findSample(api, "ProtectedVM", "wiki")]).toMatchObject(displayed);
     expect(said).toEqual([]);
   });
 
@@ -107,14 +107,14 @@ describePages("tasks in the console", (browser) => {
     await fill(first.page, "Network of new NIC 1", "backup");
     await confirm(first.page, "End protection");
     // The dialog unmounts with its form as soon as the task is saved, which may be before the protection is removed.
-    await findOne(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
+    await waitForCondition(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
     await first.close();
-    const { page, said } = await browser().openPage("machines");
+    const { page, errors: said } = await browser().openPage("machines");
     await page.getByRole("link", { name: "Continue changing web" }).click();
     await see(page, "web is unprotected. If its node fails, it stops.");
     await confirm(page, "Change it");
     await confirm(page, "Restart and protect");
-    await findOne(() => listChanges(api).length === 7);
+    await waitForCondition(() => listChanges(api).length === 7);
     expect(listChanges(api)).toEqual([
       "PATCH shop/persistentvolumeclaims/web-orders dry",
       "PATCH shop/virtualmachines/web",
@@ -136,7 +136,7 @@ describePages("tasks in the console", (browser) => {
       status: { conditions: [condition("Ready", "True", ago(Date.now(), 0), "Protected", "")] },
     });
     await see(page, "web is protected again.");
-    expect([...first.said, ...said]).toEqual([]);
+    expect([...first.errors, ...said]).toEqual([]);
   });
 
   test("the protection stays if a new network would be refused", async () => {
@@ -176,15 +176,15 @@ describePages("tasks in the console", (browser) => {
 
   test("a failback starts after the VM's name is typed, and can be cancelled", async () => {
     const { api } = browser();
-    const { page, said } = await openState(browser(), "points-return");
-    const findWish = (): string | undefined =>
+    const { page, errors: said } = await openState(browser(), "points-return");
+    const findRequest = (): string | undefined =>
       readText(findSample(api, "ProtectedVM", "historian"), "metadata", "annotations", "twinrun.dev/return");
     await press(page, "Fail back");
     await page.getByLabel("Type historian to confirm").fill("historian");
     await page.keyboard.press("Enter");
     await awaitNoDialog(page);
     await page.getByRole("button", { name: "Cancel failback" }).waitFor();
-    expect(findWish()).toBe("true");
+    expect(findRequest()).toBe("true");
     const known = {
       id: "return-1",
       phase: "Copying",
@@ -195,13 +195,13 @@ describePages("tasks in the console", (browser) => {
     changeSample(api, "ProtectedVM", "historian", { status: { recovery: { return: known } } });
     await page.getByText("no host asks", { exact: true }).waitFor();
     await confirm(page, "Cancel failback");
-    expect(findWish()).toBeUndefined();
+    expect(findRequest()).toBeUndefined();
     expect(said).toEqual([]);
   });
 
   test("a VM gets a policy, and is moved by the other cluster's form, which requires its name and records the requester", async () => {
     const { api } = browser();
-    const { page, said } = await openState(browser(), "points-return");
+    const { page, errors: said } = await openState(browser(), "points-return");
     await confirm(page, "Send points");
     expect(findSample(api, "ProtectedVM", "historian")).toMatchObject({
       spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
@@ -225,7 +225,7 @@ describePages("tasks in the console", (browser) => {
   });
 
   test("the report is saved for a spreadsheet, and a test is ended", async () => {
-    const { page, said } = await openState(browser(), "recovery");
+    const { page, errors: said } = await openState(browser(), "recovery");
     // The state waits for the policy, and the report is built from the VMs.
     await page.getByRole("button", { name: "End the test" }).waitFor();
     const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Save as CSV")]);
@@ -243,7 +243,7 @@ describePages("tasks in the console", (browser) => {
 
   test("a support bundle is saved that tar reads, and no Secret was read for it", async () => {
     const { api } = browser();
-    const { page, said } = await openState(browser(), "doctor-bundle");
+    const { page, errors: said } = await openState(browser(), "doctor-bundle");
     // The page's own doctor run reads Secrets, so it must finish first.
     await see(page, /^Checked \w+ ago/);
     api.requests.length = 0;
@@ -266,14 +266,14 @@ describePages("tasks in the console", (browser) => {
 
   test("the credentials of another site are saved once the operator has issued them, and are never shown", async () => {
     const { api } = browser();
-    const { page, said } = await browser().openPage("recovery");
+    const { page, errors: said } = await browser().openPage("recovery");
     await press(page, "Credentials for a site");
     await fill(page, "Name of the other site", "hamburg");
     await fill(page, "Name of the Secret there", "to-berlin");
     const download = page.waitForEvent("download");
     await press(page, "Save");
     await see(page, /^Waiting for the operator to issue the certificate/);
-    await findOne(() => api.objects.some(({ metadata }) => metadata.name === "twinrun-site-hamburg"));
+    await waitForCondition(() => api.objects.some(({ metadata }) => metadata.name === "twinrun-site-hamburg"));
     const data = { "ca.crt": "Y2E=", "tls.crt": "Y3J0", "tls.key": "dGhlLWtleQ==" };
     changeSample(api, "Secret", "twinrun-site-hamburg", { data });
     expect(parse(readFileSync(await (await download).path(), "utf8"))).toEqual({
@@ -289,13 +289,13 @@ describePages("tasks in the console", (browser) => {
 
   test("a guest is verified, paused and given another mode, and each result replaces the one before", async () => {
     const { api } = browser();
-    const { page, said } = await browser().openPage("machines/shop/web");
+    const { page, errors: said } = await browser().openPage("machines/shop/web");
     await openMore(page);
     await confirm(page, "Verify");
-    const asked = readText(findSample(api, "ProtectedVM", "web"), "metadata", "annotations", "twinrun.dev/verify");
+    const requested = readText(findSample(api, "ProtectedVM", "web"), "metadata", "annotations", "twinrun.dev/verify");
     const last = {
-      asked,
-      at: asked,
+      asked: requested,
+      at: requested,
       epoch: 9,
       comparedBytes: 2 ** 30,
       differingBytes: 4_096,
@@ -325,7 +325,7 @@ describePages("tasks in the console", (browser) => {
     const commands: string[] = [];
     browser().api.onStream = (_kind, query) => (socket) => {
       commands.push(query.getAll("command").slice(2, -1).join(" "));
-      playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() });
+      fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() });
     };
     const { page } = await browser().openPage("incidents");
     await confirm(page, "Acknowledge");

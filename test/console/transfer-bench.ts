@@ -9,23 +9,23 @@ import { LocalAuthenticator } from "../../src/ui/console/local-authenticator.ts"
 import { readPageFiles } from "../../src/ui/console/page-files.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { CHROMIUM_FLAGS } from "../fixtures/ui/chromium-flags.ts";
-import { PlayedVolumes } from "../fixtures/ui/fake-volumes.ts";
+import { FakeVolumes } from "../fixtures/ui/fake-volumes.ts";
 
 const CLUSTER = "plant-berlin";
 /** Generous, because the host may be busy. */
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 /** Chromium logs this while the console server is down. */
-const OF_A_BREAK = /^WebSocket connection to .* failed/;
+const DISCONNECT_LOG = /^WebSocket connection to .* failed/;
 
-type Parts = { readonly directory: string; readonly cluster: PlayedVolumes; readonly context: BrowserContext };
+type Parts = { readonly directory: string; readonly cluster: FakeVolumes; readonly context: BrowserContext };
 
 export class TransferBench {
-  readonly cluster: PlayedVolumes;
+  readonly cluster: FakeVolumes;
   /** Errors on the consoles of all tabs, including CSP violations. */
-  readonly said: string[] = [];
+  readonly errors: string[] = [];
   readonly #directory: string;
   readonly #context: BrowserContext;
-  readonly #visitor: LocalAuthenticator;
+  readonly #authenticator: LocalAuthenticator;
   readonly #files = readPageFiles();
   #server: ConsoleServer | undefined;
   #port = 0;
@@ -35,7 +35,7 @@ export class TransferBench {
     this.cluster = cluster;
     this.#context = context;
     const accesses = new Map([[CLUSTER, cluster.accessOf("user")]]);
-    this.#visitor = new LocalAuthenticator({ accesses, current: CLUSTER, systemNamespace: "twinrun" });
+    this.#authenticator = new LocalAuthenticator({ accesses, current: CLUSTER, systemNamespace: "twinrun" });
   }
 
   /** The browser has a profile on disk, as that of a user has: a private window keeps the blocks of an export in memory. */
@@ -48,8 +48,8 @@ export class TransferBench {
       reducedMotion: "reduce",
       locale: "en-GB",
     });
-    context.setDefaultTimeout(PATIENCE_MS);
-    const bench = new TransferBench({ directory, context, cluster: await PlayedVolumes.open(directory) });
+    context.setDefaultTimeout(TIMEOUT_MS);
+    const bench = new TransferBench({ directory, context, cluster: await FakeVolumes.open(directory) });
     await bench.startServer();
     return bench;
   }
@@ -59,8 +59,8 @@ export class TransferBench {
   }
 
   /** Runs a command in the files' directory, and returns its output. */
-  run(program: string, ...args: readonly string[]): string {
-    return execFileSync(program, args, { encoding: "utf8", cwd: this.#directory });
+  run(command: string, ...args: readonly string[]): string {
+    return execFileSync(command, args, { encoding: "utf8", cwd: this.#directory });
   }
 
   /** The new server shares no state with the previous one, like another replica. */
@@ -69,7 +69,7 @@ export class TransferBench {
     this.#server = await ConsoleServer.open({
       host: "127.0.0.1",
       port: this.#port,
-      visitors: this.#visitor,
+      authenticator: this.#authenticator,
       files: this.#files,
       transfers,
       log: silentLog,
@@ -86,12 +86,12 @@ export class TransferBench {
   async openTab(path: string): Promise<Page> {
     const page = await this.#context.newPage();
     page.on("console", (message) => {
-      if (message.type() === "error" && !OF_A_BREAK.test(message.text())) {
-        this.said.push(message.text().slice(0, 300));
+      if (message.type() === "error" && !DISCONNECT_LOG.test(message.text())) {
+        this.errors.push(message.text().slice(0, 300));
       }
     });
-    page.on("pageerror", (error) => this.said.push(error.message));
-    await page.goto(`http://127.0.0.1:${this.#port}/${CLUSTER}/${path}#ticket=${this.#visitor.makeTicket(false)}`);
+    page.on("pageerror", (error) => this.errors.push(error.message));
+    await page.goto(`http://127.0.0.1:${this.#port}/${CLUSTER}/${path}#ticket=${this.#authenticator.createTicket(false)}`);
     return page;
   }
 

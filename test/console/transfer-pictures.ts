@@ -8,20 +8,20 @@ import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import { findChromium, settleColours } from "./console-browser.ts";
 import { TransferBench } from "./transfer-bench.ts";
-import { transferStories } from "./transfer-stories.ts";
+import { transferScenarios } from "./transfer-scenarios.ts";
 
-const OF_THE_MANUAL = ["import", "import-waiting", "import-done", "export"];
+const MANUAL_STATES = ["import", "import-waiting", "import-done", "export"];
 const HEIGHT_OF_PAGE = "(main => innerHeight + main.scrollHeight - main.clientHeight)(document.querySelector('main'))";
 
-const [directory = "docs/pictures", ...words] = process.argv.slice(2);
-const width = Number(words.find((word) => /^\d+$/.test(word)) ?? 1_200);
-const format = words.includes("all") ? "png" : "webp";
+const [directory = "docs/pictures", ...args] = process.argv.slice(2);
+const width = Number(args.find((arg) => /^\d+$/.test(arg)) ?? 1_200);
+const format = args.includes("all") ? "png" : "webp";
 const bench = await TransferBench.open(present(findChromium(), "chromium (make setup installs it)"));
 try {
-  for (const story of Object.values(transferStories)) {
-    await story(bench, async (state, page) => {
-      if (words.includes("all") || OF_THE_MANUAL.includes(state)) {
-        await page.evaluate(`document.documentElement.classList.toggle("pf-v6-theme-dark", ${words.includes("dark")})`);
+  for (const scenario of Object.values(transferScenarios)) {
+    await scenario(bench, async (state, page) => {
+      if (args.includes("all") || MANUAL_STATES.includes(state)) {
+        await page.evaluate(`document.documentElement.classList.toggle("pf-v6-theme-dark", ${args.includes("dark")})`);
         await page.evaluate("document.fonts.ready.then(() => undefined)");
         // The page scrolls inside its frame, so the window has to be as tall as what is in it.
         await page.setViewportSize({ width, height: 520 });

@@ -3,22 +3,22 @@ import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { type Page } from "playwright-core";
 import { findChromium, listDefects } from "./console-browser.ts";
 import { TransferBench } from "./transfer-bench.ts";
-import { transferStories } from "./transfer-stories.ts";
+import { transferScenarios } from "./transfer-scenarios.ts";
 
-const STORY_MS_MAX = 300_000;
+const SCENARIO_TIMEOUT_MS = 300_000;
 /** Together these states cover every component of the pages. */
 const QUICK_STATES = ["import", "import-waiting", "import-iso", "export-done"];
 
-async function listDefectsOfLooks(page: Page): Promise<readonly string[]> {
-  const turn = (): Promise<unknown> => page.evaluate("document.documentElement.classList.toggle('pf-v6-theme-dark')");
+async function listDefectsInAllLayouts(page: Page): Promise<readonly string[]> {
+  const toggleTheme = (): Promise<unknown> => page.evaluate("document.documentElement.classList.toggle('pf-v6-theme-dark')");
   const light = await listDefects(page);
-  await turn();
+  await toggleTheme();
   const dark = await listDefects(page);
-  await turn();
+  await toggleTheme();
   await page.setViewportSize({ width: 390, height: 844 });
   const narrow = await listDefects(page);
   await page.setViewportSize({ width: 1_200, height: 860 });
-  return Object.entries({ light, dark, narrow }).flatMap(([look, found]) => found.map((each) => `${look}: ${each}`));
+  return Object.entries({ light, dark, narrow }).flatMap(([layout, found]) => found.map((each) => `${layout}: ${each}`));
 }
 
 /** `all` checks every state in the light, dark and phone layouts; `quick` checks a few, in the light theme. */
@@ -31,22 +31,22 @@ export function describeTransferPages(depth: "quick" | "all"): void {
     let bench: TransferBench;
     beforeAll(async () => {
       bench = await TransferBench.open(chromium ?? "");
-    }, STORY_MS_MAX);
-    afterAll(() => bench.close(), STORY_MS_MAX);
+    }, SCENARIO_TIMEOUT_MS);
+    afterAll(() => bench.close(), SCENARIO_TIMEOUT_MS);
 
-    test.each(Object.entries(transferStories))(
+    test.each(Object.entries(transferScenarios))(
       "%s",
-      async (_says, story) => {
+      async (_title, scenario) => {
         const defects: string[] = [];
-        await story(bench, async (state, page) => {
+        await scenario(bench, async (state, page) => {
           if (depth === "all" || QUICK_STATES.includes(state)) {
-            const found = await (depth === "all" ? listDefectsOfLooks(page) : listDefects(page));
+            const found = await (depth === "all" ? listDefectsInAllLayouts(page) : listDefects(page));
             defects.push(...found.map((each) => `${state}: ${each}`));
           }
         });
-        expect({ defects, said: bench.said.splice(0) }).toEqual({ defects: [], said: [] });
+        expect({ defects, said: bench.errors.splice(0) }).toEqual({ defects: [], said: [] });
       },
-      STORY_MS_MAX,
+      SCENARIO_TIMEOUT_MS,
     );
   });
 }

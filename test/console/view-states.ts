@@ -1,13 +1,13 @@
 /** More states of the pages: other clusters, the details and events of a VM, and pages that cannot see their objects. */
 import { type Page } from "playwright-core";
-import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildManyVms, buildPairOfWeb, changeSample } from "./sample-clusters.ts";
 
-const withPair = (api: PlayedApiServer): void => {
+const withPair = (api: FakeApiServer): void => {
   api.put(...buildPairOfWeb({ nowMs: Date.now() }));
 };
-const withoutMachines = (api: PlayedApiServer): void => void api.forbidden.add("protectedvms");
+const withoutMachines = (api: FakeApiServer): void => void api.forbidden.add("protectedvms");
 const clicking =
   (text: string) =>
   (page: Page): Promise<void> =>
@@ -17,21 +17,21 @@ export const viewStates = {
   "machines-other-cluster": {
     path: "machines",
     act: clicking("Watch plant-hamburg"),
-    says: "1 needs attention, 1 not protected yet, 1 not running, 2 protected.",
+    expectedText: "1 needs attention, 1 not protected yet, 1 not running, 2 protected.",
   },
   "machine-details": {
     path: "machines/shop/web",
     arrange: withPair,
     act: clicking("Details"),
-    says: "Report of the agent on node-c",
+    expectedText: "Report of the agent on node-c",
   },
   "machine-events": {
     path: "machines/shop/web",
     arrange: withPair,
     act: clicking("Events"),
-    says: "The instance has started.",
+    expectedText: "The instance has started.",
   },
-  "machine-clearing": { path: "machines/bank/ledger", act: clicking("Clear them"), says: "Return to service?" },
+  "machine-clearing": { path: "machines/bank/ledger", act: clicking("Clear them"), expectedText: "Return to service?" },
   "nodes-many-guests": {
     path: "nodes",
     arrange: (api) => {
@@ -39,14 +39,14 @@ export const viewStates = {
       changeSample(api, "Pod", "twinrun-agent-node-d", { status: { conditions: [] } });
     },
     act: clicking("Runs 16 VMs"),
-    says: "load/vm-11",
+    expectedText: "load/vm-11",
   },
-  "faults-forbidden": { path: "faults", arrange: withoutMachines, says: /^You cannot see the ProtectedVMs/ },
-  "activity-forbidden": { path: "activity", arrange: withoutMachines, says: /^You cannot see the ProtectedVMs/ },
-  "activity-of-one": { path: "activity?text=web", arrange: withPair, says: "Events of shop/web" },
+  "faults-forbidden": { path: "faults", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },
+  "activity-forbidden": { path: "activity", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },
+  "activity-of-one": { path: "activity?text=web", arrange: withPair, expectedText: "Events of shop/web" },
   "incidents-in-advance": {
     path: "incidents",
     act: clicking("Acknowledge in advance"),
-    says: "Acknowledge an incident before it is open?",
+    expectedText: "Acknowledge an incident before it is open?",
   },
 } satisfies Record<string, PageState>;

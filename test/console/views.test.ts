@@ -1,11 +1,11 @@
 /** The views of VMs, nodes and other clusters. They must not report as healthy what they cannot see. */
 import { expect, test } from "@jest/globals";
 import { type Page } from "playwright-core";
-import { ANSWER_REFUSED, awaitNoDialog, findOne, listDefects } from "./console-browser.ts";
+import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition, listDefects } from "./console-browser.ts";
 import { fill, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { buildManyVms, buildPairOfWeb, buildSampleCluster, changeSample, findSample } from "./sample-clusters.ts";
-import { playWatchdog } from "./sample-installation.ts";
+import { fakeWatchdog } from "./sample-installation.ts";
 
 const NOT_KNOWN = "Current state unknown.";
 const now = () => ({ nowMs: Date.now() });
@@ -71,7 +71,7 @@ describePages("the console's views", (browser) => {
     const second = await browser().openSecondApi();
     second.put(...buildManyVms(3, now()));
     // The page shell requests the user's name from the stopped cluster.
-    const { page, said } = await browser().openPage("machines", {}, ANSWER_REFUSED);
+    const { page, errors: said } = await browser().openPage("machines", {}, FAILED_REQUEST_LOG);
     const others = findOthers(page);
     await others.getByText("Not watched.").waitFor();
     expect(second.requests).toEqual([]);
@@ -103,7 +103,7 @@ describePages("the console's views", (browser) => {
   });
 
   test("the added latency is plotted as metrics arrive, and their age is shown", async () => {
-    const { page, said } = await browser().openPage("machines/shop/web");
+    const { page, errors: said } = await browser().openPage("machines/shop/web");
     await see(page, "added latency since this page was opened");
     await see(page, "your limit, 50 ms");
     await see(page, /^Metrics unchanged since the page was opened \d+s ago/);
@@ -142,7 +142,7 @@ describePages("the console's views", (browser) => {
     const { api } = browser();
     api.put(...buildPairOfWeb(now()));
     changeSample(api, "ProtectedVM", "web", { spec: { failover: { group: "tills" } } });
-    const { page, said } = await browser().openPage("machines/shop/web");
+    const { page, errors: said } = await browser().openPage("machines/shop/web");
     await page.getByText("Details", { exact: true }).click();
     await see(page, "standby (protected), term 4, checkpoint 8505213");
     expect(await page.locator(".tw-details dd").allInnerTexts()).toEqual(
@@ -151,8 +151,8 @@ describePages("the console's views", (browser) => {
         "node-b (VirtualMachineInstance twinrun-guests/web-node-b)",
       ]),
     );
-    const asked = api.requests.filter(({ path }) => path.includes("/guestpairs"));
-    expect([...said, ...asked.filter(({ path }) => !path.includes("web-0a1b2c3d"))]).toEqual([]);
+    const requested = api.requests.filter(({ path }) => path.includes("/guestpairs"));
+    expect([...said, ...requested.filter(({ path }) => !path.includes("web-0a1b2c3d"))]).toEqual([]);
     api.forbidden.add("guestpairs");
     await page.reload();
     await page.getByText("Details", { exact: true }).click();
@@ -175,8 +175,8 @@ describePages("the console's views", (browser) => {
       api.requests
         .filter(({ path }) => path.includes("/events"))
         .map(({ path }) => new URL(path, api.url).searchParams.get("fieldSelector"));
-    await findOne(() => listSelectors().includes("regarding.kind=GuestPair,regarding.name=web-0a1b2c3d"));
-    await findOne(() => new Set(listSelectors()).size >= 6);
+    await waitForCondition(() => listSelectors().includes("regarding.kind=GuestPair,regarding.name=web-0a1b2c3d"));
+    await waitForCondition(() => new Set(listSelectors()).size >= 6);
     expect(listSelectors()).not.toContain(null);
   });
 
@@ -184,9 +184,9 @@ describePages("the console's views", (browser) => {
     const commands: string[] = [];
     browser().api.onStream = (_kind, query) => (socket) => {
       commands.push(query.getAll("command").slice(2, -1).join(" "));
-      playWatchdog(socket, query.getAll("command"), now());
+      fakeWatchdog(socket, query.getAll("command"), now());
     };
-    const { page } = await browser().openPage("incidents", {}, ANSWER_REFUSED);
+    const { page } = await browser().openPage("incidents", {}, FAILED_REQUEST_LOG);
     await press(page, "Acknowledge in advance");
     const submit = page.getByRole("dialog").getByRole("button", { name: "Acknowledge" });
     await fill(page, "Incident", "node/node-d");
@@ -203,7 +203,7 @@ describePages("the console's views", (browser) => {
 
   test("a watchdog that has stopped writing gives no all-clear", async () => {
     browser().api.onStream = (_kind, query) => (socket) => {
-      playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() - 3_600_000 });
+      fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() - 3_600_000 });
     };
     const { page } = await browser().openPage("incidents");
     await page.getByRole("alert").waitFor();
@@ -213,7 +213,7 @@ describePages("the console's views", (browser) => {
   test("a node lists its VMs and the state of its agent", async () => {
     const { api } = browser();
     api.put(...buildPairOfWeb(now()));
-    const { page, said } = await browser().openPage("nodes");
+    const { page, errors: said } = await browser().openPage("nodes");
     const node = findNode(page, "node-c");
     await node.getByText(/^Its agent is ready[.] It last reported \w+ ago[.]$/).waitFor();
     await node.getByText("Standby of office/mail, shop/orders-db, shop/web.").waitFor();

@@ -24,7 +24,7 @@ const PAUSE_MS = 15;
 const OUTAGE_MS = 1500;
 /** Long enough for one line of the guest to arrive without delay. */
 const WATCH_MS = 1500;
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 const builds = await provideQemuBuilds();
 const cleanUps: (() => Promise<void> | void)[] = [];
 
@@ -74,7 +74,7 @@ async function start(build: (typeof builds)[number], options: Partial<GuestQemuO
   const own = { build, directory: join(directory, "guest"), bootSector: CLOCK_SECTOR };
   const guest = await GuestQemu.start({ ...own, ...options });
   const shim = open(guest);
-  await guest.waitForTick(10, patienceMs);
+  await guest.waitForTick(10, waitTimeoutMs);
   const checkpointer = await Checkpointer.open(guest.qmp, join(guest.directory, "fifo"));
   cleanUps.push(() => checkpointer.close());
   return { guest, shim, checkpointer };
@@ -186,6 +186,6 @@ describe.each(builds)("$name", (build) => {
       expectNotLost(watch.aheadMs(takenOverMs, Infinity) - before, 700);
       expect(watch.countStepsBack()).toBe(0);
     },
-    patienceMs,
+    waitTimeoutMs,
   );
 });

@@ -56,12 +56,12 @@ async function holdGuest(mark: PauseMark | undefined): Promise<GuestPause> {
   const pause = new GuestPause(guest.qmp, status, { mark, log: silentLog });
   unwatch();
   unwatch = watchGuest(guest.qmp, (event) => {
-    void pause.take(event);
+    void pause.onGuestEvent(event);
   });
   return pause;
 }
 
-async function expectStandsStill(): Promise<void> {
+async function expectPaused(): Promise<void> {
   const tick = guest.lastTick();
   await sleep(300);
   expect(guest.lastTick()).toBe(tick);
@@ -77,16 +77,16 @@ async function untilStopped(): Promise<void> {
 /** Sends libvirt's exact command and returns QEMU's response. */
 async function resumeAsLibvirt(): Promise<string> {
   const socket = connect(libvirtPath);
-  let heard = "";
-  socket.on("data", (bytes: Buffer) => (heard += bytes.toString()));
+  let received = "";
+  socket.on("data", (bytes: Buffer) => (received += bytes.toString()));
   await once(socket, "connect");
   socket.write('{"execute":"qmp_capabilities","id":"libvirt-1"}\r\n');
   socket.write('{"execute":"cont","id":"libvirt-2"}\r\n');
-  while (!heard.includes('"libvirt-2"')) {
+  while (!received.includes('"libvirt-2"')) {
     await sleep(5);
   }
   socket.destroy();
-  return heard;
+  return received;
 }
 
 function openMark(): PauseMark {
@@ -105,7 +105,7 @@ describe("while the engine has paused the guest", () => {
     guest.qmp.onEvent(({ event }) => events.push(event));
     const tick = guest.lastTick();
     expect(await resumeAsLibvirt()).toContain("GenericError");
-    await expectStandsStill();
+    await expectPaused();
     expect(guest.lastTick()).toBe(tick);
     expect(events).toEqual([]);
     await pause.end();
@@ -120,10 +120,10 @@ describe("while the engine has paused the guest", () => {
       await other.execute("cont", {});
     }
     await untilStopped();
-    await expectStandsStill();
+    await expectPaused();
     expect(await resumeAsLibvirt()).not.toContain("GenericError");
     await untilStopped();
-    await expectStandsStill();
+    await expectPaused();
     await pause.end();
     await guest.waitForTick(guest.lastTick() + 3);
   });
@@ -146,7 +146,7 @@ describe("a user's pause", () => {
     await pause.begin();
     await pause.end();
     expect(pause.isPausedByOthers).toBe(true);
-    await expectStandsStill();
+    await expectPaused();
     await other.execute("cont", {});
     await guest.waitForTick(guest.lastTick() + 3);
     expect(pause.isPausedByOthers).toBe(false);
@@ -159,7 +159,7 @@ describe("a user's pause", () => {
     const next = await holdGuest(mark);
     await next.end();
     expect(next.isPausedByOthers).toBe(true);
-    await expectStandsStill();
+    await expectPaused();
   });
 
   test("is resumed if no engine has marked the QEMU, because an old engine may have caused it", async () => {

@@ -9,7 +9,7 @@ import { localFiles } from "../../src/transfer/local/image-source.ts";
 import { type FileSource } from "../../src/transfer/files/file-source.ts";
 import { ImageDisk } from "../../src/transfer/files/image-disk.ts";
 import { searchImages } from "../../src/transfer/files/image-search.ts";
-import { assembleImage, encodePiece } from "../../src/transfer/files/image-writing.ts";
+import { assembleImage, encodeImageChunk } from "../../src/transfer/files/image-writing.ts";
 import { type ImageFormat } from "../../src/transfer/core/image-header.ts";
 import { encodeQcow2Start } from "../../src/transfer/core/qcow2-writer.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -52,7 +52,7 @@ async function open(image: Buffer): Promise<ImageDisk> {
     read: (_path, offset, bytes) => Promise.resolve(image.subarray(offset, offset + bytes)),
   };
   const { disks } = await searchImages(files, ["image"], {
-    wanted: undefined,
+    expectedFormat: undefined,
     virtualBytesMax: undefined,
     configuration: undefined,
   });
@@ -75,10 +75,10 @@ async function write(format: ImageFormat, content: Buffer): Promise<Buffer> {
     content.subarray(index * BLOCK, (index + 1) * BLOCK),
   );
   const zeros = Buffer.alloc(BLOCK);
-  const pieces = blocks.flatMap((block, index) =>
-    block.equals(zeros.subarray(0, block.length)) ? [] : [encodePiece(format, index * BLOCK, block)],
+  const chunks = blocks.flatMap((block, index) =>
+    block.equals(zeros.subarray(0, block.length)) ? [] : [encodeImageChunk(format, index * BLOCK, block)],
   );
-  return Buffer.from(await assembleImage(format, content.length, await Promise.all(pieces)).arrayBuffer());
+  return Buffer.from(await assembleImage(format, content.length, await Promise.all(chunks)).arrayBuffer());
 }
 
 describe("an image written by qemu-img is read as its source disk", () => {

@@ -20,7 +20,7 @@ import { deliverShim, locateStartScript } from "../../src/cluster/hook/shim-deli
 import { isQemuProcess } from "../../src/agent/launch/node-pods.ts";
 import { openShim } from "../../src/platform/memory/shim.ts";
 import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
-import { listObstacles, readMachine } from "../../src/platform/qemu/machine.ts";
+import { listMachineBlockers, readMachine } from "../../src/platform/qemu/machine.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { listProcesses } from "../../src/platform/linux/linux-process.ts";
 
@@ -30,18 +30,18 @@ const shim = new URL("../../build/twinrun-shim.so", import.meta.url).pathname;
 const missing = ["virsh", "virt-xml-validate", "xmllint", "unshare", "setpriv", "setcap", "ip"].filter(
   (program) => spawnSync("sh", ["-c", `command -v ${program}`]).status !== 0,
 );
-const obstacle =
+const blocker =
   missing.length > 0
     ? `${missing.join(", ")} missing (make setup installs libvirt)`
     : process.getuid?.() !== 0
       ? "only root can make namespaces and taps"
       : undefined;
-if (obstacle !== undefined) {
-  process.stderr.write(`SKIPPED, no real libvirt has seen the hook's domains: ${obstacle}\n`);
+if (blocker !== undefined) {
+  process.stderr.write(`SKIPPED, no real libvirt has seen the hook's domains: ${blocker}\n`);
 }
-const withLibvirt = obstacle === undefined ? describe : describe.skip;
+const withLibvirt = blocker === undefined ? describe : describe.skip;
 
-withLibvirt(`the schema${obstacle === undefined ? "" : ` (skipped: ${obstacle})`}`, () => {
+withLibvirt(`the schema${blocker === undefined ? "" : ` (skipped: ${blocker})`}`, () => {
   test.each(["kubevirt", "libvirt"])("accepts the domains generated from %s.xml", (name) => {
     for (const path of [golden(name), golden(`${name}.primary`), golden(`${name}.standby`)]) {
       expect(spawnSync("virt-xml-validate", [path, "domain"])).toMatchObject({ status: 0 });
@@ -53,11 +53,11 @@ withLibvirt(`the schema${obstacle === undefined ? "" : ` (skipped: ${obstacle})`
 const NOBODY = 65_534;
 const DOMAIN = "shop_web-a";
 const QEMU = "/usr/bin/qemu-system-x86_64";
-let folder = "";
+let directory = "";
 
 class Virsh {
   readonly child: ChildProcessWithoutNullStreams;
-  #said = "";
+  #output = "";
 
   constructor(directory: string) {
     const namespace = [
@@ -75,7 +75,7 @@ class Virsh {
     this.child = spawn("unshare", ["--net", "--mount", "sh", "-c", namespace], { env });
     for (const stream of [this.child.stdout, this.child.stderr]) {
       stream.on("data", (chunk: Buffer) => {
-        this.#said += chunk.toString();
+        this.#output += chunk.toString();
       });
     }
   }
@@ -83,16 +83,16 @@ class Virsh {
   /** Runs one virsh command and returns its output, including errors. */
   async run(command: string): Promise<string> {
     const end = randomUUID();
-    this.#said = "";
+    this.#output = "";
     this.child.stdin.write(`${command}\necho ${end}\n`);
     const isEnd = new RegExp(`^${end}`, "m");
-    while (!isEnd.test(this.#said)) {
+    while (!isEnd.test(this.#output)) {
       if (this.child.exitCode !== null) {
-        throw new Error(`virsh has ended: ${this.#said}`);
+        throw new Error(`virsh has ended: ${this.#output}`);
       }
       await sleep(20);
     }
-    return this.#said;
+    return this.#output;
   }
 }
 
@@ -103,19 +103,19 @@ withLibvirt("libvirt", () => {
     listEnvironments((environment) => environment.includes(`TWINRUN_GUEST=${mark}`));
 
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), "twinrun-libvirt-"));
+    directory = mkdtempSync(join(tmpdir(), "twinrun-libvirt-"));
     for (const path of ["", "etc", "pod/vmi-disks/rootdisk", "pod/cloud-init-data/shop/web-a", "pod/small", "image"]) {
-      mkdirSync(join(folder, path), { recursive: true });
+      mkdirSync(join(directory, path), { recursive: true });
     }
-    mkdirSync(join(folder, "pod/8c1ad4a4-8e2a-4e2c-9d5e-0d6f0c7a2f11"));
-    writeFileSync(join(folder, "etc/qemu.conf"), 'stdio_handler = "file"\nsecurity_driver = "none"\n');
+    mkdirSync(join(directory, "pod/8c1ad4a4-8e2a-4e2c-9d5e-0d6f0c7a2f11"));
+    writeFileSync(join(directory, "etc/qemu.conf"), 'stdio_handler = "file"\nsecurity_driver = "none"\n');
     for (const image of ["vmi-disks/rootdisk/disk.img", "cloud-init-data/shop/web-a/noCloud.iso"]) {
-      writeFileSync(join(folder, "pod", image), "");
-      truncateSync(join(folder, "pod", image), 1024 * 1024);
+      writeFileSync(join(directory, "pod", image), "");
+      truncateSync(join(directory, "pod", image), 1024 * 1024);
     }
-    await deliverShim(shim, join(folder, "pod"));
-    execFileSync("chown", ["-R", `${NOBODY}:${NOBODY}`, folder]);
-    virsh = new Virsh(folder);
+    await deliverShim(shim, join(directory, "pod"));
+    execFileSync("chown", ["-R", `${NOBODY}:${NOBODY}`, directory]);
+    virsh = new Virsh(directory);
   });
 
   afterEach(async () => {
@@ -129,7 +129,7 @@ withLibvirt("libvirt", () => {
     for (const { identity } of listQemus()) {
       await killProcess(identity, silentLog);
     }
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   const given = readFileSync(golden("kubevirt"), "utf8");
@@ -137,12 +137,12 @@ withLibvirt("libvirt", () => {
   const emulatorPath = locateStartScript(shimPath);
   const request = { guest: mark, node: "node-a", startedAs: "primary", shimPath, emulatorPath } as const;
   const inPod = (text: string): string =>
-    text.replaceAll(/\/var\/run\/kubevirt-(private|ephemeral-disks)/g, join(folder, "pod"));
+    text.replaceAll(/\/var\/run\/kubevirt-(private|ephemeral-disks)/g, join(directory, "pod"));
 
   /** Returns QEMU's process id. */
   async function startDomain(xml: string): Promise<number> {
-    writeFileSync(join(folder, "domain.xml"), inPod(xml));
-    expect(await virsh.run(`define ${join(folder, "domain.xml")}`)).toContain("defined");
+    writeFileSync(join(directory, "domain.xml"), inPod(xml));
+    expect(await virsh.run(`define ${join(directory, "domain.xml")}`)).toContain("defined");
     expect(await virsh.run(`start ${DOMAIN} --paused`)).toContain("started");
     expect(await virsh.run(`domstate ${DOMAIN}`)).toContain("paused");
     return listQemus()[0]?.identity.pid ?? 0;
@@ -159,7 +159,7 @@ withLibvirt("libvirt", () => {
   });
 
   test("starts QEMU although the hook's volume is noexec, and the error has the fix", async () => {
-    const volume = join(folder, "kubevirt-hooks");
+    const volume = join(directory, "kubevirt-hooks");
     const runInPod = (...command: string[]): Buffer =>
       execFileSync("nsenter", ["--mount", `--target=${virsh.child.pid ?? 0}`, ...command]);
     await virsh.run("version"); // Its mount namespace exists once it replies.
@@ -191,7 +191,7 @@ withLibvirt("libvirt", () => {
     const machine = await readMachine(qmp);
     qmp.close();
     expect(machine).toMatchObject({ runState, nics: [{ netdev: expect.stringContaining("ua-default"), queues: 1 }] });
-    expect(listObstacles(machine, { hasShim: true })).toEqual([]);
-    expect(existsSync(join(folder, "pod/twinrun.qmp"))).toBe(true);
+    expect(listMachineBlockers(machine, { hasShim: true })).toEqual([]);
+    expect(existsSync(join(directory, "pod/twinrun.qmp"))).toBe(true);
   });
 });

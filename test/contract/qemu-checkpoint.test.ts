@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Checkpointer, readLastSection } from "../../src/platform/qemu/device-state.ts";
 import { watchGuest } from "../../src/platform/qemu/guest-events.ts";
 import { releaseWriter } from "../../src/platform/qemu/blocking-pipe.ts";
-import { describeDeviceChange, readDevices } from "../../src/platform/qemu/machine.ts";
+import { formatDeviceChange, readDevices } from "../../src/platform/qemu/machine.ts";
 import { announceGuest, readMachineType, Standby } from "../../src/platform/qemu/standby.ts";
 import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
 import { shareFixture } from "../fixtures/shared-fixture.ts";
@@ -32,7 +32,7 @@ afterEach(async () => {
   }
 });
 
-function makeDirectory(): string {
+function createDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-checkpoint-"));
   cleanUps.push(() => {
     rmSync(directory, { recursive: true });
@@ -42,7 +42,7 @@ function makeDirectory(): string {
 
 /** The boot sector, with little memory, because each takeover here copies all of it. */
 async function start(options: Omit<Parameters<typeof GuestQemu.start>[0], "directory">): Promise<GuestQemu> {
-  const guest = await GuestQemu.start({ memoryMiB: 16, ...options, directory: join(makeDirectory(), "guest") });
+  const guest = await GuestQemu.start({ memoryMiB: 16, ...options, directory: join(createDirectory(), "guest") });
   cleanUps.push(() => guest.kill());
   return guest;
 }
@@ -111,15 +111,15 @@ describe.each(builds)("$name with Linux", (build) => {
       const checkpointer = await openCheckpointer(guest);
       const state = Buffer.alloc(STATE_BYTES_MAX);
       for (let round = 0; round < 8; round++) {
-        const answers: Promise<unknown>[] = [];
+        const responses: Promise<unknown>[] = [];
         await checkpointer.capture(() => {
           // As virt-launcher does once a user has un-paused the guest: KubeVirt's monitor is another.
-          answers.push(other.execute("cont", {}));
+          responses.push(other.execute("cont", {}));
           const before = readGuestMemory(guest);
           Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
           expect(readGuestMemory(guest).equals(before)).toBe(true);
         }, state);
-        await Promise.all(answers);
+        await Promise.all(responses);
         await guest.waitForTick(guest.lastTick() + 2);
       }
     }));
@@ -143,7 +143,7 @@ describe.each(builds)("$name", (build) => {
     const plug = { "command-line": "device_add virtio-balloon-pci,id=plugged" };
     expect(await guest.qmp.execute("human-monitor-command", plug)).toBe("");
     expect(await capture()).toBeGreaterThan(last);
-    expect(describeDeviceChange(before, await readDevices(guest.qmp))).toContain("virtio-balloon-pci plugged");
+    expect(formatDeviceChange(before, await readDevices(guest.qmp))).toContain("virtio-balloon-pci plugged");
   });
 
   test("300 checkpoints in a row: the guest keeps running, own stops are not reported", async () => {
@@ -343,8 +343,8 @@ describe.each(builds)("$name", (build) => {
   });
 });
 
-async function until(holds: () => boolean): Promise<void> {
-  for (const deadlineMs = performance.now() + 60_000; !holds();) {
+async function until(condition: () => boolean): Promise<void> {
+  for (const deadlineMs = performance.now() + 60_000; !condition();) {
     expect(performance.now()).toBeLessThan(deadlineMs);
     await sleep(10);
   }

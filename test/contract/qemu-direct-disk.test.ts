@@ -50,7 +50,7 @@ class Standby implements PageStream {
     starts.forEach((start, run) => this.memory.fill(0, start * PAGE_BYTES, (start + (counts[run] ?? 0)) * PAGE_BYTES));
   }
 
-  room(): undefined {
+  backpressure(): undefined {
     return undefined;
   }
 }
@@ -69,8 +69,8 @@ test.each(methods)(
     const path = join(directory, "guest", "disk.raw");
     mkdirSync(join(directory, "guest"));
     writeFileSync(path, randomFillSync(Buffer.alloc(DISK_BYTES)));
-    const disk = await FaultyDisk.insertHere(path);
-    await disk.slowDown(READS_PER_SECOND);
+    const disk = await FaultyDisk.insertLocal(path);
+    await disk.limitIops(READS_PER_SECOND);
     const build = { name: "QEMU of this host", binary: "qemu-system-x86_64" };
     const guest = await GuestQemu.start({
       build,
@@ -84,18 +84,18 @@ test.each(methods)(
       const shim = openShim(guest.pid);
       const checkpointer = await Checkpointer.open(guest.qmp, join(directory, "state.fifo"));
       const memory = GuestMemory.open({ pid: guest.pid, blocks, shim, method });
-      const lacking = new PageSet(memory.pageCount);
+      const missingPages = new PageSet(memory.pageCount);
       const standby = new Standby(memory.pageCount * PAGE_BYTES);
       memory.startTracking();
       // The guest's reads are in flight now. Use another process, which keeps running if this one blocks on the disk.
       const hangs = run("sh", ["-c", `kill -STOP ${disk.pid}; sleep ${HANGS_S}; kill -CONT ${disk.pid}`]);
       await sleep(200);
       memory.startTracking();
-      lacking.addRun(0, memory.pageCount);
+      missingPages.addRun(0, memory.pageCount);
       const copy = new RamCopy({
         memory: copyWhileRunning(memory),
         stream: standby,
-        lacking,
+        missingPages,
         guest: new GuestThrottle({ checkpointer, shim }, silentLog),
         runs: { scanned: new PageRuns(), chunk: new PageRuns() },
         slowdownMax: () => 0,
@@ -107,8 +107,8 @@ test.each(methods)(
       const captureFirst = (): void => {
         const runs = new PageRuns();
         memory.scan(runs, "stopped");
-        lacking.add(runs);
-        lacking.toRuns(runs);
+        missingPages.add(runs);
+        missingPages.toRuns(runs);
         const data = Buffer.alloc(runs.pageCount * PAGE_BYTES);
         memory.read(runs, data);
         standby.sendPages(runs.starts.slice(0, runs.length), runs.counts.slice(0, runs.length), data);

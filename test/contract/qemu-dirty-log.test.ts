@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { takeAtOnce } from "../../src/platform/memory/cooperative-yield.ts";
+import { runStepsSync } from "../../src/platform/memory/cooperative-yield.ts";
 import { PageRuns } from "../../src/platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
 import { GuestQemu, type GuestQemuOptions, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
@@ -24,7 +24,7 @@ afterEach(async () => {
   }
 });
 
-function makeDirectory(): string {
+function createDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-dirty-log-"));
   cleanUps.push(() => {
     rmSync(directory, { recursive: true });
@@ -33,7 +33,7 @@ function makeDirectory(): string {
 }
 
 async function start(options: Omit<GuestQemuOptions, "directory">): Promise<{ guest: GuestQemu; copy: TrackedCopy }> {
-  const guest = await GuestQemu.start({ ...options, directory: makeDirectory() });
+  const guest = await GuestQemu.start({ ...options, directory: createDirectory() });
   cleanUps.push(() => guest.kill());
   const copy = await TrackedCopy.open(guest);
   cleanUps.push(() => copy.close());
@@ -68,7 +68,7 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
       const extra = ["-smp", "2", "-vga", "std"];
       const { guest, copy } = await start({ build, load: ["disk", "memory", "reads"], isDirect: true, extra });
       await copy.copyRunning();
-      expect([copy.memory.method, copy.memory.passedOver]).toEqual(["dirtyLog", []]);
+      expect([copy.memory.method, copy.memory.fallbackReasons]).toEqual(["dirtyLog", []]);
       while (guest.lastTick() < 20) {
         for (let round = 0; round < 10; round += 1) {
           await sleep(30);
@@ -84,7 +84,7 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
   test(
     "flash and the buffer of a TPM are tracked, although QEMU does not log its writes to them",
     async () => {
-      const directory = makeDirectory();
+      const directory = createDirectory();
       const [socket, variables] = [join(directory, "tpm.sock"), join(directory, "variables.fd")];
       const tpm = spawn("swtpm", [
         "socket",
@@ -142,7 +142,7 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
       part.add(firstPageOf(copy, "ram").start(0) + 5_000, 100);
       const bytes = Buffer.alloc(100 * PAGE_BYTES, 7);
       copy.memory.writeBulk(part, bytes);
-      takeAtOnce(copy.memory.applyZeros(part));
+      runStepsSync(copy.memory.applyZeros(part));
       copy.memory.readBulk(part, bytes);
       expect(bytes.every((byte) => byte === 0)).toBe(true);
     },
@@ -188,7 +188,7 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
     async () => {
       const { guest, copy } = await start({ build, extra: ["-object", "memory-backend-ram,id=unused,size=8M"] });
       await copy.copyRunning();
-      expect(copy.memory.passedOver[0]).toMatch(/^dirtyLog: the self-test/);
+      expect(copy.memory.fallbackReasons[0]).toMatch(/^dirtyLog: the self-test/);
       await guest.waitForTick(guest.lastTick() + 5);
       expect(await copy.listStale()).toEqual([]);
     },

@@ -46,13 +46,13 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-async function look(
+async function inspect(
   name: string,
-  said: string[] = [],
+  output: string[] = [],
 ): Promise<Pick<ImageSource, "machine"> & { readonly disks: readonly SourceDisk[] }> {
-  const looking = { wanted: undefined, virtualBytesMax: undefined, configuration: undefined };
+  const looking = { expectedFormat: undefined, virtualBytesMax: undefined, configuration: undefined };
   const source = await findImages([file(name)], looking);
-  return { ...source, disks: await inspectImages(source, { signal, say: (line) => said.push(line) }) };
+  return { ...source, disks: await inspectImages(source, { signal, print: (line) => output.push(line) }) };
 }
 
 /** `code` is that of the error's cause; `names` is a value or a command in the message. */
@@ -60,14 +60,14 @@ type Refusal = { readonly code: string; readonly names?: string };
 
 async function expectRefusal(name: string, { code, names = "" }: Refusal): Promise<void> {
   const cause = code === "ENOENT" ? { code } : { detail: { code } };
-  await expect(look(name)).rejects.toMatchObject({ cause, message: expect.stringContaining(names) });
+  await expect(inspect(name)).rejects.toMatchObject({ cause, message: expect.stringContaining(names) });
 }
 
 describe("every supported format converts to the same raw disk", () => {
   test.each(["plain.qcow2", "old.qcow2", "packed.qcow2", "extended.qcow2", "sparse.vmdk", "stream.vmdk", "fixed.vhd"])(
     "%s",
     async (name) => {
-      const { disks } = await look(name);
+      const { disks } = await inspect(name);
       const [disk] = disks;
       expect(disk).toMatchObject({ header: { virtualBytes: diskBytes } });
       if (disk !== undefined) {
@@ -92,9 +92,9 @@ describe("every supported format converts to the same raw disk", () => {
   );
 
   test("a raw one is used as it is", async () => {
-    const { disks } = await look("base.raw");
+    const { disks } = await inspect("base.raw");
     expect(disks[0]).toMatchObject({
-      place: { path: file("base.raw") },
+      location: { path: file("base.raw") },
       header: { format: "raw", virtualBytes: diskBytes },
     });
   });
@@ -184,7 +184,7 @@ function writeBomb(path: string): void {
 }
 
 describe("OVAs", () => {
-  const wish = (href = "web-disk1.vmdk"): string =>
+  const options = (href = "web-disk1.vmdk"): string =>
     encodeOvf({
       name: "web",
       cores: 2,
@@ -218,9 +218,9 @@ describe("OVAs", () => {
         .split("\n")
         .slice(0, 4),
     ).toEqual(["web.ovf", "web.mf", "web-disk1.vmdk", "web-disk2.vmdk"]);
-    const said: string[] = [];
-    const { disks, machine: read } = await look("good.ova", said);
-    expect(said).toEqual(["checking web.ovf", "checking web-disk1.vmdk", "checking web-disk2.vmdk"]);
+    const output: string[] = [];
+    const { disks, machine: read } = await inspect("good.ova", output);
+    expect(output).toEqual(["checking web.ovf", "checking web-disk1.vmdk", "checking web-disk2.vmdk"]);
     expect(read).toMatchObject({ name: "web", cores: 4, memoryBytes: 3 * 2 ** 30 });
     expect(disks).toHaveLength(2);
     const [, second] = disks;
@@ -233,19 +233,19 @@ describe("OVAs", () => {
 
   test("one without checksums is accepted with a warning", async () => {
     writeArchive("bare.ova", [
-      { path: "web.ovf", content: wish() },
+      { path: "web.ovf", content: options() },
       { path: "web-disk1.vmdk", content: disk() },
     ]);
-    const said: string[] = [];
-    expect((await look("bare.ova", said)).disks).toHaveLength(1);
-    expect(said).toEqual([expect.stringContaining("bare.ova")]);
+    const output: string[] = [];
+    expect((await inspect("bare.ova", output)).disks).toHaveLength(1);
+    expect(output).toEqual([expect.stringContaining("bare.ova")]);
   });
 
   test.each<{ what: string; make: () => readonly TarFile[] } & Refusal>([
     {
       what: "a name that leads out",
       make: () => [
-        { path: "web.ovf", content: wish("../web-disk1.vmdk") },
+        { path: "web.ovf", content: options("../web-disk1.vmdk") },
         { path: "../web-disk1.vmdk", content: disk() },
       ],
       code: "FormatRefused",
@@ -253,7 +253,7 @@ describe("OVAs", () => {
     },
     {
       what: "an OVF that names a file of the machine it is read on",
-      make: () => [{ path: "web.ovf", content: wish("/etc/passwd") }],
+      make: () => [{ path: "web.ovf", content: options("/etc/passwd") }],
       code: "Damaged",
       names: "/etc/passwd",
     },
@@ -263,9 +263,9 @@ describe("OVAs", () => {
         const changed = disk();
         const at = changed.length - 5_000;
         changed.writeUInt8(changed.readUInt8(at) ^ 0xff, at);
-        const manifest = `SHA256(web.ovf)= ${sum(wish())}\nSHA256(web-disk1.vmdk)= ${sum(disk())}\n`;
+        const manifest = `SHA256(web.ovf)= ${sum(options())}\nSHA256(web-disk1.vmdk)= ${sum(disk())}\n`;
         return [
-          { path: "web.ovf", content: wish() },
+          { path: "web.ovf", content: options() },
           { path: "web.mf", content: manifest },
           { path: "web-disk1.vmdk", content: changed },
         ];
@@ -276,8 +276,8 @@ describe("OVAs", () => {
     {
       what: "a manifest without the disk",
       make: () => [
-        { path: "web.ovf", content: wish() },
-        { path: "web.mf", content: `SHA256(web.ovf)= ${sum(wish())}\n` },
+        { path: "web.ovf", content: options() },
+        { path: "web.mf", content: `SHA256(web.ovf)= ${sum(options())}\n` },
         { path: "web-disk1.vmdk", content: disk() },
       ],
       code: "Damaged",
@@ -286,7 +286,7 @@ describe("OVAs", () => {
     {
       what: "a disk that is a layer over another file",
       make: () => [
-        { path: "web.ovf", content: wish("web-disk1.qcow2") },
+        { path: "web.ovf", content: options("web-disk1.qcow2") },
         { path: "web-disk1.qcow2", content: readFileSync(file("backing.qcow2")) },
       ],
       code: "RefersToFiles",
@@ -294,8 +294,8 @@ describe("OVAs", () => {
     {
       what: "a file twice",
       make: () => [
-        { path: "web.ovf", content: wish() },
-        { path: "web.ovf", content: wish("b") },
+        { path: "web.ovf", content: options() },
+        { path: "web.ovf", content: options("b") },
       ],
       code: "FormatRefused",
       names: "web.ovf",
@@ -319,7 +319,7 @@ describe("OVAs", () => {
 
   test("refused: one that is truncated", async () => {
     writeArchive("cut.ova", [
-      { path: "web.ovf", content: wish() },
+      { path: "web.ovf", content: options() },
       { path: "web-disk1.vmdk", content: disk() },
     ]);
     truncateSync(file("cut.ova"), 2 * MIB);

@@ -14,7 +14,7 @@ import { Standby } from "../../src/platform/qemu/standby.ts";
 import { cloneRamBlocks, cloneMemory, GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 const STATE_BYTES_MAX = 2 << 20;
 const cleanUps: (() => unknown)[] = [];
 
@@ -24,9 +24,9 @@ afterEach(async () => {
   }
 });
 
-async function until(what: string, holds: () => boolean): Promise<void> {
-  const deadlineMs = performance.now() + PATIENCE_MS;
-  while (!holds()) {
+async function until(what: string, condition: () => boolean): Promise<void> {
+  const deadlineMs = performance.now() + TIMEOUT_MS;
+  while (!condition()) {
     if (performance.now() > deadlineMs) {
       throw new Error(`never: ${what}`);
     }

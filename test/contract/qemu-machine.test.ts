@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { listObstacles, readMachine } from "../../src/platform/qemu/machine.ts";
+import { listMachineBlockers, readMachine } from "../../src/platform/qemu/machine.ts";
 import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
@@ -48,7 +48,7 @@ describe.each(builds)("$name", (build) => {
     ]);
     const names = machine.ramBlocks.map(({ name }) => name);
     expect(names).toEqual(expect.arrayContaining(["ram", "pc.bios", expect.stringMatching(/[/]vga[.]vram$/)]));
-    expect(listObstacles(machine, { hasShim: false })).toEqual([]);
+    expect(listMachineBlockers(machine, { hasShim: false })).toEqual([]);
     const maps = readFileSync(`/proc/${guest.pid}/maps`, "utf8");
     for (const { name, address } of machine.ramBlocks) {
       if (machine.qemuVersion.startsWith("10.")) {
@@ -63,7 +63,7 @@ describe.each(builds)("$name", (build) => {
     cleanUps.push(() => standby.kill());
     const [ours, theirs] = [await readMachine(guest.qmp), await readMachine(standby.qmp)];
     expect(theirs.runState).toBe("inmigrate");
-    expect(theirs.obstacles).toEqual([]);
+    expect(theirs.blockers).toEqual([]);
     expect(theirs.cpu).toEqual(ours.cpu);
     expect(ours.cpu?.features.map(({ name }) => name)).toContain("CPUID.1.EDX");
     const withoutAddress = (machine: typeof ours): unknown =>
@@ -81,7 +81,7 @@ describe.each(builds)("$name", (build) => {
         ...["-device", "nvme,serial=1"],
       ];
     });
-    const { obstacles } = await readMachine(guest.qmp);
+    const { blockers: obstacles } = await readMachine(guest.qmp);
     expect(obstacles.map(({ code }) => code).sort()).toEqual([
       "DeviceWritesMemoryFromOutside",
       "DiskNotRaw",

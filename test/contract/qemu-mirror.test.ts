@@ -24,7 +24,7 @@ class Sink implements MirrorSink {
   /** The number of times that a writer had to wait. */
   refusals = 0;
   /** While this is set, writes wait for it. */
-  unheard: Promise<void> | undefined;
+  writeGate: Promise<void> | undefined;
 
   constructor(bytes: number) {
     this.bytes = Buffer.alloc(bytes);
@@ -39,15 +39,15 @@ class Sink implements MirrorSink {
     this.bytes.fill(0, offset, offset + bytes);
   }
 
-  noteDiscard(): void {
+  recordDiscard(): void {
     // Only the zeros that follow are checked here.
   }
 
   acknowledged(): Promise<void> | undefined {
-    return this.unheard;
+    return this.writeGate;
   }
 
-  room(): Promise<void> | undefined {
+  backpressure(): Promise<void> | undefined {
     this.refusals += this.full === undefined ? 0 : 1;
     return this.full;
   }
@@ -233,8 +233,8 @@ describe.each(builds)("$name", (build) => {
 
   test("an unresponsive target does not keep the guest stopped when its mirror starts", async () => {
     await listen();
-    let answers = 0;
-    sink.room = () => ((answers += 1) === 1 ? undefined : new Promise(() => undefined)); // It only completes the handshake.
+    let responses = 0;
+    sink.backpressure = () => ((responses += 1) === 1 ? undefined : new Promise(() => undefined)); // It only completes the handshake.
     const failed = expect(startMirror()).rejects.toMatchObject({ detail: { code: "MirrorNotStarted" } });
     await sleep(500);
     while (!(await guest.qmp.execute("query-status", {})).running) {

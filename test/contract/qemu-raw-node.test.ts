@@ -18,7 +18,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
 import { readMachine } from "../../src/platform/qemu/machine.ts";
 import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../src/platform/qemu/raw-node.ts";
-import { Standby, tellSizes } from "../../src/platform/qemu/standby.ts";
+import { Standby, notifyResizedDisks } from "../../src/platform/qemu/standby.ts";
 import {
   COUNT_DISK_OFFSET,
   cloneRamBlocks,
@@ -61,7 +61,7 @@ async function addRaw(guest: GuestQemu, path = rawPath(guest)): Promise<void> {
   await addRawNode(guest.qmp, { index: 0, path, isDirect: false });
 }
 
-async function makeRaw(guest: GuestQemu): Promise<void> {
+async function convertToRaw(guest: GuestQemu): Promise<void> {
   await guest.qmp.execute("stop", {});
   await addRaw(guest);
   await copyToRawNode(guest.qmp, { index: 0, node: "disk0" }, () => undefined);
@@ -89,7 +89,7 @@ describe.each(builds)("$name", (build) => {
       const guest = await start(build, bus);
       await guest.waitForTick(5);
       const { bytes } = (await readDisk(guest)) as { readonly bytes: number };
-      await makeRaw(guest);
+      await convertToRaw(guest);
       expect(await readDisk(guest)).toEqual({ driver: "raw", path: rawPath(guest), bytes });
       // The boot sector was copied, and new counter values go to the raw image.
       expect(readFileSync(rawPath(guest)).subarray(0, 512)).toEqual(readFileSync(guest.diskPath).subarray(0, 512));
@@ -103,7 +103,7 @@ describe.each(builds)("$name", (build) => {
     "a standby's %s disk is swapped, and has the primary's size",
     async (bus) => {
       const guest = await start(build, bus);
-      await makeRaw(guest);
+      await convertToRaw(guest);
       await guest.waitForTick(5);
       const standbyQemu = await guest.startStandby();
       cleanUps.push(() => standbyQemu.kill());
@@ -123,7 +123,7 @@ describe.each(builds)("$name", (build) => {
       const bytes = 40 * MIB;
       truncateSync(rawPath(standbyQemu), bytes);
       await standby.activate(state.subarray(0, stateBytes));
-      await tellSizes(standbyQemu.qmp, [{ node: "twinrun-raw-0", bytes }]);
+      await notifyResizedDisks(standbyQemu.qmp, [{ node: "twinrun-raw-0", bytes }]);
       const count = standbyQemu.lastTick();
       await standbyQemu.waitForTick(count + 5);
       expect(readCount(rawPath(standbyQemu))).toBeGreaterThanOrEqual(count + 4);
@@ -147,7 +147,7 @@ describe.each(builds)("$name", (build) => {
     await expect(copy).rejects.toThrow("No space left on device");
     expect(await readDisk(guest)).toEqual(before);
     await removeRawNode(guest.qmp, 0);
-    await makeRaw(guest);
+    await convertToRaw(guest);
     expect(await readDisk(guest)).toMatchObject({ driver: "raw" });
     await guest.waitForTick(guest.lastTick() + 5);
   });
@@ -161,7 +161,7 @@ describe.each(builds)("$name", (build) => {
     await sleep(100);
     await removeRawNode(guest.qmp, 0);
     expect(await guest.qmp.execute("query-block-jobs", {})).toEqual([]);
-    await makeRaw(guest);
+    await convertToRaw(guest);
     expect(await readDisk(guest)).toMatchObject({ driver: "raw" });
   });
 });

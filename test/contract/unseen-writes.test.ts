@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MirrorTarget } from "../../src/replication/engine/disks/mirror-target.ts";
 import { DiskMirror } from "../../src/platform/qemu/mirror.ts";
-import { UnseenWrites, type UnseenWrite } from "../../src/platform/qemu/unseen-writes.ts";
+import { UnmirroredWrites, type UnmirroredWrite } from "../../src/platform/qemu/unmirrored-writes.ts";
 import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
@@ -14,9 +14,9 @@ describe.each(builds)("$name", (build) => {
   let directory: string;
   let guest: GuestQemu;
 
-  const watch = (bytes: number): UnseenWrites => {
+  const watch = (bytes: number): UnmirroredWrites => {
     const path = join(directory, "unseen.sock");
-    return new UnseenWrites(guest.qmp, { own: path, inQemu: path }, [{ node: "disk0", bytes }]);
+    return new UnmirroredWrites(guest.qmp, { own: path, inQemu: path }, [{ node: "disk0", bytes }]);
   };
   const countBitmaps = async (): Promise<number> =>
     (await guest.qmp.execute("query-named-block-nodes", { flat: true })).reduce(
@@ -38,16 +38,16 @@ describe.each(builds)("$name", (build) => {
   test("writes from before the mirror are reported while it runs", async () => {
     const { size: bytes } = statSync(guest.diskPath);
     const unseen = watch(bytes);
-    const found: UnseenWrite[] = [];
-    const note = (write: UnseenWrite): void => {
+    const found: UnmirroredWrite[] = [];
+    const note = (write: UnmirroredWrite): void => {
       found.push(write);
     };
     expect(await unseen.take(note)).toBe(false); // Recording was never started.
     await guest.waitForTick(guest.lastTick() + 5);
 
     const path = join(directory, "nbd");
-    const sink = { writeDisk: () => {}, zeroDisk: () => {}, noteDiscard: () => {} };
-    const ready = { acknowledged: () => undefined, room: () => undefined };
+    const sink = { writeDisk: () => {}, zeroDisk: () => {}, recordDiscard: () => {} };
+    const ready = { acknowledged: () => undefined, backpressure: () => undefined };
     const target = await MirrorTarget.listen(path, [{ name: "disk0", bytes }], { ...sink, ...ready });
     const mirror = await DiskMirror.start(guest.qmp, {
       device: "disk0",

@@ -29,34 +29,34 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-type Ended = { readonly expected: string | undefined; readonly kept: string | undefined; readonly said: string };
+type WriterResult = { readonly expected: string | undefined; readonly committed: string | undefined; readonly output: string };
 
-async function writeUntilKilled(how: readonly string[], afterMs?: number): Promise<Ended> {
+async function writeUntilKilled(args: readonly string[], afterMs?: number): Promise<WriterResult> {
   seed += 1;
-  const vault = startWriter(directory, seed, how);
-  let said = "";
+  const vault = startWriter(directory, seed, args);
+  let output = "";
   vault.stdout.setEncoding("utf8").on("data", (text: string) => {
     if (text.includes("renames")) {
       awaitRename();
       killVictim("both", vault.pid ?? 0);
     }
-    if (said === "" && afterMs !== undefined) {
+    if (output === "" && afterMs !== undefined) {
       setTimeout(() => {
         if (vault.exitCode === null) {
           killVictim(victims[seed % 3] ?? "", vault.pid ?? 0);
         }
       }, afterMs);
     }
-    said += text;
+    output += text;
   });
   await once(vault, "close");
-  return { ...points.learn(said), said };
+  return { ...points.parseOutput(output), output };
 }
 
 /** Busy-waits until the header of a layer changes. */
 function awaitRename(): void {
-  const folder = join(directory, "layers");
-  const files = readdirSync(folder).map((file) => openSync(join(folder, file), "r"));
+  const layersDirectory = join(directory, "layers");
+  const files = readdirSync(layersDirectory).map((file) => openSync(join(layersDirectory, file), "r"));
   const readHeaders = (): string =>
     files
       .map((file) => {
@@ -76,10 +76,10 @@ function awaitRename(): void {
 }
 
 /** Opens the store as the next vault does, and compares all of it. */
-async function comparePoints({ expected, kept, said }: Ended): Promise<number> {
+async function comparePoints({ expected, committed, output }: WriterResult): Promise<number> {
   const { ids, wrong } = await points.compare(directory);
-  expect([expected, kept ?? ids[0]]).toContain(ids[0]);
-  expect({ said, wrong }).toEqual({ said, wrong: [] });
+  expect([expected, committed ?? ids[0]]).toContain(ids[0]);
+  expect({ said: output, wrong }).toEqual({ said: output, wrong: [] });
   return ids.length;
 }
 
@@ -102,7 +102,7 @@ test.each([
 
 test("[vault-kill-rename] a kill in the middle of the rename that ends a merge corrupts no point", async () => {
   const ended = await writeUntilKilled(["rename"]);
-  expect(ended.said).toContain("renames");
+  expect(ended.output).toContain("renames");
   expect(await comparePoints(ended)).toBeGreaterThan(1);
 }, 120_000);
 

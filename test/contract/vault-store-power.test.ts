@@ -87,24 +87,24 @@ async function losePower(disk: string, seed: number, afterMs: number): Promise<s
   const vault = startWriter(join(file("volume"), "store"), seed);
   const closed = once(vault, "close");
   const hasEnded = (): boolean => vault.exitCode !== null || vault.signalCode !== null;
-  let said = "";
+  let output = "";
   vault.stdout.setEncoding("utf8").on("data", (text: string) => {
-    said += text;
+    output += text;
   });
   try {
     await once(vault.stdout, "data");
     await sleep(afterMs);
-    const { kept } = points.learn(said);
+    const { committed } = points.parseOutput(output);
     await freezeDisk();
-    expect(/^ended .*/m.exec(said)?.[0]).toBeUndefined();
+    expect(/^ended .*/m.exec(output)?.[0]).toBeUndefined();
     expect(hasEnded()).toBe(false);
-    return kept;
+    return committed;
   } finally {
     if (!hasEnded()) {
       killVictim("both", vault.pid ?? 0);
     }
     await closed;
-    points.learn(said);
+    points.parseOutput(output);
     await unmount();
     run("losetup", "--detach", loop);
     daemon.kill();
@@ -121,13 +121,13 @@ test(
       writeFileSync(disk, "");
       truncateSync(disk, DISK_BYTES);
       run("mkfs.ext4", "-q", disk);
-      const kept = await losePower(disk, seed, 500 + random.below(6000));
+      const committed = await losePower(disk, seed, 500 + random.below(6000));
       run("mount", "-o", "loop", disk, file("volume"));
       try {
         const { ids, wrong } = await points.compare(join(file("volume"), "store"));
         expect(wrong).toEqual([]);
         const orderOf = (id = "0-0"): number => Number(id.split("-")[1]);
-        expect(orderOf(ids[0])).toBeGreaterThanOrEqual(orderOf(kept));
+        expect(orderOf(ids[0])).toBeGreaterThanOrEqual(orderOf(committed));
       } finally {
         await unmount();
       }

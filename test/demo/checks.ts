@@ -5,17 +5,17 @@ import { type Narrator } from "./narrator.ts";
 
 export type Check = {
   /** The expectation, as a sentence. */
-  readonly what: string;
+  readonly description: string;
   readonly isMet: boolean;
-  readonly seen: string;
+  readonly observed: string;
 };
 
 export function checkClients(verdicts: Verdicts): Check {
   const { connections, survived, lost, duplicated, reordered, broken, wrong } = verdicts;
   return {
-    what: "every connection stays open and gets every reply once, in order",
+    description: "every connection stays open and gets every reply once, in order",
     isMet: isFlawless(verdicts),
-    seen:
+    observed:
       `${survived} of ${connections} connections did; replies lost ${lost}, duplicated ${duplicated}, ` +
       `reordered ${reordered}, wrong ${wrong}; connections broken ${broken}`,
   };
@@ -27,43 +27,43 @@ type Transactions = Pick<PgbenchResult, "transactionsCount" | "lostCount" | "fai
 export function checkPgbench(when: string, result: Transactions): Check {
   const { transactionsCount, lostCount, failedCount, sumsAgree } = result;
   return {
-    what: `pgbench loses no transaction ${when}, and its accounts add up`,
+    description: `pgbench loses no transaction ${when}, and its accounts add up`,
     isMet: transactionsCount > 0 && lostCount === 0 && failedCount === 0 && sumsAgree,
-    seen: `${transactionsCount} transactions, ${lostCount} lost, ${failedCount} failed; sums ${sumsAgree ? "agree" : "disagree"}`,
+    observed: `${transactionsCount} transactions, ${lostCount} lost, ${failedCount} failed; sums ${sumsAgree ? "agree" : "disagree"}`,
   };
 }
 
 /** Represents an incomplete step as a failed check. */
-export const checkOfStop = (act: string, cause: unknown): Check => ({
-  what: `the demo completes "${act}"`,
+export const createAbortedCheck = (step: string, cause: unknown): Check => ({
+  description: `the demo completes "${step}"`,
   isMet: false,
-  seen: cause instanceof Error ? cause.message : String(cause),
+  observed: cause instanceof Error ? cause.message : String(cause),
 });
 
-type Teller = Pick<Narrator, "say" | "warn" | "table" | "listTimes">;
+type Reporter = Pick<Narrator, "log" | "warn" | "table" | "listTimes">;
 
 /** Prints the summary and returns the exit status: 1 if a check failed. */
-export function concludeDemo(narrator: Teller, checks: readonly Check[]): 0 | 1 {
+export function concludeDemo(narrator: Reporter, checks: readonly Check[]): 0 | 1 {
   narrator.table("Time per step", narrator.listTimes());
   const failed = checks.filter(({ isMet }) => !isMet);
   if (failed.length === 0) {
-    narrator.say("the demo passed");
+    narrator.log("the demo passed");
     return 0;
   }
   narrator.warn(`the demo FAILED: ${failed.length} of ${checks.length} checks`);
-  for (const { what, seen } of failed) {
-    narrator.warn(`  failed: ${what}. Observed: ${seen}`);
+  for (const { description, observed } of failed) {
+    narrator.warn(`  failed: ${description}. Observed: ${observed}`);
   }
   return 1;
 }
 
 /**
- * Reports the interrupted step on SIGINT or SIGTERM (as from a timeout), then calls `leave` and exits. Without `leave`,
+ * Reports the interrupted step on SIGINT or SIGTERM (as from a timeout), then calls `cleanUp` and exits. Without `cleanUp`,
  * another handler must clean up and exit. Returns a signal that is aborted on interruption.
  */
 export function concludeOnSignal(
-  narrator: Teller & Pick<Narrator, "act">,
-  leave?: () => Promise<unknown>,
+  narrator: Reporter & Pick<Narrator, "step">,
+  cleanUp?: () => Promise<unknown>,
 ): AbortSignal {
   const stop = new AbortController();
   for (const [signal, number] of [
@@ -72,8 +72,8 @@ export function concludeOnSignal(
   ] as const) {
     process.once(signal, () => {
       stop.abort();
-      concludeDemo(narrator, [checkOfStop(narrator.act, new Error(`terminated by ${signal}`))]);
-      void leave?.().finally(() => process.exit(128 + number));
+      concludeDemo(narrator, [createAbortedCheck(narrator.step, new Error(`terminated by ${signal}`))]);
+      void cleanUp?.().finally(() => process.exit(128 + number));
     });
   }
   return stop.signal;

@@ -11,14 +11,14 @@ import { stringify } from "yaml";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
-import { buildProtectedGuest, type ManifestWish } from "../e2e/guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "../e2e/guest-manifests.ts";
 import { Installation, tenantNamespace } from "../e2e/platform.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { type PgbenchResult, runPgbench, waitForPostgres } from "../lab/clients/pgbench.ts";
 import { LabClient } from "../lab/kubernetes/lab-client.ts";
-import { askLab, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
+import { sendLabCommand, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
 import { findLongestWait, stopWitnesses, sumVerdicts, type Witness, type WitnessResult } from "../lab/load.ts";
-import { type Check, checkClients, checkOfStop, checkPgbench, concludeDemo, concludeOnSignal } from "./checks.ts";
+import { type Check, checkClients, createAbortedCheck, checkPgbench, concludeDemo, concludeOnSignal } from "./checks.ts";
 import { Narrator } from "./narrator.ts";
 import { Shell } from "./shell.ts";
 import { SilenceProbe } from "./silence-probe.ts";
@@ -29,7 +29,7 @@ const root = join(import.meta.dirname, "../..");
 const readyMsMax = 300_000;
 /** From kernel start until PostgreSQL is ready. */
 const bootMsMax = 900_000;
-const bootTellMs = 30_000;
+const bootProgressIntervalMs = 30_000;
 const moveMsMax = 60_000;
 /** Timeout after which a client counts a reply as lost; far longer than any takeover. */
 const stallMs = 120_000;
@@ -44,7 +44,7 @@ export const inLab = (name: string): string => relative(root, join(labDirectory,
 export type Row = readonly [name: string, value: string];
 
 /** An injected fault or operation to which client waits are attributed. */
-type Incident = { readonly what: string; readonly atMs: number };
+type Incident = { readonly description: string; readonly atMs: number };
 
 export class ClusterDemo {
   readonly narrator: Narrator;
@@ -75,29 +75,29 @@ export class ClusterDemo {
 
   /** Resolves when the guest is protected and PostgreSQL responds. */
   async protect(
-    placement: ManifestWish["placement"] = { nodes: ["node-a", "node-b"] },
-    more: Pick<ManifestWish, "mode" | "isVerbose"> = {},
+    placement: ManifestOptions["placement"] = { nodes: ["node-a", "node-b"] },
+    overrides: Pick<ManifestOptions, "mode" | "isVerbose"> = {},
   ): Promise<void> {
     this.narrator.announce("Create a protected VM with PostgreSQL");
     const startedAtMs = Date.now();
-    await this.apply("demo.yaml", buildProtectedGuest({ name: guest, kind: "debian", address, placement, ...more }));
+    await this.apply("demo.yaml", buildProtectedGuest({ name: guest, kind: "debian", address, placement, ...overrides }));
     await this.shell.show(
       `kubectl wait protectedvm/${guest} --namespace ${tenantNamespace} --for condition=Ready --timeout ${readyMsMax / 1000}s`,
     );
     const seconds = ((Date.now() - startedAtMs) / 1000).toFixed(1);
     this.#rows.push(["apply to protected", `${seconds} s`]);
     await this.shell.show("kubectl get protectedvms,vmi --all-namespaces");
-    this.narrator.say(`protected after ${seconds} s; the guest OS is still booting`);
+    this.narrator.log(`protected after ${seconds} s; the guest OS is still booting`);
     await this.waitForDatabase();
-    this.narrator.say("PostgreSQL is ready");
+    this.narrator.log("PostgreSQL is ready");
   }
 
   /** Prints progress periodically, because a guest boots slowly on a busy host. */
   async waitForDatabase(): Promise<void> {
     const startedAtMs = Date.now();
     const ticker = setInterval(() => {
-      this.narrator.say(`still waiting for PostgreSQL after ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
-    }, bootTellMs);
+      this.narrator.log(`still waiting for PostgreSQL after ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
+    }, bootProgressIntervalMs);
     try {
       await waitForPostgres(this.client, address, bootMsMax);
     } finally {
@@ -153,8 +153,8 @@ export class ClusterDemo {
   }
 
   /** Attributes subsequent client waits to this incident. */
-  note(what: string): void {
-    this.#incidents.push({ what, atMs: Date.now() });
+  recordIncident(description: string): void {
+    this.#incidents.push({ description, atMs: Date.now() });
   }
 
   addRow(...row: Row): void {
@@ -162,7 +162,7 @@ export class ClusterDemo {
   }
 
   /** Stops the clients, prints their results and checks them. */
-  async judge(): Promise<readonly Check[]> {
+  async evaluate(): Promise<readonly Check[]> {
     this.narrator.announce("Wait for pgbench, then stop the clients and verify all acknowledged data");
     const pgbench = await present(this.#pgbench, "pgbench");
     const { lostCount, transactionsCount, sumsAgree, tps } = pgbench;
@@ -195,11 +195,11 @@ export class ClusterDemo {
       .map(({ ms }) => ms);
     return [
       ["longest wait for a reply: before the fault", formatWait(Math.max(0, ...waitsBefore))],
-      ...this.#incidents.flatMap(({ what, atMs }, index): Row[] => {
+      ...this.#incidents.flatMap(({ description, atMs }, index): Row[] => {
         const untilMs = this.#incidents[index + 1]?.atMs ?? endMs;
         return [
-          [`longest wait for a reply: ${what}`, formatWait(findLongestWait(results, guest, atMs, untilMs))],
-          [`longest silence of the VM: ${what}`, `${probe.findLongestSilence(atMs, untilMs)} ms`],
+          [`longest wait for a reply: ${description}`, formatWait(findLongestWait(results, guest, atMs, untilMs))],
+          [`longest silence of the VM: ${description}`, `${probe.findLongestSilence(atMs, untilMs)} ms`],
         ];
       }),
     ];
@@ -212,41 +212,41 @@ export class ClusterDemo {
 }
 
 /**
- * Runs a chapter on the lab. Reports a failed check or aborted step and sets exit status 1. `forget` removes the
+ * Runs a chapter on the lab. Reports a failed check or aborted step and sets exit status 1. `cleanupCommand` removes the
  * chapter's guests from a lab that was already running.
  */
-export async function tellChapter(
-  tell: (demo: ClusterDemo) => Promise<readonly Check[]>,
-  forget = `kubectl delete protectedvm/${guest} --namespace ${tenantNamespace} --ignore-not-found`,
+export async function runChapter(
+  run: (demo: ClusterDemo) => Promise<readonly Check[]>,
+  cleanupCommand = `kubectl delete protectedvm/${guest} --namespace ${tenantNamespace} --ignore-not-found`,
 ): Promise<void> {
   const narrator = new Narrator();
   const shell = new Shell(narrator, inLab("env"));
-  const wasThere = await askLab(["facts"]).then(
+  const wasRunning = await sendLabCommand(["facts"]).then(
     () => true,
     () => false,
   );
   /** Removes everything except a lab that was already running. */
-  const clear = (): Promise<void> => {
+  const cleanUp = (): Promise<void> => {
     narrator.announce("Clean up");
-    return shell.show(wasThere ? forget : "make lab-down");
+    return shell.show(wasRunning ? cleanupCommand : "make lab-down");
   };
-  let clearing: Promise<void> | undefined;
-  const stopped = concludeOnSignal(narrator, () => (clearing ??= clear()));
+  let cleanup: Promise<void> | undefined;
+  const stopped = concludeOnSignal(narrator, () => (cleanup ??= cleanUp()));
   let checks: readonly Check[] = [];
   try {
     narrator.announce("Start three nodes with a KubeVirt stand-in, and install the Twinrun chart");
     await shell.show("make lab");
-    narrator.say(`$ . ${inLab("env")}`);
-    const demo = new ClusterDemo(JSON.parse(await askLab(["facts"])) as LabFacts, narrator, shell);
+    narrator.log(`$ . ${inLab("env")}`);
+    const demo = new ClusterDemo(JSON.parse(await sendLabCommand(["facts"])) as LabFacts, narrator, shell);
     try {
-      checks = await tell(demo);
+      checks = await run(demo);
     } finally {
       demo.close();
     }
   } catch (cause) {
-    checks = [checkOfStop(narrator.act, cause)];
+    checks = [createAbortedCheck(narrator.step, cause)];
   } finally {
-    await (clearing ??= clear());
+    await (cleanup ??= cleanUp());
   }
   if (!stopped.aborted) {
     process.exitCode = concludeDemo(narrator, checks);

@@ -14,16 +14,16 @@ const [host = "", port = ""] = process.argv.slice(-2);
 let repliesCount = 0;
 let fault: string | null = null;
 let longestWaitMs = 0;
-let askedAtMs = performance.now();
+let sentAtMs = performance.now();
 let text = "";
 
 const socket = connect({ host, port: Number(port), noDelay: true });
-const ask = (): void => {
-  askedAtMs = performance.now();
+const sendRequest = (): void => {
+  sentAtMs = performance.now();
   socket.write(`${repliesCount + 1}\n`);
 };
-const judge = (reply: string): void => {
-  longestWaitMs = Math.max(longestWaitMs, performance.now() - askedAtMs);
+const verifyReply = (reply: string): void => {
+  longestWaitMs = Math.max(longestWaitMs, performance.now() - sentAtMs);
   const number = repliesCount + 1;
   const expected = `${number} ${number} ${number === 1 ? "-" : number - 1}`;
   if (reply !== expected) {
@@ -31,20 +31,20 @@ const judge = (reply: string): void => {
     return;
   }
   repliesCount = number;
-  setTimeout(ask, thinkMs);
+  setTimeout(sendRequest, thinkMs);
 };
-socket.on("connect", ask).on("data", (part) => {
+socket.on("connect", sendRequest).on("data", (part) => {
   text += part.toString();
   const end = text.indexOf("\n");
   if (end >= 0) {
     const reply = text.slice(0, end);
     text = text.slice(end + 1);
-    judge(reply);
+    verifyReply(reply);
   }
 });
 socket.on("error", (error) => (fault ??= error.message)).on("close", () => (fault ??= "the connection is closed"));
 setInterval(() => {
-  const waitsMs = Math.round(performance.now() - askedAtMs);
+  const waitsMs = Math.round(performance.now() - sentAtMs);
   process.stdout.write(
     `${JSON.stringify({ repliesCount, fault, longestWaitMs: Math.round(longestWaitMs), waitsMs })}\n`,
   );

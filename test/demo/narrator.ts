@@ -7,20 +7,20 @@ const style = (code: string, text: string): string => (isTerminal ? `\u001b[${co
 
 export class Narrator {
   readonly #startedAtMs = Date.now();
-  readonly #acts: { readonly headline: string; readonly atMs: number }[] = [];
+  readonly #steps: { readonly headline: string; readonly atMs: number }[] = [];
 
   /** The headline of the current step. */
-  get act(): string {
-    return this.#acts.at(-1)?.headline ?? "the start";
+  get step(): string {
+    return this.#steps.at(-1)?.headline ?? "the start";
   }
 
   /** Starts a new step. */
   announce(text: string): void {
-    this.#acts.push({ headline: text, atMs: Date.now() });
+    this.#steps.push({ headline: text, atMs: Date.now() });
     this.#print(`\n${this.#clock()} ${style("1;36", `== ${text}`)}`);
   }
 
-  say(text: string): void {
+  log(text: string): void {
     this.#print(`${this.#clock()} ${text}`);
   }
 
@@ -30,8 +30,8 @@ export class Narrator {
 
   /** Lists the duration of each step, including the current one. */
   listTimes(): readonly (readonly [string, string])[] {
-    return this.#acts.map(({ headline, atMs }, index) => {
-      const endMs = this.#acts[index + 1]?.atMs ?? Date.now();
+    return this.#steps.map(({ headline, atMs }, index) => {
+      const endMs = this.#steps[index + 1]?.atMs ?? Date.now();
       return [headline, `${((endMs - atMs) / 1000).toFixed(1)} s`];
     });
   }
@@ -56,7 +56,7 @@ export class Narrator {
 export const hostLabel = (host: PairHost | undefined): string => (host === undefined ? "nobody" : host.toUpperCase());
 
 /** Formats one status line: the primary host, sync progress and current overhead. */
-export function describeGuest(view: GuestView): string {
+export function formatGuestStatus(view: GuestView): string {
   const { name, primary, report } = view;
   const head = `${name.padEnd(8)} on ${hostLabel(primary)}`;
   if (report === undefined) {

@@ -18,7 +18,7 @@ export class PowerPage {
     this.#isOn = new Map(nodes.map((node) => [node, true]));
     this.#switchPower = switchPower;
     this.#server = createServer((request, response) => {
-      this.#answer(request.resume(), response).catch((error: unknown) => {
+      this.#respond(request.resume(), response).catch((error: unknown) => {
         response.writeHead(500, { "content-type": "text/plain" }).end(messageOf(error));
       });
     });
@@ -38,26 +38,26 @@ export class PowerPage {
     this.#server.close().closeAllConnections();
   }
 
-  async #answer({ method, url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond({ method, url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
     if (url === this.#path) {
-      response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(this.#write());
+      response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(this.#render());
       return;
     }
-    const [node = "", wish] = url.startsWith(this.#path) ? url.slice(this.#path.length).split("/") : [];
-    if (method !== "POST" || !this.#isOn.has(node) || (wish !== "on" && wish !== "off")) {
+    const [node = "", action] = url.startsWith(this.#path) ? url.slice(this.#path.length).split("/") : [];
+    if (method !== "POST" || !this.#isOn.has(node) || (action !== "on" && action !== "off")) {
       response.writeHead(404).end();
       return;
     }
-    await this.#switchPower(`power-${wish}`, node);
-    this.#isOn.set(node, wish === "on");
+    await this.#switchPower(`power-${action}`, node);
+    this.#isOn.set(node, action === "on");
     response.writeHead(303, { location: this.#path }).end();
   }
 
-  #write(): string {
+  #render(): string {
     const rows = [...this.#isOn].map(([node, isOn]) => {
       const button = `<button>${isOn ? "Power off" : "Power on"} ${node}</button>`;
-      const says = isOn ? "The node is on." : "The node is off. Booting takes a few seconds.";
-      return `<form method="post" action="${node}/${isOn ? "off" : "on"}"><p>${button} ${says}</p></form>`;
+      const message = isOn ? "The node is on." : "The node is off. Booting takes a few seconds.";
+      return `<form method="post" action="${node}/${isOn ? "off" : "on"}"><p>${button} ${message}</p></form>`;
     });
     const head = '<!doctype html><html lang="en"><title>Lab power control</title>';
     return `${head}<body style="font: 1.1rem sans-serif; margin: 2rem"><h1>Lab power control</h1>${rows.join("")}`;

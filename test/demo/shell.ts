@@ -17,7 +17,7 @@ export class Shell {
 
   /** Prints a command and runs it in the repository root with visible output. Throws if it fails. */
   async show(line: string): Promise<void> {
-    this.#narrator.say(`$ ${line}`);
+    this.#narrator.log(`$ ${line}`);
     const file = this.#environmentFile;
     const environment = file === "" ? "" : `[ ! -e ${file} ] || . ./${file};`;
     // Suppress the directory messages of a recursive make.

@@ -6,9 +6,9 @@ import { chartValues, type Platform, type PlatformOptions, systemNamespace } fro
 
 const nodePort = 30_443;
 
-export type ConsoleWish = Pick<PlatformOptions, "store" | "say"> & {
+export type ConsoleInstallOptions = Pick<PlatformOptions, "store" | "log"> & {
   /** The node that browsers connect to. It must stay up, as a load balancer would. */
-  readonly entrance: string;
+  readonly ingressNode: string;
   /** More of the chart's values below `console`. */
   readonly values?: object;
 };
@@ -16,11 +16,11 @@ export type ConsoleWish = Pick<PlatformOptions, "store" | "say"> & {
 /** Resolves when its pods are ready. */
 export async function installConsole(
   platform: Platform,
-  { store, say, entrance, values }: ConsoleWish,
+  { store, log, ingressNode, values }: ConsoleInstallOptions,
 ): Promise<{ readonly address: string; readonly certificate: Certificate }> {
-  const host = platform.lab.network.placeOf(entrance).address;
+  const host = platform.lab.network.addressingOf(ingressNode).address;
   const address = `https://${host}:${nodePort}`;
-  const certificate = await platform.lab.plane.authority.issue({
+  const certificate = await platform.lab.plane.ca.issue({
     name: "console",
     subject: "/CN=console",
     hosts: [host],
@@ -31,7 +31,7 @@ export async function installConsole(
   };
   const metadata = { name: "console-tls", namespace: systemNamespace };
   await platform.apply({ apiVersion: "v1", kind: "Secret", metadata, stringData } as KubeObject);
-  const own = { enabled: true, address, tlsSecret: metadata.name, service: { type: "NodePort", nodePort }, ...values };
-  await platform.installChart({ ...chartValues(store), console: own }, say);
+  const consoleValues = { enabled: true, address, tlsSecret: metadata.name, service: { type: "NodePort", nodePort }, ...values };
+  await platform.installChart({ ...chartValues(store), console: consoleValues }, log);
   return { address, certificate };
 }

@@ -5,7 +5,7 @@ import { readObjects } from "../../src/lib/json-merge.ts";
 import { kubectl } from "./kubectl.ts";
 import { rootOfNode } from "./node-processes.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
-import { component } from "./strikes.ts";
+import { component } from "./cluster-faults.ts";
 import { waitUntil } from "./wait-until.ts";
 
 /** In their order. `granted` is the target's, all others are the source's. */

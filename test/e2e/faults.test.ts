@@ -8,13 +8,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type FaultStatus as FaultRecord } from "../../src/api/fault.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { type Platform, sharePlatform } from "./platform.ts";
-import { coreFaults } from "./strikes.ts";
+import { coreFaults } from "./cluster-faults.ts";
 import { expectCleanDeletion } from "./vm-deletion.ts";
 import {
   describeOnCluster,
   type ClusterFault,
   faultMsMax,
-  say,
+  log,
   setUpMsMax,
   testNothingLost,
   ClusterWitness,
@@ -34,7 +34,7 @@ const faults: readonly ClusterFault[] = [
   {
     what: "[api-server-outage] the API server is away, and then the primary's node loses power",
     ends: "elsewhere",
-    strike: async ({ platform: { lab }, primary }) => {
+    inject: async ({ platform: { lab }, primary }) => {
       await lab.stopApiServer();
       await lab.powerOff(primary);
       await sleep(10_000);
@@ -49,7 +49,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -67,7 +67,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
         placement,
         detectionTimeoutMs,
       });
-      expect(await witness.readScene()).toMatchObject({ primary: "node-a", standby: "node-b" });
+      expect(await witness.readContext()).toMatchObject({ primary: "node-a", standby: "node-b" });
     },
     faultMsMax,
   );
@@ -75,7 +75,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
   test.each(faults)(
     "$what",
     async (fault) => {
-      await witness.endure(fault);
+      await witness.injectAndRecover(fault);
     },
     faultMsMax,
   );
@@ -90,7 +90,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
         guest,
         (each) => hosts(each).length > 0 && hosts(each).every(isBack),
       );
-      say(`on record: ${JSON.stringify(vm.status?.faults)}`);
+      log(`on record: ${JSON.stringify(vm.status?.faults)}`);
       const [record] = hosts(vm).filter(({ node }) => node === "node-a");
       expect(record?.count).toBeGreaterThanOrEqual(1);
       expect(record?.message).toMatch(/\b2\b/); // The number of silent links.

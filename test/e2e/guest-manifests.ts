@@ -5,7 +5,7 @@ import { defaultDiskBytes, defaultOptions, type GuestKind, kernelOptions } from 
 import { containerDiskImage, kernelImageOf, kernelPaths } from "../lab/kubernetes/kubevirt/launcher-image.ts";
 import { tenantNamespace } from "./platform.ts";
 
-export type ManifestWish = {
+export type ManifestOptions = {
   readonly name: string;
   readonly kind: GuestKind;
   /** In the guests' network. */
@@ -42,15 +42,15 @@ const podVolumes = [
   { name: "settings", cloudInitNoCloud: { userData: "#cloud-config\n" } },
 ];
 
-export function buildProtectedGuest(wish: ManifestWish): KubeObject {
-  const monitoring = wish.monitoring === undefined ? {} : { monitoring: wish.monitoring };
-  return buildProtectedVm(wish, { ...monitoring, virtualMachineTemplate: { spec: buildMachineSpec(wish) } });
+export function buildProtectedGuest(options: ManifestOptions): KubeObject {
+  const monitoring = options.monitoring === undefined ? {} : { monitoring: options.monitoring };
+  return buildProtectedVm(options, { ...monitoring, virtualMachineTemplate: { spec: buildMachineSpec(options) } });
 }
 
 function buildProtectedVm(
-  { name, placement, mode = "FaultTolerant", detectionTimeoutMs, group, order = 0 }: ProtectionWish,
+  { name, placement, mode = "FaultTolerant", detectionTimeoutMs, group, order = 0 }: ProtectionOptions,
   source: object,
-  marks: { readonly annotations?: Readonly<Record<string, string>> } = {},
+  extraMetadata: { readonly annotations?: Readonly<Record<string, string>> } = {},
 ): KubeObject {
   // Tests inject many faults on purpose.
   const failover = {
@@ -61,51 +61,51 @@ function buildProtectedVm(
   return {
     apiVersion: "twinrun.dev/v1alpha1",
     kind: "ProtectedVM",
-    metadata: { name, namespace: tenantNamespace, ...marks },
+    metadata: { name, namespace: tenantNamespace, ...extraMetadata },
     spec: { mode, placement, storage, failover, start: { order }, ...source },
   } as KubeObject;
 }
 
-export type ProtectionWish = Pick<
-  ManifestWish,
+export type ProtectionOptions = Pick<
+  ManifestOptions,
   "name" | "placement" | "mode" | "detectionTimeoutMs" | "group" | "order"
 >;
 
 /** Builds a ProtectedVM that adopts an existing VirtualMachine and allows a restart. */
-export function buildProtection(wish: ProtectionWish): KubeObject {
-  const { name } = wish;
+export function buildProtection(options: ProtectionOptions): KubeObject {
+  const { name } = options;
   return buildProtectedVm(
-    wish,
+    options,
     { virtualMachineRef: { name } },
     { annotations: { [ALLOW_RESTART_ANNOTATION]: "true" } },
   );
 }
 
 /** Builds a ProtectedVM that adopts a running VirtualMachine without a restart. `more` has extra spec fields. */
-export function buildLiveProtection(wish: ProtectionWish, more: object = {}): KubeObject {
-  return buildProtectedVm(wish, { virtualMachineRef: { name: wish.name }, ...more });
+export function buildLiveProtection(options: ProtectionOptions, more: object = {}): KubeObject {
+  return buildProtectedVm(options, { virtualMachineRef: { name: options.name }, ...more });
 }
 
 /** The same guest without Twinrun. */
-export function buildMachine(wish: Omit<ManifestWish, "placement">): KubeObject {
+export function buildMachine(options: Omit<ManifestOptions, "placement">): KubeObject {
   return {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachine",
-    metadata: { name: wish.name, namespace: tenantNamespace },
-    spec: { runStrategy: "Always", ...buildMachineSpec(wish) },
+    metadata: { name: options.name, namespace: tenantNamespace },
+    spec: { runStrategy: "Always", ...buildMachineSpec(options) },
   } as KubeObject;
 }
 
 const storage = { first: { storageClassName: "lab-local" }, second: { storageClassName: "lab-local" } };
 
-function writeKernelArguments({ kind, address, isVerbose = false, role }: Omit<ManifestWish, "placement">): string {
+function formatKernelArguments({ kind, address, isVerbose = false, role }: Omit<ManifestOptions, "placement">): string {
   const root = kind === "debian" ? "root=/dev/vda rw fsck.mode=skip net.ifnames=1" : "rdinit=/init";
   const more = role === undefined ? "" : ` ${role}`;
   return `console=ttyS0 ${isVerbose ? "" : "quiet "}${kernelOptions} ${root} twinrun.ip=${address}/24${more}`;
 }
 
-function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
-  const { name, kind, graceSeconds = 0, disks = "volume", volumeMode } = wish;
+function buildMachineSpec(options: Omit<ManifestOptions, "placement">): object {
+  const { name, kind, graceSeconds = 0, disks = "volume", volumeMode } = options;
   const volumes = disks === "pod" ? podVolumes : [{ name: "disk", dataVolume: { name: `${name}-disk` } }];
   const source = kind === "debian" ? { http: { url: "lab://debian" } } : { blank: {} };
   const request = { requests: { storage: String(defaultDiskBytes[kind]) } };
@@ -122,13 +122,13 @@ function buildMachineSpec(wish: Omit<ManifestWish, "placement">): object {
         networks: [{ name: "lan", multus: { networkName: "lan" } }],
         volumes,
         domain: {
-          ...(wish.cpu === undefined ? {} : { cpu: wish.cpu }),
-          memory: { guest: `${wish.memoryMiB ?? defaultOptions[kind].memoryMiB}Mi` },
+          ...(options.cpu === undefined ? {} : { cpu: options.cpu }),
+          memory: { guest: `${options.memoryMiB ?? defaultOptions[kind].memoryMiB}Mi` },
           firmware: {
-            ...(wish.firmware === "UEFI" ? { bootloader: { efi: { secureBoot: false } } } : {}),
+            ...(options.firmware === "UEFI" ? { bootloader: { efi: { secureBoot: false } } } : {}),
             kernelBoot: {
               container: { image: kernelImageOf(kind), ...kernelPaths },
-              kernelArgs: writeKernelArguments(wish),
+              kernelArgs: formatKernelArguments(options),
             },
           },
           devices: {

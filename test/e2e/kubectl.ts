@@ -39,8 +39,8 @@ export async function forceOwner(
   node: string,
   reason: string,
 ): Promise<number | null> {
-  const order = ["--force-owner", node, "--reason", reason, "--yes", "--namespace", tenantNamespace];
-  const child = spawnTwinrun(platform, ["failover", guest, ...order]);
+  const flags = ["--force-owner", node, "--reason", reason, "--yes", "--namespace", tenantNamespace];
+  const child = spawnTwinrun(platform, ["failover", guest, ...flags]);
   child.stdout.resume();
   child.stderr.pipe(process.stderr);
   await once(child, "close");

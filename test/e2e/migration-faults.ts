@@ -1,18 +1,18 @@
 /** Faults for a live migration that is halted at a fail point, with the behavior expected during each. */
 import { expect } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type StayReason } from "../../src/lib/stay-reasons.ts";
+import { type MigrationAbortReason } from "../../src/lib/migration-abort-reasons.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type HaltPoint } from "./fail-points.ts";
 import { twinrun } from "./kubectl.ts";
 import { type MigrationWatch } from "./migration-watch.ts";
 import { NodeProcess } from "./node-processes.ts";
-import { type OrdinaryMachine, PATIENT_DETECTION_MS } from "./ordinary-machine.ts";
+import { type OrdinaryMachine, LONG_DETECTION_MS } from "./ordinary-machine.ts";
 import { type Platform, tenantNamespace } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
 import { type ClusterWitness } from "./witness.ts";
 
-export type MigrationScene = {
+export type MigrationContext = {
   readonly platform: Platform;
   readonly machine: OrdinaryMachine;
   readonly witness: ClusterWitness;
@@ -25,11 +25,11 @@ export type MigrationFault = {
   readonly what: string;
   readonly at: HaltPoint;
   /** Releases the halt, and resolves when the fault has been repaired. */
-  readonly strike: (scene: MigrationScene) => Promise<void>;
+  readonly inject: (context: MigrationContext) => Promise<void>;
 };
 
 /** Longer than the detection timeout of either side. */
-const SILENCE_MS = PATIENT_DETECTION_MS + 2_000;
+const SILENCE_MS = LONG_DETECTION_MS + 2_000;
 
 export const listAgents = ({ lab }: Platform, node: string): NodeProcess[] =>
   NodeProcess.list(lab, node, /src\/main\/agent[.]ts$/);
@@ -37,11 +37,11 @@ export const listAgents = ({ lab }: Platform, node: string): NodeProcess[] =>
 export const listQuorumReplicas = ({ lab }: Platform): NodeProcess[] =>
   lab.nodeNames.flatMap((node) => NodeProcess.list(lab, node, /src\/main\/quorum[.]ts$/));
 
-/** Kills a node's agent. The kubelet is stopped meanwhile, so that `look` cannot observe the work of a restarted agent. */
+/** Kills a node's agent. The kubelet is stopped meanwhile, so that `check` cannot observe the work of a restarted agent. */
 async function withoutAgent(
-  { platform, release }: MigrationScene,
+  { platform, release }: MigrationContext,
   node: string,
-  look: () => Promise<void>,
+  check: () => Promise<void>,
 ): Promise<void> {
   await platform.lab.stopKubelet(node);
   try {
@@ -50,200 +50,200 @@ async function withoutAgent(
     await agent.signal("KILL");
     await waitUntil("the migrator has ended with its agent", () => migrator.state === "ended");
     release();
-    await look();
+    await check();
   } finally {
     await platform.lab.startKubelet(node);
   }
 }
 
 /** All replicas are frozen, so requests get no response, and may be carried out late. */
-export async function withoutQuorum(platform: Platform, look: () => Promise<void>): Promise<void> {
+export async function withoutQuorum(platform: Platform, check: () => Promise<void>): Promise<void> {
   const replicas = listQuorumReplicas(platform);
   assert(replicas.length > 0, "the quorum has replicas");
   await Promise.all(replicas.map((each) => each.signal("STOP")));
   try {
-    await look();
+    await check();
   } finally {
     await Promise.all(replicas.map((each) => each.signal("CONT")));
   }
 }
 
 export async function withoutPower(
-  { platform, release }: MigrationScene,
+  { platform, release }: MigrationContext,
   node: string,
-  look: () => Promise<void>,
+  check: () => Promise<void>,
 ): Promise<void> {
   await platform.lab.powerOff(node);
   try {
     release();
-    await look();
+    await check();
   } finally {
     await platform.lab.powerOn(node);
   }
 }
 
 /** The guest is unresponsive for longer than the target would need to take over. */
-export async function expectSilence({ witness }: MigrationScene): Promise<void> {
-  await witness.hearNothing(1_000);
+export async function expectSilence({ witness }: MigrationContext): Promise<void> {
+  await witness.waitForSilence(1_000);
   const before = witness.repliesCount;
   await sleep(SILENCE_MS);
   expect(witness.repliesCount).toBe(before);
 }
 
-async function expectExplainedWait(scene: MigrationScene, words: RegExp): Promise<void> {
-  await expectSilence(scene);
-  await scene.watch.waitForReport(
-    `a wait with ${words.source}`,
-    ({ phase, message = "" }) => phase === "Switch" && words.test(message),
+async function expectExplainedWait(context: MigrationContext, pattern: RegExp): Promise<void> {
+  await expectSilence(context);
+  await context.watch.waitForReport(
+    `a wait with ${pattern.source}`,
+    ({ phase, message = "" }) => phase === "Switch" && pattern.test(message),
   );
-  expect(scene.machine.qemu.state).toBe("frozen");
+  expect(context.machine.qemu.state).toBe("frozen");
 }
 
-async function killTargetQemu({ machine, release }: MigrationScene): Promise<void> {
+async function killTargetQemu({ machine, release }: MigrationContext): Promise<void> {
   const qemu = present(machine.findQemu(machine.target), "the target's QEMU");
   await qemu.signal("KILL");
   await waitUntil("the target's QEMU has ended", () => qemu.state === "ended");
   release();
 }
 
-const waitForStay = ({ watch }: MigrationScene): Promise<unknown> =>
+const waitForStay = ({ watch }: MigrationContext): Promise<unknown> =>
   watch.waitForReport("Stayed", ({ phase }) => phase === "Stayed");
 
-async function cutLinks(scene: MigrationScene): Promise<void> {
+async function cutLinks(context: MigrationContext): Promise<void> {
   const {
     platform: { lab },
     machine: { source, target },
-  } = scene;
+  } = context;
   const networks = ["management", "replication"] as const;
   for (const network of networks) {
     lab.cutLink(source, network, target);
   }
   try {
-    await scene.witness.hear(); // The guest's writes do not wait for the mirror.
-    scene.release();
-    await waitForStay(scene);
-    await scene.witness.hear();
+    await context.witness.waitForReplies(); // The guest's writes do not wait for the mirror.
+    context.release();
+    await waitForStay(context);
+    await context.witness.waitForReplies();
   } finally {
     for (const network of networks) {
-      lab.mendLink(source, network, target);
+      lab.restoreLink(source, network, target);
     }
   }
 }
 
-const killSourceAgent = (scene: MigrationScene): Promise<void> =>
-  withoutAgent(scene, scene.machine.source, () => scene.witness.hear());
+const killSourceAgent = (context: MigrationContext): Promise<void> =>
+  withoutAgent(context, context.machine.source, () => context.witness.waitForReplies());
 
 /** The source cannot know whether the target's guest was seen. */
-function decideForSource(scene: MigrationScene): Promise<void> {
-  const { platform, machine, witness } = scene;
-  return withoutPower(scene, machine.target, async () => {
-    await expectExplainedWait(scene, /--force-owner/);
-    const order = [
+function decideForSource(context: MigrationContext): Promise<void> {
+  const { platform, machine, witness } = context;
+  return withoutPower(context, machine.target, async () => {
+    await expectExplainedWait(context, /--force-owner/);
+    const flags = [
       "--force-owner",
       machine.source,
       "--reason",
       "the node has no power",
       "--i-know-the-other-side-is-down",
     ];
-    await twinrun(platform, "failover", machine.name, "--namespace", tenantNamespace, ...order, "--yes");
-    await witness.hear();
+    await twinrun(platform, "failover", machine.name, "--namespace", tenantNamespace, ...flags, "--yes");
+    await witness.waitForReplies();
   });
 }
 
 /** Faults after which the guest continues in its ordinary VMI. `reason` is the source's report, if only one is valid. */
-export const faultsThatKeep: readonly (MigrationFault & { readonly reason?: StayReason })[] = [
+export const faultsEndingAtSource: readonly (MigrationFault & { readonly reason?: MigrationAbortReason })[] = [
   {
     what: "[live-target-qemu-disks] the target's QEMU dies while disks are copied",
     at: "disks",
-    strike: killTargetQemu,
+    inject: killTargetQemu,
     reason: "TargetLost",
   },
   {
     what: "[live-target-qemu-memory] the target's QEMU dies while memory is copied",
     at: "memory",
-    strike: killTargetQemu,
+    inject: killTargetQemu,
     reason: "TargetLost",
   },
   {
     what: "[live-target-agent] the target's agent dies while memory is copied",
     at: "memory",
-    strike: (scene) => withoutAgent(scene, scene.machine.target, () => scene.witness.hear()),
+    inject: (context) => withoutAgent(context, context.machine.target, () => context.witness.waitForReplies()),
     reason: "TargetLost",
   },
-  { what: "[live-links-cut] the links fall silent while disks are copied", at: "disks", strike: cutLinks },
+  { what: "[live-links-cut] the links fall silent while disks are copied", at: "disks", inject: cutLinks },
   {
     what: "[live-target-qemu-stopped] the target's QEMU dies when the guest has stopped",
     at: "preSwitchover",
-    strike: killTargetQemu,
+    inject: killTargetQemu,
     reason: "TargetLost",
   },
   {
     what: "[live-target-qemu-loaded] the target's QEMU dies when it has everything",
     at: "loaded",
-    strike: killTargetQemu,
+    inject: killTargetQemu,
     reason: "TargetLost",
   },
   {
     what: "[live-target-qemu-granted] the target's QEMU dies after the hand-over",
     at: "granted",
-    strike: killTargetQemu,
+    inject: killTargetQemu,
     reason: "TargetLost",
   },
   {
     what: "[live-source-agent-memory] the source's agent dies while memory is copied",
     at: "memory",
-    strike: killSourceAgent,
+    inject: killSourceAgent,
     reason: "Interrupted",
   },
   {
     what: "[live-source-agent-stopped] the source's agent dies when the guest has stopped",
     at: "preSwitchover",
-    strike: killSourceAgent,
+    inject: killSourceAgent,
     reason: "Interrupted",
   },
   {
     what: "[live-source-agent-loaded] the source's agent dies when the target has everything",
     at: "loaded",
-    strike: killSourceAgent,
+    inject: killSourceAgent,
     reason: "Interrupted",
   },
   {
     what: "[live-source-agent-frozen] the source's agent dies when the source is frozen",
     at: "frozen",
-    strike: (scene) => withoutAgent(scene, scene.machine.source, () => expectSilence(scene)),
+    inject: (context) => withoutAgent(context, context.machine.source, () => expectSilence(context)),
     reason: "Interrupted",
   },
   {
     what: "[live-target-power] the target's node loses power after the hand-over, and a user decides",
     at: "granted",
-    strike: decideForSource,
+    inject: decideForSource,
   },
 ];
 
 /** After these the guest is protected, and runs at the target. */
-export const faultsThatMove: readonly MigrationFault[] = [
+export const faultsEndingAtTarget: readonly MigrationFault[] = [
   {
     what: "[live-source-agent-granted] the source's agent dies after the hand-over",
     at: "handedOver",
-    strike: (scene) =>
-      withoutAgent(scene, scene.machine.source, async () => {
-        await scene.witness.hear();
-        expect(scene.machine.qemu.state).toBe("frozen");
+    inject: (context) =>
+      withoutAgent(context, context.machine.source, async () => {
+        await context.witness.waitForReplies();
+        expect(context.machine.qemu.state).toBe("frozen");
       }),
   },
   {
     // Either side may win when the quorum is back. If the source does, the next attempt moves the guest.
     what: "[live-quorum-switch] the quorum is down during the switch",
     at: "declared",
-    strike: (scene) =>
-      withoutQuorum(scene.platform, async () => {
-        scene.release();
-        await expectExplainedWait(scene, /quorum/);
+    inject: (context) =>
+      withoutQuorum(context.platform, async () => {
+        context.release();
+        await expectExplainedWait(context, /quorum/);
       }),
   },
   {
     what: "[live-source-power-late] the source's node loses power after the target was declared in sync",
     at: "declared",
-    strike: (scene) => withoutPower(scene, scene.machine.source, () => scene.witness.hear()),
+    inject: (context) => withoutPower(context, context.machine.source, () => context.witness.waitForReplies()),
   },
 ];

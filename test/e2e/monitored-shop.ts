@@ -16,15 +16,15 @@ export const database = "database";
 const addresses = { shop: "10.77.0.61", database: "10.77.0.62" };
 
 /** Far above an emulated guest's latency on a busy host, and below that with a saturated disk. */
-export const OBJECTIVE_MS = 700;
-const objective = { latencyMs: OBJECTIVE_MS, percent: 80 };
+export const SLO_MS = 700;
+const objective = { latencyMs: SLO_MS, percent: 80 };
 const network = { attachment: podAttachment };
 /** A host that stalls for a second must not cause a takeover, which would restart the measurement. */
 const detectionTimeoutMs = 10_000;
 const WAIT_MS_MAX = 300_000;
 const ORDERS_COUNT = 15;
 
-export const buildDatabase = (latencyMs = OBJECTIVE_MS): KubeObject =>
+export const buildDatabase = (latencyMs = SLO_MS): KubeObject =>
   buildProtectedGuest({
     name: database,
     kind: "busybox",
@@ -55,22 +55,22 @@ export const buildShop = (databaseNode: string): KubeObject =>
   });
 
 /** The reason of the condition ObjectiveMet; undefined without that condition. */
-export const objectiveOf = ({ status }: ProtectedVm): string | undefined =>
+export const sloReasonOf = ({ status }: ProtectedVm): string | undefined =>
   status?.conditions?.find(({ type }) => type === "ObjectiveMet")?.reason;
 
-export function lastingSlowdownOf({ status }: ProtectedVm): Slowdown | undefined {
+export function activeSlowdownOf({ status }: ProtectedVm): Slowdown | undefined {
   const slowdown = status?.monitoring?.slowdown;
   return slowdown?.until === undefined ? slowdown : undefined;
 }
 
 /** Protected, within its SLO, and with a healthy window against which a slowdown can be measured. */
-const isWell = (vm: ProtectedVm): boolean =>
+const isHealthy = (vm: ProtectedVm): boolean =>
   isReady(vm) &&
-  objectiveOf(vm) === "Met" &&
-  lastingSlowdownOf(vm) === undefined &&
+  sloReasonOf(vm) === "Met" &&
+  activeSlowdownOf(vm) === undefined &&
   vm.status?.monitoring?.probes[0]?.healthyMs !== undefined;
 
-export type DatabasePlace = { readonly node: string; readonly volume: string };
+export type DatabaseLocation = { readonly node: string; readonly volume: string };
 /** The slowdowns of both guests. */
 export type Findings = { readonly database: Slowdown; readonly shop: Slowdown };
 /** The median time of an order in milliseconds: before the disk is slow, while it is, and after the remedy. */
@@ -90,7 +90,7 @@ export class MonitoredShop {
   }
 
   /** Waits until the database is protected. The volume is read from its VMI, independently of monitoring. */
-  async findDatabase(): Promise<DatabasePlace> {
+  async findDatabase(): Promise<DatabaseLocation> {
     const { status } = await this.#cluster.waitUntilReady(database, WAIT_MS_MAX);
     const { node, vmi } = present(status?.primary, "the database has a primary");
     const kind = kindOf("kubevirt.io/v1", "VirtualMachineInstance");
@@ -99,22 +99,22 @@ export class MonitoredShop {
     return { node, volume: present(volume, "the database has a volume") };
   }
 
-  async waitUntilWell(): Promise<void> {
-    await this.#waitForBoth(isWell);
+  async waitUntilHealthy(): Promise<void> {
+    await this.#waitForBoth(isHealthy);
   }
 
-  async waitUntilInTime(): Promise<void> {
-    await this.#waitForBoth((vm) => objectiveOf(vm) === "Met");
+  async waitUntilSloMet(): Promise<void> {
+    await this.#waitForBoth((vm) => sloReasonOf(vm) === "Met");
   }
 
   /** Resolves when both guests miss their SLOs, whatever cause they name. */
   async waitUntilSlow(): Promise<Findings> {
-    const [ofDatabase, ofShop] = await this.#waitForBoth(
-      (vm) => objectiveOf(vm) === "Slow" && lastingSlowdownOf(vm) !== undefined,
+    const [databaseVm, shopVm] = await this.#waitForBoth(
+      (vm) => sloReasonOf(vm) === "Slow" && activeSlowdownOf(vm) !== undefined,
     );
     return {
-      database: present(lastingSlowdownOf(ofDatabase), "the database is slow"),
-      shop: present(lastingSlowdownOf(ofShop), "the shop is slow"),
+      database: present(activeSlowdownOf(databaseVm), "the database is slow"),
+      shop: present(activeSlowdownOf(shopVm), "the shop is slow"),
     };
   }
 
@@ -126,47 +126,47 @@ export class MonitoredShop {
     return Math.round(latency.p50Ms);
   }
 
-  #waitForBoth(holds: (vm: ProtectedVm) => boolean): Promise<readonly [ProtectedVm, ProtectedVm]> {
-    const waitFor = (name: string): Promise<ProtectedVm> => this.#cluster.waitForProtectedVm(name, holds, WAIT_MS_MAX);
+  #waitForBoth(condition: (vm: ProtectedVm) => boolean): Promise<readonly [ProtectedVm, ProtectedVm]> {
+    const waitFor = (name: string): Promise<ProtectedVm> => this.#cluster.waitForProtectedVm(name, condition, WAIT_MS_MAX);
     return Promise.all([waitFor(database), waitFor(shop)]);
   }
 }
 
 /** Checks the diagnosis while the database's disk is slow. */
-export function checkFindings(found: Findings, { node, volume }: DatabasePlace): readonly Check[] {
+export function checkFindings(found: Findings, { node, volume }: DatabaseLocation): readonly Check[] {
   const subject = `volume ${volume} on ${node}`;
-  const namesVolume = ({ says }: Slowdown): boolean => says.includes(volume) && says.includes(node);
+  const namesVolume = ({ says: message }: Slowdown): boolean => message.includes(volume) && message.includes(node);
   const command = found.database.remedy?.command;
   return [
     {
-      what: `the database's slowdown is attributed to ${subject} alone`,
+      description: `the database's slowdown is attributed to ${subject} alone`,
       isMet: found.database.causes.join() === "Disk" && namesVolume(found.database),
-      seen: found.database.says,
+      observed: found.database.says,
     },
     {
-      what: "the shop's slowdown is attributed to the database, and to that volume",
+      description: "the shop's slowdown is attributed to the database, and to that volume",
       isMet:
         found.shop.causes.join() === "Dependency" &&
         namesVolume(found.shop) &&
         found.shop.says.replaceAll(volume, "").includes(database),
-      seen: found.shop.says,
+      observed: found.shop.says,
     },
     {
-      what: "both guests offer a switchover of the database",
+      description: "both guests offer a switchover of the database",
       isMet: command?.includes(`switchover ${database}`) === true && found.shop.remedy?.command === command,
-      seen: JSON.stringify([found.database.remedy, found.shop.remedy]),
+      observed: JSON.stringify([found.database.remedy, found.shop.remedy]),
     },
   ];
 }
 
 export function checkOrders({ beforeMs, duringMs, afterMs }: OrderTimes): readonly Check[] {
-  const seen = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the remedy`;
+  const observed = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the remedy`;
   return [
-    { what: "the slow disk delays the customer", isMet: duringMs > Math.max(OBJECTIVE_MS, 2 * beforeMs), seen },
+    { description: "the slow disk delays the customer", isMet: duringMs > Math.max(SLO_MS, 2 * beforeMs), observed },
     {
-      what: "the remedy removes two thirds of the extra latency, and an order meets the SLO again",
-      isMet: afterMs < Math.min(OBJECTIVE_MS, beforeMs + (duringMs - beforeMs) / 3),
-      seen,
+      description: "the remedy removes two thirds of the extra latency, and an order meets the SLO again",
+      isMet: afterMs < Math.min(SLO_MS, beforeMs + (duringMs - beforeMs) / 3),
+      observed,
     },
   ];
 }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
-import { component } from "./strikes.ts";
+import { component } from "./cluster-faults.ts";
 
 type Lease = KubeObject & { readonly spec?: { readonly holderIdentity?: string } };
 type Secret = KubeObject & { readonly data: Readonly<Record<string, string>> };

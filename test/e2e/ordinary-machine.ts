@@ -3,16 +3,16 @@ import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects, readText } from "../../src/lib/json-merge.ts";
-import { askGuest } from "../lab/guest-acts.ts";
+import { queryGuest } from "../lab/guest-commands.ts";
 import { defaultDiskBytes } from "../lab/guests.ts";
 import { type Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
-import { buildLiveProtection, buildMachine, type ManifestWish } from "./guest-manifests.ts";
+import { buildLiveProtection, buildMachine, type ManifestOptions } from "./guest-manifests.ts";
 import { kubectl } from "./kubectl.ts";
 import { NodeProcess } from "./node-processes.ts";
 import { type Platform, tenantNamespace } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
 
-export type MachineWish = Pick<ManifestWish, "name" | "address" | "memoryMiB" | "firmware">;
+export type MachineOptions = Pick<ManifestOptions, "name" | "address" | "memoryMiB" | "firmware">;
 
 type Machine = KubeObject & { readonly spec: Json };
 type InstanceName = { readonly namespace: string; readonly name: string };
@@ -24,8 +24,8 @@ const kinds = {
   pod: kindOf("v1", "Pod"),
 };
 /** Long enough that a stall of a busy host is not detected as a fault. */
-export const PATIENT_DETECTION_MS = 5_000;
-const patienceMs = 300_000;
+export const LONG_DETECTION_MS = 5_000;
+const waitTimeoutMs = 300_000;
 
 export class OrdinaryMachine {
   readonly name: string;
@@ -39,7 +39,7 @@ export class OrdinaryMachine {
   readonly qemu: NodeProcess;
   readonly #platform: Platform;
 
-  private constructor(platform: Platform, { name, address }: MachineWish, instance: Vmi) {
+  private constructor(platform: Platform, { name, address }: MachineOptions, instance: Vmi) {
     this.#platform = platform;
     this.name = name;
     this.address = address;
@@ -53,14 +53,14 @@ export class OrdinaryMachine {
   }
 
   /** Resolves when the guest has booted. */
-  static async start(platform: Platform, wish: MachineWish): Promise<OrdinaryMachine> {
-    await platform.apply(buildMachine({ ...wish, kind: "busybox" }));
-    const instance = await waitUntil(`${wish.name} runs`, async () => {
-      const found = await platform.cluster.read<Vmi & KubeObject>(refOf("vmi", wish.name));
+  static async start(platform: Platform, options: MachineOptions): Promise<OrdinaryMachine> {
+    await platform.apply(buildMachine({ ...options, kind: "busybox" }));
+    const instance = await waitUntil(`${options.name} runs`, async () => {
+      const found = await platform.cluster.read<Vmi & KubeObject>(refOf("vmi", options.name));
       return found?.status?.phase === "Running" && found;
     });
-    const machine = new OrdinaryMachine(platform, wish, instance);
-    await waitUntil(`${wish.name} has booted`, async () => (await machine.ask("devices")) !== "");
+    const machine = new OrdinaryMachine(platform, options, instance);
+    await waitUntil(`${options.name} has booted`, async () => (await machine.runInGuest("devices")) !== "");
     return machine;
   }
 
@@ -70,8 +70,8 @@ export class OrdinaryMachine {
   }
 
   /** Runs a command of serve-acts.sh in the guest and returns its response. */
-  ask(line: string): Promise<string> {
-    return askGuest(this.#platform.lab, this, line, patienceMs);
+  runInGuest(line: string): Promise<string> {
+    return queryGuest(this.#platform.lab, this, line, waitTimeoutMs);
   }
 
   async readSpec(): Promise<Json> {
@@ -103,28 +103,28 @@ export class OrdinaryMachine {
     const disk = { name, disk: { bus: "virtio" } };
     const disks = [...readObjects(spec, "template", "spec", "domain", "devices", "disks"), disk];
     await this.changeSpec({ template: { spec: { volumes, domain: { devices: { disks } } } } });
-    await waitUntil("the guest has the new disk", async () => (await this.ask("devices")).includes("vdb"));
+    await waitUntil("the guest has the new disk", async () => (await this.runInGuest("devices")).includes("vdb"));
   }
 
   /** Applies a ProtectedVM that allows no restart; `more` has further fields of its spec. */
   async protect(more: object = {}): Promise<void> {
     const placement = { nodes: [this.source, this.target] };
-    const wish = { name: this.name, placement, detectionTimeoutMs: PATIENT_DETECTION_MS };
-    await this.#platform.apply(buildLiveProtection(wish, more));
+    const options = { name: this.name, placement, detectionTimeoutMs: LONG_DETECTION_MS };
+    await this.#platform.apply(buildLiveProtection(options, more));
   }
 
   waitUntilProtected(): Promise<ProtectedVm> {
-    return this.#platform.waitUntilReady(this.name, patienceMs);
+    return this.#platform.waitUntilReady(this.name, waitTimeoutMs);
   }
 
   /** Deletes the ProtectedVM, if there is one, and resolves when it is gone. */
-  async giveBack(): Promise<void> {
+  async unprotect(): Promise<void> {
     await this.#removeAndWait("protectedVm");
   }
 
   /** Resolves when nothing of the machine runs any more. */
   async remove(): Promise<void> {
-    await this.giveBack();
+    await this.unprotect();
     await this.#removeAndWait("vm");
     await waitUntil(`the instance ${this.name} is gone`, async () => (await this.readInstance()) === undefined);
   }
@@ -142,17 +142,17 @@ export class OrdinaryMachine {
   async listLeftovers(): Promise<string[]> {
     const commands = ["query-block-jobs", "query-named-block-nodes", "query-migrate-capabilities"];
     const line = commands.map((execute) => `qemu-monitor-command ${tenantNamespace}_${this.name} ${execute}`);
-    const said = await runVirsh(this.#platform, this.instance.metadata, line.join("; "));
-    const answers = said
+    const output = await runVirsh(this.#platform, this.instance.metadata, line.join("; "));
+    const responses = output
       .trim()
       .split(/\n+/)
-      .map((answer) => JSON.parse(answer) as Json);
-    const [jobs = [], nodes = [], capabilities = []] = answers.map((answer) => readObjects(answer, "return"));
-    const switchedOn = capabilities.filter(({ state }) => state === true).map((each) => readText(each, "capability"));
+      .map((response) => JSON.parse(response) as Json);
+    const [jobs = [], nodes = [], capabilities = []] = responses.map((response) => readObjects(response, "return"));
+    const enabled = capabilities.filter(({ state }) => state === true).map((each) => readText(each, "capability"));
     return [
       ...jobs.map((job) => readText(job, "device") ?? "a job"),
       ...nodes.map((node) => readText(node, "node-name") ?? "").filter((name) => name.startsWith("tw-")),
-      ...["pause-before-switchover", "return-path", "switchover-ack"].filter((name) => switchedOn.includes(name)),
+      ...["pause-before-switchover", "return-path", "switchover-ack"].filter((name) => enabled.includes(name)),
     ];
   }
 }
@@ -192,8 +192,8 @@ export function runVirsh(platform: Platform, instance: InstanceName, ...args: re
 }
 
 /** Queries a VMI's guest agent, through libvirt, for the freeze status of its file systems. */
-export async function askGuestAgent(platform: Platform, instance: InstanceName): Promise<unknown> {
+export async function queryGuestAgent(platform: Platform, instance: InstanceName): Promise<unknown> {
   const domain = `${instance.namespace}_${instance.name}`;
-  const question = JSON.stringify({ execute: "guest-fsfreeze-status" });
-  return JSON.parse(await runVirsh(platform, instance, "qemu-agent-command", domain, question));
+  const request = JSON.stringify({ execute: "guest-fsfreeze-status" });
+  return JSON.parse(await runVirsh(platform, instance, "qemu-agent-command", domain, request));
 }

@@ -46,7 +46,7 @@ export type PlatformOptions = {
   readonly launcherProfile?: LauncherProfile;
   /** The cluster has what hook.mode=Plugin needs. */
   readonly hasPlugins?: true;
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
 };
 
 export const systemNamespace = "twinrun";
@@ -82,19 +82,19 @@ export async function sharePlatform(options: SharedOptions): Promise<Platform> {
 /** Starts a new cluster. Resolves when everything of Twinrun is ready. */
 export async function startPlatform(options: PlatformOptions): Promise<Platform> {
   await sharedCluster?.stop(); // Even an idle cluster takes CPU time.
-  const { kinds, releases = [], say } = options;
-  const launcher = await provideLauncherImage(say, options.launcherProfile);
-  const own = options.images ?? (await provideTwinrunImages(say));
+  const { kinds, releases = [], log } = options;
+  const launcher = await provideLauncherImage(log, options.launcherProfile);
+  const own = options.images ?? (await provideTwinrunImages(log));
   const images = [launcher.archive, ...own, ...releases.flatMap((each) => each.images)];
   const disks: Record<string, string> = { ...options.webImages };
   for (const kind of kinds) {
-    images.push(await provideKernelImage(kind, say));
-    const { rootDisk } = await provideImage(kind, say);
+    images.push(await provideKernelImage(kind, log));
+    const { rootDisk } = await provideImage(kind, log);
     if (rootDisk !== undefined) {
       disks[kind] = rootDisk;
     }
   }
-  const lab = await startLab({ images, hasMutatingPolicies: options.hasPlugins, say });
+  const lab = await startLab({ images, hasMutatingPolicies: options.hasPlugins, log });
   let kubevirt: LabKubevirt | undefined;
   const platform = new Platform(lab, async () => {
     await kubevirt?.stop();
@@ -109,7 +109,7 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
       address: lab.network.machineAddress,
       images: disks,
       featureGates: listFeatureGates(options),
-      say,
+      log,
     });
     await platform.install(options);
     return platform;
@@ -133,9 +133,9 @@ export class Installation {
   }
 
   /** Installs the chart, or upgrades it, and waits for everything of Twinrun. */
-  async installChart(values: object, say: (line: string) => void, from = chart): Promise<void> {
+  async installChart(values: object, log: (line: string) => void, from = chart): Promise<void> {
     await this.helm(["upgrade", "--install", "twinrun", from, "--create-namespace"], values);
-    await this.waitForPods(say);
+    await this.waitForPods(log);
   }
 
   /** Runs Helm in the system namespace, with values where the command takes any; throws its error output on failure. */
@@ -145,8 +145,8 @@ export class Installation {
     try {
       const path = join(directory, "values.json");
       writeFileSync(path, JSON.stringify(values ?? {}));
-      const place = ["--kubeconfig", this.kubeconfigPath, "--namespace", systemNamespace];
-      const args = [...command, ...place, ...(values === undefined ? [] : ["--values", path])];
+      const targetFlags = ["--kubeconfig", this.kubeconfigPath, "--namespace", systemNamespace];
+      const args = [...command, ...targetFlags, ...(values === undefined ? [] : ["--values", path])];
       return await collectOutput(
         spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] }),
         ["helm", ...args],
@@ -170,7 +170,7 @@ export class Installation {
   /** Waits until the object meets the condition. The error shows its last status. */
   async waitForProtectedVm(
     name: string,
-    holds: (vm: ProtectedVm) => boolean,
+    condition: (vm: ProtectedVm) => boolean,
     timeoutMs = 180_000,
   ): Promise<ProtectedVm> {
     const deadlineMs = Date.now() + timeoutMs;
@@ -178,7 +178,7 @@ export class Installation {
       // Retry while the API server is unavailable.
       const vm = await this.readProtectedVm(name).catch(() => undefined);
       const guest = vm?.status?.guest ?? "";
-      if (vm !== undefined && holds(vm) && (!isReady(vm) || (await this.#isProtected(guest).catch(() => false)))) {
+      if (vm !== undefined && condition(vm) && (!isReady(vm) || (await this.#isProtected(guest).catch(() => false)))) {
         return vm;
       }
       if (Date.now() > deadlineMs) {
@@ -207,14 +207,14 @@ export class Installation {
     return sides.some(({ role, state, term }) => role === "primary" && state === "protected" && term === latest);
   }
 
-  async waitForPods(say: (line: string) => void): Promise<void> {
+  async waitForPods(log: (line: string) => void): Promise<void> {
     const deadlineMs = Date.now() + 240_000;
     const pods = kindOf("v1", "Pod");
     for (;;) {
       const { items } = await this.cluster.list<Pod>(pods, { namespace: systemNamespace });
       const waiting = items.filter(({ status }) => !hasCondition(status?.conditions, "Ready"));
       if (items.length > 4 && waiting.length === 0) {
-        say(`Twinrun runs: ${items.map(({ metadata }) => metadata.name).join(", ")}`);
+        log(`Twinrun runs: ${items.map(({ metadata }) => metadata.name).join(", ")}`);
         return;
       }
       if (Date.now() > deadlineMs) {
@@ -252,14 +252,14 @@ export class Platform extends Installation {
   }
 
   /** Called when the platform starts, and again for an upgrade. */
-  async install({ store, installChart, say, releases: [first] = [] }: PlatformOptions): Promise<void> {
+  async install({ store, installChart, log, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });
     // Earlier releases name the tenant's network from another namespace.
     await this.setNamespaceIsolation(first === undefined);
     await this.apply(buildAttachment("lan"));
     await this.apply(buildAttachment(podAttachment, lanIpam));
-    say(`helm install twinrun, quorum store ${store}`);
-    await (installChart?.(this) ?? this.installChart(chartValues(store), say, first?.chart));
+    log(`helm install twinrun, quorum store ${store}`);
+    await (installChart?.(this) ?? this.installChart(chartValues(store), log, first?.chart));
   }
 }
 

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type Platform, sharePlatform } from "./platform.ts";
 import { expectCleanDeletion } from "./vm-deletion.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "./witness.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "./witness.ts";
 
 const vm = {
   name: "counter",
@@ -18,7 +18,7 @@ describeOnCluster(import.meta.filename)("a power loss on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -29,7 +29,7 @@ describeOnCluster(import.meta.filename)("a power loss on a cluster", () => {
     "a new ProtectedVM runs on two nodes and answers a client",
     async () => {
       witness = await ClusterWitness.start(platform, vm);
-      expect(await witness.readScene()).toMatchObject({ primary: "node-a", standby: "node-b" });
+      expect(await witness.readContext()).toMatchObject({ primary: "node-a", standby: "node-b" });
     },
     faultMsMax,
   );
@@ -37,16 +37,16 @@ describeOnCluster(import.meta.filename)("a power loss on a cluster", () => {
   test(
     "[cluster-power-loss] the VM answers while the primary's node is off, and is protected again when the node is back",
     async () => {
-      await witness.endure({
+      await witness.injectAndRecover({
         what: "the primary's node loses power",
         ends: "elsewhere",
-        strike: async ({ primary }) => {
+        inject: async ({ primary }) => {
           await platform.lab.powerOff(primary);
-          await witness.hear();
+          await witness.waitForReplies();
           await platform.lab.powerOn(primary);
         },
       });
-      expect(await witness.readScene()).toMatchObject({ primary: "node-b", standby: "node-a" });
+      expect(await witness.readContext()).toMatchObject({ primary: "node-b", standby: "node-a" });
     },
     faultMsMax,
   );

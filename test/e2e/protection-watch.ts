@@ -1,25 +1,25 @@
 /** Measures the time that guests are unprotected, and the part of it spent in resyncs, from the primaries' reports. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { listLatest } from "../../src/cluster/core/objects/pair-brief.ts";
+import { listLatestReports } from "../../src/cluster/core/objects/pair-summary.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
-import { say } from "./witness.ts";
+import { log } from "./witness.ts";
 
 const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
-const lookMs = 100;
-const copying = ["syncing", "declaring"];
-const covered = ["protected", "handingOver"];
+const pollMs = 100;
+const resyncStates = ["syncing", "declaring"];
+const protectedStates = ["protected", "handingOver"];
 
 /** One interval without protection. `sinceMs` is wall-clock time. */
-export type Unprotected = { readonly guest: string; readonly sinceMs: number; unprotectedMs: number; copyMs: number };
+export type UnprotectedInterval = { readonly guest: string; readonly sinceMs: number; unprotectedMs: number; copyMs: number };
 
 export class ProtectionWatch {
   readonly #platform: Platform;
-  readonly #seen: Unprotected[] = [];
-  readonly #open = new Map<string, Unprotected>();
+  readonly #intervals: UnprotectedInterval[] = [];
+  readonly #open = new Map<string, UnprotectedInterval>();
   /** The last logged state of each guest. */
-  readonly #said = new Map<string, string>();
+  readonly #lastLogged = new Map<string, string>();
   readonly #stop = new AbortController();
   readonly #watching: Promise<void>;
 
@@ -28,10 +28,10 @@ export class ProtectionWatch {
     this.#watching = this.#watch();
   }
 
-  async stop(): Promise<readonly Unprotected[]> {
+  async stop(): Promise<readonly UnprotectedInterval[]> {
     this.#stop.abort();
     await this.#watching;
-    return this.#seen;
+    return this.#intervals;
   }
 
   async #watch(): Promise<void> {
@@ -42,35 +42,35 @@ export class ProtectionWatch {
         .catch(() => undefined);
       const nowMs = performance.now();
       for (const pair of found?.items ?? []) {
-        this.#note(pair, nowMs - beforeMs);
+        this.#record(pair, nowMs - beforeMs);
       }
       beforeMs = found === undefined ? beforeMs : nowMs;
-      await sleep(lookMs);
+      await sleep(pollMs);
     }
   }
 
-  #note(pair: GuestPair, passedMs: number): void {
-    const latest = listLatest(pair);
+  #record(pair: GuestPair, elapsedMs: number): void {
+    const latest = listLatestReports(pair);
     const primary = latest.find(({ role }) => role === "primary");
     const { state = "", node = "" } = primary ?? {};
     const { guest } = pair.spec;
-    this.#sayState(guest, primary === undefined ? "no primary reported" : `${state} on ${node}`);
-    if (covered.includes(state) || latest.some(({ role }) => role === "ended")) {
+    this.#logState(guest, primary === undefined ? "no primary reported" : `${state} on ${node}`);
+    if (protectedStates.includes(state) || latest.some(({ role }) => role === "ended")) {
       this.#open.delete(guest);
       return;
     }
     const now = this.#open.get(guest) ?? { guest, sinceMs: Date.now(), unprotectedMs: 0, copyMs: 0 };
     if (!this.#open.has(guest)) {
       this.#open.set(guest, now);
-      this.#seen.push(now);
+      this.#intervals.push(now);
     }
-    now.unprotectedMs += passedMs;
-    now.copyMs += copying.includes(state) ? passedMs : 0;
+    now.unprotectedMs += elapsedMs;
+    now.copyMs += resyncStates.includes(state) ? elapsedMs : 0;
   }
-  #sayState(guest: string, says: string): void {
-    if (this.#said.get(guest) !== says) {
-      this.#said.set(guest, says);
-      say(`${guest}: ${says}`);
+  #logState(guest: string, message: string): void {
+    if (this.#lastLogged.get(guest) !== message) {
+      this.#lastLogged.set(guest, message);
+      log(`${guest}: ${message}`);
     }
   }
 }

@@ -11,17 +11,17 @@ import { faultMsMax } from "./witness.ts";
 
 export const nodes = ["node-a", "node-b"];
 /** Only injected faults may move the guest, however busy the host is. */
-export const wish = {
+export const guestOptions = {
   name: "web",
   kind: "busybox",
   address: "10.77.0.80",
   placement: { nodes },
   detectionTimeoutMs: 5_000,
 } as const;
-export const guest = buildProtectedGuest(wish) as KubeObject & Json;
+export const guest = buildProtectedGuest(guestOptions) as KubeObject & Json;
 const domain = readObject(guest, "spec", "virtualMachineTemplate", "spec", "template", "spec", "domain");
 export const kernelBoot = readObject(domain, "firmware", "kernelBoot");
-export const patienceMs = faultMsMax / 3;
+export const waitTimeoutMs = faultMsMax / 3;
 
 export const findFreshness = ({ status }: ProtectedVm): { reason: string; message: string } | undefined =>
   status?.conditions?.find(({ type }) => type === "RecoveryPointFresh");
@@ -41,11 +41,11 @@ export function encodeRecovery(name: string, recoverFrom: Json): KubeObject {
 export const listDisks = ({ status }: ProtectedVm): readonly string[] =>
   [status?.primary, status?.standby].map((side) => diskOf(status?.guest ?? "", side?.node ?? ""));
 
-/** Writes to the guest's disk from a client at `place`. Resolves with the number of acknowledged writes. */
-export async function writeFrom(place: ClientLab, connection: number): Promise<number> {
-  const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, requestsMax: 30 };
-  const patience = { connectTimeoutMs: patienceMs, stallMs: patienceMs };
-  const { faults, acknowledged } = await startClient(place, "counted", { ...options, ...patience }).result;
+/** Writes to the guest's disk from a client at `site`. Resolves with the number of acknowledged writes. */
+export async function writeFrom(site: ClientLab, connection: number): Promise<number> {
+  const options = { host: guestOptions.address, connectionsCount: 1, firstConnection: connection, requestsMax: 30 };
+  const timeouts = { connectTimeoutMs: waitTimeoutMs, stallMs: waitTimeoutMs };
+  const { faults, acknowledged } = await startClient(site, "counted", { ...options, ...timeouts }).result;
   expect(faults).toEqual([]);
   expect(acknowledged[0]).toBeGreaterThan(0);
   return acknowledged[0] ?? 0;

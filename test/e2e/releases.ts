@@ -33,12 +33,12 @@ export type Release = {
   readonly images: readonly string[];
 };
 
-type Say = (line: string) => void;
+type Log = (line: string) => void;
 
 const checkout = join(import.meta.dirname, "../..");
 
-export function provideEarlierRelease(commit: string, say: Say): Promise<Release> {
-  return provideRelease(commit, say, (tree) => {
+export function provideEarlierRelease(commit: string, log: Log): Promise<Release> {
+  return provideRelease(commit, log, (tree) => {
     extractCommit(commit, tree);
   });
 }
@@ -63,8 +63,8 @@ export function extractCommit(commit: string, tree: string, ...paths: string[]):
 }
 
 /** Builds this checkout with a protocol version that is incompatible with every other release. */
-export function provideNextProtocol(say: Say): Promise<Release> {
-  return provideRelease("next-protocol", say, (tree) => {
+export function provideNextProtocol(log: Log): Promise<Release> {
+  return provideRelease("next-protocol", log, (tree) => {
     // New files as well, which are not committed yet.
     const options = ["--cached", "--others", "--exclude-standard"];
     const files = execFileSync("git", ["ls-files", "-z", ...options], { cwd: checkout })
@@ -85,25 +85,25 @@ export function provideNextProtocol(say: Say): Promise<Release> {
   });
 }
 
-async function provideRelease(name: string, say: Say, fill: (tree: string) => void): Promise<Release> {
-  const folder = join(cachePath(), "releases", name);
-  const [tree, cache] = [join(folder, "tree"), join(folder, "cache")];
-  mkdirSync(folder, { recursive: true });
-  const unlock = await lockFile(join(folder, "lock"), say);
+async function provideRelease(name: string, log: Log, fill: (tree: string) => void): Promise<Release> {
+  const directory = join(cachePath(), "releases", name);
+  const [tree, cache] = [join(directory, "tree"), join(directory, "cache")];
+  mkdirSync(directory, { recursive: true });
+  const unlock = await lockFile(join(directory, "lock"), log);
   try {
     rmSync(tree, { recursive: true, force: true });
     mkdirSync(tree);
     fill(tree);
     const tag = readVersion(tree);
     provideModules(tree);
-    showCache(cache);
-    const recipe = join(tree, "test/lab/kubernetes/images.ts");
-    const child = spawn(process.execPath, [recipe], { env: { ...process.env, TWINRUN_CACHE: cache } });
-    const made = (await collectOutput(child, ["node", recipe], "here")).trim().split("\n");
+    linkCache(cache);
+    const buildScript = join(tree, "test/lab/kubernetes/images.ts");
+    const child = spawn(process.execPath, [buildScript], { env: { ...process.env, TWINRUN_CACHE: cache } });
+    const built = (await collectOutput(child, ["node", buildScript], "here")).trim().split("\n");
     // The etcd is that of this machine, whatever the release.
-    const images = made.filter((path) => basename(path).startsWith("twinrun-"));
-    assert(images.length > 0, `images of ${name} are among ${made.join(", ")}`);
-    say(`the release ${tag} is ready`);
+    const images = built.filter((path) => basename(path).startsWith("twinrun-"));
+    assert(images.length > 0, `images of ${name} are among ${built.join(", ")}`);
+    log(`the release ${tag} is ready`);
     return { tag, chart: join(tree, "charts/twinrun"), images };
   } finally {
     await unlock();
@@ -118,8 +118,8 @@ function replaceIn(path: string, before: string, after: string): void {
 
 /** Reuses this checkout's packages if the release has the same lock file. */
 function provideModules(tree: string): void {
-  const [own, its] = [checkout, tree].map((root) => readFileSync(join(root, "package-lock.json"), "utf8"));
-  if (own === its) {
+  const [checkoutLock, releaseLock] = [checkout, tree].map((root) => readFileSync(join(root, "package-lock.json"), "utf8"));
+  if (checkoutLock === releaseLock) {
     symlinkSync(join(checkout, "node_modules"), join(tree, "node_modules"));
   } else {
     execFileSync("bash", ["config/tools/setup.sh", "modules"], { cwd: tree, stdio: "ignore" });
@@ -128,13 +128,13 @@ function provideModules(tree: string): void {
 
 const ownImages = "kubernetes/twinrun-images";
 
-function showCache(cache: string): void {
+function linkCache(cache: string): void {
   mkdirSync(join(cache, ownImages), { recursive: true });
-  for (const folder of ["", "kubernetes"]) {
-    for (const name of readdirSync(join(cachePath(), folder))) {
-      const target = join(cache, folder, name);
+  for (const directory of ["", "kubernetes"]) {
+    for (const name of readdirSync(join(cachePath(), directory))) {
+      const target = join(cache, directory, name);
       if (!["releases", "kubernetes", "twinrun-images"].includes(name) && !existsSync(target)) {
-        symlinkSync(join(cachePath(), folder, name), target);
+        symlinkSync(join(cachePath(), directory, name), target);
       }
     }
   }

@@ -6,7 +6,7 @@ import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "
 import type { SharedOptions } from "./shared-cluster.ts";
 import { waitUntil } from "./wait-until.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../src/api/requests.ts";
-import { isGoing } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { isTerminating } from "../../src/cluster/core/objects/cluster-objects.ts";
 
 const nodeKind = kindOf("v1", "Node");
 const vmNamespaces = [tenantNamespace, `${systemNamespace}-guests`];
@@ -33,8 +33,8 @@ export class ReusablePlatform {
     this.#initialNodes = initialNodes;
   }
 
-  static async start({ store, say }: SharedOptions): Promise<ReusablePlatform> {
-    const platform = await startPlatform({ store, kinds: ["busybox"], say });
+  static async start({ store, log }: SharedOptions): Promise<ReusablePlatform> {
+    const platform = await startPlatform({ store, kinds: ["busybox"], log });
     try {
       return new ReusablePlatform(store, platform, (await platform.cluster.list(nodeKind)).items);
     } catch (cause) {
@@ -44,13 +44,13 @@ export class ReusablePlatform {
   }
 
   /** Afterwards all nodes run and have their initial labels, there is no VM, volume or client, and Twinrun's pods are ready. */
-  async reset(say: SharedOptions["say"]): Promise<void> {
-    say("resetting the shared cluster");
+  async reset(log: SharedOptions["log"]): Promise<void> {
+    log("resetting the shared cluster");
     await this.lab.heal();
     await this.#deleteVms();
     await this.lab.removeFaultyVolumes();
     await this.#restoreNodes();
-    await this.#platform.waitForPods(say);
+    await this.#platform.waitForPods(log);
   }
 
   stop(): Promise<void> {
@@ -63,7 +63,7 @@ export class ReusablePlatform {
     const { cluster } = this.#platform;
     const kind = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
     const consent = { metadata: { annotations: { [DISCARD_DISKS_ANNOTATION]: "true" } } };
-    for (const { metadata } of (await cluster.list(kind)).items.filter((vm) => !isGoing(vm))) {
+    for (const { metadata } of (await cluster.list(kind)).items.filter((vm) => !isTerminating(vm))) {
       await cluster.patch({ kind, namespace: metadata.namespace, name: metadata.name }, consent);
     }
     // First, because the operator releases an adopted VM and would recreate the rest.

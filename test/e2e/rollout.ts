@@ -54,12 +54,12 @@ export function watchReadiness(platform: Platform): {
 }
 
 /** Waits until every pod of Twinrun has the desired version and is ready. */
-export async function waitForRollout(platform: Platform, isWanted: (pod: TwinrunPod) => boolean): Promise<void> {
+export async function waitForRollout(platform: Platform, matches: (pod: TwinrunPod) => boolean): Promise<void> {
   for (;;) {
     const { items } = await platform.cluster.list<TwinrunPod>(pods, { namespace: systemNamespace });
     const done = componentNames.filter((name) => {
       const own = items.filter((pod) => componentOf(pod) === name);
-      return own.length === components[name].all && own.every((pod) => isReadyPod(pod) && isWanted(pod));
+      return own.length === components[name].all && own.every((pod) => isReadyPod(pod) && matches(pod));
     });
     if (done.length === componentNames.length) {
       return;

@@ -5,7 +5,7 @@
 import { type NodeProcess } from "./node-processes.ts";
 import { type OrdinaryMachine } from "./ordinary-machine.ts";
 
-const lookMs = 200;
+const pollMs = 200;
 /** During the switch the target's migrator writes one packet to the tap, to announce the NIC. It is not the guest's. */
 const announcementsCount = 1;
 
@@ -32,17 +32,17 @@ export class SenderWatch {
   constructor(machine: OrdinaryMachine) {
     this.#machine = machine;
     this.#timer = setInterval(() => {
-      this.#look();
-    }, lookMs).unref();
+      this.#poll();
+    }, pollMs).unref();
   }
 
   stop(): Senders {
     clearInterval(this.#timer);
-    this.#look();
+    this.#poll();
     return { hasTargetSent: this.#lastAllowed !== undefined, lateCount: this.#lateCount };
   }
 
-  #look(): void {
+  #poll(): void {
     const { qemu, target } = this.#machine;
     if (this.#lastAllowed !== undefined) {
       this.#lateCount = Math.max(this.#lateCount, (countSent(qemu) ?? 0) - this.#lastAllowed);

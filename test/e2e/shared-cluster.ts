@@ -8,25 +8,25 @@ import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
 import type { PlatformOptions } from "./platform.ts";
 import type { ReusablePlatform } from "./reusable-platform.ts";
 
-export type SharedOptions = Pick<PlatformOptions, "store" | "say">;
+export type SharedOptions = Pick<PlatformOptions, "store" | "log">;
 export type SharedCluster = { readonly acquire: typeof acquireCluster; readonly stop: typeof stopCluster };
 
 let current: Promise<ReusablePlatform> | undefined;
 
 /** Resets the previous file's cluster. Starts a new one if there is none with this store, or if the reset fails. */
-export async function acquireCluster({ store, say }: SharedOptions): Promise<KubernetesLab> {
+export async function acquireCluster({ store, log }: SharedOptions): Promise<KubernetesLab> {
   const previous = await current;
   if (previous?.store === store) {
     try {
-      await previous.reset(say);
+      await previous.reset(log);
       return previous.lab;
     } catch (error) {
-      say(`the shared cluster cannot be reset, so it is replaced: ${String(error)}`);
+      log(`the shared cluster cannot be reset, so it is replaced: ${String(error)}`);
     }
   }
   await stopCluster();
   // Every run of Jest loads this module, and most need no lab.
-  current = import("./reusable-platform.ts").then(({ ReusablePlatform }) => ReusablePlatform.start({ store, say }));
+  current = import("./reusable-platform.ts").then(({ ReusablePlatform }) => ReusablePlatform.start({ store, log }));
   return (await current).lab;
 }
 

@@ -32,12 +32,12 @@ export const diskOf = (guest: string, node: string, volume = "disk"): string =>
 
 const serialName = "virt-serial0-log";
 const readyLine = "twinrun: guest ready";
-const lookMs = 10;
+const pollMs = 10;
 
 /** The serial console output of one side. Kernel messages need a guest with `isVerbose`. */
-export class SerialLine {
+export class SerialLog {
   readonly #path: string;
-  readonly #saidBytes: number;
+  readonly #startOffset: number;
 
   /** Skips the output so far. */
   constructor(guest: string, node: string) {
@@ -46,11 +46,11 @@ export class SerialLine {
       .map((name) => `${root}/${name}/${serialName}`)
       .find((each) => existsSync(each));
     this.#path = present(path, `a serial log of ${guest} on ${node}`);
-    this.#saidBytes = statSync(this.#path).size;
+    this.#startOffset = statSync(this.#path).size;
   }
 
   read(): string {
-    return readFileSync(this.#path, "latin1").slice(this.#saidBytes);
+    return readFileSync(this.#path, "latin1").slice(this.#startOffset);
   }
 
   /** Resolves when the guest's kernel prints its first line. */
@@ -63,11 +63,11 @@ export class SerialLine {
     return this.#waitFor(readyLine, timeoutMs);
   }
 
-  async #waitFor(words: string, timeoutMs: number): Promise<void> {
+  async #waitFor(text: string, timeoutMs: number): Promise<void> {
     const deadlineMs = Date.now() + timeoutMs;
-    while (!this.read().includes(words)) {
-      assert(Date.now() < deadlineMs, `the guest prints "${words}" within ${timeoutMs} ms; its output: ${this.read()}`);
-      await sleep(lookMs);
+    while (!this.read().includes(text)) {
+      assert(Date.now() < deadlineMs, `the guest prints "${text}" within ${timeoutMs} ms; its output: ${this.read()}`);
+      await sleep(pollMs);
     }
   }
 }

@@ -15,25 +15,25 @@ import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts"
 import { present } from "../../src/lib/assert.ts";
 import { mergeJson } from "../../src/lib/json-merge.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
-import { tellGuest } from "../lab/guest-acts.ts";
+import { sendGuestCommand } from "../lab/guest-commands.ts";
 import { twinrunImage } from "../lab/kubernetes/images.ts";
-import { buildProtectedGuest, type ManifestWish } from "./guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "./guest-manifests.ts";
 import { chart, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
-import { ProtectionWatch, type Unprotected } from "./protection-watch.ts";
+import { ProtectionWatch, type UnprotectedInterval } from "./protection-watch.ts";
 import { provideEarlierRelease, provideNextProtocol, type Release } from "./releases.ts";
 import { componentOf, pods, type TwinrunPod, waitForRollout } from "./rollout.ts";
 import { diskOf } from "./side-files.ts";
-import { vmis } from "./strikes.ts";
+import { vmis } from "./cluster-faults.ts";
 import { waitUntil } from "./wait-until.ts";
-import { ClusterWitness, faultMsMax, say, setUpMsMax } from "./witness.ts";
+import { ClusterWitness, faultMsMax, log, setUpMsMax } from "./witness.ts";
 
 /** Detection time is not tested here, and a busy host must not cause a false fault. */
 const common = { kind: "busybox", detectionTimeoutMs: 5_000 } as const;
-const working = [
+const runningVms = [
   { name: "web", ...common, address: "10.77.0.61", placement: { nodes: ["node-a", "node-b"] } },
   { name: "db", ...common, address: "10.77.0.62", placement: { nodes: ["node-b", "node-c"] } },
 ] as const;
-const resting = { name: "till", ...common, address: "10.77.0.63", placement: { nodes: ["node-c", "node-a"] } } as const;
+const stoppedVm = { name: "till", ...common, address: "10.77.0.63", placement: { nodes: ["node-c", "node-a"] } } as const;
 const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
 const ownTag = twinrunImage.replace(/^.*:/, "");
 
@@ -45,7 +45,7 @@ const sharedKinds = [
 const secret = { apiVersion: "v1", kind: "Secret", metadata: { namespace: tenantNamespace, name: "registry" } };
 
 /** The earlier releases copy the Secret into the shared namespace. */
-function buildWithSecret(vm: ManifestWish): KubeObject {
+function buildWithSecret(vm: ManifestOptions): KubeObject {
   const domain = { firmware: { kernelBoot: { container: { imagePullSecret: secret.metadata.name } } } };
   const spec = { virtualMachineTemplate: { spec: { template: { spec: { domain } } } } };
   return mergeJson(buildProtectedGuest(vm), { spec }) as KubeObject;
@@ -55,23 +55,23 @@ const readReason = ({ status }: ProtectedVm): string =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason ?? "";
 
 /** Silences this long are logged when they end, next to the related state changes. */
-const toldSilenceMs = 1_500;
+const loggedSilenceMs = 1_500;
 
 /** Returns a stop function, which returns the longest time in ms that the guest was unresponsive. */
 function watchSilence(witness: ClusterWitness, guest: string): () => number {
   let [repliesCount, sinceMs, longestMs] = [witness.repliesCount, performance.now(), 0];
-  const look = setInterval(() => {
+  const timer = setInterval(() => {
     const nowMs = performance.now();
     longestMs = Math.max(longestMs, nowMs - sinceMs);
     if (witness.repliesCount !== repliesCount) {
-      if (nowMs - sinceMs >= toldSilenceMs) {
-        say(`${guest} responds again after ${Math.round(nowMs - sinceMs)} ms`);
+      if (nowMs - sinceMs >= loggedSilenceMs) {
+        log(`${guest} responds again after ${Math.round(nowMs - sinceMs)} ms`);
       }
       [repliesCount, sinceMs] = [witness.repliesCount, nowMs];
     }
   }, 250);
   return () => {
-    clearInterval(look);
+    clearInterval(timer);
     return longestMs;
   };
 }
@@ -93,8 +93,8 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   let written: readonly number[] = [];
 
   beforeAll(async () => {
-    earlier = await provideEarlierRelease(from, say);
-    target = to === "checkout" ? { tag: ownTag, chart, images: [] } : await provideNextProtocol(say);
+    earlier = await provideEarlierRelease(from, log);
+    target = to === "checkout" ? { tag: ownTag, chart, images: [] } : await provideNextProtocol(log);
     expect(target.tag).not.toBe(earlier.tag);
     // The earlier releases cannot protect a VM in the strict launcher.
     platform = await startPlatform({
@@ -102,7 +102,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       kinds: [common.kind],
       releases: [earlier, target],
       launcherProfile: "permissive",
-      say,
+      log,
     });
   }, setUpMsMax);
 
@@ -111,26 +111,26 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   }, faultMsMax);
 
   /** Writes for a while, then shuts the guest down from inside. */
-  async function putToRest(): Promise<void> {
-    const client = await ClusterWitness.watch(platform, resting);
+  async function writeAndShutDown(): Promise<void> {
+    const client = await ClusterWitness.watch(platform, stoppedVm);
     const { acknowledged, faults } = await client.stop();
     expect(faults).toEqual([]);
     written = acknowledged;
-    await tellGuest(platform.lab, resting, "poweroff");
-    await platform.waitForProtectedVm(resting.name, (vm) => readReason(vm) === "NotRunning");
-    say(`${resting.name} is shut down`);
+    await sendGuestCommand(platform.lab, stoppedVm, "poweroff");
+    await platform.waitForProtectedVm(stoppedVm.name, (vm) => readReason(vm) === "NotRunning");
+    log(`${stoppedVm.name} is shut down`);
   }
 
   /** Checks that the VM stayed stopped, starts it, and verifies its writes. */
-  async function wake(): Promise<void> {
-    const before = present(await platform.readProtectedVm(resting.name), "a ProtectedVM");
+  async function startStoppedVm(): Promise<void> {
+    const before = present(await platform.readProtectedVm(stoppedVm.name), "a ProtectedVM");
     expect(readReason(before)).toBe("NotRunning");
-    const ref = { kind: protectedVms, namespace: tenantNamespace, name: resting.name };
+    const ref = { kind: protectedVms, namespace: tenantNamespace, name: stoppedVm.name };
     await platform.cluster.patch(ref, { metadata: { annotations: { [requestAnnotations.start]: "true" } } });
-    const { status } = await platform.waitUntilReady(resting.name, faultMsMax / 3);
+    const { status } = await platform.waitUntilReady(stoppedVm.name, faultMsMax / 3);
     expect(status?.term).toBeGreaterThanOrEqual(before.status?.term ?? Infinity);
     expectWrites(diskOf(status?.guest ?? "", status?.primary?.node ?? ""));
-    say(`${resting.name} runs again, with all that it wrote`);
+    log(`${stoppedVm.name} runs again, with all that it wrote`);
   }
 
   function expectWrites(disk: string): void {
@@ -164,34 +164,34 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   async function change(
     what: string,
     command: () => Promise<unknown>,
-    isWanted: (pod: TwinrunPod) => boolean,
+    matches: (pod: TwinrunPod) => boolean,
     agentsCount = 1,
-  ): Promise<readonly Unprotected[]> {
+  ): Promise<readonly UnprotectedInterval[]> {
     const watch = new ProtectionWatch(platform);
-    const silences = witnesses.map((witness, index) => watchSilence(witness, working[index]?.name ?? ""));
-    const before = await Promise.all(working.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
+    const silences = witnesses.map((witness, index) => watchSilence(witness, runningVms[index]?.name ?? ""));
+    const before = await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
     await command();
-    say(`${what}: Helm is done`);
-    await waitForRollout(platform, isWanted);
-    say(`${what}: every pod is new`);
-    for (const { name } of working) {
+    log(`${what}: Helm is done`);
+    await waitForRollout(platform, matches);
+    log(`${what}: every pod is new`);
+    for (const { name } of runningVms) {
       await platform.waitForProtectedVm(name, isMoved, faultMsMax / 2);
     }
     const seen = await watch.stop();
     for (const { guest, unprotectedMs, copyMs } of seen) {
-      say(
+      log(
         `${what}: ${guest} was unprotected for ${Math.round(unprotectedMs)} ms, ${Math.round(copyMs)} ms of it copied`,
       );
     }
     for (const witness of witnesses) {
-      await witness.hear();
+      await witness.waitForReplies();
     }
     const silentMs = silences.map((end) => Math.round(end()));
-    say(`${what}: ${working.map(({ name }) => name).join(" and ")} were unresponsive for ${silentMs.join(" and ")} ms`);
+    log(`${what}: ${runningVms.map(({ name }) => name).join(" and ")} were unresponsive for ${silentMs.join(" and ")} ms`);
     if (agentsCount === 1) {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
-      const counts = working.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
+      const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
       // The move into the VM's namespace adds one.
       expect(counts).toEqual(before.map((vm) => (isMoved(vm) ? 2 : 3)));
     }
@@ -202,18 +202,18 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   }
 
   /** No guest was unprotected while a pod was created or an agent loaded its code. */
-  async function expectAgentsAhead(seen: readonly Unprotected[]): Promise<void> {
+  async function expectAgentsAhead(seen: readonly UnprotectedInterval[]): Promise<void> {
     const starts = (await listAgents()).map(({ status }) => status?.containerStatuses?.[0]?.state?.running?.startedAt);
     const lastStartMs = Math.max(...starts.map((at) => Date.parse(at ?? "")));
     expect(Math.min(...seen.map(({ sinceMs }) => sinceMs))).toBeGreaterThanOrEqual(lastStartMs + SUCCESSOR_LOAD_MS);
   }
 
-  async function listPlaces(): Promise<unknown> {
+  async function listPlacement(): Promise<unknown> {
     const launchers = await platform.cluster.list(pods, { namespace: tenantNamespace });
-    const machines = await Promise.all(working.map(({ name }) => platform.readProtectedVm(name)));
+    const machines = await Promise.all(runningVms.map(({ name }) => platform.readProtectedVm(name)));
     return {
       pods: launchers.items
-        .filter(({ metadata }) => !metadata.name.includes(resting.name))
+        .filter(({ metadata }) => !metadata.name.includes(stoppedVm.name))
         .map(({ metadata }) => metadata.uid),
       terms: machines.map((vm) => vm?.status?.term),
     };
@@ -237,10 +237,10 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     "guests are protected by the earlier release",
     async () => {
       await platform.apply(secret);
-      await platform.apply(buildWithSecret(resting));
-      await platform.waitUntilReady(resting.name, faultMsMax / 3);
-      await putToRest();
-      witnesses = await Promise.all(working.map((guest) => ClusterWitness.start(platform, guest)));
+      await platform.apply(buildWithSecret(stoppedVm));
+      await platform.waitUntilReady(stoppedVm.name, faultMsMax / 3);
+      await writeAndShutDown();
+      witnesses = await Promise.all(runningVms.map((guest) => ClusterWitness.start(platform, guest)));
       expect((await switchOver("db")).status?.primary?.vmi.namespace).toBe("twinrun-guests");
       expect(await listShared()).toContainEqual(expect.stringContaining(secret.metadata.name));
     },
@@ -263,13 +263,13 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     test(
       "[upgrade-namespace] the stopped VM moves after its start, the shared namespace is empty, and moved replicas work",
       async () => {
-        await wake();
-        const { status } = await platform.waitForProtectedVm(resting.name, isMoved, faultMsMax / 2);
+        await startStoppedVm();
+        const { status } = await platform.waitForProtectedVm(stoppedVm.name, isMoved, faultMsMax / 2);
         await waitUntil("twinrun-guests is empty", async () => (await listShared()).length === 0);
-        say("twinrun-guests is empty");
+        log("twinrun-guests is empty");
         expectWrites(diskOf(status?.guest ?? "", status?.standby?.node ?? ""));
         await switchOver("web");
-        await putToRest();
+        await writeAndShutDown();
       },
       2 * faultMsMax,
     );
@@ -277,12 +277,12 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     test(
       "from this one to the next: no guest switches over or waits for a new QEMU, so only the resync remains",
       async () => {
-        const before = await listPlaces();
+        const before = await listPlacement();
         const podLabels = { release: "next" };
         const isNext = (pod: TwinrunPod): boolean =>
           componentOf(pod) !== "agent" || pod.metadata.labels?.["release"] === "next";
         await expectAgentsAhead(await change("next upgrade", () => upgrade({ agent: { podLabels } }), isNext));
-        expect(await listPlaces()).toEqual(before);
+        expect(await listPlacement()).toEqual(before);
       },
       2 * faultMsMax,
     );
@@ -291,7 +291,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       "[helm-rollback] helm rollback goes back to the earlier release",
       async () => {
         await change("rollback", () => platform.helm(["rollback", "twinrun", "1"]), isOf(earlier.tag));
-        await wake();
+        await startStoppedVm();
       },
       2 * faultMsMax,
     );
@@ -307,9 +307,9 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     test(
       "[rollback-protocol] helm rollback also works, although the earlier operator is unaware of protocol versions",
       async () => {
-        const goBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
-        await change("rollback of the protocol", goBack, isOf(earlier.tag), 3);
-        await wake();
+        const rollBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
+        await change("rollback of the protocol", rollBack, isOf(earlier.tag), 3);
+        await startStoppedVm();
       },
       2 * faultMsMax,
     );

@@ -1,7 +1,7 @@
 import { expect } from "@jest/globals";
 import { kindOf } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, tenantNamespace } from "./platform.ts";
-import { vmis } from "./strikes.ts";
+import { vmis } from "./cluster-faults.ts";
 import { waitUntil } from "./wait-until.ts";
 
 /** Deletes the cluster's only ProtectedVM. When it is gone, everything that was created for it must be deleted too. */

@@ -1,27 +1,27 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
-const patienceMs = 300_000;
-const lookMs = 100;
+const waitTimeoutMs = 300_000;
+const pollMs = 100;
 
-type Seen<T> = T | undefined | false;
+type PollResult<T> = T | undefined | false;
 
 /**
  * Polls until there is a result, and returns it. A failed poll is retried, because the API server may be slow. The
  * timeout error after five minutes names `what` and the last such error.
  */
-export async function waitUntil<T>(what: string, look: () => Seen<T> | Promise<Seen<T>>): Promise<T> {
-  const deadlineMs = Date.now() + patienceMs;
+export async function waitUntil<T>(what: string, poll: () => PollResult<T> | Promise<PollResult<T>>): Promise<T> {
+  const deadlineMs = Date.now() + waitTimeoutMs;
   let cause: unknown;
   while (Date.now() < deadlineMs) {
     try {
-      const seen = await look();
-      if (seen !== undefined && seen !== false) {
-        return seen;
+      const result = await poll();
+      if (result !== undefined && result !== false) {
+        return result;
       }
     } catch (error) {
       cause = error;
     }
-    await sleep(lookMs);
+    await sleep(pollMs);
   }
   throw new Error(`timed out waiting until ${what}`, { cause });
 }

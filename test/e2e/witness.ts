@@ -7,16 +7,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
-import { type ConversationResult } from "../lab/clients/conversation.ts";
+import { type ClientResult } from "../lab/clients/client-session.ts";
 import { type CountedOptions } from "../lab/clients/counted.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
-import { buildProtectedGuest, type ManifestWish } from "./guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "./guest-manifests.ts";
 import { type Platform } from "./platform.ts";
 
 /** Jest's describe if the platform's tools are installed. Otherwise it skips the tests, with installation advice. */
-export const describeOnCluster = (file: string): ReturnType<typeof describeWith> => describeWith(needed, file);
+export const describeOnCluster = (file: string): ReturnType<typeof describeWith> => describeWith(requiredPrograms, file);
 
-const needed = [
+const requiredPrograms = [
   ...(["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] as const),
   ...(["kubelet", "kube-proxy", "kubectl", "helm"] as const),
 ];
@@ -28,17 +28,17 @@ export const setUpMsMax = 1_500_000;
 /** Longer than any survivable outage. */
 const STALL_MS = 180_000;
 const CONNECT_TIMEOUT_MS = 150_000;
-const REPLIES_ENOUGH = 100;
+const DEFAULT_REPLIES_COUNT = 100;
 const CONNECTIONS = 4;
 
 const startedAtMs = performance.now();
 
 /** Logs a line with the elapsed time. */
-export function say(line: string): void {
+export function log(line: string): void {
   process.stderr.write(`[${((performance.now() - startedAtMs) / 1000).toFixed(1).padStart(7)} s] ${line}\n`);
 }
 
-export type Scene = {
+export type FaultContext = {
   readonly platform: Platform;
   readonly guest: string;
   readonly primary: string;
@@ -47,7 +47,7 @@ export type Scene = {
 
 export type ClusterFault = {
   readonly what: string;
-  readonly strike: (scene: Scene) => Promise<void>;
+  readonly inject: (context: FaultContext) => Promise<void>;
   /** The node that runs the guest afterwards: the same one, the former standby, or either. */
   readonly ends: "there" | "elsewhere" | "anywhere";
 };
@@ -64,56 +64,56 @@ export class ClusterWitness {
   }
 
   /** Resolves when the guest is protected and has answered a while. */
-  static async start(platform: Platform, wish: ManifestWish): Promise<ClusterWitness> {
-    await platform.apply(buildProtectedGuest(wish));
-    await platform.waitUntilReady(wish.name, faultMsMax / 2);
-    return ClusterWitness.watch(platform, wish);
+  static async start(platform: Platform, manifest: ManifestOptions): Promise<ClusterWitness> {
+    await platform.apply(buildProtectedGuest(manifest));
+    await platform.waitUntilReady(manifest.name, faultMsMax / 2);
+    return ClusterWitness.watch(platform, manifest);
   }
 
   /** Attaches to an existing guest. Resolves after its first replies. */
   static async watch(
     platform: Platform,
-    wish: Pick<ManifestWish, "name" | "address" | "disks">,
+    manifest: Pick<ManifestOptions, "name" | "address" | "disks">,
     options: Pick<CountedOptions, "disksCount" | "firstConnection" | "stallMs" | "thinkMs"> = {},
   ): Promise<ClusterWitness> {
     const client = startClient(platform.lab, "counted", {
-      host: wish.address,
+      host: manifest.address,
       connectionsCount: CONNECTIONS,
       thinkMs: 50,
       stallMs: STALL_MS,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
-      disksCount: wish.disks === "pod" ? 2 : 1,
+      disksCount: manifest.disks === "pod" ? 2 : 1,
       ...options,
     });
-    const witness = new ClusterWitness(platform, wish.name, client);
-    await witness.hear();
+    const witness = new ClusterWitness(platform, manifest.name, client);
+    await witness.waitForReplies();
     return witness;
   }
 
   /** Waits until the guest is protected, and returns its placement. */
-  async readScene(): Promise<Scene> {
+  async readContext(): Promise<FaultContext> {
     const { status } = await this.#platform.waitUntilReady(this.#guest, faultMsMax / 2);
     const [primary, standby] = [status?.primary?.node ?? "", status?.standby?.node ?? ""];
     return { platform: this.#platform, guest: this.#guest, primary, standby };
   }
 
   /** Injects the fault, then waits until the guest is protected on the expected node and replies. */
-  async endure({ what, strike, ends }: ClusterFault): Promise<ProtectedVm> {
-    const scene = await this.readScene();
-    const { primary, standby } = scene;
-    await strike(scene);
-    say(`${what}: injected with primary ${primary} (standby ${standby})`);
+  async injectAndRecover({ what, inject, ends }: ClusterFault): Promise<ProtectedVm> {
+    const context = await this.readContext();
+    const { primary, standby } = context;
+    await inject(context);
+    log(`${what}: injected with primary ${primary} (standby ${standby})`);
     // Right after a fault the status is still stale.
     await sleep(2_000);
-    const after = await this.#waitUntilWhole(
+    const after = await this.#waitUntilProtected(
       ends === "anywhere" ? undefined : { there: primary, elsewhere: standby }[ends],
     );
-    say(`${what}: protected again, on ${after.status?.primary?.node ?? "no node"}`);
-    await this.hear();
+    log(`${what}: protected again, on ${after.status?.primary?.node ?? "no node"}`);
+    await this.waitForReplies();
     return after;
   }
 
-  async #waitUntilWhole(primary: string | undefined): Promise<ProtectedVm> {
+  async #waitUntilProtected(primary: string | undefined): Promise<ProtectedVm> {
     const vm = await this.#platform.waitUntilReady(this.#guest, faultMsMax / 2);
     return primary === undefined
       ? vm
@@ -121,7 +121,7 @@ export class ClusterWitness {
   }
 
   /** Waits for `count` more replies, limited by the client's stall timeout. */
-  async hear(count = REPLIES_ENOUGH): Promise<void> {
+  async waitForReplies(count = DEFAULT_REPLIES_COUNT): Promise<void> {
     const { repliesCount } = this.#client.progress;
     while (this.#client.progress.repliesCount < repliesCount + count) {
       assert(this.#client.progress.faultsCount === 0, "the client has seen no fault");
@@ -134,16 +134,16 @@ export class ClusterWitness {
   }
 
   /** Waits until no reply has arrived for `forMs`, so that replies in flight have drained. */
-  async hearNothing(forMs: number): Promise<void> {
+  async waitForSilence(forMs: number): Promise<void> {
     for (let before = NaN; this.repliesCount !== before;) {
       before = this.repliesCount;
       await sleep(forMs);
     }
   }
 
-  async stop(): Promise<ConversationResult> {
+  async stop(): Promise<ClientResult> {
     const result = await this.#client.stop();
-    say(`${result.repliesCount} replies, longest wait ${result.longestGap?.ms ?? 0} ms`);
+    log(`${result.repliesCount} replies, longest wait ${result.longestGap?.ms ?? 0} ms`);
     return result;
   }
 

@@ -49,7 +49,7 @@ test("values at the limits are accepted", () => {
 });
 
 describe("corpus", () => {
-  test.each<{ wrong: string; bytes: Uint8Array; code: string; says?: Names }>([
+  test.each<{ wrong: string; bytes: Uint8Array; code: string; message?: Names }>([
     { wrong: "zeros", bytes: new Uint8Array(16), code: "BadMagic" },
     { wrong: "letters the wrong way round", bytes: frame(11, [], { magic: "WT" }), code: "BadMagic" },
     { wrong: "an HTTP request", bytes: Buffer.from("GET / HTTP/1.1\r\n\r\n"), code: "BadMagic" },
@@ -59,8 +59,8 @@ describe("corpus", () => {
     { wrong: "type 0", bytes: frame(0, []), code: "UnknownFrame" },
     { wrong: "type 99", bytes: frame(99, []), code: "UnknownFrame" },
     { wrong: "type 255", bytes: frame(255, []), code: "UnknownFrame" },
-    { wrong: "an unknown flag", bytes: frame(2, [], { flags: 2, length: 100 }), code: "BadFrame", says: /flags 2/ },
-    { wrong: "a compressed message", bytes: frame(1, [json("{}")], { flags: 1 }), code: "BadFrame", says: /flags/ },
+    { wrong: "an unknown flag", bytes: frame(2, [], { flags: 2, length: 100 }), code: "BadFrame", message: /flags 2/ },
+    { wrong: "a compressed message", bytes: frame(1, [json("{}")], { flags: 1 }), code: "BadFrame", message: /flags/ },
     { wrong: "a compressed disk write", bytes: frame(4, [disk(0), some(9)], { flags: 1 }), code: "BadFrame" },
     { wrong: "all flags", bytes: frame(6, [some(9)], { flags: 0xffff, epoch: 1 }), code: "BadFrame" },
 
@@ -74,39 +74,39 @@ describe("corpus", () => {
     { wrong: "an epoch's end with more", bytes: frame(7, [], { length: 21, epoch: 1 }), code: "FrameTooLong" },
     { wrong: "hashes of 2 MiB", bytes: frame(8, [], { length: 2 * MIB }), code: "FrameTooLong" },
     { wrong: "the bulk's end with more", bytes: frame(11, [some(1)]), code: "FrameTooLong" },
-    { wrong: "an empty message", bytes: frame(1, []), code: "BadFrame", says: [] },
-    { wrong: "no device state", bytes: frame(6, [], { epoch: 1 }), code: "BadFrame", says: [] },
-    { wrong: "half an epoch's end", bytes: frame(7, [some(10)], { epoch: 1 }), code: "BadFrame", says: [] },
-    { wrong: "a disk write without data", bytes: frame(4, [disk(0), u64(0n)]), code: "BadFrame", says: [] },
+    { wrong: "an empty message", bytes: frame(1, []), code: "BadFrame", message: [] },
+    { wrong: "no device state", bytes: frame(6, [], { epoch: 1 }), code: "BadFrame", message: [] },
+    { wrong: "half an epoch's end", bytes: frame(7, [some(10)], { epoch: 1 }), code: "BadFrame", message: [] },
+    { wrong: "a disk write without data", bytes: frame(4, [disk(0), u64(0n)]), code: "BadFrame", message: [] },
 
-    { wrong: "a message in an epoch", bytes: frame(1, [json("{}")], { epoch: 1 }), code: "BadFrame", says: /epoch 1/ },
-    { wrong: "device state before epoch 1", bytes: frame(6, [some(9)]), code: "BadFrame", says: /epoch 0/ },
+    { wrong: "a message in an epoch", bytes: frame(1, [json("{}")], { epoch: 1 }), code: "BadFrame", message: /epoch 1/ },
+    { wrong: "device state before epoch 1", bytes: frame(6, [some(9)]), code: "BadFrame", message: /epoch 0/ },
     {
       wrong: "[compressed-state] compressed device state",
       bytes: frame(6, [u32(300), some(2)], { epoch: 1, flags: 1 }),
       code: "BadFrame",
-      says: /flags/,
+      message: /flags/,
     },
-    { wrong: "the end of epoch 0", bytes: frame(7, [some(20)]), code: "BadFrame", says: /epoch 0/ },
-    { wrong: "the bulk's end in an epoch", bytes: frame(11, [], { epochHigh: 1 }), code: "BadFrame", says: /epoch/ },
+    { wrong: "the end of epoch 0", bytes: frame(7, [some(20)]), code: "BadFrame", message: /epoch 0/ },
+    { wrong: "the bulk's end in an epoch", bytes: frame(11, [], { epochHigh: 1 }), code: "BadFrame", message: /epoch/ },
 
-    { wrong: "no runs", bytes: frame(2, [u32(0), some(4096)]), code: "BadFrame", says: /0 runs/ },
-    { wrong: "more runs than bytes", bytes: frame(2, [u32(600), some(4096)]), code: "BadFrame", says: /600 runs/ },
-    { wrong: "4 billion runs", bytes: frame(2, [u32(0xffffffff), some(4096)]), code: "BadFrame", says: /runs/ },
+    { wrong: "no runs", bytes: frame(2, [u32(0), some(4096)]), code: "BadFrame", message: /0 runs/ },
+    { wrong: "more runs than bytes", bytes: frame(2, [u32(600), some(4096)]), code: "BadFrame", message: /600 runs/ },
+    { wrong: "4 billion runs", bytes: frame(2, [u32(0xffffffff), some(4096)]), code: "BadFrame", message: /runs/ },
     { wrong: "runs and no bytes", bytes: frame(2, [u32(1, 0, 1, 0).subarray(0, 12)]), code: "BadFrame" },
-    { wrong: "half a page", bytes: frame(2, [u32(1, 0, 1), some(2048)]), code: "BadFrame", says: ["1", "2048"] },
-    { wrong: "a page too many", bytes: frame(2, [u32(1, 0, 1), some(8192)]), code: "BadFrame", says: /1 pages/ },
+    { wrong: "half a page", bytes: frame(2, [u32(1, 0, 1), some(2048)]), code: "BadFrame", message: ["1", "2048"] },
+    { wrong: "a page too many", bytes: frame(2, [u32(1, 0, 1), some(8192)]), code: "BadFrame", message: /1 pages/ },
     {
       wrong: "a run of no pages",
       bytes: frame(2, [u32(2, 0, 5, 1, 0), some(4096)]),
       code: "BadFrame",
-      says: /0 pages/,
+      message: /0 pages/,
     },
     {
       wrong: "a run past the last page",
       bytes: frame(2, [u32(1, 0xffffffff, 2), some(8192)]),
       code: "BadFrame",
-      says: ["2", "4294967295"],
+      message: ["2", "4294967295"],
     },
     {
       wrong: "counts that overflow 32 bits to the right sum",
@@ -117,85 +117,85 @@ describe("corpus", () => {
       wrong: "few bytes that unpack to 16 TiB",
       bytes: frame(2, [u32(1, 4096, 0, 0xffffffff), some(9)], { flags: 1 }),
       code: "BadFrame",
-      says: /4294967295 pages/,
+      message: /4294967295 pages/,
     },
     {
       wrong: "a raw length that is not that of the runs",
       bytes: frame(2, [u32(1, 8192, 0, 1), some(9)], { flags: 1 }),
       code: "BadFrame",
-      says: ["1", "8192"],
+      message: ["1", "8192"],
     },
     { wrong: "zero pages without runs", bytes: frame(3, [u32(0), some(8)]), code: "BadFrame" },
     {
       wrong: "zero pages with bytes",
       bytes: frame(3, [u32(1, 0, 1), some(4)]),
       code: "BadFrame",
-      says: ["1", "16"],
+      message: ["1", "16"],
     },
-    { wrong: "a zero run of no pages", bytes: frame(3, [u32(1, 7, 0)]), code: "BadFrame", says: ["0", "7"] },
+    { wrong: "a zero run of no pages", bytes: frame(3, [u32(1, 7, 0)]), code: "BadFrame", message: ["0", "7"] },
     { wrong: "a zero run past the last page", bytes: frame(3, [u32(1, 2, 0xffffffff)]), code: "BadFrame" },
 
     { wrong: "padding", bytes: frame(4, [u8(0, 1, 0, 0, 0, 0, 0, 0), u64(0n), some(1)]), code: "BadFrame" },
     { wrong: "padding at its end", bytes: frame(4, [u8(0, 0, 0, 0, 0, 0, 0, 1), u64(0n), some(1)]), code: "BadFrame" },
     { wrong: "a write at 2^53", bytes: frame(4, [disk(0), u64(2n ** 53n - 1n), some(9)]), code: "BadFrame" },
     { wrong: "a write at 2^64 - 1", bytes: frame(4, [disk(0), u64(2n ** 64n - 1n), some(9)]), code: "BadFrame" },
-    { wrong: "zeros of no length", bytes: frame(5, [disk(0), u64(0n, 0n)]), code: "BadFrame", says: /0 bytes/ },
+    { wrong: "zeros of no length", bytes: frame(5, [disk(0), u64(0n, 0n)]), code: "BadFrame", message: /0 bytes/ },
     { wrong: "zeros past 2^53", bytes: frame(5, [disk(0), u64(4096n, 2n ** 53n - 1n)]), code: "BadFrame" },
     {
       wrong: "more bytes than 2^53",
       bytes: frame(7, [u32(1, 1), u64(2n ** 63n), u32(1)], { epoch: 1 }),
       code: "BadFrame",
     },
-    { wrong: "a hash too few", bytes: frame(8, [u32(0, 0, 2), some(16)]), code: "BadFrame", says: /2 hashes/ },
+    { wrong: "a hash too few", bytes: frame(8, [u32(0, 0, 2), some(16)]), code: "BadFrame", message: /2 hashes/ },
     { wrong: "hashes past the last", bytes: frame(8, [u32(0, 0xffffffff, 2), some(32)]), code: "BadFrame" },
-    { wrong: "granules of no size", bytes: frame(9, [u32(0, 0)]), code: "BadFrame", says: [] },
-    { wrong: "disk 256", bytes: frame(10, [u32(256)]), code: "BadFrame", says: /padding/ },
+    { wrong: "granules of no size", bytes: frame(9, [u32(0, 0)]), code: "BadFrame", message: [] },
+    { wrong: "disk 256", bytes: frame(10, [u32(256)]), code: "BadFrame", message: /padding/ },
 
     {
       wrong: "page deltas outside of an epoch",
       bytes: frame(12, [u32(1, 5, 1, 0), some(64)]),
       code: "BadFrame",
-      says: /epoch 0/,
+      message: /epoch 0/,
     },
     {
       wrong: "deltas of no page",
       bytes: frame(12, [u32(0, 5, 1, 0), some(64)], { epoch: 1 }),
       code: "BadFrame",
-      says: "0",
+      message: "0",
     },
     { wrong: "4 billion deltas", bytes: frame(12, [u32(0xffffffff), some(96)], { epoch: 1 }), code: "BadFrame" },
     {
       wrong: "a block too few",
       bytes: frame(12, [u32(1, 5, 3, 0), some(64)], { epoch: 1 }),
       code: "BadFrame",
-      says: ["2", "64"],
+      message: ["2", "64"],
     },
     {
       wrong: "a block too many",
       bytes: frame(12, [u32(1, 5, 0, 4), some(128)], { epoch: 1 }),
       code: "BadFrame",
-      says: ["1", "128"],
+      message: ["1", "128"],
     },
     {
       wrong: "a state change without masks",
       bytes: frame(13, [u32(4096, 0)], { epoch: 1 }),
       code: "BadFrame",
-      says: /4096 raw/,
+      message: /4096 raw/,
     },
     {
       wrong: "a change behind the state",
       bytes: frame(13, [u32(100, 4), some(64)], { epoch: 1 }),
       code: "BadFrame",
-      says: [],
+      message: [],
     },
-    { wrong: "state of 4 GiB", bytes: frame(13, [u32(0xffffffff, 0)], { epoch: 1 }), code: "BadFrame", says: /raw/ },
-    { wrong: "state of no length", bytes: frame(13, [u32(0, 0)], { epoch: 1 }), code: "BadFrame", says: /0 raw/ },
+    { wrong: "state of 4 GiB", bytes: frame(13, [u32(0xffffffff, 0)], { epoch: 1 }), code: "BadFrame", message: /raw/ },
+    { wrong: "state of no length", bytes: frame(13, [u32(0, 0)], { epoch: 1 }), code: "BadFrame", message: /0 raw/ },
 
     {
       wrong: "a question beside the units",
       bytes: frame(14, [u32(1), u64(4096n, 65536n)], { epoch: 1 }),
       code: "BadFrame",
-      says: /offset 4096/,
+      message: /offset 4096/,
     },
     { wrong: "a question about nothing", bytes: frame(14, [u32(0), u64(0n, 0n)], { epoch: 1 }), code: "BadFrame" },
     {
@@ -207,19 +207,19 @@ describe("corpus", () => {
       wrong: "a question about no epoch",
       bytes: frame(14, [u32(0), u64(0n, 4096n)]),
       code: "BadFrame",
-      says: /epoch 0/,
+      message: /epoch 0/,
     },
     { wrong: "half a hash", bytes: frame(15, [u32(0), u64(0n), some(24)], { epoch: 1 }), code: "BadFrame" },
 
     { wrong: "no JSON", bytes: frame(1, [json("{tag}")]), code: "BadMessage" },
     { wrong: "JSON of 21000 brackets", bytes: frame(1, [json("[".repeat(21000))]), code: "BadMessage" },
-    { wrong: "no message", bytes: frame(1, [json("{}")]), code: "BadMessage", says: /message.tag/ },
+    { wrong: "no message", bytes: frame(1, [json("{}")]), code: "BadMessage", message: /message.tag/ },
     { wrong: "no UTF-8", bytes: frame(1, [u8(0x22, 0xff, 0x22)]), code: "BadMessage" },
-  ])("$wrong is $code", ({ bytes, code, says = /./ }) => {
+  ])("$wrong is $code", ({ bytes, code, message = /./ }) => {
     for (const size of [bytes.length, 1, 7]) {
       const failure = findFailure(cutChunks(bytes, [size]));
       expect(failure?.detail.code).toBe(code);
-      expect(failure?.message).toEqual(textWith(says));
+      expect(failure?.message).toEqual(textWith(message));
     }
   });
 });

@@ -49,12 +49,12 @@ test("image headers", () => {
 test("mutated tar headers", () => {
   const changes = fc.array(fc.tuple(fc.nat(511), fc.nat(255)), { maxLength: 6 });
   fc.assert(
-    fc.property(fc.string(), fc.maxSafeNat(), changes, fc.boolean(), (name, bytes, changed, mends) => {
+    fc.property(fc.string(), fc.maxSafeNat(), changes, fc.boolean(), (name, bytes, changed, fixesChecksum) => {
       const block = Buffer.from(encodeTarHeader(name, bytes, 0));
       for (const [at, value] of changed) {
         block[at] = value;
       }
-      if (mends) {
+      if (fixesChecksum) {
         block.write("        ", 148);
         block.write(
           `${block
@@ -100,14 +100,14 @@ test("an OVF nested deeply is read or refused, and does not exhaust the stack", 
 test("manifests, pax headers and qemu-img output", () => {
   fc.assert(
     fc.property(fc.string(), fc.json(), fc.nat(), (text, json, bytes) => {
-      const said: unknown = JSON.parse(json);
+      const output: unknown = JSON.parse(json);
       expectFailureOrNothing(() => parseManifest(text));
       expectFailureOrNothing(() => parseTarExtension("pax", Buffer.from(text)));
       expectFailureOrNothing(() => parseTarExtension("pax", Buffer.from(`${text.length + 4} a=${text}\n`)));
       expectFailureOrNothing(() => {
-        assertReport(said, { format: "vmdk", virtualBytes: bytes });
+        assertReport(output, { format: "vmdk", virtualBytes: bytes });
       });
-      expectFailureOrNothing(() => parseContentBytes(said, bytes));
+      expectFailureOrNothing(() => parseContentBytes(output, bytes));
     }),
     runs,
   );

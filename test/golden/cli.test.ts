@@ -2,29 +2,29 @@
 import { describe, test } from "@jest/globals";
 import { checkCluster } from "../../src/ui/doctor/core/cluster-checks.ts";
 import { COMMAND_NAMES } from "../../src/ui/cli/shell/command-table.ts";
-import { writeDescription } from "../../src/ui/cli/display/description.ts";
+import { formatVmDescription } from "../../src/ui/cli/display/description.ts";
 import { listEventColumns } from "../../src/ui/cli/display/event-table.ts";
-import { sortEvents, type KubeEvent, type ShownPolicy } from "../../src/cluster/core/objects/object-views.ts";
-import { listFaultColumns, listShownFaults, writeRemedies } from "../../src/ui/core/fault-table.ts";
-import { writeFindings } from "../../src/ui/doctor/core/findings.ts";
+import { sortEvents, type KubeEvent, type DrPolicyView } from "../../src/cluster/core/objects/object-views.ts";
+import { listFaultColumns, listFaultViews, formatRemedies } from "../../src/ui/core/fault-table.ts";
+import { formatFindings } from "../../src/ui/doctor/core/findings.ts";
 import { checkGuest } from "../../src/ui/doctor/core/guest-checks.ts";
-import { writeCommandHelp, writeHelp } from "../../src/ui/cli/shell/help.ts";
+import { formatCommandHelp, formatCliHelp } from "../../src/ui/cli/shell/help.ts";
 import { known } from "../../src/lib/known.ts";
-import { guestColumns, judgeNode, listGuestsOn } from "../../src/ui/core/node-maintenance.ts";
+import { guestColumns, evaluatePowerOff, listGuestsOn } from "../../src/ui/core/node-maintenance.ts";
 import { checkNodes } from "../../src/ui/doctor/core/node-checks.ts";
 import { checkPolicies } from "../../src/ui/doctor/core/policy-checks.ts";
 import {
   encodePoint,
-  encodeLatenessRow,
+  encodeRpoReportRow,
   listPointColumns,
   listReportColumns,
   summarizeVms,
 } from "../../src/ui/core/recovery-table.ts";
-import { writeCsv } from "../../src/lib/csv.ts";
-import { plainPaint } from "../../src/lib/colors.ts";
-import { type ShownPair } from "../../src/cluster/core/objects/vm-views.ts";
+import { formatCsv } from "../../src/lib/csv.ts";
+import { plainPalette } from "../../src/lib/colors.ts";
+import { type GuestPairView } from "../../src/cluster/core/objects/vm-views.ts";
 import { listStatusColumns } from "../../src/ui/cli/display/status-table.ts";
-import { writeTable } from "../../src/lib/table.ts";
+import { formatTable } from "../../src/lib/table.ts";
 import { type Condition } from "../../src/api/conditions.ts";
 import { encodeMaintenance } from "../../src/cluster/core/objects/maintenance.ts";
 import {
@@ -33,7 +33,7 @@ import {
   buildNode,
   buildPod,
   buildWorkload,
-  calmWorkloads,
+  healthyWorkloads,
   oldKernelReport,
 } from "../fixtures/ui/doctor-facts.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -41,7 +41,7 @@ import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
 import { buildPairOn } from "../fixtures/cluster/pairs-on.ts";
 import { buildDrPolicy, buildGuestPair, buildSeenFault, recoveryStatus } from "../fixtures/cluster/resources.ts";
-import { buildShownVm, calmConditions, buildCondition, nowMs } from "../fixtures/ui/vm-views.ts";
+import { buildVmView, healthyConditions, buildCondition, nowMs } from "../fixtures/ui/vm-views.ts";
 import { expectGolden } from "./golden-text.ts";
 
 const lastFailover = { cause: "no sign of node-a on any link", at: "2026-01-31T08:24:48Z", durationMs: 570, epoch: 41 };
@@ -58,8 +58,8 @@ const verification = {
 };
 const group = "shop";
 const vms = [
-  buildShownVm(),
-  buildShownVm({
+  buildVmView(),
+  buildVmView({
     name: "db",
     spec: { failover: { group } },
     status: {
@@ -73,7 +73,7 @@ const vms = [
       buildCondition("InSync", "False", "Synchronising", "63 % of memory and disks"),
     ],
   }),
-  buildShownVm({
+  buildVmView({
     name: "mail",
     status: { primary: undefined, standby: undefined, checkpoint: undefined, disks: undefined, term: undefined },
     conditions: [
@@ -81,13 +81,13 @@ const vms = [
       buildCondition("Stalled", "True", "NodesMissing", "node-b does not exist: name another in spec.placement.nodes"),
     ],
   }),
-  buildShownVm({ name: "new", status: { guest: undefined, primary: undefined, standby: undefined }, conditions: [] }),
+  buildVmView({ name: "new", status: { guest: undefined, primary: undefined, standby: undefined }, conditions: [] }),
 ];
 
 test("status", () => {
   const table = { withRecovery: false, nowMs };
-  expectGolden("status", writeTable(listStatusColumns({ ...table, withNamespace: false, isWide: false }), vms));
-  expectGolden("status-wide", writeTable(listStatusColumns({ ...table, withNamespace: true, isWide: true }), vms));
+  expectGolden("status", formatTable(listStatusColumns({ ...table, withNamespace: false, isWide: false }), vms));
+  expectGolden("status-wide", formatTable(listStatusColumns({ ...table, withNamespace: true, isWide: true }), vms));
 });
 
 describe("recovery points", () => {
@@ -101,22 +101,22 @@ describe("recovery points", () => {
   const late = buildCondition("RecoveryPointFresh", "False", "VaultUnreachable", "connection refused");
   const lapses = [{ from: "2026-01-31T08:25:00Z", reason: "VaultUnreachable" }, ...recoveryStatus.lapses];
   const guests = [
-    buildShownVm({ spec, status: { disasterRecovery: recoveryStatus }, conditions: [...calmConditions, fresh] }),
-    buildShownVm({
+    buildVmView({ spec, status: { disasterRecovery: recoveryStatus }, conditions: [...healthyConditions, fresh] }),
+    buildVmView({
       name: "db",
       spec,
       status: { disasterRecovery: { ...recoveryStatus, newestPoint: "2026-01-31T08:24:00Z", lapses } },
-      conditions: [...calmConditions, late],
+      conditions: [...healthyConditions, late],
     }),
-    buildShownVm({ name: "new", spec }),
+    buildVmView({ name: "new", spec }),
   ];
 
   test("in the status, and in the description of a guest whose points are late", () => {
     const columns = listStatusColumns({ withNamespace: false, withRecovery: true, isWide: false, nowMs });
-    expectGolden("status-recovery", writeTable(columns, [...guests, buildShownVm({ name: "local" })]));
-    const fields = writeDescription(
+    expectGolden("status-recovery", formatTable(columns, [...guests, buildVmView({ name: "local" })]));
+    const fields = formatVmDescription(
       { vm: present(guests[1], "db"), pair: { tag: "absent" }, events: known([]), nowMs },
-      plainPaint,
+      plainPalette,
     );
     const start = fields.indexOf("Recovery points:");
     expectGolden("describe-recovery", fields.slice(start, start + 8));
@@ -124,14 +124,14 @@ describe("recovery points", () => {
 
   test("as they are listed", () => {
     const points = guests[0]?.status?.disasterRecovery?.points ?? [];
-    expectGolden("recovery-points", writeTable(listPointColumns(nowMs), points));
-    expectGolden("recovery-points-csv", writeCsv(points.map(encodePoint)));
+    expectGolden("recovery-points", formatTable(listPointColumns(nowMs), points));
+    expectGolden("recovery-points-csv", formatCsv(points.map(encodePoint)));
   });
 
   test("in the report, as a table and as CSV", () => {
     const rows = summarizeVms(guests, { nowMs });
-    expectGolden("recovery-report", writeTable(listReportColumns({ withNamespace: true, nowMs }), rows));
-    expectGolden("recovery-report-csv", writeCsv(rows.map(encodeLatenessRow)));
+    expectGolden("recovery-report", formatTable(listReportColumns({ withNamespace: true, nowMs }), rows));
+    expectGolden("recovery-report-csv", formatCsv(rows.map(encodeRpoReportRow)));
   });
 });
 
@@ -160,7 +160,7 @@ const events = [
 
 test("events", () => {
   const columns = listEventColumns({ withNamespace: true, withObject: true, nowMs });
-  expectGolden("events", writeTable(columns, sortEvents(events)));
+  expectGolden("events", formatTable(columns, sortEvents(events)));
 });
 
 const failed = {
@@ -194,10 +194,10 @@ const faults = [
 ];
 
 test("faults", () => {
-  const shown = listShownFaults([buildShownVm({ status: { faults } }), buildShownVm({ name: "db" })]);
+  const views = listFaultViews([buildVmView({ status: { faults } }), buildVmView({ name: "db" })]);
   const columns = (isWide: boolean) => listFaultColumns({ withNamespace: isWide, withName: true, isWide, nowMs });
-  expectGolden("faults", [...writeTable(columns(false), shown), ...writeRemedies(shown)]);
-  expectGolden("faults-wide", writeTable(columns(true), shown));
+  expectGolden("faults", [...formatTable(columns(false), views), ...formatRemedies(views)]);
+  expectGolden("faults-wide", formatTable(columns(true), views));
 });
 
 describe("describe", () => {
@@ -213,10 +213,10 @@ describe("describe", () => {
       wantedShape: "standby",
     },
   ];
-  const pair = { ...buildGuestPair(), status: { sides } } as unknown as ShownPair;
+  const pair = { ...buildGuestPair(), status: { sides } } as unknown as GuestPairView;
 
   test("of one that is protected", () => {
-    const vm = buildShownVm({
+    const vm = buildVmView({
       spec: {
         virtualMachineRef: { name: "web" },
         placement: { nodes: ["node-a", "node-b"], apartFrom: { app: "db", tier: "1" } },
@@ -224,19 +224,19 @@ describe("describe", () => {
         start: { order: 2, waitSeconds: 300 },
       },
       status: { lastFailover, verification, faults, group: { name: group, node: "node-a", members } },
-      conditions: calmConditions,
+      conditions: healthyConditions,
     });
-    expectGolden("describe", writeDescription({ vm, pair: known(pair), events: known(events), nowMs }, plainPaint));
+    expectGolden("describe", formatVmDescription({ vm, pair: known(pair), events: known(events), nowMs }, plainPalette));
   });
 
   test("of one without a status, for a user with few permissions", () => {
-    const vm = { ...buildShownVm(), status: {} };
+    const vm = { ...buildVmView(), status: {} };
     const hidden = { tag: "unknown", why: "guestpairs is forbidden" } as const;
-    expectGolden("describe-new", writeDescription({ vm, pair: hidden, events: known([]), nowMs }, plainPaint));
+    expectGolden("describe-new", formatVmDescription({ vm, pair: hidden, events: known([]), nowMs }, plainPalette));
   });
 });
 
-const buildPolicy = (name: string, certificateEndsAt: string, ...conditions: readonly Condition[]): ShownPolicy => ({
+const buildPolicy = (name: string, certificateEndsAt: string, ...conditions: readonly Condition[]): DrPolicyView => ({
   ...buildDrPolicy({}, { certificateEndsAt, conditions }),
   metadata: { name },
 });
@@ -264,7 +264,7 @@ const policies = [
 ];
 
 test("doctor", () => {
-  const workloads = calmWorkloads.map((each) =>
+  const workloads = healthyWorkloads.map((each) =>
     each.metadata.name === "twinrun-quorum" ? buildWorkload("quorum", { args: ["--store=lease:twinrun"] }) : each,
   );
   const facts = buildClusterFacts({
@@ -285,26 +285,26 @@ test("doctor", () => {
     ...checkPolicies(facts),
     checkGuest(facts, buildGuestFacts()),
   ];
-  expectGolden("doctor", writeFindings(groups, plainPaint, false));
-  expectGolden("doctor-wide", writeFindings(groups, plainPaint, true));
+  expectGolden("doctor", formatFindings(groups, plainPalette, false));
+  expectGolden("doctor-wide", formatFindings(groups, plainPalette, true));
 });
 
 test("maintenance", () => {
   const guests = [
     buildPairOn("web", { runsOn: "node-b", settledFor: "node-a@then" }),
     buildPairOn("db", { runsOn: "node-a" }),
-    buildPairOn("mail", { rests: true }),
+    buildPairOn("mail", { isShutDown: true }),
   ];
   const mark = encodeMaintenance({ by: "root", since: "then", reason: "kernel update", wasCordoned: false });
   const node = buildNode("node-a", { annotations: { "twinrun.dev/maintenance": mark } });
   const facts = { node, nodes: [node, buildNode("node-b")], pairs: guests };
-  expectGolden("maintenance", [...writeTable(guestColumns, listGuestsOn(facts)), judgeNode(facts).says]);
+  expectGolden("maintenance", [...formatTable(guestColumns, listGuestsOn(facts)), evaluatePowerOff(facts).message]);
 });
 
 test("[cli-help] help", () => {
-  expectGolden("help", writeHelp());
+  expectGolden("help", formatCliHelp());
   expectGolden(
     "help-commands",
-    COMMAND_NAMES.filter((name) => name !== "help").flatMap((name) => [`=== ${name}`, ...writeCommandHelp(name), ""]),
+    COMMAND_NAMES.filter((name) => name !== "help").flatMap((name) => [`=== ${name}`, ...formatCommandHelp(name), ""]),
   );
 });

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse } from "yaml";
 import { type Alert } from "../../src/monitoring/watchdog/core/alerts.ts";
-import { deliverNotices, silence } from "../../src/monitoring/watchdog/delivery.ts";
+import { deliverNotifications, silence } from "../../src/monitoring/watchdog/delivery.ts";
 import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 
@@ -31,19 +31,19 @@ function openIncident(subject: string, severity: "warning" | "critical") {
       await alertmanager.start();
       const config = { alertmanagers: [{ url: `http://127.0.0.1:${alertmanager.port}` }], details: false };
       await silence(config, "node/answered", { by: "test", forMs: 3_600_000 });
-      await deliverNotices(
+      await deliverNotifications(
         config,
         [openIncident("node/answered", "critical"), openIncident("node/mild", "warning")],
         Date.now(),
       );
       await waitToSee("the first receiver is told", () => person.posts[0]);
-      await deliverNotices(config, [openIncident("node/grave", "critical")], Date.now());
+      await deliverNotifications(config, [openIncident("node/grave", "critical")], Date.now());
       await waitToSee("the second receiver is told", () => person.posts[2]);
-      const told = person.posts.map(({ path, body }) => {
+      const notified = person.posts.map(({ path, body }) => {
         const { alerts } = JSON.parse(body) as { readonly alerts: readonly Alert[] };
         return `${path} ${alerts.map(({ labels }) => labels["incident"]).join()}`;
       });
-      expect(told.sort()).toEqual(["/person node/grave", "/person node/mild", "/second node/grave"]);
+      expect(notified.sort()).toEqual(["/person node/grave", "/person node/mild", "/second node/grave"]);
     } finally {
       await alertmanager.kill();
       person.close();

@@ -12,16 +12,16 @@ import { VMI_SHAPES } from "../../src/api/vmi-contract.ts";
 import { planDomainEdit } from "../../src/cluster/hook/domain-edit.ts";
 import { locateShim, locateStartScript } from "../../src/cluster/hook/shim-delivery.ts";
 
-const folder = join(import.meta.dirname, "hook");
+const directory = join(import.meta.dirname, "hook");
 
 describe.each(["kubevirt", "libvirt"])("%s.xml", (name) => {
-  const given = readFileSync(join(folder, `${name}.xml`), "utf8");
+  const given = readFileSync(join(directory, `${name}.xml`), "utf8");
 
   test.each(VMI_SHAPES)("as a %s", (startedAs) => {
     const shimPath = locateShim("hook-sidecar-0");
     const request = { guest: "web", node: "node-a", startedAs, shimPath, emulatorPath: locateStartScript(shimPath) };
     const edited = planDomainEdit(given, request);
-    const path = join(folder, `${name}.${startedAs}.xml`);
+    const path = join(directory, `${name}.${startedAs}.xml`);
     if (process.env["UPDATE"] === "1") {
       writeFileSync(path, edited);
     }

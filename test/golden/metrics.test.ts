@@ -3,7 +3,7 @@ import { expect, jest, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
 import { LayerMetrics } from "../../src/monitoring/agent/layer-metrics.ts";
-import { writeHardwareMetrics } from "../../src/monitoring/hardware/hardware-metrics.ts";
+import { formatHardwareMetrics } from "../../src/monitoring/hardware/hardware-metrics.ts";
 import { OtlpExporter } from "../../src/monitoring/operator/otlp-exporter.ts";
 import { ProbeMetrics } from "../../src/monitoring/operator/probe-metrics.ts";
 import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
@@ -12,16 +12,16 @@ import { MetricsRegistry } from "../../src/platform/telemetry/metrics.ts";
 import { VaultMetrics } from "../../src/recovery/vault/vault-metrics.ts";
 import { WatchdogMetrics } from "../../src/monitoring/watchdog/watchdog-metrics.ts";
 import { sources } from "../repository.ts";
-import { writeCertificateMetrics } from "../../src/platform/net/certificate-metrics.ts";
+import { formatCertificateMetrics } from "../../src/platform/net/certificate-metrics.ts";
 
 const PAGE = new URL("../../docs/reference/metrics.md", import.meta.url);
 
 const registerAll: Readonly<Record<string, () => unknown>> = {
   Agent: () => [new AgentMetrics("node-a"), new LayerMetrics()],
-  "Agent: hardware": () => writeHardwareMetrics({ sources: {}, faults: [], state: [], readings: [] }),
+  "Agent: hardware": () => formatHardwareMetrics({ sources: {}, faults: [], state: [], readings: [] }),
   Operator: () => new OperatorMetrics(),
   "Operator: probes": () => {
-    new ProbeMetrics().write();
+    new ProbeMetrics().format();
     new OtlpExporter({ target: { url: "http://unused.invalid" }, identity: "operator", log: silentLog }).close();
   },
   Vault: () => {
@@ -31,7 +31,7 @@ const registerAll: Readonly<Record<string, () => unknown>> = {
     return new VaultMetrics(unused, () => [], unused).write();
   },
   Watchdog: () => new WatchdogMetrics(),
-  "Agent, operator, vault and watchdog": () => writeCertificateMetrics([]),
+  "Agent, operator, vault and watchdog": () => formatCertificateMetrics([]),
 };
 
 function listRows(register: () => unknown): readonly string[] {

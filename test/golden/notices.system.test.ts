@@ -7,10 +7,10 @@ import { parse } from "yaml";
 import { monitoring } from "../../src/api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
 import { parseWatchdogConfig } from "../../src/monitoring/api/watchdog-config.ts";
-import { parseWatchdogNews } from "../../src/monitoring/api/watchdog-report.ts";
+import { parseWatchdogReport } from "../../src/monitoring/api/watchdog-report.ts";
 import { HARDWARE_CODES } from "../../src/cluster/core/faults/hardware-faults.ts";
-import { writeSlowdown } from "../../src/monitoring/core/slowdown/slowdown-messages.ts";
-import { buildServiceNews } from "../../src/monitoring/watchdog/core/service-report.ts";
+import { formatSlowdownMessage } from "../../src/monitoring/core/slowdown/slowdown-messages.ts";
+import { buildServiceReport } from "../../src/monitoring/watchdog/core/service-report.ts";
 import {
   type Incident,
   startWatch,
@@ -20,9 +20,9 @@ import {
 import { INCIDENT_CODES, type IncidentCode } from "../../src/monitoring/watchdog/core/problem.ts";
 import { present } from "../../src/lib/assert.ts";
 import { encodeTime } from "../../src/lib/encode-time.ts";
-import { deliverNotices } from "../../src/monitoring/watchdog/delivery.ts";
+import { deliverNotifications } from "../../src/monitoring/watchdog/delivery.ts";
 import { failingDisk } from "../fixtures/monitoring/hardware-fault.ts";
-import { buildOpenFault, PlayedSites, SITE_OF } from "../fixtures/monitoring/fake-sites.ts";
+import { buildOpenFault, FakeSites, SITE_OF } from "../fixtures/monitoring/fake-sites.ts";
 import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 
@@ -35,7 +35,7 @@ const addAll = (set: Set<string>, ...members: string[]): void => {
 };
 
 /** Sends the operator's report of a guest whose probe `db` is in this state. */
-function tellOfProbe(sites: PlayedSites, name: string, probe: Omit<ProbeStatus, "name">, slowdown?: Slowdown): void {
+function reportProbe(sites: FakeSites, name: string, probe: Omit<ProbeStatus, "name">, slowdown?: Slowdown): void {
   const spec = { monitoring: monitoring.parse({ probes: [{ name: "db", port: 5432 }] }) };
   const status = {
     guest: `shop-${name}`,
@@ -43,7 +43,7 @@ function tellOfProbe(sites: PlayedSites, name: string, probe: Omit<ProbeStatus, 
     primary: { node: "node-a", vmi: { namespace: "shop", name } },
     monitoring: { at: encodeTime(FAILS_AT_MS), probes: [{ name: "db", ...probe }], slowdown },
   };
-  sites.operatorNews = { services: buildServiceNews([{ metadata: { namespace: "shop", name }, spec, status }], []) };
+  sites.operatorFields = { services: buildServiceReport([{ metadata: { namespace: "shop", name }, spec, status }], []) };
 }
 
 function buildSlowdown(): Slowdown {
@@ -60,17 +60,17 @@ function buildSlowdown(): Slowdown {
       command: "kubectl twinrun switchover orders --to node-c -n shop",
     },
   };
-  return { ...finding, says: writeSlowdown("orders", finding, undefined) };
+  return { ...finding, says: formatSlowdownMessage("orders", finding, undefined) };
 }
 
-const failures: Readonly<Record<IncidentCode, (sites: PlayedSites) => unknown>> = {
+const failures: Readonly<Record<IncidentCode, (sites: FakeSites) => unknown>> = {
   NodeLost: ({ dead }) => dead.add("node-a"),
-  NodeUnseen: ({ unheard }) => unheard.add("node-c"),
+  NodeUnseen: ({ partitioned }) => partitioned.add("node-c"),
   SiteSilent: ({ dead }) => {
     addAll(dead, "node-a", "node-b");
   },
-  SiteUnseen: ({ unheard }) => {
-    addAll(unheard, "node-c", "node-d");
+  SiteUnseen: ({ partitioned }) => {
+    addAll(partitioned, "node-c", "node-d");
   },
   EverythingSilent: ({ dead }) => {
     addAll(dead, ...SOURCES);
@@ -85,34 +85,34 @@ const failures: Readonly<Record<IncidentCode, (sites: PlayedSites) => unknown>> 
     sites.hardwareFaults = [{ ...failingDisk, part: "fan/FAN3", code: "FanFailed", ...HARDWARE_CODES.FanFailed }];
   },
   CertificateExpiring: (sites) => {
-    sites.operatorNews = { certificates: [{ name: "site/east", expiresAtMs: FAILS_AT_MS + 30 * 86_400_000 }] };
+    sites.operatorFields = { certificates: [{ name: "site/east", expiresAtMs: FAILS_AT_MS + 30 * 86_400_000 }] };
   },
   ServiceSlow: (sites) => {
-    tellOfProbe(sites, "orders", { state: "Slow" }, buildSlowdown());
+    reportProbe(sites, "orders", { state: "Slow" }, buildSlowdown());
   },
   ServiceFailing: (sites) => {
-    tellOfProbe(sites, "mail", {
+    reportProbe(sites, "mail", {
       state: "Failing",
       trouble: "nothing listens on port 5432: start the service, or correct the port",
     });
   },
 };
 
-/** Simulates a failure second by second until it is notified; with `mend`, until its resolution is notified. */
-function play(fail: (sites: PlayedSites) => unknown, mend?: (sites: PlayedSites) => void): Incident {
-  const sites = new PlayedSites(["shop-mail", "shop-orders", "shop-web"]);
-  const settings = { sites: undefined, expects: ["operator", "monitoring"], hasOutside: false } as const;
+/** Simulates a failure second by second until it is notified; with `repair`, until its resolution is notified. */
+function simulate(fail: (sites: FakeSites) => unknown, repair?: (sites: FakeSites) => void): Incident {
+  const sites = new FakeSites(["shop-mail", "shop-orders", "shop-web"]);
+  const settings = { sites: undefined, expects: ["operator", "monitoring"], hasExternalService: false } as const;
   let state = startWatch(FAILS_AT_MS - 10_000);
   for (let second = -10; second < 900; second += 1) {
     if (second === 0) {
       fail(sites);
     } else if (second === 600) {
-      mend?.(sites);
+      repair?.(sites);
     }
     for (const event of listEvents(sites)) {
       const step = stepWatch(state, event, settings, FAILS_AT_MS + second * 1_000);
       state = step.state;
-      const effect = step.effects.find(({ tag }) => tag === (mend === undefined ? "opened" : "ended"));
+      const effect = step.effects.find(({ tag }) => tag === (repair === undefined ? "opened" : "ended"));
       if (effect !== undefined) {
         return effect.incident;
       }
@@ -121,11 +121,11 @@ function play(fail: (sites: PlayedSites) => unknown, mend?: (sites: PlayedSites)
   throw new Error("nobody is told");
 }
 
-const listEvents = (sites: PlayedSites): WatchdogEvent[] => [
+const listEvents = (sites: FakeSites): WatchdogEvent[] => [
   { tag: "timePassed" },
   ...[...SOURCES, "monitoring"].flatMap((name): WatchdogEvent[] => {
-    const news = parseWatchdogNews(sites.tell(name) ?? "");
-    return news === undefined ? [] : [{ tag: "reportReceived", source: name in SITE_OF ? `node/${name}` : name, news }];
+    const report = parseWatchdogReport(sites.encodeReport(name) ?? "");
+    return report === undefined ? [] : [{ tag: "reportReceived", source: name in SITE_OF ? `node/${name}` : name, report }];
   }),
 ];
 
@@ -144,9 +144,9 @@ async function deliverAll(page: string, rounds: readonly (readonly Incident[])[]
     const notices: string[] = [];
     for (const incidents of rounds) {
       const notified = incidents.map((incident) => ({ incident, isTaken: false }));
-      expect((await deliverNotices(config, notified, Date.now())).problems).toEqual([]);
+      expect((await deliverNotifications(config, notified, Date.now())).problems).toEqual([]);
       for (const incident of incidents) {
-        notices.push(await waitToSee(`${incident.code} is delivered`, () => findNotice(person, incident)));
+        notices.push(await waitToSee(`${incident.code} is delivered`, () => findNotification(person, incident)));
       }
     }
     return notices;
@@ -159,7 +159,7 @@ async function deliverAll(page: string, rounds: readonly (readonly Incident[])[]
 
 type ChatMessage = { readonly attachments: readonly { readonly title: string; readonly text: string }[] };
 
-function findNotice({ posts }: WebReceiver, { code, endedAtMs }: Incident): string | undefined {
+function findNotification({ posts }: WebReceiver, { code, endedAtMs }: Incident): string | undefined {
   const status = endedAtMs === undefined ? "firing" : "resolved";
   return posts
     .flatMap(({ body }) => (JSON.parse(body) as ChatMessage).attachments)
@@ -173,10 +173,10 @@ const wrap = (text: string): string => text.replaceAll(/(?=.{111})(.{1,110}) /g,
   "the page of examples has the notice of every incident, as an Alertmanager delivers it",
   async () => {
     const page = readFileSync(PAGE, "utf8");
-    const over = play(failures.NodeLost, ({ dead }) => {
+    const over = simulate(failures.NodeLost, ({ dead }) => {
       dead.clear();
     });
-    const notices = await deliverAll(page, [INCIDENT_CODES.map((code) => play(failures[code])), [over]]);
+    const notices = await deliverAll(page, [INCIDENT_CODES.map((code) => simulate(failures[code])), [over]]);
     const sections = [...INCIDENT_CODES, "Resolved incident"].map(
       (heading, index) => `## ${heading}\n\n\`\`\`text\n${wrap(notices[index] ?? "")}\n\`\`\`\n`,
     );

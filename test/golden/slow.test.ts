@@ -10,17 +10,17 @@ import { run } from "../../src/ui/cli/run.ts";
 import { COMPLETE_WORD } from "../../src/ui/cli/shell/completion.ts";
 import { type Terminal } from "../../src/ui/cli/shell/terminal.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
-import { plainPaint } from "../../src/lib/colors.ts";
+import { plainPalette } from "../../src/lib/colors.ts";
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
-import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
-import { buildCondition, buildShownVm, calmConditions, nowMs } from "../fixtures/ui/vm-views.ts";
+import { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { buildCondition, buildVmView, healthyConditions, nowMs } from "../fixtures/ui/vm-views.ts";
 import { expectGolden } from "./golden-text.ts";
 
-const folder = mkdtempSync(join(tmpdir(), "twinrun-slow-"));
-const KUBECONFIG = join(folder, "kubeconfig");
+const directory = mkdtempSync(join(tmpdir(), "twinrun-slow-"));
+const KUBECONFIG = join(directory, "kubeconfig");
 const clock = jest.spyOn(Date, "now");
 const shop = buildMonitoredShop(nowMs);
-let api: PlayedApiServer;
+let api: FakeApiServer;
 
 const sides = {
   primary: { node: "node-b", vmi: { namespace: "shop", name: "web" } },
@@ -29,16 +29,16 @@ const sides = {
 const putVm = (
   name: string,
   { spec = {}, status = {} }: { spec?: object; status?: object },
-  conditions = calmConditions,
+  conditions = healthyConditions,
 ): void => {
   api.put(
-    buildShownVm({ name, spec: { virtualMachineRef: { name }, ...spec }, status: { ...sides, ...status }, conditions }),
+    buildVmView({ name, spec: { virtualMachineRef: { name }, ...spec }, status: { ...sides, ...status }, conditions }),
   );
 };
 
 beforeAll(async () => {
   // No token is sent without TLS.
-  api = await PlayedApiServer.open({ "": "anna" });
+  api = await FakeApiServer.open({ "": "anna" });
   const config = {
     "current-context": "it",
     contexts: [{ name: "it", context: { cluster: "it", user: "it", namespace: "shop" } }],
@@ -50,7 +50,7 @@ beforeAll(async () => {
 afterAll(async () => {
   clock.mockRestore();
   await api.close();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 beforeEach(() => {
   clock.mockReturnValue(nowMs);
@@ -64,7 +64,7 @@ beforeEach(() => {
 async function type(line: string): Promise<string> {
   const lines: string[] = [];
   const print = (more: readonly string[] | string): void => void lines.push(...[more].flat());
-  const terminal = { paint: plainPaint, saysPaint: plainPaint, print, say: print } as unknown as Terminal;
+  const terminal = { paint: plainPalette, stderrPaint: plainPalette, print, log: print } as unknown as Terminal;
   const signal = new AbortController().signal;
   const status = await run(line.split(" "), { terminal, environment: { KUBECONFIG }, ownVersion: "1.0.0", signal });
   return [...lines, ...(status === 0 ? [] : [`exit status ${status}`])].join("\n");
@@ -102,9 +102,9 @@ test("steady metrics may be minutes old; older ones are stale, and yield no reme
   clock.mockReturnValue(nowMs + 10 * 60_000);
   expect(await type("slow cache")).toEqual(textWith("10m"));
   clock.mockReturnValue(nowMs + 60 * 60_000);
-  const shown = await type("slow orders-db");
-  expect(shown).toEqual(textWith("Stale", "orders-db", "60m"));
-  expect(shown).not.toContain("switchover");
+  const output = await type("slow orders-db");
+  expect(output).toEqual(textWith("Stale", "orders-db", "60m"));
+  expect(output).not.toContain("switchover");
   expect(await type("slow")).toEqual(textWith("Stale"));
 });
 
@@ -129,12 +129,12 @@ test("a dependency is not reported as missing to a user who cannot list VMs", as
 test("status text cannot inject terminal escape sequences", async () => {
   const escaped = JSON.stringify(shop["orders-db"]).replaceAll(/node-[bc]|switchover/g, "$&\\u001b[2J");
   putVm("orders-db", JSON.parse(escaped) as object);
-  const shown = (await Promise.all(["slow", "slow orders-db", "describe orders-db"].map(type))).join();
-  expect([shown.includes("node-b[2J"), shown.includes("\u001b")]).toEqual([true, false]);
+  const output = (await Promise.all(["slow", "slow orders-db", "describe orders-db"].map(type))).join();
+  expect([output.includes("node-b[2J"), output.includes("\u001b")]).toEqual([true, false]);
 });
 
 test("describe has the sentence and the condition, and a slow guest is ready all the same", async () => {
-  putVm("web", shop.web, [...calmConditions, buildCondition("ObjectiveMet", "False", "Slow", "web is slow")]);
+  putVm("web", shop.web, [...healthyConditions, buildCondition("ObjectiveMet", "False", "Slow", "web is slow")]);
   expect(await type("describe web")).toMatch(/Services:\n {2}Slow: web is slow: 354 ms[^]*ObjectiveMet +False/);
   expect(await type("status web")).toMatch(/web +True +Protected .* Slow /);
 });

@@ -11,7 +11,7 @@ import { provideImage } from "../lab/images.ts";
 import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
 import { placeGuest, type PlacedGuest } from "../lab/placement.ts";
 
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 
 let lab: Lab;
 let cluster: Cluster;
@@ -31,11 +31,11 @@ beforeAll(async () => {
   ];
   cluster = await createCluster(lab, { guests, firstPrimary: "a" });
   cluster.start();
-}, patienceMs);
+}, waitTimeoutMs);
 
 afterAll(async () => {
   await lab.destroy();
-}, patienceMs);
+}, waitTimeoutMs);
 
 test.each([
   ["ram", "RamMismatch", ["134217728", "167772160"]],
@@ -44,14 +44,14 @@ test.each([
 ])(
   "%s: the guest serves unprotected, and the status names the problem",
   async (name, code, names) => {
-    await waitForGuest(find(name), patienceMs);
-    const refused = await cluster.waitForProblem("a", name, { type: "InSync", names }, patienceMs / 3);
+    await waitForGuest(find(name), waitTimeoutMs);
+    const refused = await cluster.waitForProblem("a", name, { type: "InSync", names }, waitTimeoutMs / 3);
     expect(refused).toMatchObject({ primary: "a", isProtected: false });
     await expectService(find(name));
     expect(readFileSync(join(lab.logDirectory, "agent-a.log"), "utf8")).toContain(`"code":"${code}"`);
     expect((await cluster.readGuest(name)).isProtected).toBe(false);
   },
-  patienceMs,
+  waitTimeoutMs,
 );
 
 function changeStandby(guest: PlacedGuest, change: (spec: GuestSpec) => Partial<GuestSpec>): PlacedGuest {
@@ -68,7 +68,7 @@ const find = (name: string): PlacedGuest =>
 
 async function expectService(guest: PlacedGuest): Promise<void> {
   const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
-  await waitForReplies(witnesses, 20, patienceMs / 4);
+  await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
   const verdict = sumVerdicts(await stopWitnesses(witnesses));
   expect(verdict).toMatchObject({ lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
 }

@@ -3,15 +3,15 @@ import { expect, test } from "@jest/globals";
 import { copyFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createAuthority, issueCertificate } from "../../src/platform/net/pki.ts";
+import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
 import { type Cluster } from "../lab/cluster.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { waitForReplies } from "../lab/load.ts";
 import { type TlsFiles } from "../../src/lib/endpoint.ts";
-import { expectUnnoticed } from "./guest-story.ts";
+import { expectUnnoticed } from "./guest-scenario.ts";
 import { sharePair } from "./shared-pair.ts";
 
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 const withPair = sharePair({});
 
 type WrongCertificate = {
@@ -28,7 +28,7 @@ test.each<WrongCertificate>([
     name: "a foreign CA",
     issue: async (lab) => {
       const directory = join(lab.diskDirectory("b"), "foreign-pki");
-      await createAuthority(directory);
+      await ensureCaDirectory(directory);
       return issueCertificate(directory, { identity: { service: "node", name: "host-b" } });
     },
     linkOfA: /10\.77\.\d\.2.*(SELF_SIGNED_CERT|UNABLE_TO_|CERT_SIGNATURE_FAILURE)/,
@@ -47,26 +47,26 @@ test.each<WrongCertificate>([
     withPair((pair) =>
       expectUnnoticed(pair, async (witnesses) => {
         const { lab, cluster, guest } = pair;
-        const right = keepAside(cluster.tls.b);
+        const right = backUp(cluster.tls.b);
         await cluster.agents.b.stop();
         replaceCertificate(cluster.tls.b, await issue(lab));
         cluster.startAgent("b");
 
-        await cluster.waitForProblem("b", guest.name, { type: "InSync", names: namedByB }, patienceMs / 4);
+        await cluster.waitForProblem("b", guest.name, { type: "InSync", names: namedByB }, waitTimeoutMs / 4);
         await waitForLinkProblem(cluster, linkOfA);
-        await waitForReplies(witnesses, 20, patienceMs / 4);
+        await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
         expect(await cluster.readGuest(guest.name)).toMatchObject({ primary: "a", isProtected: false });
 
         replaceCertificate(cluster.tls.b, right);
-        await cluster.waitUntilProtected(patienceMs / 4);
+        await cluster.waitUntilProtected(waitTimeoutMs / 4);
       }),
     ),
-  patienceMs,
+  waitTimeoutMs,
 );
 
 type KeyPair = Pick<TlsFiles, "certPath" | "keyPath">;
 
-function keepAside({ certPath, keyPath }: KeyPair): KeyPair {
+function backUp({ certPath, keyPath }: KeyPair): KeyPair {
   const aside = { certPath: `${certPath}.right`, keyPath: `${keyPath}.right` };
   copyFileSync(certPath, aside.certPath);
   copyFileSync(keyPath, aside.keyPath);
@@ -74,15 +74,15 @@ function keepAside({ certPath, keyPath }: KeyPair): KeyPair {
 }
 
 /** Replaces it as a renewal tool would: by rename, the key first. */
-function replaceCertificate(target: KeyPair, by: KeyPair): void {
+function replaceCertificate(target: KeyPair, replacement: KeyPair): void {
   for (const part of ["keyPath", "certPath"] as const) {
-    copyFileSync(by[part], `${target[part]}.new`);
+    copyFileSync(replacement[part], `${target[part]}.new`);
     renameSync(`${target[part]}.new`, target[part]);
   }
 }
 
 async function waitForLinkProblem(cluster: Cluster, expected: RegExp): Promise<void> {
-  const deadlineMs = Date.now() + patienceMs / 4;
+  const deadlineMs = Date.now() + waitTimeoutMs / 4;
   for (;;) {
     const links = (await cluster.readAgent("a"))?.links ?? [];
     if (links.length > 0 && links.every(({ problem }) => expected.test(problem ?? ""))) {

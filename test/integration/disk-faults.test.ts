@@ -5,27 +5,27 @@ import { guestPorts } from "../lab/guests.ts";
 import { countLastReplies, countReplies, waitForReplies } from "../lab/load.ts";
 import { pairHosts, type PairHost } from "../lab/placement.ts";
 import { shareFaultyPair } from "./faulty-pair.ts";
-import { patienceMs, type Story, waitForPrimary } from "./guest-story.ts";
+import { waitTimeoutMs, type Scenario, waitForPrimary } from "./guest-scenario.ts";
 
-jest.setTimeout(3 * patienceMs);
+jest.setTimeout(3 * waitTimeoutMs);
 
 const withPair = shareFaultyPair();
 const diskFailed: Problem = { type: "DisksHealthy", reason: "DiskFailed", names: ["disk0"] };
 const standbyFailed: Problem = { type: "InSync", names: ["disk0", "EIO"] };
 
 /** Waits until both sides give this reason in DisksHealthy. */
-async function waitForDisks({ cluster }: Story, reason: string): Promise<void> {
+async function waitForDisks({ cluster }: Scenario, reason: string): Promise<void> {
   const find = (view: GuestView | undefined, host: PairHost): string | undefined =>
     view?.sides[host]?.report?.conditions.find(({ type }) => type === "DisksHealthy")?.reason;
   await cluster.waitFor(
     `both sides report ${reason}`,
     ([view]) => pairHosts.every((host) => find(view, host) === reason),
-    patienceMs,
+    waitTimeoutMs,
   );
 }
 
 /** Makes the guest read uncached sectors. */
-function readDisk({ lab, guest }: Story): Promise<string> {
+function readDisk({ lab, guest }: Scenario): Promise<string> {
   const script = `exec 3<>/dev/tcp/${guest.address}/${guestPorts.sectors}; echo 'vda 0 8' >&3; wc -c <&3`;
   return lab.execute("c", ["bash", "-c", script]);
 }
@@ -40,10 +40,10 @@ describe("the primary's disk", () => {
         await disks[primary].fail(operation, "EIO");
         const reading = operation === "read" ? readDisk(pair) : Promise.resolve("4096");
         await waitForPrimary(pair, standby);
-        expect(await cluster.awaitTakeover(standby, guest.name, failedAtMs, patienceMs)).toBeDefined();
-        await waitForReplies(witnesses, 20, patienceMs);
+        expect(await cluster.awaitTakeover(standby, guest.name, failedAtMs, waitTimeoutMs)).toBeDefined();
+        await waitForReplies(witnesses, 20, waitTimeoutMs);
         expect((await reading).trim()).toBe("4096");
-        await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
+        await cluster.waitForProblem(primary, guest.name, diskFailed, waitTimeoutMs);
         await disks[primary].repair();
         await waitForDisks(pair, "Healthy");
       }),
@@ -54,8 +54,8 @@ describe("the primary's disk", () => {
       const { cluster, guest, disks, witnesses, primary, standby } = pair;
       disks[primary].freeze();
       await waitForPrimary(pair, standby);
-      await waitForReplies(witnesses, 20, patienceMs);
-      await cluster.waitForProblem(primary, guest.name, diskFailed, patienceMs);
+      await waitForReplies(witnesses, 20, waitTimeoutMs);
+      await cluster.waitForProblem(primary, guest.name, diskFailed, waitTimeoutMs);
       disks[primary].resume();
       await waitForDisks(pair, "Healthy");
     }));
@@ -63,10 +63,10 @@ describe("the primary's disk", () => {
   test("[primary-disk-slow] becomes slow: that is reported before it blocks clients, and cleared on recovery", () =>
     withPair(async (pair) => {
       const { cluster, guest, disks, primary } = pair;
-      await disks[primary].slowDown(2);
-      await cluster.waitForProblem(primary, guest.name, { ...diskFailed, reason: "DiskSlow" }, patienceMs);
+      await disks[primary].limitIops(2);
+      await cluster.waitForProblem(primary, guest.name, { ...diskFailed, reason: "DiskSlow" }, waitTimeoutMs);
       expect((await cluster.readGuest(guest.name)).isProtected).toBe(true);
-      await disks[primary].slowDown(0);
+      await disks[primary].limitIops(0);
       await waitForDisks(pair, "Healthy");
     }));
 });
@@ -76,21 +76,21 @@ describe("the standby's disk", () => {
     withPair(async (pair) => {
       const { cluster, guest, disks, witnesses, primary, standby } = pair;
       await disks[standby].fail("write", "EIO");
-      const alone = await cluster.waitForProblem(primary, guest.name, standbyFailed, patienceMs);
+      const alone = await cluster.waitForProblem(primary, guest.name, standbyFailed, waitTimeoutMs);
       expect(alone).toMatchObject({ primary, isProtected: false });
       await waitForDisks(pair, "DiskFailed");
-      await waitForReplies(witnesses, 100, patienceMs);
+      await waitForReplies(witnesses, 100, waitTimeoutMs);
       await disks[standby].repair();
       await waitForDisks(pair, "Healthy");
-      expect(await cluster.waitUntilProtected(patienceMs)).toMatchObject([{ primary }]);
+      expect(await cluster.waitUntilProtected(waitTimeoutMs)).toMatchObject([{ primary }]);
     }));
 
   test("[standby-disk-hangs] hangs: the guest continues without it", () =>
     withPair(async (pair) => {
       const { cluster, disks, witnesses, standby } = pair;
       disks[standby].freeze();
-      await cluster.waitFor("the standby is given up", ([view]) => view?.isProtected === false, patienceMs);
-      await waitForReplies(witnesses, 100, patienceMs);
+      await cluster.waitFor("the standby is given up", ([view]) => view?.isProtected === false, waitTimeoutMs);
+      await waitForReplies(witnesses, 100, waitTimeoutMs);
       disks[standby].resume();
       await waitForDisks(pair, "Healthy");
     }));
@@ -100,19 +100,19 @@ test("[both-disks-fail] both disks fail, the primary's volume is full: the guest
   withPair(async (pair) => {
     const { cluster, guest, disks, witnesses, primary, standby } = pair;
     await disks[standby].fail("write", "EIO");
-    await cluster.waitForProblem(primary, guest.name, standbyFailed, patienceMs);
-    await waitForReplies(witnesses, 20, patienceMs);
+    await cluster.waitForProblem(primary, guest.name, standbyFailed, waitTimeoutMs);
+    await waitForReplies(witnesses, 20, waitTimeoutMs);
     await disks[primary].fail("write", "ENOSPC");
     const isFull: Problem = { type: "InSync", names: ["disk0", "No space left on device"] };
-    await cluster.waitForProblem(primary, guest.name, isFull, patienceMs);
+    await cluster.waitForProblem(primary, guest.name, isFull, waitTimeoutMs);
     const repliesWhenFull = await countLastReplies(witnesses);
     // A restarted engine must attach to the paused guest without rebooting it.
     await cluster.killEngine(primary, guest.name);
-    await cluster.waitForProblem(primary, guest.name, isFull, patienceMs);
+    await cluster.waitForProblem(primary, guest.name, isFull, waitTimeoutMs);
     expect(countReplies(witnesses)).toBe(repliesWhenFull);
 
     await disks[primary].repair();
-    await waitForReplies(witnesses, 20, patienceMs);
+    await waitForReplies(witnesses, 20, waitTimeoutMs);
     expect((await cluster.readGuest(guest.name)).primary).toBe(primary);
     await disks[standby].repair();
     await waitForDisks(pair, "Healthy");

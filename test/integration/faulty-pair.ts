@@ -5,7 +5,7 @@ import { compareDisks } from "../lab/disk-comparison.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
 import { type Witness } from "../lab/load.ts";
 import { type PairHost } from "../lab/placement.ts";
-import { expectUnnoticed, patienceMs } from "./guest-story.ts";
+import { expectUnnoticed, waitTimeoutMs } from "./guest-scenario.ts";
 import { type Pair, type PairOptions, sharePair } from "./shared-pair.ts";
 
 export type FaultyPair = Pair & {
@@ -30,9 +30,9 @@ export function shareFaultyPair(): (body: (pair: FaultyPair) => Promise<void>, o
         pair,
         async (witnesses) => {
           await body({ ...pair, disks, witnesses });
-          await pair.cluster.waitUntilProtected(patienceMs);
+          await pair.cluster.waitUntilProtected(waitTimeoutMs);
         },
-        { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs },
+        { connectionsCount: 4, thinkMs: 10, stallMs: waitTimeoutMs },
       );
       expect((await compareDisks(disks.a.path, disks.b.path, 10_000)).differingOffsets).toEqual([]);
     }, options);

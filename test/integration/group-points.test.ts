@@ -10,18 +10,18 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type PointSummary } from "../../src/replication/core/journal/recovery-order.ts";
+import { type PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
 import { syncedRange } from "../lab/clients/synced-disk.ts";
 import { createCluster } from "../lab/cluster.ts";
-import { type FarVault, orderPoints, startFarVault } from "../lab/far-vault.ts";
-import { askAgent, askGuest } from "../lab/guest-acts.ts";
+import { type RemoteVault, configureRecovery, startRemoteVault } from "../lab/remote-vault.ts";
+import { queryGuestAgent, queryGuest } from "../lab/guest-commands.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { agentChannelOf, syncedLayout } from "../lab/guests.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { pairHosts, placeGuest, type PlacedGuest } from "../lab/placement.ts";
 
-const patienceMs = 900_000;
+const waitTimeoutMs = 900_000;
 const stepMs = 300_000;
 /** A courier retries after ten minutes, but a restarted one at once. */
 const retryMs = 30_000;
@@ -42,13 +42,13 @@ test(
       await waitForGuest(first, stepMs);
       await waitForGuest(second, stepMs);
       await cluster.waitUntilProtected(stepMs);
-      expect(await askGuest(lab, first, "mount vdb", stepMs)).toBe("done");
-      expect(await askGuest(lab, first, "scribble unsaved-words", stepMs)).toBe("done");
+      expect(await queryGuest(lab, first, "mount vdb", stepMs)).toBe("done");
+      expect(await queryGuest(lab, first, "scribble unsaved-words", stepMs)).toBe("done");
 
-      const vault = await startFarVault(lab);
+      const vault = await startRemoteVault(lab);
       const client = startClient(lab, first, second);
       for (const { name } of [first, second]) {
-        orderPoints(lab, name, { vault, objectiveSeconds: 10, consistency: "Application", group });
+        configureRecovery(lab, name, { vault, objectiveSeconds: 10, consistency: "Application", group });
       }
       await expectOneInstant(vault, first, second);
       client.disconnect();
@@ -56,20 +56,20 @@ test(
       const frozen = await waitForFrozen(lab, vault, first);
       const copy = join(lab.diskDirectory("q"), "frozen.raw");
       const disk = present(first.specs.a.disks[1], "a second disk").id;
-      await vault.ask("export", first.name, "--point", String(frozen.number), "--disk", disk, "--to", copy);
+      await vault.runCommand("export", first.name, "--point", String(frozen.number), "--disk", disk, "--to", copy);
       expect(readFileSync(copy).includes("unsaved-words")).toBe(true);
-      expect(await askGuest(lab, first, "write saved-words", stepMs)).toBe("saved-words");
+      expect(await queryGuest(lab, first, "write saved-words", stepMs)).toBe("saved-words");
 
       // The guest was frozen by the lost side, so only the new primary can thaw it.
-      expect(await askAgent(agentChannelOf(first.specs.a), "guest-fsfreeze-freeze", stepMs)).toEqual({ return: 1 });
+      expect(await queryGuestAgent(agentChannelOf(first.specs.a), "guest-fsfreeze-freeze", stepMs)).toEqual({ return: 1 });
       await cluster.waitUntilProtected(stepMs);
       await cluster.killQemu("a", first.name);
       await cluster.waitFor("the guest runs on B", (views) => views[0]?.primary === "b", stepMs);
-      expect(await askGuest(lab, first, "write more-words", stepMs)).toBe("more-words");
+      expect(await queryGuest(lab, first, "write more-words", stepMs)).toBe("more-words");
       await vault.process.stop();
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );
 
 function startClient(lab: Lab, first: PlacedGuest, second: PlacedGuest): ChildProcess {
@@ -79,7 +79,7 @@ function startClient(lab: Lab, first: PlacedGuest, second: PlacedGuest): ChildPr
 }
 
 /** Checks several instants. This may take a while, because on a busy host guests are sometimes cut separately. */
-async function expectOneInstant(vault: FarVault, first: PlacedGuest, second: PlacedGuest): Promise<void> {
+async function expectOneInstant(vault: RemoteVault, first: PlacedGuest, second: PlacedGuest): Promise<void> {
   const deadlineMs = Date.now() + stepMs;
   let compared = 0;
   while (compared < 3) {
@@ -93,7 +93,7 @@ async function expectOneInstant(vault: FarVault, first: PlacedGuest, second: Pla
     expect(common.filter(({ ahead }) => ahead !== 0 && ahead !== 1)).toEqual([]);
     compared = common.length;
   }
-  const { at, guests } = JSON.parse(await vault.ask("points", group, "--group", "-o", "json")) as {
+  const { at, guests } = JSON.parse(await vault.runCommand("points", group, "--group", "-o", "json")) as {
     readonly at: string;
     readonly guests: readonly unknown[];
   };
@@ -101,7 +101,7 @@ async function expectOneInstant(vault: FarVault, first: PlacedGuest, second: Pla
 }
 
 /** On a busy machine the guest may not be frozen in time. */
-async function waitForFrozen(lab: Lab, vault: FarVault, guest: PlacedGuest): Promise<PointSummary> {
+async function waitForFrozen(lab: Lab, vault: RemoteVault, guest: PlacedGuest): Promise<PointSummary> {
   const deadlineMs = Date.now() + stepMs;
   let triedAtMs = 0; // Several points have come, so the first attempt is over.
   while (Date.now() < deadlineMs) {
@@ -125,14 +125,14 @@ function killCouriers(lab: Lab, { name }: PlacedGuest): void {
   }
 }
 
-async function readPoints(vault: FarVault, { name }: PlacedGuest): Promise<readonly PointSummary[]> {
-  const said = await vault.ask("points", name, "-o", "json").catch(() => "[]"); // It knows of no guest yet.
-  const [known] = JSON.parse(said) as readonly { readonly points: readonly PointSummary[] }[];
+async function readPoints(vault: RemoteVault, { name }: PlacedGuest): Promise<readonly PointSummary[]> {
+  const output = await vault.runCommand("points", name, "-o", "json").catch(() => "[]"); // It knows of no guest yet.
+  const [known] = JSON.parse(output) as readonly { readonly points: readonly PointSummary[] }[];
   return known?.points ?? [];
 }
 
 /** The client's last number at each instant that the guest shares with its group. */
-async function readNumbers(vault: FarVault, guest: PlacedGuest): Promise<ReadonlyMap<string, number>> {
+async function readNumbers(vault: RemoteVault, guest: PlacedGuest): Promise<ReadonlyMap<string, number>> {
   if ((await readPoints(vault, guest)).length === 0) {
     return new Map();
   }

@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type DurationFigures } from "../../src/replication/core/assignment.ts";
+import { type DurationStats } from "../../src/replication/core/assignment.ts";
 import { addClock, settleMs, watchClock } from "../lab/clock-watch.ts";
 import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
@@ -10,7 +10,7 @@ import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { placeGuest } from "../lab/placement.ts";
 
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 const CHECKPOINTS = 500;
 
 test(
@@ -22,18 +22,18 @@ test(
       const checkpoint = { minIntervalMs: 5, maxIntervalMs: 20 };
       const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", checkpoint });
       cluster.start();
-      await waitForGuest(guest, patienceMs);
-      await cluster.waitUntilProtected(patienceMs);
+      await waitForGuest(guest, waitTimeoutMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
       const watch = watchClock(guest);
       const fromMs = performance.now();
-      const readPauses = async (): Promise<DurationFigures> =>
+      const readPauses = async (): Promise<DurationStats> =>
         present((await cluster.readGuest(guest.name)).report?.checkpoint.phases.pause, "the pauses");
       await sleep(settleMs);
       const first = await readPauses();
       await cluster.waitFor(
         "there were enough checkpoints",
         ([view]) => (view?.report?.checkpoint.count ?? 0) >= first.count + CHECKPOINTS,
-        patienceMs,
+        waitTimeoutMs,
       );
       const pausedMs = (await readPauses()).sumMs - first.sumMs;
       const lossMs = performance.now();
@@ -42,7 +42,7 @@ test(
       await cluster.waitFor(
         "the guest runs on B",
         () => cluster.findTakeover("b", guest.name, lossAtMs) !== undefined,
-        patienceMs,
+        waitTimeoutMs,
       );
       const backMs = performance.now();
       await sleep(settleMs);
@@ -56,5 +56,5 @@ test(
       expect(watch.countStepsBack()).toBe(0);
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

@@ -5,20 +5,20 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { QmpFailure } from "../../src/platform/qemu/qmp-failure.ts";
-import { askAgent } from "../lab/guest-acts.ts";
+import { queryGuestAgent } from "../lab/guest-commands.ts";
 import { agentChannelOf } from "../lab/guests.ts";
 import { type PairHost } from "../lab/placement.ts";
 import {
-  ask,
-  patienceMs,
+  runInGuest,
+  waitTimeoutMs,
   plugDisk,
-  readHuman,
-  type Story,
+  runHmp,
+  type Scenario,
   waitForFault,
   withMonitor,
   expectUnnoticed,
   waitUntilOn,
-} from "./guest-story.ts";
+} from "./guest-scenario.ts";
 import { type Pair, sharePair } from "./shared-pair.ts";
 
 const withPair = sharePair({
@@ -32,75 +32,75 @@ const withClients = (body: (pair: Pair) => Promise<void>): Promise<void> =>
 test(
   "display, balloon and frozen file systems survive a takeover; disks cannot be resized",
   async () => {
-    await withClients(async (story) => {
-      const { cluster, guest, primary, standby } = story;
+    await withClients(async (scenario) => {
+      const { cluster, guest, primary, standby } = scenario;
       const agent = (host: PairHost, command: string): Promise<unknown> =>
-        askAgent(agentChannelOf(guest.specs[host]), command, patienceMs);
-      expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
-      const blank = await readScreen(story, primary);
-      expect(await ask(story, "draw twinrun")).toBe("done");
-      const drawn = await readScreen(story, primary);
+        queryGuestAgent(agentChannelOf(guest.specs[host]), command, waitTimeoutMs);
+      expect(await runInGuest(scenario, "devices")).toBe("vda vdb vdc eth0 4");
+      const blank = await readScreen(scenario, primary);
+      expect(await runInGuest(scenario, "draw twinrun")).toBe("done");
+      const drawn = await readScreen(scenario, primary);
       expect(drawn.equals(blank)).toBe(false);
-      await setBalloon(story, primary, 128);
-      const remembered = await ask(story, "remember");
+      await setBalloon(scenario, primary, 128);
+      const remembered = await runInGuest(scenario, "remember");
       expect(remembered).toMatch(/^[0-9a-f]{40}/);
-      expect(await ask(story, "mount vdc")).toBe("done");
-      expect(await ask(story, "write before")).toBe("before");
+      expect(await runInGuest(scenario, "mount vdc")).toBe("done");
+      expect(await runInGuest(scenario, "write before")).toBe("before");
       expect(await agent(primary, "guest-fsfreeze-freeze")).toEqual({ return: 1 });
-      await expectNoResize(story);
+      await expectNoResize(scenario);
       // Unlike network output, the guest agent's responses are not buffered until the standby acknowledges them.
-      expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
-      await cluster.waitUntilProtected(patienceMs);
+      expect(await runInGuest(scenario, "devices")).toBe("vda vdb vdc eth0 4");
+      await cluster.waitUntilProtected(waitTimeoutMs);
 
       await cluster.killQemu(primary, guest.name);
-      await waitUntilOn(story, standby);
-      expect((await readScreen(story, standby)).equals(drawn)).toBe(true);
-      expect(await readHuman(story, standby, "info balloon")).toContain("actual=128");
-      expect(await ask(story, "recall")).toBe(remembered);
-      await setBalloon(story, standby, 192);
-      expect(await ask(story, "recall")).toBe(remembered);
+      await waitUntilOn(scenario, standby);
+      expect((await readScreen(scenario, standby)).equals(drawn)).toBe(true);
+      expect(await runHmp(scenario, standby, "info balloon")).toContain("actual=128");
+      expect(await runInGuest(scenario, "recall")).toBe(remembered);
+      await setBalloon(scenario, standby, 192);
+      expect(await runInGuest(scenario, "recall")).toBe(remembered);
       expect(await agent(standby, "guest-fsfreeze-status")).toEqual({ return: "frozen" });
       expect(await agent(standby, "guest-fsfreeze-thaw")).toEqual({ return: 1 });
-      expect(await ask(story, "write after")).toBe("after");
+      expect(await runInGuest(scenario, "write after")).toBe("after");
     });
   },
-  3 * patienceMs,
+  3 * waitTimeoutMs,
 );
 
 test(
   "a disk hotplugged into one side despite the policies is dropped: the guest fails over without it",
   async () => {
-    await withClients(async (story) => {
-      const { primary, standby } = story;
-      expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
-      await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
-      await waitUntilOn(story, standby);
-      expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
-      await waitForFault(story, primary);
+    await withClients(async (scenario) => {
+      const { primary, standby } = scenario;
+      expect(await runInGuest(scenario, "devices")).toBe("vda vdb vdc eth0 4");
+      await withMonitor(scenario, primary, (monitor) => plugDisk(scenario, monitor));
+      await waitUntilOn(scenario, standby);
+      expect(await runInGuest(scenario, "devices")).toBe("vda vdb vdc eth0 4");
+      await waitForFault(scenario, primary);
     });
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
-async function setBalloon(story: Story, host: PairHost, mib: number): Promise<void> {
-  expect(await readHuman(story, host, `balloon ${mib}`)).toBe("");
-  const deadlineMs = Date.now() + patienceMs;
-  while ((await readHuman(story, host, "info balloon")).trim() !== `balloon: actual=${mib}`) {
+async function setBalloon(scenario: Scenario, host: PairHost, mib: number): Promise<void> {
+  expect(await runHmp(scenario, host, `balloon ${mib}`)).toBe("");
+  const deadlineMs = Date.now() + waitTimeoutMs;
+  while ((await runHmp(scenario, host, "info balloon")).trim() !== `balloon: actual=${mib}`) {
     expect(Date.now()).toBeLessThan(deadlineMs);
     await sleep(100);
   }
 }
 
-async function readScreen(story: Story, host: PairHost): Promise<Buffer> {
-  const path = join(story.lab.logDirectory, `screen-${host}.ppm`);
-  expect(await readHuman(story, host, `screendump ${path}`)).toBe("");
+async function readScreen(scenario: Scenario, host: PairHost): Promise<Buffer> {
+  const path = join(scenario.lab.logDirectory, `screen-${host}.ppm`);
+  expect(await runHmp(scenario, host, `screendump ${path}`)).toBe("");
   return readFileSync(path);
 }
 
 /** QEMU itself refuses that while a disk is mirrored, whoever asks. */
-async function expectNoResize(story: Pair): Promise<void> {
-  const { id, path, sizeBytes } = present(story.guest.specs[story.primary].disks[0], "a disk");
-  const refused = await withMonitor(story, story.primary, (monitor) =>
+async function expectNoResize(scenario: Pair): Promise<void> {
+  const { id, path, sizeBytes } = present(scenario.guest.specs[scenario.primary].disks[0], "a disk");
+  const refused = await withMonitor(scenario, scenario.primary, (monitor) =>
     monitor.execute("block_resize", { "node-name": id, size: 2 * sizeBytes }).catch((error: unknown) => error),
   );
   expect(refused).toBeInstanceOf(QmpFailure);

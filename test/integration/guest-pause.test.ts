@@ -1,19 +1,19 @@
 /** Ownership of a pause: only a user resumes a user's pause, and only the engine resumes its own. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { expectUnnoticed, patienceMs, tellOfGuest, withMonitor } from "./guest-story.ts";
+import { expectUnnoticed, waitTimeoutMs, runGuestScenario, withMonitor } from "./guest-scenario.ts";
 
 const guest = { options: { secondMonitor: true }, mode: "HighAvailability" } as const;
 
 test(
   "a user's pause is reported and ended by the user; a guest whose other side may boot cannot be resumed",
   () =>
-    tellOfGuest(guest, async (story) => {
-      const { cluster } = story;
-      const waitForGuestState = (wanted: string | undefined): Promise<unknown> =>
-        cluster.waitFor(`its state is ${String(wanted)}`, ([view]) => view?.report?.guestState === wanted, patienceMs);
-      await expectUnnoticed(story, async () => {
-        await withMonitor(story, "a", async (monitor) => {
+    runGuestScenario(guest, async (scenario) => {
+      const { cluster } = scenario;
+      const waitForGuestState = (expected: string | undefined): Promise<unknown> =>
+        cluster.waitFor(`its state is ${String(expected)}`, ([view]) => view?.report?.guestState === expected, waitTimeoutMs);
+      await expectUnnoticed(scenario, async () => {
+        await withMonitor(scenario, "a", async (monitor) => {
           await monitor.execute("stop", {});
           await waitForGuestState("Paused");
           expect((await monitor.execute("query-status", {})).status).toBe("paused");
@@ -27,9 +27,9 @@ test(
       await cluster.waitFor(
         "the guest waits for the quorum",
         ([view]) => view?.sides.a?.report?.state === "arbitrating",
-        patienceMs,
+        waitTimeoutMs,
       );
-      await withMonitor(story, "a", async (monitor) => {
+      await withMonitor(scenario, "a", async (monitor) => {
         for (let round = 0; round < 5; round++) {
           await monitor.execute("cont", {}); // As KubeVirt does with each guest that it finds paused.
           while ((await monitor.execute("query-status", {})).status !== "paused") {
@@ -38,10 +38,10 @@ test(
         }
       });
       cluster.startQuorum();
-      await cluster.waitFor("it goes on alone", ([view]) => view?.sides.a?.report?.state === "alone", patienceMs);
-      await withMonitor(story, "a", async (monitor) => {
+      await cluster.waitFor("it goes on alone", ([view]) => view?.sides.a?.report?.state === "alone", waitTimeoutMs);
+      await withMonitor(scenario, "a", async (monitor) => {
         expect((await monitor.execute("query-status", {})).running).toBe(true);
       });
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );

@@ -9,7 +9,7 @@ import { provideImage } from "../lab/images.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
 import { placeGuest, type GuestRequest, type PairHost, type PlacedGuest } from "../lab/placement.ts";
 
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 /**
  * Only the kill may move the guest: after a takeover while the firmware runs, A's variables stay half written. A full comparison
  * keeps an engine from its heartbeats, too. A QEMU that dies is noticed at once, whatever this timeout is.
@@ -47,16 +47,16 @@ test.each(varieties)(
       const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, ...request }, "a");
       const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", failover, ...options });
       cluster.start();
-      await waitForGuest(guest, patienceMs);
-      await cluster.waitUntilProtected(patienceMs);
+      await waitForGuest(guest, waitTimeoutMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
-      await waitForReplies(witnesses, 20, patienceMs / 4);
+      await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
 
-      expect(await cluster.waitUntilProtected(patienceMs)).toMatchObject([{ primary: "a" }]);
+      expect(await cluster.waitUntilProtected(waitTimeoutMs)).toMatchObject([{ primary: "a" }]);
       await cluster.killQemu("a", guest.name);
-      await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs);
-      await cluster.waitUntilProtected(patienceMs);
-      await waitForReplies(witnesses, 20, patienceMs / 4);
+      await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", waitTimeoutMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
+      await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
 
       const verdict = sumVerdicts(await stopWitnesses(witnesses));
       expect(verdict).toMatchObject({ survived: 2, lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
@@ -64,7 +64,7 @@ test.each(varieties)(
       check?.(guest);
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );
 
 /** The firmware wrote them at the guest's first start, and QEMU wrote them out on the host that took over. */

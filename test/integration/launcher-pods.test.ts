@@ -11,10 +11,10 @@ import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { startWitnesses, waitForReplies } from "../lab/load.ts";
 import { otherHost, placeGuest } from "../lab/placement.ts";
 import { createPodCluster } from "../lab/pod-cluster.ts";
-import { expectFlawless, tellOnPods } from "./pod-story.ts";
-import { expectFigures } from "./side-figures.ts";
+import { expectNoClientErrors, runPodScenario } from "./pod-scenario.ts";
+import { expectStats } from "./side-stats.ts";
 
-const patienceMs = 480_000;
+const waitTimeoutMs = 480_000;
 
 const remedy = findRemedy(["etcd", "kube-apiserver"]);
 if (remedy !== undefined) {
@@ -29,7 +29,7 @@ if (remedy !== undefined) {
       const image = await provideImage("busybox", () => undefined);
       const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
       const cluster = await createPodCluster(lab, plane, guest);
-      const tell = async (): Promise<void> => {
+      const run = async (): Promise<void> => {
         const whole = await cluster.readPair();
         expect([whole.a?.wantedShape, whole.b?.wantedShape, whole.a?.trouble]).toEqual([
           undefined,
@@ -39,63 +39,63 @@ if (remedy !== undefined) {
         expect(cluster.shapes.toSorted()).toEqual(["primary on a", "standby on b"]);
         expect(whole.a?.disks.map(({ id }) => id)).toEqual(["disk0"]);
         const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
-        const hear = (): Promise<void> => waitForReplies(witnesses, 20, patienceMs / 4);
-        await hear();
-        const waited = (await expectFigures(lab, guest, "a")).standby;
+        const expectReplies = (): Promise<void> => waitForReplies(witnesses, 20, waitTimeoutMs / 4);
+        await expectReplies();
+        const waited = (await expectStats(lab, guest, "a")).standby;
 
         // The primary's QEMU dies while the API server is away; the pod that takes its place comes when it is back.
         await cluster.closeApi();
         const killed = cluster.podOf("a");
         killed.process.kill("SIGKILL");
-        await hear();
+        await expectReplies();
         await cluster.openApi();
-        const taken = await cluster.waitUntilProtected("b", patienceMs / 4);
+        const taken = await cluster.waitUntilProtected("b", waitTimeoutMs / 4);
         expect(taken.b).toMatchObject({
           term: 2,
           takeoversCount: 1,
           lastTakeover: { cause: expect.stringContaining("QEMU"), term: 2 },
         });
         expect(cluster.podOf("a").pid).not.toBe(killed.pid);
-        expect((await expectFigures(lab, guest, "b")).primary.instance).not.toBe(waited.instance);
+        expect((await expectStats(lab, guest, "b")).primary.instance).not.toBe(waited.instance);
 
         // A switchover requested by the operator.
         await cluster.patchPair({ spec: { roles: { term: 3, primary: "host-a" } } });
-        const back = await cluster.waitUntilProtected("a", patienceMs / 4);
+        const back = await cluster.waitUntilProtected("a", waitTimeoutMs / 4);
         expect(back.a).toMatchObject({ term: 3, lastTakeover: { cause: PLANNED } });
 
         // A requested failover happens once.
         await cluster.patchPair({ metadata: { annotations: { "twinrun.dev/failover-from": "host-a" } } });
-        await cluster.waitUntilProtected("b", patienceMs / 4);
+        await cluster.waitUntilProtected("b", waitTimeoutMs / 4);
         await cluster.patchPair({ metadata: { annotations: { "twinrun.dev/failover-from": null } } });
 
         // A restarted agent finds its QEMU again.
         cluster.agents.b.kill();
-        await cluster.waitUntilWhole(Date.now(), patienceMs / 4);
+        await cluster.waitUntilResynced(Date.now(), waitTimeoutMs / 4);
 
         // The standby's agent is replaced gracefully, and the waiting pod is reused.
         const standby = (await cluster.readPair()).a?.role === "standby" ? "a" : "b";
         const primary = otherHost(standby);
         const waiting = cluster.podOf(standby);
         await cluster.agents[standby].stop();
-        await cluster.waitFor("it is missed", (pair) => pair[primary]?.state === "alone", patienceMs / 4);
+        await cluster.waitFor("it is missed", (pair) => pair[primary]?.state === "alone", waitTimeoutMs / 4);
         cluster.agents[standby].start();
-        await cluster.waitUntilProtected(primary, patienceMs / 4);
-        expect([cluster.podOf(standby) === waiting, waiting.isOver]).toEqual([true, false]);
+        await cluster.waitUntilProtected(primary, waitTimeoutMs / 4);
+        expect([cluster.podOf(standby) === waiting, waiting.hasExited]).toEqual([true, false]);
 
         // Released: it runs on where it is, its output open, without an engine.
         await cluster.patchPair({ spec: { intent: "Release" } });
         await cluster.waitFor(
           "the guest is released",
           ({ a, b }) => [a, b].some((side) => side?.role === "released"),
-          patienceMs / 4,
+          waitTimeoutMs / 4,
         );
-        await hear();
+        await expectReplies();
         await cluster.deletePair();
-        await hear();
-        await expectFlawless(witnesses);
+        await expectReplies();
+        await expectNoClientErrors(witnesses);
       };
-      await tellOnPods({ cluster, patienceMs: patienceMs / 4, tell });
+      await runPodScenario({ cluster, waitTimeoutMs: waitTimeoutMs / 4, run });
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { findMemories } from "./migrated-memory.ts";
-import { MIGRATION_PATIENCE_MS, tellMigration } from "./migration-story.ts";
+import { MIGRATION_TIMEOUT_MS, runMigrationScenario } from "./migration-scenario.ts";
 
 const remedy = findRemedy(["etcd", "kube-apiserver"]);
 if (remedy !== undefined) {
@@ -12,31 +12,31 @@ if (remedy !== undefined) {
 (remedy === undefined ? test : test.skip)(
   "a guest that runs outlives two broken switches as it was, is protected in the third, and survives its new node",
   () =>
-    tellMigration(async (story) => {
-      const { cluster } = story;
-      const untouched = await story.readLeftovers();
+    runMigrationScenario(async (scenario) => {
+      const { cluster } = scenario;
+      const untouched = await scenario.readLeftovers();
 
       // Only the guard can resume the guest, because the agent stays down.
-      await story.strikeAt("a", "preSwitchover", () => story.killAgent("a"));
-      await story.hear();
+      await scenario.injectAt("a", "preSwitchover", () => scenario.killAgent("a"));
+      await scenario.waitForReplies();
       cluster.agents.a.start();
-      expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
-      expect(await story.readLeftovers()).toEqual(untouched);
+      expect(await scenario.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
+      expect(await scenario.readLeftovers()).toEqual(untouched);
 
       // The record names the target already, which has to hand it back.
-      await story.strikeAt("b", "granted", () => cluster.podOf("b").end());
-      expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
-      expect(await story.readLeftovers()).toEqual(untouched);
+      await scenario.injectAt("b", "granted", () => cluster.podOf("b").end());
+      expect(await scenario.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
+      expect(await scenario.readLeftovers()).toEqual(untouched);
 
-      const memories = await findMemories(story);
-      await story.strikeAt("b", "received", () => {
+      const memories = await findMemories(scenario);
+      await scenario.injectAt("b", "received", () => {
         expect(memories.measureDifference()).toBe(0);
       });
-      expect(await story.readOutcome()).toMatchObject({ phase: "Moved", pauseMs: expect.any(Number) });
-      await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
+      expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved", pauseMs: expect.any(Number) });
+      await cluster.waitUntilProtected("b", MIGRATION_TIMEOUT_MS);
       expect(cluster.shapes.filter((shape) => shape.startsWith("primary"))).toEqual([]);
-      await story.hear();
+      await scenario.waitForReplies();
       await cluster.podOf("b").end();
     }),
-  5 * MIGRATION_PATIENCE_MS,
+  5 * MIGRATION_TIMEOUT_MS,
 );

@@ -3,7 +3,7 @@ import { expect } from "@jest/globals";
 import { closeSync, openSync, readFileSync, readSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
-import { type MigrationStory } from "./migration-story.ts";
+import { type MigrationScenario } from "./migration-scenario.ts";
 
 const MIB = 2 ** 20;
 
@@ -13,10 +13,10 @@ export type Memories = {
 };
 
 /** To be called before the switch, in which the source's QEMU does not respond. */
-export async function findMemories(story: MigrationStory): Promise<Memories> {
-  const { cluster } = story;
+export async function findMemories(scenario: MigrationScenario): Promise<Memories> {
+  const { cluster } = scenario;
   const bytesCount = cluster.guest.specs.a.options.memoryMiB * MIB;
-  const address = await findSourceMemory(story);
+  const address = await findSourceMemory(scenario);
   return {
     measureDifference: () => {
       const [source, target] = [cluster.podOf("a").pid, cluster.podOf("b").pid];
@@ -29,9 +29,9 @@ export async function findMemories(story: MigrationStory): Promise<Memories> {
 }
 
 /** The first MiB of a guest has holes, so QEMU is asked for the second one. */
-async function findSourceMemory(story: MigrationStory): Promise<number> {
-  const said = await story.askSource(`gpa2hva ${MIB}`);
-  return Number(present(/ is (0x[0-9a-f]+)/.exec(said)?.[1], `an address in ${said}`)) - MIB;
+async function findSourceMemory(scenario: MigrationScenario): Promise<number> {
+  const output = await scenario.runSourceHmp(`gpa2hva ${MIB}`);
+  return Number(present(/ is (0x[0-9a-f]+)/.exec(output)?.[1], `an address in ${output}`)) - MIB;
 }
 
 function findTargetMemory(pid: number): number {

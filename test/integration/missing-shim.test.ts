@@ -8,7 +8,7 @@ import { provideImage } from "../lab/images.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";
 import { placeGuest, type PairHost } from "../lab/placement.ts";
 
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 
 test.each<{ readonly host: PairHost; readonly side: string }>([
   { host: "a", side: "the primary's host" },
@@ -21,14 +21,14 @@ test.each<{ readonly host: PairHost; readonly side: string }>([
       const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
       const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", withoutShim: [host] });
       cluster.start();
-      await waitForGuest(guest, patienceMs / 4);
+      await waitForGuest(guest, waitTimeoutMs / 4);
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
 
       const problem = { type: "InSync", names: ["twinrun-shim.so"] } as const;
-      const said = await cluster.waitForProblem(host, guest.name, problem, patienceMs / 4);
-      expect(said).toMatchObject({ primary: "a", isProtected: false });
+      const output = await cluster.waitForProblem(host, guest.name, problem, waitTimeoutMs / 4);
+      expect(output).toMatchObject({ primary: "a", isProtected: false });
       await sleep(3000);
-      await waitForReplies(witnesses, 20, patienceMs / 4);
+      await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
 
       const verdict = sumVerdicts(await stopWitnesses(witnesses));
       expect(verdict).toMatchObject({ survived: 2, lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
@@ -41,5 +41,5 @@ test.each<{ readonly host: PairHost; readonly side: string }>([
       }
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

@@ -2,13 +2,13 @@
 import { expect, test, jest } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type LinkFigures } from "../../src/replication/core/assignment.ts";
+import { type LinkStats } from "../../src/replication/core/assignment.ts";
 import { waitForReplies } from "../lab/load.ts";
-import { type Story, patienceMs, ask, countBoots, expectUnnoticed, waitForPrimary } from "./guest-story.ts";
-import { expectBalloonFigures, expectFigures, expectRoundTrips } from "./side-figures.ts";
+import { type Scenario, waitTimeoutMs, runInGuest, countBoots, expectUnnoticed, waitForPrimary } from "./guest-scenario.ts";
+import { expectBalloonStats, expectStats, expectRoundTrips } from "./side-stats.ts";
 import { sharePair } from "./shared-pair.ts";
 
-jest.setTimeout(3 * patienceMs);
+jest.setTimeout(3 * waitTimeoutMs);
 
 const withPair = sharePair({
   disksCount: 2,
@@ -18,20 +18,20 @@ const withPair = sharePair({
 
 const links = ["replication1", "replication2"] as const;
 /** Heartbeats have completed a round trip. */
-const isWhole = ({ alive, rttMs }: LinkFigures): boolean => alive && rttMs !== null;
+const isUp = ({ alive, rttMs }: LinkStats): boolean => alive && rttMs !== null;
 
 test("[one-link-lost] a guest that loses one replication link after the other stays protected, and its host may die while one is cut", () =>
   withPair((pair) =>
     expectUnnoticed(pair, async () => {
       const { lab, cluster, guest, primary, standby } = pair;
       const sinceMs = Date.now();
-      await expectBalloonFigures(pair, primary);
-      await expectFigures(lab, guest, primary);
+      await expectBalloonStats(pair, primary);
+      await expectStats(lab, guest, primary);
       await expectRoundTrips(pair);
       for (const network of links) {
         await loseLink(pair, network);
         lab.restoreLink(network);
-        await waitForLinks(pair, "both links are up", (figures) => figures.every(isWhole));
+        await waitForLinks(pair, "both links are up", (stats) => stats.every(isUp));
       }
       expect(cluster.listTransitions(guest.name, sinceMs)).toEqual([]);
       await loseLink(pair, links[0]);
@@ -39,7 +39,7 @@ test("[one-link-lost] a guest that loses one replication link after the other st
       await waitForPrimary(pair, standby);
       lab.restoreLink(links[0]);
       cluster.powerOn(primary);
-      await cluster.waitUntilProtected(patienceMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
     }),
   ));
 
@@ -52,9 +52,9 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
         const pulledAtMs = Date.now();
         lab.pullCable("guest", primary);
         await waitForPrimary(pair, standby);
-        await waitForReplies(witnesses, 20, patienceMs);
+        await waitForReplies(witnesses, 20, waitTimeoutMs);
         // It was handed over, and with the cable still out its new standby is in sync.
-        await cluster.waitUntilProtected(patienceMs);
+        await cluster.waitUntilProtected(waitTimeoutMs);
         expect(cluster.listTransitions(guest.name, pulledAtMs).map(({ to }) => to)).toContain("handingOver");
         expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
 
@@ -65,7 +65,7 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
         lab.plugCable("guest", standby);
         lab.plugCable("guest", primary);
       },
-      { connectionsCount: 4, thinkMs: 10, stallMs: patienceMs },
+      { connectionsCount: 4, thinkMs: 10, stallMs: waitTimeoutMs },
     ),
   ));
 
@@ -78,7 +78,7 @@ test("[announce-while-waiting] a silent guest that waits for its standby gets it
     await cluster.waitFor(
       "the guest runs alone",
       ([view]) => view?.sides[primary]?.report?.state === "alone",
-      patienceMs,
+      waitTimeoutMs,
     );
 
     // The client does not ask for the address by broadcast, which the guest would hear and answer.
@@ -96,27 +96,27 @@ test("[announce-while-waiting] a silent guest that waits for its standby gets it
     ];
     await lab.execute(standby, ["bash", "-ec", pod.join("\n")]);
 
-    expect(await ask(pair, "devices")).toBe("vda vdb eth0 1");
+    expect(await runInGuest(pair, "devices")).toBe("vda vdb eth0 1");
     expect(countBoots(guest)).toBe(1);
   }));
 
 /** Cuts the link, and waits until both sides report it down. */
-async function loseLink(story: Story, network: (typeof links)[number]): Promise<void> {
-  story.lab.cutLink(network);
-  await waitForLinks(story, `${network} is given up`, (figures) =>
-    figures.some(({ name, alive }) => name === network && !alive),
+async function loseLink(scenario: Scenario, network: (typeof links)[number]): Promise<void> {
+  scenario.lab.cutLink(network);
+  await waitForLinks(scenario, `${network} is given up`, (stats) =>
+    stats.some(({ name, alive }) => name === network && !alive),
   );
 }
 
 /** Waits for the link states that both sides report. */
 async function waitForLinks(
-  { cluster, guest }: Story,
+  { cluster, guest }: Scenario,
   what: string,
-  holds: (links: readonly LinkFigures[]) => boolean,
+  condition: (links: readonly LinkStats[]) => boolean,
 ): Promise<void> {
   await cluster.waitFor(
     what,
-    ([view]) => Object.values(present(view, guest.name).sides).every((side) => holds(side?.report?.links ?? [])),
-    patienceMs,
+    ([view]) => Object.values(present(view, guest.name).sides).every((side) => condition(side?.report?.links ?? [])),
+    waitTimeoutMs,
   );
 }

@@ -7,12 +7,12 @@ import { LocalEndpoint, type NodeControl } from "../../src/agent/local-endpoint.
 import { NodeHeartbeats } from "../../src/agent/node-heartbeat.ts";
 import { present } from "../../src/lib/assert.ts";
 import { listenForSource } from "../../src/live-protection/migrator/target-listener.ts";
-import { openFiguresEndpoint } from "../../src/platform/net/metrics-endpoint.ts";
+import { openMetricsEndpoint } from "../../src/platform/net/metrics-endpoint.ts";
 import { type PeerService } from "../../src/platform/net/peer-identity.ts";
 import { PeerListener } from "../../src/replication/engine/session/peer-links.ts";
-import { KeptClient } from "../../src/monitoring/operator/prober-client.ts";
+import { KeepAliveClient } from "../../src/monitoring/operator/prober-client.ts";
 import { connectSecurely } from "../../src/platform/net/secure-connect.ts";
-import { mayReadFigures, TlsCredentials } from "../../src/platform/net/tls.ts";
+import { mayReadMetrics, TlsCredentials } from "../../src/platform/net/tls.ts";
 import { OperatorEndpoint } from "../../src/operator/operator-endpoint.ts";
 import { FileStore } from "../../src/replication/quorum/file-store.ts";
 import { QuorumServer } from "../../src/replication/quorum/quorum-server.ts";
@@ -46,7 +46,7 @@ afterAll(async () => {
   }
 });
 
-function keep<T extends { close(): unknown }>(server: T): T {
+function closeLater<T extends { close(): unknown }>(server: T): T {
   endings.push(() => server.close());
   return server;
 }
@@ -59,13 +59,13 @@ test.each<[string, (log: Log) => Promise<number>]>([
       endings.push(() => {
         rmSync(directory, { recursive: true });
       });
-      const store = keep(await FileStore.open(directory));
-      return keep(await QuorumServer.open({ hosts: [host], port: 0, credentials: of("node"), store, log })).port;
+      const store = closeLater(await FileStore.open(directory));
+      return closeLater(await QuorumServer.open({ hosts: [host], port: 0, credentials: of("node"), store, log })).port;
     },
   ],
   [
     "a vault",
-    async (log) => keep(await VaultServer.open({ listen, credentials: of("node"), host: {} as VaultHost, log })).port,
+    async (log) => closeLater(await VaultServer.open({ listen, credentials: of("node"), host: {} as VaultHost, log })).port,
   ],
   [
     "an engine",
@@ -78,7 +78,7 @@ test.each<[string, (log: Log) => Promise<number>]>([
         log.warn({}, error.message);
       };
       const options = { links, port, credentials: of("node"), peerNode: NAME, onProblem };
-      keep(await PeerListener.open({ ...options, createDecoder: refuse, onConnected: refuse }));
+      closeLater(await PeerListener.open({ ...options, createDecoder: refuse, onConnected: refuse }));
       return port;
     },
   ],
@@ -89,14 +89,14 @@ test.each<[string, (log: Log) => Promise<number>]>([
       const refuse = (): never => {
         throw new Error("the prober was let in");
       };
-      return keep(await listenForSource({ config, credentials: of("node"), log }, refuse)).port;
+      return closeLater(await listenForSource({ config, credentials: of("node"), log }, refuse)).port;
     },
   ],
   [
     "an agent that listens for heartbeats",
     async (log) => {
       const port = await findFreePort();
-      const heartbeats = keep(new NodeHeartbeats({ node: "zenith", port, credentials: of("node"), log }));
+      const heartbeats = closeLater(new NodeHeartbeats({ node: "zenith", port, credentials: of("node"), log }));
       heartbeats.setPeers([buildAssignment({ peerNode: NAME, links })]);
       return port;
     },
@@ -113,9 +113,9 @@ test.each<[string, (log: Log) => Promise<number>]>([
 });
 
 /** The status of the response, or "closed". */
-async function askAs(service: PeerService, port: number, path: string, body?: object): Promise<number | "closed"> {
+async function requestAs(service: PeerService, port: number, path: string, body?: object): Promise<number | "closed"> {
   const options = { endpoint: { host, port }, credentials: of(service), timeoutMs: 20_000 };
-  const client = keep(new KeptClient({ ...options, expected: { service: "node" } }));
+  const client = closeLater(new KeepAliveClient({ ...options, expected: { service: "node" } }));
   return (body === undefined ? client.get(path) : client.post(path, body)).then(
     () => 200,
     (error: unknown) => {
@@ -128,16 +128,16 @@ async function askAs(service: PeerService, port: number, path: string, body?: ob
 
 test("unlike a monitor, a prober gets no metrics from an agent, the operator or any other process", async () => {
   const credentials = of("node");
-  const facts = { isReady: true, writeMetrics: () => "0", readStatus: () => 0, readFigures: () => Promise.resolve(0) };
-  const agent = await keep(new LocalEndpoint(facts as unknown as NodeControl, silentLog)).listenSecurely(
+  const facts = { isReady: true, formatMetrics: () => "0", readStatus: () => 0, readStats: () => Promise.resolve(0) };
+  const agent = await closeLater(new LocalEndpoint(facts as unknown as NodeControl, silentLog)).listenSecurely(
     listen,
     credentials,
   );
-  const operator = await keep(new OperatorEndpoint(facts, silentLog)).listenForMetrics(listen, credentials.material(), {
-    isReader: (socket) => mayReadFigures(socket, credentials.identity),
-    renewed: () => undefined,
+  const operator = await closeLater(new OperatorEndpoint(facts, silentLog)).listenForMetrics(listen, credentials.material(), {
+    isReader: (socket) => mayReadMetrics(socket, credentials.identity),
+    onRenewed: () => undefined,
   });
-  const other = keep(await openFiguresEndpoint(listen, credentials, facts.writeMetrics)).port;
+  const other = closeLater(await openMetricsEndpoint(listen, credentials, facts.formatMetrics)).port;
   const routes = [
     [agent, "/figures"],
     [agent, "/status"],
@@ -145,20 +145,20 @@ test("unlike a monitor, a prober gets no metrics from an agent, the operator or 
     [operator, "/metrics"],
     [other, "/metrics"],
   ] as const;
-  const askAll = (service: PeerService) => Promise.all(routes.map(([port, path]) => askAs(service, port, path)));
-  expect(await askAll("monitor")).toEqual(routes.map(() => 200));
-  expect(await askAll("prober")).toEqual(routes.map(() => "closed"));
+  const requestAll = (service: PeerService) => Promise.all(routes.map(([port, path]) => requestAs(service, port, path)));
+  expect(await requestAll("monitor")).toEqual(routes.map(() => 200));
+  expect(await requestAll("prober")).toEqual(routes.map(() => "closed"));
 });
 
 test("a prober cannot report to the watchdog", async () => {
-  const watchdog = { heard: () => undefined, heardMonitoring: () => undefined };
-  const { port } = keep(await openWatchdogServer({ listen, credentials: of("node"), watchdog, log: silentLog }));
-  const asked = [
-    askAs("monitor", port, "/monitoring", {}),
-    askAs("prober", port, "/monitoring", {}),
-    askAs("prober", port, "/news", {}),
+  const watchdog = { receiveReport: () => undefined, receiveMonitoringHeartbeat: () => undefined };
+  const { port } = closeLater(await openWatchdogServer({ listen, credentials: of("node"), watchdog, log: silentLog }));
+  const requests = [
+    requestAs("monitor", port, "/monitoring", {}),
+    requestAs("prober", port, "/monitoring", {}),
+    requestAs("prober", port, "/news", {}),
   ];
-  expect(await Promise.all(asked)).toEqual([204, 403, 403]);
+  expect(await Promise.all(requests)).toEqual([204, 403, 403]);
 });
 
 test("every server that accepts client certificates is tested with a prober's", () => {

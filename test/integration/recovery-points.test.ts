@@ -10,20 +10,20 @@ import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
-import { LACK_HEAD_FILE, SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
-import { type AlternatingWord } from "../fixtures/replication/alternating-client.ts";
-import { PointTaker, type TakenPoint } from "../fixtures/recovery/point-taker.ts";
+import { CHANGED_BLOCKS_HEADER_FILE, SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
+import { type AlternatingEvent } from "../fixtures/replication/alternating-client.ts";
+import { MinimalCourier, type CommittedPoint } from "../fixtures/recovery/minimal-courier.ts";
 import { findMissingNumber, findNewestNumber, syncedRange } from "../lab/clients/synced-disk.ts";
 import { type Cluster, createCluster } from "../lab/cluster.ts";
 import { requestStart } from "../lab/agent-client.ts";
-import { tellGuest } from "../lab/guest-acts.ts";
+import { sendGuestCommand } from "../lab/guest-commands.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { syncedLayout } from "../lab/guests.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { type PairHost, pairHosts, placeGuest, type PlacedGuest } from "../lab/placement.ts";
 
-const patienceMs = 420_000;
+const waitTimeoutMs = 420_000;
 /** Two processes read one clock. */
 const CLOCK_MS = 2;
 const DISKS = [0, 1];
@@ -33,9 +33,9 @@ class PointWatch {
   readonly #cluster: Cluster;
   readonly #guest: PlacedGuest;
   readonly #client: ChildProcess;
-  readonly #words: AlternatingWord[] = [];
+  readonly #words: AlternatingEvent[] = [];
   #failure: Error | undefined;
-  readonly taker = new PointTaker();
+  readonly taker = new MinimalCourier();
   #host: PairHost | undefined;
 
   constructor(lab: Lab, cluster: Cluster, guest: PlacedGuest) {
@@ -47,7 +47,7 @@ class PointWatch {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
     this.#client.on("message", (word) => {
-      this.#words.push(word as AlternatingWord);
+      this.#words.push(word as AlternatingEvent);
     });
     this.#client.on("exit", () => {
       this.#failure = new Error("the client has ended: its guest did not answer, or answered wrongly");
@@ -58,9 +58,9 @@ class PointWatch {
    * Takes and checks points until `count` have come from `host`. Use `either` while a standby comes back: it becomes the sender
    * with the next point, however soon that is.
    */
-  async expectPoints(host: PairHost | "either", count: number): Promise<readonly TakenPoint[]> {
-    const points: TakenPoint[] = [];
-    const deadlineMs = Date.now() + patienceMs / 4;
+  async expectPoints(host: PairHost | "either", count: number): Promise<readonly CommittedPoint[]> {
+    const points: CommittedPoint[] = [];
+    const deadlineMs = Date.now() + waitTimeoutMs / 4;
     while (points.length < count) {
       if (Date.now() > deadlineMs || this.#failure !== undefined) {
         throw (
@@ -84,8 +84,8 @@ class PointWatch {
   }
 
   /** Expected from this side eventually: on a busy host a log may fill up at any time. */
-  async expectPoint(host: PairHost, isWanted: (point: TakenPoint) => boolean): Promise<void> {
-    for (let [point] = await this.expectPoints(host, 1); point !== undefined && !isWanted(point);) {
+  async expectPoint(host: PairHost, matches: (point: CommittedPoint) => boolean): Promise<void> {
+    for (let [point] = await this.expectPoints(host, 1); point !== undefined && !matches(point);) {
       [point] = await this.expectPoints(host, 1);
     }
   }
@@ -94,8 +94,8 @@ class PointWatch {
   async waitUntilBothKnowNewest(): Promise<void> {
     const id = JSON.stringify(this.taker.vault.newestPoint);
     const knows = (host: PairHost): boolean =>
-      readFileSync(join(this.#lab.runDirectory(host), this.#guest.name, LACK_HEAD_FILE), "utf8").includes(id);
-    await this.#cluster.waitFor(`both sides know ${id}`, () => pairHosts.every(knows), patienceMs / 4);
+      readFileSync(join(this.#lab.runDirectory(host), this.#guest.name, CHANGED_BLOCKS_HEADER_FILE), "utf8").includes(id);
+    await this.#cluster.waitFor(`both sides know ${id}`, () => pairHosts.every(knows), waitTimeoutMs / 4);
   }
 
   /** Connects to the side that reports being the sender. */
@@ -109,11 +109,11 @@ class PointWatch {
     return this.taker.isConnected ? sender : undefined;
   }
 
-  async #check({ atMs }: TakenPoint): Promise<void> {
+  async #check({ atMs }: CommittedPoint): Promise<void> {
     await this.#cluster.waitFor(
       "the client has reported all that it did up to the point",
       () => this.#failure !== undefined || (this.#words.at(-1)?.atMs ?? 0) > atMs + CLOCK_MS,
-      patienceMs / 4,
+      waitTimeoutMs / 4,
     );
     const [first = 0, second = 0] = DISKS.map((disk) => {
       const held = this.#readNumber(disk);
@@ -124,7 +124,7 @@ class PointWatch {
     expect([first, first - 1]).toContain(second);
   }
 
-  #countWords(tag: AlternatingWord["tag"], disk: number, untilMs: number): number {
+  #countWords(tag: AlternatingEvent["tag"], disk: number, untilMs: number): number {
     const last = this.#words.findLast((word) => word.tag === tag && word.disk === disk && word.atMs <= untilMs);
     return last?.number ?? 0;
   }
@@ -146,7 +146,7 @@ class PointWatch {
   }
 }
 
-const hasLogOnly = ({ copiedCount }: TakenPoint): boolean => copiedCount === 0;
+const hasLogOnly = ({ copiedCount }: CommittedPoint): boolean => copiedCount === 0;
 
 test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mode: "HighAvailability" }])(
   "[points-survive-faults] points of a guest in $mode hold all acknowledged writes, whatever happens to the pair",
@@ -162,12 +162,12 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       const failover = { detectionTimeoutMs: 2_000 };
       const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", mode, failover, environment });
       cluster.start();
-      await waitForGuest(guest, patienceMs / 4);
+      await waitForGuest(guest, waitTimeoutMs / 4);
       const watch = new PointWatch(lab, cluster, guest);
 
       // The first copy, from the side that runs the guest; then its standby takes over.
       await watch.expectPoints("a", 1);
-      await cluster.waitUntilProtected(patienceMs / 4);
+      await cluster.waitUntilProtected(waitTimeoutMs / 4);
       const quiet = await watch.expectPoints("b", 5);
       expect(quiet.every(({ wasKnown }) => wasKnown)).toBe(true);
       await watch.expectPoint("b", hasLogOnly);
@@ -181,7 +181,7 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
         "the log is full",
         // The agent's report alone could still be about a log before the last cut.
         ([view]) => view?.sides.b?.report?.recovery?.isLogFull === true && watch.taker.backlog.markedBytes > 0,
-        patienceMs / 4,
+        waitTimeoutMs / 4,
       );
       expect((await watch.expectPoints("b", 1)).some(hasLogOnly)).toBe(false);
       await watch.expectPoint("b", hasLogOnly);
@@ -190,16 +190,16 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       await watch.waitUntilBothKnowNewest();
       await cluster.killEngine("b", guest.name);
       expect((await watch.expectPoints("either", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
-      await cluster.waitUntilProtected(patienceMs / 4);
+      await cluster.waitUntilProtected(waitTimeoutMs / 4);
       expect((await watch.expectPoints("b", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
 
       if (mode === "FaultTolerant") {
         // The guest resumes on the other side, where only QEMU tracks its first writes.
         await watch.waitUntilBothKnowNewest();
         await cluster.killQemu("a", guest.name);
-        await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs / 4);
+        await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", waitTimeoutMs / 4);
         expect((await watch.expectPoints("either", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
-        await cluster.waitUntilProtected(patienceMs / 4);
+        await cluster.waitUntilProtected(waitTimeoutMs / 4);
         expect((await watch.expectPoints("a", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
       }
       await watch.waitUntilBothKnowNewest();
@@ -208,15 +208,15 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       // It switches itself off and is started again: what it wrote last was seen.
       const { primary } = await cluster.readGuest(guest.name);
       const owner = present(primary, "a host that runs the guest");
-      await tellGuest(lab, guest, "poweroff");
+      await sendGuestCommand(lab, guest, "poweroff");
       await cluster.waitFor(
         "the guest has ended",
         ([view]) => view?.sides[owner]?.supervision === "ended",
-        patienceMs / 4,
+        waitTimeoutMs / 4,
       );
       await requestStart(lab.runDirectory(owner), guest.name);
-      await cluster.waitFor("the guest runs again", ([view]) => view?.primary === owner, patienceMs / 4);
-      let point: TakenPoint | undefined;
+      await cluster.waitFor("the guest runs again", ([view]) => view?.primary === owner, waitTimeoutMs / 4);
+      let point: CommittedPoint | undefined;
       while (point === undefined) {
         await sleep(100);
         // An engine that is still starting may end the connection.
@@ -226,5 +226,5 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       watch.taker.close();
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

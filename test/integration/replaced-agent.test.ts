@@ -12,7 +12,7 @@ import { until } from "../fixtures/replication/agent-host.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { type PairHost, type PlacedGuest } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";
-import { ask, countBoots, patienceMs, type Story, expectUnnoticed, waitUntilOn } from "./guest-story.ts";
+import { runInGuest, countBoots, waitTimeoutMs, type Scenario, expectUnnoticed, waitUntilOn } from "./guest-scenario.ts";
 import { type Pair, sharePair, type PairOptions } from "./shared-pair.ts";
 
 const withPair = sharePair({ options: { vcpuCount: 2, secondMonitor: true } });
@@ -21,15 +21,15 @@ const checksums = new WeakMap<PlacedGuest, string>();
 /** Clients notice nothing of `body`, and the guest neither boots nor loses what is in its memory. */
 function expectSurvival(body: (pair: Pair) => Promise<void>, options?: PairOptions): Promise<void> {
   return withPair(async (pair) => {
-    const remembered = checksums.get(pair.guest) ?? (await ask(pair, "remember"));
+    const remembered = checksums.get(pair.guest) ?? (await runInGuest(pair, "remember"));
     checksums.set(pair.guest, remembered);
     await expectUnnoticed(pair, () => body(pair));
-    expect(await ask(pair, "recall")).toBe(remembered);
+    expect(await runInGuest(pair, "recall")).toBe(remembered);
     expect(countBoots(pair.guest)).toBe(1);
   }, options);
 }
 
-async function findQemu({ cluster, guest }: Story, host: PairHost): Promise<Pick<FoundGuest, "pid" | "startTime">> {
+async function findQemu({ cluster, guest }: Scenario, host: PairHost): Promise<Pick<FoundGuest, "pid" | "startTime">> {
   const { sides } = await cluster.readGuest(guest.name);
   const { pid, startTime } = present(sides[host]?.qemu, `a QEMU on host ${host}`);
   return { pid, startTime };
@@ -38,38 +38,38 @@ async function findQemu({ cluster, guest }: Story, host: PairHost): Promise<Pick
 test(
   "a standby keeps its QEMU, resyncs incrementally after a graceful stop and fully after a crash, and takes over",
   async () => {
-    await expectSurvival(async (story) => {
-      const { lab, cluster, guest, primary, standby } = story;
-      const waiting = await findQemu(story, standby);
+    await expectSurvival(async (scenario) => {
+      const { lab, cluster, guest, primary, standby } = scenario;
+      const waiting = await findQemu(scenario, standby);
 
       await cluster.agents[standby].stop();
       cluster.startAgent(standby);
-      await cluster.waitUntilProtected(patienceMs);
-      expect(await findQemu(story, standby)).toEqual(waiting);
+      await cluster.waitUntilProtected(waitTimeoutMs);
+      expect(await findQemu(scenario, standby)).toEqual(waiting);
       expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "delta", disks: "delta" });
       expect((await compareMemory(cluster, guest.name)).differing).toEqual([]);
 
       cluster.killAgent(standby);
-      await cluster.waitFor("the standby is missed", ([view]) => view?.isProtected === false, patienceMs);
-      await cluster.waitUntilProtected(patienceMs);
-      expect(await findQemu(story, standby)).toEqual(waiting);
+      await cluster.waitFor("the standby is missed", ([view]) => view?.isProtected === false, waitTimeoutMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
+      expect(await findQemu(scenario, standby)).toEqual(waiting);
       expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "full", disks: "hashes" });
 
       // Now the primary: the guest resumes in the QEMU that has waited throughout.
       await cluster.agents[primary].stop();
       cluster.startAgent(primary);
-      await waitUntilOn(story, standby);
-      expect(await findQemu(story, standby)).toEqual(waiting);
+      await waitUntilOn(scenario, standby);
+      expect(await findQemu(scenario, standby)).toEqual(waiting);
     });
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "a standby whose agent is stopped in the middle of a hand-over takes the guest first",
   async () => {
-    await expectSurvival(async (story) => {
-      const { cluster, primary, standby } = story;
+    await expectSurvival(async (scenario) => {
+      const { cluster, primary, standby } = scenario;
       const quorum = present(cluster.quorum.pid, "the quorum's process");
       process.kill(quorum, "SIGSTOP");
       const first = cluster.agents[primary].stop();
@@ -77,7 +77,7 @@ test(
       await cluster.waitFor(
         "the primary hands over",
         ([view]) => view?.sides[primary]?.report?.state === "handingOver",
-        patienceMs,
+        waitTimeoutMs,
       );
       await sleep(1_000);
       const second = cluster.agents[standby].stop();
@@ -87,18 +87,18 @@ test(
       cluster.startAgent(primary);
       await second;
       cluster.startAgent(standby);
-      await cluster.waitUntilProtected(patienceMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
     });
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 /** Returns the pid of the engine that the successor has started ahead. */
-async function succeed({ lab, cluster, guest }: Story, host: PairHost): Promise<number | undefined> {
+async function replaceWithSuccessor({ lab, cluster, guest }: Scenario, host: PairHost): Promise<number | undefined> {
   const before = (await cluster.readGuest(guest.name)).sides[host]?.enginePid;
   const marker = `${ENGINE_MARKER}=${lab.runDirectory(host)}/${guest.name}`;
   let spare: number | undefined;
-  await cluster.succeedAgent(host, async () => {
+  await cluster.replaceAgent(host, async () => {
     const listEngines = () =>
       listEnvironments((entries) => entries.includes(marker)).map(({ identity }) => identity.pid);
     spare = await until("the successor has an engine", () => listEngines().find((pid) => pid !== before));
@@ -107,7 +107,7 @@ async function succeed({ lab, cluster, guest }: Story, host: PairHost): Promise<
       sides: { [host]: { enginePid: before } },
     });
   });
-  await cluster.waitUntilProtected(patienceMs);
+  await cluster.waitUntilProtected(waitTimeoutMs);
   return spare;
 }
 
@@ -115,17 +115,17 @@ test.each(["FaultTolerant", "HighAvailability"] as const)(
   "successors continue with the engines that they started ahead, and a guest in %s stays in its QEMUs",
   async (mode) => {
     await expectSurvival(
-      async (story) => {
-        const { lab, cluster, guest, primary, standby } = story;
-        const qemus = [await findQemu(story, primary), await findQemu(story, standby)];
+      async (scenario) => {
+        const { lab, cluster, guest, primary, standby } = scenario;
+        const qemus = [await findQemu(scenario, primary), await findQemu(scenario, standby)];
         for (const host of [standby, primary]) {
-          const spare = await succeed(story, host);
+          const spare = await replaceWithSuccessor(scenario, host);
           expect(await cluster.readGuest(guest.name)).toMatchObject({
             primary,
             sides: { [host]: { enginePid: spare } },
           });
         }
-        expect([await findQemu(story, primary), await findQemu(story, standby)]).toEqual(qemus);
+        expect([await findQemu(scenario, primary), await findQemu(scenario, standby)]).toEqual(qemus);
         expect(
           readResyncs(lab, primary)
             .map(({ disks }) => disks)
@@ -135,10 +135,10 @@ test.each(["FaultTolerant", "HighAvailability"] as const)(
         // Without a successor the guest is handed over, and continues with what these engines have copied.
         await cluster.agents[primary].stop();
         cluster.startAgent(primary);
-        await waitUntilOn(story, standby);
+        await waitUntilOn(scenario, standby);
       },
       { mode },
     );
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );

@@ -3,27 +3,27 @@ import { present } from "../../src/lib/assert.ts";
 import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { shareFixture, type UseOptions } from "../fixtures/shared-fixture.ts";
 import { otherHost, type PairHost, pairHosts } from "../lab/placement.ts";
-import { patienceMs, type Story, type StoryGuest, tellOfGuest } from "./guest-story.ts";
+import { waitTimeoutMs, type Scenario, type ScenarioGuest, runGuestScenario } from "./guest-scenario.ts";
 
 /** The roles are those at the start of a test: earlier tests may have moved the guest. */
-export type Pair = Story & { readonly primary: PairHost; readonly standby: PairHost };
+export type Pair = Scenario & { readonly primary: PairHost; readonly standby: PairHost };
 
 export type PairOptions = UseOptions & { readonly mode?: AvailabilityMode };
 
 /** A test may leave hosts off, services stopped and the mode changed. It repairs links and disks itself. */
 export function sharePair(
-  guest: StoryGuest,
+  guest: ScenarioGuest,
 ): (body: (pair: Pair) => Promise<void>, options?: PairOptions) => Promise<void> {
-  const use = shareFixture<Story>((body) => tellOfGuest(guest, body));
+  const use = shareFixture<Scenario>((body) => runGuestScenario(guest, body));
   return (body, { mode = guest.mode ?? "FaultTolerant", ...options } = {}) =>
-    use(async (story) => body(await heal(story, mode)), options);
+    use(async (scenario) => body(await heal(scenario, mode)), options);
 }
 
-async function heal(story: Story, mode: AvailabilityMode): Promise<Pair> {
-  const { cluster, guest } = story;
+async function heal(scenario: Scenario, mode: AvailabilityMode): Promise<Pair> {
+  const { cluster, guest } = scenario;
   cluster.startQuorum();
   pairHosts.forEach((host) => cluster.powerOn(host));
-  const [before] = await cluster.waitUntilProtected(patienceMs);
+  const [before] = await cluster.waitUntilProtected(waitTimeoutMs);
   if (before?.sides.a?.mode !== mode) {
     cluster.setMode(mode, guest.name);
   }
@@ -31,8 +31,8 @@ async function heal(story: Story, mode: AvailabilityMode): Promise<Pair> {
   const [view] = await cluster.waitFor(
     `the guest is protected in ${mode}`,
     ([now]) => now?.isProtected === true && now.report?.outputMode === outputMode,
-    patienceMs,
+    waitTimeoutMs,
   );
   const primary = present(view?.primary, "a primary");
-  return { ...story, primary, standby: otherHost(primary) };
+  return { ...scenario, primary, standby: otherHost(primary) };
 }

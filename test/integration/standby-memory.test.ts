@@ -1,9 +1,9 @@
 /** Byte-for-byte comparison of the standby's memory, before and after a takeover. */
 import { expect, test } from "@jest/globals";
 import { compareMemory } from "../lab/memory-comparison.ts";
-import { ask, patienceMs, type Story, tellToClients, waitUntilOnB } from "./guest-story.ts";
+import { runInGuest, waitTimeoutMs, type Scenario, runWithClients, waitUntilOnB } from "./guest-scenario.ts";
 
-async function expectSameMemory({ cluster, guest }: Story): Promise<void> {
+async function expectSameMemory({ cluster, guest }: Scenario): Promise<void> {
   const { bytes, differing } = await compareMemory(cluster, guest.name);
   expect(differing).toEqual([]);
   expect(bytes).toBeGreaterThanOrEqual(guest.specs.a.options.memoryMiB * 2 ** 20);
@@ -12,14 +12,14 @@ async function expectSameMemory({ cluster, guest }: Story): Promise<void> {
 test(
   "the standby's memory is the primary's, and the guest resumes with all of it",
   async () => {
-    await tellToClients({ options: { vcpuCount: 2, secondMonitor: true } }, async (story) => {
-      const remembered = await ask(story, "remember");
-      await expectSameMemory(story);
-      await story.cluster.killQemu("a", story.guest.name);
-      await waitUntilOnB(story);
-      expect(await ask(story, "recall")).toBe(remembered);
-      await expectSameMemory(story);
+    await runWithClients({ options: { vcpuCount: 2, secondMonitor: true } }, async (scenario) => {
+      const remembered = await runInGuest(scenario, "remember");
+      await expectSameMemory(scenario);
+      await scenario.cluster.killQemu("a", scenario.guest.name);
+      await waitUntilOnB(scenario);
+      expect(await runInGuest(scenario, "recall")).toBe(remembered);
+      await expectSameMemory(scenario);
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

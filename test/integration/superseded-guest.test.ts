@@ -20,7 +20,7 @@ import {
 } from "../lab/load.ts";
 import { pairHosts, placeGuest } from "../lab/placement.ts";
 
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 
 test(
   "[superseded-guest] a guest that runs at another site by now is neither run, taken over nor booted here",
@@ -35,26 +35,26 @@ test(
         failover: { detectionTimeoutMs: 2_000 },
         environment: { NODE_OPTIONS: `--import=${program}` },
       });
-      const tell = async (word: AgentMessage): Promise<void> => {
+      const send = async (message: AgentMessage): Promise<void> => {
         const { sides } = await cluster.readGuest(guest.name);
         for (const host of pairHosts) {
-          writeFileSync(join(lab.runDirectory(host), guest.name, "agent-word.json"), JSON.stringify(word));
+          writeFileSync(join(lab.runDirectory(host), guest.name, "agent-word.json"), JSON.stringify(message));
           process.kill(present(sides[host]?.enginePid, `an engine on host ${host}`), "SIGUSR2");
         }
       };
       cluster.start();
-      await waitForGuest(guest, patienceMs / 4);
-      await cluster.waitUntilProtected(patienceMs / 4);
+      await waitForGuest(guest, waitTimeoutMs / 4);
+      await cluster.waitUntilProtected(waitTimeoutMs / 4);
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 120_000 });
-      await waitForReplies(witnesses, 20, patienceMs / 4);
+      await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
 
-      await tell({ tag: "superseded", by: "ann", reason: "the site was flooded" });
+      await send({ tag: "superseded", by: "ann", reason: "the site was flooded" });
       const expectStill = async (): Promise<void> => {
         await cluster.waitFor(
           "the owner is told why the guest stands still",
           ([view]) =>
             /\bann\b.*flooded/.test(view?.report?.conditions.find(({ type }) => type === "InSync")?.message ?? ""),
-          patienceMs / 4,
+          waitTimeoutMs / 4,
         );
         const before = await countLastReplies(witnesses);
         await sleep(2_500);
@@ -67,16 +67,16 @@ test(
       await cluster.waitFor(
         "the next engine runs",
         ([view]) => (view?.sides.a?.enginePid ?? killed) !== killed,
-        patienceMs / 4,
+        waitTimeoutMs / 4,
       );
       await expectStill();
       expect((await cluster.readGuest(guest.name)).primary).toBe("a");
 
-      await tell({ tag: "superseded", by: null, reason: "" });
-      await waitForReplies(witnesses, 20, patienceMs / 4);
-      await cluster.waitUntilProtected(patienceMs / 4);
+      await send({ tag: "superseded", by: null, reason: "" });
+      await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
+      await cluster.waitUntilProtected(waitTimeoutMs / 4);
       expect(isFlawless(sumVerdicts(await stopWitnesses(witnesses)))).toBe(true);
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

@@ -64,8 +64,8 @@ test("each point matches the disk at that time, including holes, and progress is
     const { stdout } = await fill(path, index + 1);
     expect(readFileSync(path).equals(disk)).toBe(true);
     expect(statSync(path).blocks * 512).toBeLessThan(8 * MIB);
-    const told = String(stdout).trim().split("\n");
-    expect(told).toEqual([0, 64 * MIB, diskBytes].map((filledBytes) => JSON.stringify({ filledBytes })));
+    const lines = String(stdout).trim().split("\n");
+    expect(lines).toEqual([0, 64 * MIB, diskBytes].map((filledBytes) => JSON.stringify({ filledBytes })));
   }
 });
 

@@ -12,17 +12,17 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type PointSummary } from "../../src/replication/core/journal/recovery-order.ts";
+import { type PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
 import { findMissingNumber, findNewestNumber } from "../lab/clients/synced-disk.ts";
 import { type GuestView } from "../lab/cluster.ts";
-import { orderPoints, startFarVault, waitForNewPoints } from "../lab/far-vault.ts";
+import { configureRecovery, startRemoteVault, waitForNewPoints } from "../lab/remote-vault.ts";
 import { syncedLayout } from "../lab/guests.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { countReplies, isFlawless, startWitnesses, stopWitnesses, sumVerdicts, type Witness } from "../lab/load.ts";
 import { otherHost, type PairHost, pairHosts } from "../lab/placement.ts";
-import { type Story, tellOfGuest } from "./guest-story.ts";
+import { type Scenario, runGuestScenario } from "./guest-scenario.ts";
 
-const patienceMs = 600_000;
+const waitTimeoutMs = 600_000;
 const stepMs = 120_000;
 const objectiveSeconds = 5;
 const connectionBytes = syncedLayout.sectorsEach * syncedLayout.sectorBytes;
@@ -30,28 +30,28 @@ const connectionBytes = syncedLayout.sectorsEach * syncedLayout.sectorBytes;
 test(
   "[points-consistent] every point is one instant of the guest's disk, whatever dies on the way, also in a takeover while the vault is down",
   async () => {
-    await tellOfGuest({ mode: "FaultTolerant" }, async (story) => {
-      const { lab, cluster, guest } = story;
-      const vault = await startFarVault(lab);
+    await runGuestScenario({ mode: "FaultTolerant" }, async (scenario) => {
+      const { lab, cluster, guest } = scenario;
+      const vault = await startRemoteVault(lab);
       const replies = new ReplyLog(startWitnesses(lab, guest, { connectionsCount: 1, thinkMs: 20, stallMs: 60_000 }));
-      orderPoints(lab, guest.name, { vault, objectiveSeconds });
+      configureRecovery(lab, guest.name, { vault, objectiveSeconds });
 
-      await waitForPoints(story, 2);
+      await waitForPoints(scenario, 2);
       await cluster.waitFor("the standby pays", ([view]) => hasDuty(view, "b"), stepMs);
 
       lab.cutLink("management", "q");
       await sleep(2 * objectiveSeconds * 1000);
       lab.restoreLink("management", "q");
-      await waitForPoints(story, 2);
+      await waitForPoints(scenario, 2);
 
-      killCourier(lab, await findSender(story));
-      await waitForPoints(story, 2);
+      killCourier(lab, await findSender(scenario));
+      await waitForPoints(scenario, 2);
 
       vault.process.kill();
-      await waitForPoints(story, 2);
+      await waitForPoints(scenario, 2);
 
       await cluster.killEngine("b", guest.name);
-      await waitForPoints(story, 2);
+      await waitForPoints(scenario, 2);
       await cluster.waitUntilProtected(stepMs);
 
       // The vault stays down until clients are served by the other side, and the guest has a standby again.
@@ -63,18 +63,18 @@ test(
       await cluster.waitUntilProtected(stepMs);
       expect(vault.process.isRunning).toBe(false);
       vault.process.start();
-      await waitForPoints(story, 3);
+      await waitForPoints(scenario, 3);
 
       const verdict = sumVerdicts(await replies.stop());
       expect(verdict).toMatchObject({ lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
       expect(isFlawless(verdict)).toBe(true);
-      await waitForPoints(story, 1);
+      await waitForPoints(scenario, 1);
 
       const { points, directory } = await vault.read(guest.name, connectionBytes);
       expect(points.length).toBeGreaterThan(12);
       for (const point of points) {
         const sectors = readFileSync(join(directory, `${point.number}.raw`));
-        expect({ point, ...replies.judge(point, sectors) }).toMatchObject({ missing: undefined, isOfItsInstant: true });
+        expect({ point, ...replies.checkPoint(point, sectors) }).toMatchObject({ missing: undefined, isOfItsInstant: true });
       }
       // The guest has written nothing since, so all that it has is there.
       const newest = readFileSync(join(directory, "newest.raw"));
@@ -84,7 +84,7 @@ test(
       }
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );
 
 /** The client's progress over time. */
@@ -113,7 +113,7 @@ class ReplyLog {
   }
 
   /** On a busy host progress is reported late. */
-  judge({ at }: PointSummary, sectors: Buffer): { readonly missing: unknown; readonly isOfItsInstant: boolean } {
+  checkPoint({ at }: PointSummary, sectors: Buffer): { readonly missing: unknown; readonly isOfItsInstant: boolean } {
     const newest = findNewestNumber(sectors, 0);
     const toleranceMs = 3_000;
     const before = this.#seen.findLast(({ atMs }) => atMs < Date.parse(at) - toleranceMs)?.count ?? 0;
@@ -122,11 +122,11 @@ class ReplyLog {
   }
 }
 
-const waitForPoints = ({ cluster, guest }: Story, count: number): Promise<void> =>
+const waitForPoints = ({ cluster, guest }: Scenario, count: number): Promise<void> =>
   waitForNewPoints(cluster, guest.name, count, stepMs);
 
 /** The host whose side sends the points. */
-async function findSender({ cluster }: Story): Promise<PairHost> {
+async function findSender({ cluster }: Scenario): Promise<PairHost> {
   const [view] = await cluster.waitFor(
     "a side sends the points",
     ([now]) => pairHosts.some((host) => hasDuty(now, host)),

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stringify } from "yaml";
 import { present } from "../../src/lib/assert.ts";
-import { createAuthority, filesOf, issueCertificate } from "../../src/platform/net/pki.ts";
+import { ensureCaDirectory, filesOf, issueCertificate } from "../../src/platform/net/pki.ts";
 import { encodeBlocks } from "../../src/recovery/core/wire/vault-wire.ts";
 import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
@@ -19,7 +19,7 @@ import { guestPorts, kernelOptions } from "../lab/guests.ts";
 import { createLab, guestAddress, guestMac, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 
-const patienceMs = 600_000;
+const waitTimeoutMs = 600_000;
 const diskBytes = 16 * 1024 * 1024;
 const sectorBytes = 512;
 const vault = { service: "vault", name: "harbour" } as const;
@@ -36,7 +36,7 @@ beforeAll(async () => {
   directory = lab.diskDirectory("a");
   mkdirSync(directory, { recursive: true });
   const pki = join(directory, "pki");
-  await createAuthority(pki);
+  await ensureCaDirectory(pki);
   await issueCertificate(pki, { identity: vault });
   await issueCertificate(pki, { identity: site });
   const { kernel, initrd } = await provideImage("busybox", () => undefined);
@@ -60,20 +60,20 @@ beforeAll(async () => {
     accelerator: accelerator.name,
   };
   writeFileSync(join(directory, "vault.yaml"), stringify(config));
-}, patienceMs);
+}, waitTimeoutMs);
 
 afterAll(async () => {
-  await stopProgram();
+  await stopVaultProcess();
   await lab.destroy();
-}, patienceMs);
+}, waitTimeoutMs);
 
-const commandOf = (...words: readonly string[]): readonly string[] => [
-  ...["src/main/twinrun.sh", "vault", ...words, "--config", join(directory, "vault.yaml")],
+const commandOf = (...args: readonly string[]): readonly string[] => [
+  ...["src/main/twinrun.sh", "vault", ...args, "--config", join(directory, "vault.yaml")],
 ];
 
 /** Starts the vault where sources can reach it, or on the host whose network the guest joins. */
-async function startProgram(where: "atHome" | "onHostA"): Promise<void> {
-  await stopProgram();
+async function startVaultProcess(where: "atHome" | "onHostA"): Promise<void> {
+  await stopVaultProcess();
   const command = ["sh", ...commandOf()];
   program =
     where === "atHome" ? spawn("sh", commandOf(), { stdio: ["ignore", "pipe", "inherit"] }) : lab.spawn("a", command);
@@ -90,7 +90,7 @@ async function startProgram(where: "atHome" | "onHostA"): Promise<void> {
   });
 }
 
-async function stopProgram(): Promise<void> {
+async function stopVaultProcess(): Promise<void> {
   const running = program;
   program = undefined;
   if (running !== undefined && running.exitCode === null) {
@@ -101,16 +101,16 @@ async function stopProgram(): Promise<void> {
   }
 }
 
-type Run = { readonly status: number | null; readonly output: string; readonly said: string };
+type Run = { readonly status: number | null; readonly output: string; readonly stderr: string };
 
-function ask(...words: readonly string[]): Promise<Run> {
-  const child = spawn("sh", commandOf(...words), { stdio: ["ignore", "pipe", "pipe"] });
-  let [output, said] = ["", ""];
+function runCli(...args: readonly string[]): Promise<Run> {
+  const child = spawn("sh", commandOf(...args), { stdio: ["ignore", "pipe", "pipe"] });
+  let [output, stderr] = ["", ""];
   child.stdout.setEncoding("utf8").on("data", (text: string) => (output += text));
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text));
   return new Promise((resolve) => {
     child.on("close", (status) => {
-      resolve({ status, output, said });
+      resolve({ status, output, stderr });
     });
   });
 }
@@ -129,7 +129,7 @@ async function readSector(first: number): Promise<string> {
     const socket = require("node:net").connect(${guestPorts.sectors}, "${guestAddress(0)}", () => socket.write("vda ${first} 1\\n"));
     socket.on("error", () => process.exit(1)).pipe(process.stdout);
     setTimeout(() => process.exit(1), 5000).unref();`;
-  const deadlineMs = performance.now() + patienceMs / 2;
+  const deadlineMs = performance.now() + waitTimeoutMs / 2;
   for (;;) {
     const text = await lab.execute("c", [process.execPath, "-e", script]).catch(() => "");
     if (text !== "" || performance.now() > deadlineMs) {
@@ -144,14 +144,14 @@ test(
   async () => {
     await sendAndInspectPoints();
     await startGuest();
-    await giveGuestBack();
+    await failBack();
   },
-  3 * patienceMs,
+  3 * waitTimeoutMs,
 );
 
 /** Points that a site has sent are listed, tested and exported, and the guest is not started while its site may run it. */
 async function sendAndInspectPoints(): Promise<void> {
-  await startProgram("atHome");
+  await startVaultProcess("atHome");
   const courier = await VaultPeer.connect(join(directory, "pki"), site, port);
   await courier.ask(hello(), "welcome");
   for (const word of ["monday", "tuesday"]) {
@@ -160,68 +160,68 @@ async function sendAndInspectPoints(): Promise<void> {
     await courier.expect("pointKept");
   }
   const start = ["start", "shop/web", "--reason", "flood in Hamburg"];
-  expect(await ask(...start)).toMatchObject({ status: 3, said: expect.stringContaining("--yes") });
-  const refused = { status: 3, said: expect.stringMatching(/shop\/web.*--force-owner/) };
-  expect(await ask(...start, "--yes")).toMatchObject(refused);
+  expect(await runCli(...start)).toMatchObject({ status: 3, stderr: expect.stringContaining("--yes") });
+  const refused = { status: 3, stderr: expect.stringMatching(/shop\/web.*--force-owner/) };
+  expect(await runCli(...start, "--yes")).toMatchObject(refused);
   courier.close();
 
-  expect(await ask("test", "shop/web")).toMatchObject({
+  expect(await runCli("test", "shop/web")).toMatchObject({
     status: 0,
     output: expect.stringMatching(/\b7200\b/),
   });
-  const points = await ask("points", "shop/web");
+  const points = await runCli("points", "shop/web");
   expect(points.output).toMatch(
     /^GUEST +POINT +AT +AGE +KIND +GROUP +RECEIVED +LOCKED UNTIL +TEST\nshop\/web +2 .* passed: .*7200.*\nshop\/web +1 /,
   );
 
   const file = join(directory, "monday.raw");
-  expect(await ask("export", "shop/web", "--point", "1", "--to", file)).toMatchObject({ status: 0 });
+  expect(await runCli("export", "shop/web", "--point", "1", "--to", file)).toMatchObject({ status: 0 });
   const expected = Buffer.alloc(diskBytes);
   expected.set(sectorOf("monday"), 8 * sectorBytes);
   expect(readFileSync(file).equals(expected)).toBe(true);
-  expect(await ask("export", "shop/web", "--to", file)).toMatchObject({
+  expect(await runCli("export", "shop/web", "--to", file)).toMatchObject({
     status: 1,
-    said: expect.stringContaining("EEXIST"),
+    stderr: expect.stringContaining("EEXIST"),
   });
 }
 
 /** A guest is started, serves its recovered data, and outlives the vault's process. */
 async function startGuest(): Promise<void> {
-  await startProgram("onHostA");
+  await startVaultProcess("onHostA");
   const start = ["start", "shop/web", "--reason", "flood in Hamburg", "--yes", "--force-owner"];
-  expect(await ask(...start)).toMatchObject({
+  expect(await runCli(...start)).toMatchObject({
     status: 0,
     output: expect.stringContaining("shop/web"),
   });
   expect(await readSector(8)).toBe("tuesday");
 
   const { start: before } = await readStatus();
-  await stopProgram();
+  await stopVaultProcess();
   expect(await readSector(8)).toBe("tuesday");
-  await startProgram("onHostA");
+  await startVaultProcess("onHostA");
   const { run, start: after } = await waitForRun();
   expect(run).toMatchObject({ isRunning: true });
   expect(after).toEqual(before);
 }
 
 /** The source stays paused until the failback, and the report covers every step. */
-async function giveGuestBack(): Promise<void> {
-  await startProgram("atHome");
+async function failBack(): Promise<void> {
+  await startVaultProcess("atHome");
   const courier = await VaultPeer.connect(join(directory, "pki"), site, port);
-  const told = await courier.ask(hello(), "superseded");
-  expect(told).toMatchObject({ generation: 1, reason: "flood in Hamburg" });
-  expect(await ask("stop", "shop/web", "--force", "--give-back", "--yes")).toMatchObject({ status: 0 });
+  const response = await courier.ask(hello(), "superseded");
+  expect(response).toMatchObject({ generation: 1, reason: "flood in Hamburg" });
+  expect(await runCli("stop", "shop/web", "--force", "--give-back", "--yes")).toMatchObject({ status: 0 });
   const again = await VaultPeer.connect(join(directory, "pki"), site, port);
   expect(await again.ask(hello(), "welcome")).toMatchObject({ newestPoint: "tuesday", generation: 1 });
   again.close();
-  const { output } = await ask("report", "-o", "csv");
+  const { output } = await runCli("report", "-o", "csv");
   const [, guest = "", tested = ""] = output.split("\r\n");
   expect(guest).toMatch(/^guest,hamburg,shop\/web,\d{4}-\d\d-\d\d,60,/);
   expect(tested).toMatch(/^test,hamburg,shop\/web,.*,Passed,[0-9.]+,[^,]*7200[^,]*,/);
 }
 
 async function readStatus(): Promise<ControlResults["status"]["guests"][number]> {
-  const { guests } = JSON.parse((await ask("status", "-o", "json")).output) as ControlResults["status"];
+  const { guests } = JSON.parse((await runCli("status", "-o", "json")).output) as ControlResults["status"];
   return present(guests[0], "a guest");
 }
 

@@ -11,7 +11,7 @@ import { type VerificationOutcome } from "../../src/replication/core/assignment.
 import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { type PairHost } from "../lab/placement.ts";
-import { patienceMs, type Story, expectUnnoticed } from "./guest-story.ts";
+import { waitTimeoutMs, type Scenario, expectUnnoticed } from "./guest-scenario.ts";
 import { type Pair, sharePair } from "./shared-pair.ts";
 
 const withPair = sharePair({});
@@ -26,54 +26,54 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
   "a standby of $mode is equal, and is repaired where it was changed",
   async ({ mode, hasMemory }) => {
     await withPair(
-      (story) =>
-        expectUnnoticed(story, async () => {
-          const { standby } = story;
+      (scenario) =>
+        expectUnnoticed(scenario, async () => {
+          const { standby } = scenario;
           const sinceMs = Date.now();
-          const { specs } = story.guest;
+          const { specs } = scenario.guest;
           const equal = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
-          const first = await verify(story, `first-${mode}`);
+          const first = await verify(scenario, `first-${mode}`);
           expect(first).toMatchObject(equal);
           expect(first.comparedBytes).toBeGreaterThan((hasMemory ? 250 : 120) * 2 ** 20);
 
           const disk = present(specs[standby].disks[0], "a disk");
           changeByte(disk.path, 100 * 2 ** 20 + 5);
           if (hasMemory) {
-            const pages = await findCalmPages(story, 3);
-            const memory = await findMemory(story, standby);
+            const pages = await findIdlePages(scenario, 3);
+            const memory = await findMemory(scenario, standby);
             pages.forEach((page) => {
               changeByte(memory, page * PAGE_BYTES + 7);
             });
           }
-          expect(await verify(story, `second-${mode}`)).toMatchObject({
+          expect(await verify(scenario, `second-${mode}`)).toMatchObject({
             differingBytes: GRANULE_BYTES + (hasMemory ? 3 * PAGE_BYTES : 0),
             leftBytes: 0,
             unknownBytes: 0,
           });
-          expect(readFaults(story, sinceMs)).toEqual([
+          expect(readFaults(scenario, sinceMs)).toEqual([
             `disk/${disk.id} of ${nodeName(standby)} InService`,
             ...(hasMemory ? [`memory of ${nodeName(standby)} InService`] : []),
           ]);
-          expect(await verify(story, `third-${mode}`)).toMatchObject(equal);
+          expect(await verify(scenario, `third-${mode}`)).toMatchObject(equal);
         }),
       { mode },
     );
   },
-  patienceMs,
+  waitTimeoutMs,
 );
 
-async function verify({ cluster, guest }: Story, word: string): Promise<VerificationOutcome> {
-  cluster.reassign(guest.name, { checkpoint: {}, verify: word });
+async function verify({ cluster, guest }: Scenario, requestId: string): Promise<VerificationOutcome> {
+  cluster.reassign(guest.name, { checkpoint: {}, verify: requestId });
   const [view] = await cluster.waitFor(
-    `the ${word} verification has ended`,
-    ([now]) => [now?.report?.verification?.last?.asked, now?.report?.verification?.refusal?.asked].includes(word),
-    patienceMs / 2,
+    `the ${requestId} verification has ended`,
+    ([now]) => [now?.report?.verification?.last?.asked, now?.report?.verification?.refusal?.asked].includes(requestId),
+    waitTimeoutMs / 2,
   );
   return present(view?.report?.verification?.last, "what it found");
 }
 
 /** The file behind the guest's memory on `host`. */
-async function findMemory({ cluster, guest }: Story, host: PairHost): Promise<string> {
+async function findMemory({ cluster, guest }: Scenario, host: PairHost): Promise<string> {
   const { qemu } = present((await cluster.readGuest(guest.name)).sides[host], "a side");
   const files = `/proc/${present(qemu, "a QEMU").pid}/fd`;
   const name = readdirSync(files).find((each) => readlinkSync(join(files, each)).includes("memory-backend-memfd"));
@@ -81,11 +81,11 @@ async function findMemory({ cluster, guest }: Story, host: PairHost): Promise<st
 }
 
 /** Finds non-empty pages that the guest does not write, so that replication does not repair them first. */
-async function findCalmPages(story: Pair, count: number): Promise<readonly number[]> {
-  const memory = await findMemory(story, story.primary);
-  const first = readWhole(memory);
+async function findIdlePages(scenario: Pair, count: number): Promise<readonly number[]> {
+  const memory = await findMemory(scenario, scenario.primary);
+  const first = readAll(memory);
   await sleep(3_000);
-  const second = readWhole(memory);
+  const second = readAll(memory);
   const pages: number[] = [];
   for (let page = 0; pages.length < count; page += 1000) {
     const at = page * PAGE_BYTES;
@@ -98,7 +98,7 @@ async function findCalmPages(story: Pair, count: number): Promise<readonly numbe
   return pages;
 }
 
-function readWhole(path: string): Buffer {
+function readAll(path: string): Buffer {
   const bytes = Buffer.alloc(128 * 2 ** 20);
   const file = openSync(path, "r");
   readSync(file, bytes, 0, bytes.length, 0);

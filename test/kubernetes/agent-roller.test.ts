@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
-import { type AgentRollerOptions, keepRollingAgents } from "../../src/operator/agent-roller.ts";
+import { type AgentRollerOptions, runAgentRollout } from "../../src/operator/agent-roller.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { buildPairOn } from "../fixtures/cluster/pairs-on.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -47,7 +47,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
   let cluster: Cluster;
   const play = new AbortController();
   let beforeAgentStarts: (() => void) | undefined;
-  let played: Promise<void> = Promise.resolve();
+  let fakeKubelet: Promise<void> = Promise.resolve();
 
   beforeAll(async () => {
     plane = await startControlPlane({ with: ["kube-controller-manager"] });
@@ -57,12 +57,12 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
       await cluster.create({ apiVersion: "v1", kind: "Node", metadata: { name } });
     }
     await cluster.apply(daemonSet("agent:1"), "test");
-    played = playKubelets();
+    fakeKubelet = playKubelets();
   });
 
   afterAll(async () => {
     play.abort();
-    await played;
+    await fakeKubelet;
     (cluster as Cluster | undefined)?.close();
     await (plane as ControlPlane | undefined)?.stop();
   });
@@ -99,8 +99,8 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
     return running.map(({ spec }) => `${spec.nodeName ?? ""} ${spec.containers[0]?.image ?? ""}`).sort();
   }
 
-  async function waitForAgents(wanted: readonly string[]): Promise<void> {
-    while (JSON.stringify(await listAgents()) !== JSON.stringify(wanted)) {
+  async function waitForAgents(expected: readonly string[]): Promise<void> {
+    while (JSON.stringify(await listAgents()) !== JSON.stringify(expected)) {
       await sleep(200);
     }
   }
@@ -115,7 +115,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
       pair = buildPairOn("web", { runsOn: "node-a", isInSync: false });
     };
     const stop = new AbortController();
-    const rolling = keepRollingAgents({
+    const rolling = runAgentRollout({
       caches: {
         pairs: { list: () => [pair] },
         vmis: { get: () => undefined },

@@ -16,18 +16,18 @@ import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { ConsoleProcess } from "../fixtures/ui/console-process.ts";
-import { awaitEnd, ConsoleVisit } from "../fixtures/ui/console-visit.ts";
+import { awaitEnd, ConsoleClient } from "../fixtures/ui/console-client.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { LoopbackProvider, providerClient } from "../fixtures/ui/loopback-provider.ts";
 import { buildProtectedVm } from "../fixtures/cluster/resources.ts";
 import { collectOutput } from "../lab/command-output.ts";
-import { LabAuthority } from "../lab/kubernetes/certificates.ts";
+import { LabCa } from "../lab/kubernetes/certificates.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
 
 const root = join(import.meta.dirname, "../..");
-const patienceMs = 300_000;
+const waitTimeoutMs = 300_000;
 const cluster = "lab";
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
 const rbac = "rbac.authorization.k8s.io";
@@ -39,15 +39,15 @@ const rbac = "rbac.authorization.k8s.io";
 const USERS = ["viewer", "editor", "administrator"] as const;
 type User = (typeof USERS)[number];
 
-type Deed = {
+type Action = {
   readonly what: string;
   readonly kubectl: string;
   /** Resolves to true if the console performed the action. */
-  readonly console: (visit: ConsoleVisit) => Promise<boolean>;
+  readonly console: (visit: ConsoleClient) => Promise<boolean>;
   readonly may: readonly User[];
 };
 
-const seeing = (kind: string, plural: string, namespace: string | undefined, may: readonly User[]): Deed => ({
+const seeing = (kind: string, plural: string, namespace: string | undefined, may: readonly User[]): Action => ({
   what: `see ${plural} in ${namespace ?? "the cluster"}`,
   kubectl: `get ${plural} ${namespace === undefined ? "--all-namespaces" : `--namespace ${namespace}`}`,
   console: async (visit) => {
@@ -59,30 +59,30 @@ const seeing = (kind: string, plural: string, namespace: string | undefined, may
 });
 
 const calling =
-  (call: object): Deed["console"] =>
+  (call: object): Action["console"] =>
   async (visit) => {
-    const { status, body } = await visit.ask("call", { cluster, ...call });
+    const { status, body } = await visit.post("call", { cluster, ...call });
     expect({ status, body }).toMatchObject({ status: status === 403 ? 403 : 200 });
     return status === 200;
   };
 
 /** For actions that cannot succeed because nothing runs: an authorized user gets `failure` instead of a refusal. */
 const trying =
-  (call: object, failure: RegExp): Deed["console"] =>
+  (call: object, failure: RegExp): Action["console"] =>
   async (visit) => {
-    const { body } = await visit.ask("call", { cluster, ...call });
-    const said = JSON.stringify(body);
-    const isRefused = /forbidden/i.test(said);
-    expect(said).toMatch(isRefused ? /cannot (list|get|create|update|patch) resource/ : failure);
+    const { body } = await visit.post("call", { cluster, ...call });
+    const output = JSON.stringify(body);
+    const isRefused = /forbidden/i.test(output);
+    expect(output).toMatch(isRefused ? /cannot (list|get|create|update|patch) resource/ : failure);
     return !isRefused;
   };
 
 const importing =
-  (namespace: string): Deed["console"] =>
+  (namespace: string): Action["console"] =>
   async (visit) => {
     const disks = [{ virtualBytes: 2 ** 20, identity: "0".repeat(16), isBlank: true }];
-    const wish = { texts: { name: "disk", image: "twinrun" }, isOverwriting: false, isVolumeOnly: true, disks };
-    const end = await visit.transfer({ tag: "import", step: "check", cluster, namespace, ...wish });
+    const options = { texts: { name: "disk", image: "twinrun" }, isOverwriting: false, isVolumeOnly: true, disks };
+    const end = await visit.transfer({ tag: "import", step: "check", cluster, namespace, ...options });
     expect(end).toMatchObject(
       end.tag === "done" ? {} : { code: "Refused", says: expect.stringMatching(/pods.*twinrun-transfer/) },
     );
@@ -93,7 +93,7 @@ const patch = { metadata: { annotations: { "twinrun.dev/switchover-to": "node-b"
 const cordon = { spec: { unschedulable: true } };
 const { spec } = buildProtectedVm();
 
-const inNamespace = (namespace: string, may: readonly User[]): readonly Deed[] => [
+const inNamespace = (namespace: string, may: readonly User[]): readonly Action[] => [
   {
     what: `protect in ${namespace}`,
     kubectl: `create --dry-run=server --namespace ${namespace} --filename new.json`,
@@ -140,7 +140,7 @@ const inNamespace = (namespace: string, may: readonly User[]): readonly Deed[] =
   ...["screen", "serial"].map((stream) => ({
     what: `open the ${stream} in ${namespace}`,
     kubectl: `get --raw /apis/${STREAM_API_VERSION}/namespaces/${namespace}/protectedvms/web/${stream}`,
-    console: async (visit: ConsoleVisit) => {
+    console: async (visit: ConsoleClient) => {
       const { code } = await awaitEnd(visit.openStream({ stream, cluster, namespace, name: "web" }));
       expect([4_403, 4_404]).toContain(code);
       return code === 4_404;
@@ -149,7 +149,7 @@ const inNamespace = (namespace: string, may: readonly User[]): readonly Deed[] =
   })),
 ];
 
-const deeds: readonly Deed[] = [
+const actions: readonly Action[] = [
   seeing("ProtectedVM", "protectedvms", "shop", USERS),
   seeing("ProtectedVM", "protectedvms", "bank", ["administrator"]),
   seeing("ProtectedVM", "protectedvms", undefined, ["administrator"]),
@@ -160,7 +160,7 @@ const deeds: readonly Deed[] = [
   seeing("DRPolicy", "drpolicies", undefined, ["administrator"]),
   seeing("SplitSitePair", "splitsitepairs", undefined, ["administrator"]),
   ...[{ verb: "incidents" }, { verb: "acknowledge", incident: "node/node-a", seconds: 60 }, { verb: "notify" }].map(
-    (call): Deed => ({
+    (call): Action => ({
       what: `ask the watchdog: ${call.verb}`,
       kubectl: "exec watchdog --namespace twinrun -- true",
       console: trying({ ...call, systemNamespace: "twinrun" }, /does not have a host/),
@@ -220,7 +220,7 @@ const readObjects = (file: string): KubeObject[] =>
 
 /** Retries while the API server is not ready. The last error fails the test. */
 async function retry(attempt: () => Promise<unknown>): Promise<void> {
-  const deadlineMs = Date.now() + patienceMs / 5;
+  const deadlineMs = Date.now() + waitTimeoutMs / 5;
   for (;;) {
     try {
       await attempt();
@@ -246,7 +246,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
   let ca: Buffer;
 
   beforeAll(async () => {
-    const authority = await LabAuthority.create(directory, "ca");
+    const authority = await LabCa.create(directory, "ca");
     const certificate = await authority.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
     ca = readFileSync(authority.certPath);
     const port = await findFreePort();
@@ -261,18 +261,18 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     });
     const clientSecretPath = join(directory, "secret");
     writeFileSync(clientSecretPath, `${providerClient.secret}\n`);
-    const clusters = [{ name: cluster, server: plane.url, caPath: plane.authority.certPath, trustsOidc: true }];
+    const clusters = [{ name: cluster, server: plane.url, caPath: plane.ca.certPath, trustsOidc: true }];
     const config = { clusters, oidc: { ...oidc, clientSecretPath }, logLevel: "debug" };
     server = await ConsoleProcess.start({ port, certificate, config });
     endings.push(() => server.stop());
     await fillCluster();
-  }, patienceMs);
+  }, waitTimeoutMs);
 
   afterAll(async () => {
     for (const end of endings.toReversed()) {
       await end();
     }
-  }, patienceMs);
+  }, waitTimeoutMs);
 
   async function fillCluster(): Promise<void> {
     const roles = readObjects("config/kustomize/base/twinrun.yaml").filter(({ kind }) => kind === "ClusterRole");
@@ -331,44 +331,44 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
       kind: "SubjectAccessReview",
       metadata: { name: "", generateName: "" },
     };
-    const answer = await admin.create({ ...review, spec: { user, resourceAttributes }, status: { allowed: false } });
-    expect(answer.status).toMatchObject({ allowed: true });
+    const response = await admin.create({ ...review, spec: { user, resourceAttributes }, status: { allowed: false } });
+    expect(response.status).toMatchObject({ allowed: true });
   }
 
   /** Checks whether kubectl gets past the API server's authorization with this token. */
   async function runKubectl(token: string, line: string): Promise<boolean> {
     const program = present(requirePrograms(["kubectl"]).get("kubectl"), "kubectl");
-    const access = ["--server", plane.url, "--certificate-authority", plane.authority.certPath, "--token", token];
+    const access = ["--server", plane.url, "--certificate-authority", plane.ca.certPath, "--token", token];
     const args = [...access, "--kubeconfig", "/dev/null", "--cache-dir", "cache", ...line.split(" ")];
     const child = spawn(program, args, { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
-    const said = await collectOutput(child, ["kubectl", line], "here").then(() => "", String);
-    expect(said).toMatch(/^$|[(](Forbidden|NotFound|BadRequest)[)]/);
-    return !said.includes("(Forbidden)");
+    const output = await collectOutput(child, ["kubectl", line], "here").then(() => "", String);
+    expect(output).toMatch(/^$|[(](Forbidden|NotFound|BadRequest)[)]/);
+    return !output.includes("(Forbidden)");
   }
 
   test.each(USERS)(
     "to the %s",
     async (user) => {
-      const visit = new ConsoleVisit(server.address, ca);
+      const visit = new ConsoleClient(server.address, ca);
       // The API server fetches the provider's keys some time after its start.
       await retry(async () => {
         expect((await visit.signInAtProvider(cluster, user)).body).toHaveProperty("returnTo");
       });
       const token = provider.granted.at(-1)?.id_token ?? "";
       const seen = [];
-      for (const { what, kubectl, console: tryConsole } of deeds) {
+      for (const { what, kubectl, console: tryConsole } of actions) {
         seen.push({ what, kubectl: await runKubectl(token, kubectl), console: await tryConsole(visit) });
       }
       expect(seen).toEqual(
-        deeds.map(({ what, may }) => ({ what, kubectl: may.includes(user), console: may.includes(user) })),
+        actions.map(({ what, may }) => ({ what, kubectl: may.includes(user), console: may.includes(user) })),
       );
       // The pages ask this to tell whether a button can be used.
       const resourceAttributes = { group: "twinrun.dev", resource: "protectedvms", verb: "patch", namespace: "shop" };
       const review = { verb: "create", cluster, kind: "SelfSubjectAccessReview", spec: { resourceAttributes } };
-      expect((await visit.ask("call", review)).body).toMatchObject({ status: { allowed: user !== "viewer" } });
-      expect(server.said).not.toContain(token);
+      expect((await visit.post("call", review)).body).toMatchObject({ status: { allowed: user !== "viewer" } });
+      expect(server.output).not.toContain(token);
     },
-    patienceMs,
+    waitTimeoutMs,
   );
 
   test(
@@ -380,8 +380,8 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
       const subjects = [{ kind: "ServiceAccount", namespace: "shop", name: "default" }];
       const binding = { ...bind("viewer", "view", "shop"), metadata: { name: "account", namespace: "shop" } };
       await admin.apply({ ...binding, subjects } as KubeObject, "test");
-      const visit = new ConsoleVisit(server.address, ca);
-      expect((await visit.ask("sign-in", { cluster, token: issued?.status.token })).status).toBe(200);
+      const visit = new ConsoleClient(server.address, ca);
+      expect((await visit.post("sign-in", { cluster, token: issued?.status.token })).status).toBe(200);
       await retry(async () => {
         expect(await visit.list(cluster, "ProtectedVM", "shop")).toEqual(["web"]);
       });
@@ -391,6 +391,6 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
       });
       expect(await server.stop()).toBe(0);
     },
-    patienceMs,
+    waitTimeoutMs,
   );
 });

@@ -19,7 +19,7 @@ import { present } from "../../src/lib/assert.ts";
 import { drPolicyRows } from "../fixtures/api/dr-policy-rows.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { buildReportedSide, guestPairRows } from "../fixtures/api/guest-pair-rows.ts";
-import { judgeByZod } from "../fixtures/api/judge.ts";
+import { validateWithZod } from "../fixtures/api/validators.ts";
 import { protectedVmRows } from "../fixtures/api/protected-vm-rows.ts";
 import { type Refusal } from "../fixtures/api/resource-rows.ts";
 import {
@@ -30,7 +30,7 @@ import {
   type ResourceObject,
 } from "../fixtures/cluster/resources.ts";
 import { splitSitePairRows } from "../fixtures/api/split-site-pair-rows.ts";
-import { type ApiAnswer, applyPatch } from "../lab/kubernetes/api-client.ts";
+import { type ApiResponse, applyPatch } from "../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { customResourceDefinitions } from "../lab/kubernetes/kubevirt/custom-resources.ts";
 import { findPrograms, findRemedy } from "../lab/kubernetes/programs.ts";
@@ -99,11 +99,11 @@ const kinds = [
       ...rows.changes.filter(({ refused }) => refused !== undefined),
     ]);
     expect(bad.length).toBeGreaterThanOrEqual(60);
-    expect(kinds.flatMap(({ rows }) => rows.taken).length).toBeGreaterThanOrEqual(20);
+    expect(kinds.flatMap(({ rows }) => rows.accepted).length).toBeGreaterThanOrEqual(20);
     for (const { resource, rows } of kinds) {
       const { spec, status } = resource;
       const fields = listFields({ properties: { spec: encodeStructural(spec), status: encodeStructural(status) } });
-      const given = new Set(rows.taken.flatMap(({ object }) => listGiven(object)));
+      const given = new Set(rows.accepted.flatMap(({ object }) => listGiven(object)));
       // A probe may only be left out.
       const missing = fields.filter((field) => !given.has(field) && !field.endsWith(".livenessProbe"));
       expect(missing).toEqual([]);
@@ -128,28 +128,28 @@ const kinds = [
   });
 
   describe.each(kinds)("accepts a $kind", ({ resource, parse, rows }) => {
-    test.each(rows.taken)("$when, with the same result as zod", async ({ object }) => {
-      const answer = await offer(resource, object);
-      expect(listProblems(answer)).toEqual([]);
-      expect(contentOf(answer.body)).toEqual(contentOf(judgeByZod(parse, object).object));
+    test.each(rows.accepted)("$when, with the same result as zod", async ({ object }) => {
+      const response = await submit(resource, object);
+      expect(listProblems(response)).toEqual([]);
+      expect(contentOf(response.body)).toEqual(contentOf(validateWithZod(parse, object).object));
     });
   });
 
   describe.each(kinds)("rejects a $kind", ({ resource, build, rows }) => {
     test.each(rows.refused)("$when", async ({ spec, status, ...refusal }) => {
-      expectRefusal(await offer(resource, build(spec, status)), refusal);
+      expectRefusal(await submit(resource, build(spec, status)), refusal);
     });
   });
 
   describe.each(kinds)("validates updates of a $kind", ({ resource, build, rows }) => {
     test.each(rows.changes)("$when", async ({ before, after, refused }) => {
-      const answer = await withStored(resource, build(before), ({ metadata }) =>
+      const response = await withStored(resource, build(before), ({ metadata }) =>
         plane.admin.send("PUT", `${pathOf(resource, metadata)}?dryRun=All`, { body: { ...build(after), metadata } }),
       );
       if (refused === undefined) {
-        expect(listProblems(answer)).toEqual([]);
+        expect(listProblems(response)).toEqual([]);
       } else {
-        expectRefusal(answer, refused);
+        expectRefusal(response, refused);
       }
     });
   });
@@ -158,7 +158,7 @@ const kinds = [
     const sideA = buildReportedSide("node-a", buildReport());
     const sideB = buildReportedSide("node-b", buildReport({ role: "standby" }));
     await withStored(guestPairResource, buildGuestPair(), async ({ metadata }) => {
-      const apply = (manager: string, sides: readonly object[]): Promise<ApiAnswer> =>
+      const apply = (manager: string, sides: readonly object[]): Promise<ApiResponse> =>
         plane.admin.send("PATCH", `${pathOf(guestPairResource, metadata)}/status?fieldManager=${manager}`, {
           body: { apiVersion: API_VERSION, kind: "GuestPair", metadata: { name: metadata["name"] }, status: { sides } },
           type: applyPatch,
@@ -309,10 +309,10 @@ function readTable(...args: string[]): string[][] {
   return lines.map((line) => starts.map((start, column) => line.slice(start, starts[column + 1]).trim()));
 }
 
-async function expectStatus(wanted: number, method: string, path: string, body?: unknown): Promise<Json> {
-  const answer = await plane.admin.send(method, path, { body });
-  expect({ path, ...answer }).toMatchObject({ path, status: wanted });
-  return answer.body as Json;
+async function expectStatus(expected: number, method: string, path: string, body?: unknown): Promise<Json> {
+  const response = await plane.admin.send(method, path, { body });
+  expect({ path, ...response }).toMatchObject({ path, status: expected });
+  return response.body as Json;
 }
 
 const collectionOf = ({ plural, scope }: CustomResource): string =>
@@ -328,7 +328,7 @@ async function waitUntilServed(resource: CustomResource): Promise<void> {
 }
 
 /** Returns the server's response to a new object. A status can be written only to an existing object. */
-function offer(resource: CustomResource, object: ResourceObject): Promise<ApiAnswer> {
+function submit(resource: CustomResource, object: ResourceObject): Promise<ApiResponse> {
   return object.status === undefined
     ? plane.admin.send("POST", `${collectionOf(resource)}?dryRun=All`, { body: object })
     : withStored(resource, object, ({ metadata }) =>
@@ -375,8 +375,8 @@ function listGiven(value: unknown, path = ""): string[] {
   );
 }
 
-const findTaken = (wanted: string): ResourceObject =>
-  present(protectedVmRows.taken.find(({ when }) => when === wanted)?.object, wanted);
+const findTaken = (expected: string): ResourceObject =>
+  present(protectedVmRows.accepted.find(({ when }) => when === expected)?.object, expected);
 
 /** The object without the metadata that the server adds. */
 function contentOf(object: unknown): unknown {
@@ -387,16 +387,16 @@ function contentOf(object: unknown): unknown {
 type Cause = { readonly field: string; readonly message: string };
 
 /** Empty for an accepted object. */
-function listProblems({ status, body }: ApiAnswer): readonly Cause[] {
+function listProblems({ status, body }: ApiResponse): readonly Cause[] {
   const { details, message } = body as { details?: { causes?: readonly Cause[] }; message?: string };
   return status < 300 ? [] : (details?.causes ?? [{ field: "", message: message ?? "" }]);
 }
 
 /** For a duplicate item the server names the second occurrence, while the other validators name the list. */
-function expectRefusal(answer: ApiAnswer, { path, says = "" }: Refusal): void {
-  const problems = listProblems(answer);
+function expectRefusal(response: ApiResponse, { path, message: expectedMessage = "" }: Refusal): void {
+  const problems = listProblems(response);
   const isNamed = problems.some(
-    ({ field, message }) => (field === path || field.startsWith(`${path}[`)) && message.includes(says),
+    ({ field, message }) => (field === path || field.startsWith(`${path}[`)) && message.includes(expectedMessage),
   );
-  expect({ status: answer.status, problems, isNamed }).toEqual({ status: 422, problems, isNamed: true });
+  expect({ status: response.status, problems, isNamed }).toEqual({ status: 422, problems, isNamed: true });
 }

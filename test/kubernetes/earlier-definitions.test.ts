@@ -11,7 +11,7 @@ import { type FaultRecord } from "../../src/cluster/core/faults/fault-log.ts";
 import { type Observed } from "../../src/cluster/core/guest/plan-types.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
-import { SchemaFit } from "../../src/platform/kube/crd-compatibility.ts";
+import { CrdCompatibility } from "../../src/platform/kube/crd-compatibility.ts";
 import { mergeJson, readObject, readObjects } from "../../src/lib/json-merge.ts";
 import { type KubeClusterOptions, KubeProtectedVmCluster } from "../../src/operator/kube-protected-vm-cluster.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
@@ -83,7 +83,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with the definit
       apiVersion,
       readGuest: () => ({ ...status, report }) as unknown as GuestStatus,
       readObject: () => ({ namespace, name, generation: 1 }),
-      readTrouble: () => undefined,
+      readError: () => undefined,
       readFaults: () => ["memory", "engine"].map(buildFault),
       isListed: () => true,
       readWritten: () => undefined,
@@ -107,7 +107,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with the definit
   test("the operator still changes a pair", async () => {
     const operator = new KubeProtectedVmCluster({
       cluster,
-      schemaFit: new SchemaFit(silentLog),
+      schemaFit: new CrdCompatibility(silentLog),
       caches: { pairs: { list: () => [] } },
       isLeader: () => true,
     } as unknown as KubeClusterOptions);

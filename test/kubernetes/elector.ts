@@ -16,7 +16,7 @@ process.on("SIGTERM", () => {
   stop.abort();
 });
 
-const say = (isLeading: boolean): void => {
+const report = (isLeading: boolean): void => {
   process.stdout.write(`${JSON.stringify({ atMs: monotonicMs(), isLeading })}\n`);
 };
 
@@ -30,10 +30,10 @@ const election = new LeaderElection({
 });
 const end = await election.run(async ({ signal, isCertain }) => {
   while (!signal.aborted) {
-    say(isCertain());
+    report(isCertain());
     await sleep(5);
   }
 }, stop.signal);
-say(false);
+report(false);
 process.stdout.write(`${JSON.stringify({ end })}\n`);
 cluster.close();

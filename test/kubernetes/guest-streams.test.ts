@@ -34,7 +34,7 @@ import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { mountToken } from "../lab/kubernetes/service-accounts.ts";
 
 const root = join(import.meta.dirname, "../..");
-const patienceMs = 240_000;
+const waitTimeoutMs = 240_000;
 const startMsMax = 300_000;
 const systemNamespace = "twinrun";
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
@@ -44,32 +44,32 @@ const apiService = {
 };
 
 /** A stream as a user sees it. */
-type Seen = {
+type ObservedStream = {
   readonly socket: WebSocket;
   /** All received data, with text messages in brackets. */
   readonly text: () => string;
-  readonly ended: Promise<{ readonly code: number; readonly says: string }>;
+  readonly ended: Promise<{ readonly code: number; readonly message: string }>;
 };
 
-function watch(socket: WebSocket): Seen {
+function watch(socket: WebSocket): ObservedStream {
   let text = "";
   socket.on("message", (data, isBinary) => {
     const content = (data as Buffer).toString();
     text += isBinary ? content : `[${content}]`;
   });
-  const ended = new Promise<{ readonly code: number; readonly says: string }>((resolve) => {
+  const ended = new Promise<{ readonly code: number; readonly message: string }>((resolve) => {
     socket.on("close", (code, reason) => {
-      resolve({ code, says: reason.toString() });
+      resolve({ code, message: reason.toString() });
     });
   });
   socket.resume();
   return { socket, text: () => text, ended };
 }
 
-async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
   const startedAtMs = performance.now();
-  while (!(await holds())) {
-    if (performance.now() - startedAtMs > patienceMs) {
+  while (!(await condition())) {
+    if (performance.now() - startedAtMs > waitTimeoutMs) {
       throw new Error(`timed out waiting until ${what}`);
     }
     await sleep(50);
@@ -154,7 +154,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   async function playKubeVirt(): Promise<KubeVirtStreams> {
     await createService("kubevirt", "virt-api");
     const hosts = ["virt-api.kubevirt.svc"];
-    const certificate = await plane.authority.issue({ name: "virt-api", subject: "/CN=virt-api", hosts });
+    const certificate = await plane.ca.issue({ name: "virt-api", subject: "/CN=virt-api", hosts });
     const streams = await KubeVirtStreams.start(certificate);
     const [group, version] = ["subresources.kubevirt.io", "v1"];
     const caBundle = readFileSync(certificate.authorityPath).toString("base64");
@@ -175,8 +175,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     for (const object of objects) {
       await admin.apply(object, "test");
     }
-    const wish = { namespace: systemNamespace, account: "twinrun-operator" };
-    const mounted = await mountToken(plane, wish, join(directory, "token"));
+    const options = { namespace: systemNamespace, account: "twinrun-operator" };
+    const mounted = await mountToken(plane, options, join(directory, "token"));
     const { hostname, port } = new URL(plane.url);
     operator = new Cluster(
       openServiceAccount(mounted, { KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port }),
@@ -230,7 +230,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   }
 
   const writeUser = async (name: string): Promise<string> =>
-    plane.writeKubeconfig(name, await plane.authority.issue({ name, subject: `/CN=${name}` }));
+    plane.writeKubeconfig(name, await plane.ca.issue({ name, subject: `/CN=${name}` }));
 
   async function grant(user: string, role: { readonly kind: string; readonly name: string }): Promise<void> {
     const group = "rbac.authorization.k8s.io";
@@ -264,13 +264,13 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     });
   }
 
-  const open = async (user: Cluster, kind: StreamKind, query: Readonly<Record<string, string>> = {}): Promise<Seen> =>
+  const open = async (user: Cluster, kind: StreamKind, query: Readonly<Record<string, string>> = {}): Promise<ObservedStream> =>
     watch(
       await user.openStream(
         { kind: { ...protectedVms, apiVersion: STREAM_API_VERSION }, namespace: "shop", name: "web" },
         kind,
         { query, protocol: STREAM_PROTOCOL },
-        { timeoutMs: patienceMs },
+        { timeoutMs: waitTimeoutMs },
       ),
     );
 
@@ -279,7 +279,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   }, startMsMax);
 
   /** Disconnects, and waits until the next user can connect. */
-  async function leave({ socket, ended }: Seen): Promise<void> {
+  async function leave({ socket, ended }: ObservedStream): Promise<void> {
     socket.close();
     await ended;
     await until("nobody looks any more", async () => {
@@ -313,7 +313,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       await until("the line is there", () => line.text().includes("shop/web-node-a console"));
       kubevirt.refused.add("shop/web-node-b");
       await runOn("node-b");
-      expect(await screen.ended).toEqual({ code: 4001, says: expect.stringContaining("node-b") });
+      expect(await screen.ended).toEqual({ code: 4001, message: expect.stringContaining("node-b") });
       line.socket.send("while it moves\n", { binary: true });
       const { whileConsoleOpens } = kubevirt;
       kubevirt.whileConsoleOpens = async () => {
@@ -345,7 +345,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
         detail: { code: "Conflict", says: expect.stringContaining("alice") },
       });
       const second = await open(admin, "serial", { preserveSession: "false" });
-      expect(await first.ended).toEqual({ code: 4002, says: expect.stringContaining("admin") });
+      expect(await first.ended).toEqual({ code: 4002, message: expect.stringContaining("admin") });
       await until("the line is the other's", () => second.text().includes("shop/web-node-a console"));
       await leave(second);
       await reach(0);
@@ -356,7 +356,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   function startCommand(
     kubeconfig: string,
     ...args: readonly string[]
-  ): { readonly child: ChildProcess; readonly said: () => string } {
+  ): { readonly child: ChildProcess; readonly output: () => string } {
     const child = spawn(
       process.execPath,
       ["--disable-warning=ExperimentalWarning", "src/main/kubectl-twinrun.ts", ...args],
@@ -366,13 +366,13 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
         stdio: "pipe",
       },
     );
-    let said = "";
-    const hear = (part: Buffer): void => {
-      said += part.toString();
+    let output = "";
+    const onOutput = (part: Buffer): void => {
+      output += part.toString();
     };
-    child.stdout.on("data", hear);
-    child.stderr.on("data", hear);
-    return { child, said: () => said };
+    child.stdout.on("data", onOutput);
+    child.stderr.on("data", onOutput);
+    return { child, output: () => output };
   }
 
   test(
@@ -382,10 +382,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       const serial = startCommand(kubeconfig, "serial", "web", "-n", "shop");
       const proxy = startCommand(kubeconfig, "screen", "web", "-n", "shop", "--proxy-only");
       const ended = [serial, proxy].map(({ child }) => new Promise((resolve) => child.once("exit", resolve)));
-      await until("the line is shown", () => serial.said().includes("shop/web-node-a console"));
-      expect(serial.said()).toContain("Press Ctrl+] to leave");
-      await until("the port is said", () => /127[.]0[.]0[.]1::[0-9]+/.test(proxy.said()));
-      const port = Number(/::([0-9]+)/.exec(proxy.said())?.[1]);
+      await until("the line is shown", () => serial.output().includes("shop/web-node-a console"));
+      expect(serial.output()).toContain("Press Ctrl+] to leave");
+      await until("the port is said", () => /127[.]0[.]0[.]1::[0-9]+/.test(proxy.output()));
+      const port = Number(/::([0-9]+)/.exec(proxy.output())?.[1]);
       const look = (): { readonly text: () => string; readonly closed: Promise<unknown> } => {
         const viewer = connect(port, "127.0.0.1");
         let text = "";
@@ -398,7 +398,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       await before.closed;
       const after = look();
       await until("the viewer sees the screen again", () => after.text().includes("shop/web-node-b vnc"));
-      await until("the line goes on", () => serial.said().includes("shop/web-node-b console"));
+      await until("the line goes on", () => serial.output().includes("shop/web-node-b console"));
       serial.child.stdin?.write(Buffer.from([0x1d]));
       proxy.child.kill("SIGINT");
       expect(await Promise.all(ended)).toEqual([0, 0]);

@@ -12,7 +12,7 @@ import { kindOf, type KubeObject, type ObjectRef } from "../../src/platform/kube
 import { type ElectionEnd, LeaderElection } from "../../src/platform/kube/leader-election.ts";
 import { Reflector, type ReflectorTiming } from "../../src/platform/kube/reflector.ts";
 import { present } from "../../src/lib/assert.ts";
-import { openSwallower, type Swallower } from "../fixtures/quorum/swallower.ts";
+import { openLossyProxy, type LossyProxy } from "../fixtures/quorum/lossy-proxy.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 
@@ -25,8 +25,8 @@ const configMap = (name: string): KubeObject => ({
 });
 const refOf = (name: string): ObjectRef => ({ kind: configMaps, namespace: "default", name });
 
-async function until(holds: () => boolean): Promise<void> {
-  for (const fromMs = performance.now(); !holds();) {
+async function until(condition: () => boolean): Promise<void> {
+  for (const fromMs = performance.now(); !condition();) {
     expect(performance.now() - fromMs).toBeLessThan(60_000);
     await sleep(10);
   }
@@ -54,7 +54,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
   };
 
   describe("a reflector", () => {
-    let way: Swallower;
+    let way: LossyProxy;
     let cluster: Cluster;
     let reflector: Reflector<KubeObject> | undefined;
     const changes: string[] = [];
@@ -64,7 +64,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
         cluster,
         kind: configMaps,
         scope: { namespace: "default" },
-        timing: { backoffMaxMs: 500, answerMs: 2_000, ...timing },
+        timing: { backoffMaxMs: 500, responseTimeoutMs: 2_000, ...timing },
       });
       made.onChange(({ key, before, after }) => {
         const what = before === undefined ? "made" : after === undefined ? "gone" : "changed";
@@ -78,7 +78,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     };
 
     beforeEach(async () => {
-      way = await openSwallower(plane.url);
+      way = await openLossyProxy(plane.url);
       const path = join(plane.kubeconfigPath, "../swallowed.kubeconfig");
       writeFileSync(path, readFileSync(plane.kubeconfigPath, "utf8").replace(plane.url, way.url));
       cluster = Cluster.fromKubeconfig(path);
@@ -96,18 +96,18 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
 
     test("resumes after the connection was cut, without listing again", async () => {
       const { listedCount } = await follow();
-      way.swallow = true;
+      way.dropsResponses = true;
       await direct.create(configMap("meanwhile"));
       await sleep(1_500);
       expect(changes).toEqual([]);
-      way.swallow = false;
+      way.dropsResponses = false;
       await until(() => changes.length > 0);
       expect(changes).toEqual(["meanwhile made"]);
       expect(present(reflector, "reflector").listedCount).toBe(listedCount);
     });
 
     test("finds a connection that is silently dead", async () => {
-      await follow({ silenceMs: 1_000 });
+      await follow({ idleTimeoutMs: 1_000 });
       way.freeze();
       await direct.remove(refOf("kept"));
       await until(() => changes.length > 0);
@@ -134,7 +134,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
         const replaced = await direct.create(configMap("replaced"));
         await until(() => changes.includes("replaced made"));
         changes.length = 0;
-        way.swallow = true;
+        way.dropsResponses = true;
         await direct.remove(refOf("kept"));
         await direct.remove(refOf("replaced"));
         await direct.create(configMap("replaced"));
@@ -142,7 +142,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
         // The watch cache is empty after a restart.
         await restartApiServer();
         await sleep(500);
-        way.swallow = false;
+        way.dropsResponses = false;
         await until(() => changes.length === 3);
         expect([...changes].sort()).toEqual(["kept gone", "new made", "replaced changed"]);
         const { listedCount } = present(reflector, "reflector");
@@ -155,42 +155,42 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     );
 
     test("waits for a server that is not there yet, and can be stopped while it waits", async () => {
-      way.swallow = true;
+      way.dropsResponses = true;
       const waiting = new Reflector<KubeObject>({ cluster, kind: configMaps });
       waiting.start();
       await sleep(300);
       expect(waiting.isSynced).toBe(false);
       await waiting.stop();
       await waiting.synced();
-      way.swallow = false;
+      way.dropsResponses = false;
       expect((await follow()).isSynced).toBe(true);
     });
   });
 
   describe("two candidates", () => {
     const timing: ElectionTiming = { leaseMs: 3_000, renewMs: 2_000, retryMs: 200 };
-    type Said = { readonly atMs: number; readonly isLeading: boolean };
-    type Candidate = { readonly child: ChildProcess; readonly said: Said[]; readonly ended: Promise<unknown> };
+    type LeaderReport = { readonly atMs: number; readonly isLeading: boolean };
+    type Candidate = { readonly child: ChildProcess; readonly reports: LeaderReport[]; readonly ended: Promise<unknown> };
     const candidates: Candidate[] = [];
 
     const start = (identity: string, change: Partial<ElectionTiming> = {}): Candidate => {
       const program = new URL("elector.ts", import.meta.url).pathname;
       const args = [program, plane.kubeconfigPath, identity, JSON.stringify({ ...timing, ...change })];
       const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
-      const said: Said[] = [];
+      const reports: LeaderReport[] = [];
       let rest = "";
       child.stdout.setEncoding("utf8").on("data", (text: string) => {
         const lines = `${rest}${text}`.split("\n");
         rest = lines.pop() ?? "";
-        said.push(...lines.map((line) => JSON.parse(line) as Said));
+        reports.push(...lines.map((line) => JSON.parse(line) as LeaderReport));
       });
-      const candidate = { child, said, ended: new Promise((resolve) => child.once("close", resolve)) };
+      const candidate = { child, reports, ended: new Promise((resolve) => child.once("close", resolve)) };
       candidates.push(candidate);
       return candidate;
     };
-    const leads = ({ said }: Candidate): boolean => said.at(-1)?.isLeading === true;
-    const timesOf = ({ said }: Candidate): number[] =>
-      said.filter(({ isLeading }) => isLeading).map(({ atMs }) => atMs);
+    const leads = ({ reports }: Candidate): boolean => reports.at(-1)?.isLeading === true;
+    const timesOf = ({ reports }: Candidate): number[] =>
+      reports.filter(({ isLeading }) => isLeading).map(({ atMs }) => atMs);
 
     afterEach(async () => {
       for (const { child, ended } of candidates.splice(0)) {
@@ -225,7 +225,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       const gapMs = present(timesOf(other)[0], "time") - present(timesOf(one).at(-1), "time");
       expect(gapMs).toBeGreaterThan(0);
       await one.ended;
-      expect(one.said.at(-1)).toEqual({ end: "stopped" });
+      expect(one.reports.at(-1)).toEqual({ end: "stopped" });
     });
 
     test("one that was frozen detects the lost leadership at its first check", async () => {
@@ -239,7 +239,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       one.child.kill("SIGCONT");
       await one.ended;
       expect(timesOf(one).filter((atMs) => atMs >= sinceMs)).toEqual([]);
-      expect(one.said.at(-1)).toEqual({ end: "lost" });
+      expect(one.reports.at(-1)).toEqual({ end: "lost" });
       expect(leads(other)).toBe(true);
     });
 

@@ -29,8 +29,8 @@ const configMap = (name: string, data: Record<string, string> = {}): ConfigMap =
 const podCommand = { namespace: "default", pod: "missing", container: "c", command: ["true"] };
 const refOf = (name: string) => ({ kind: configMaps, namespace: "default", name });
 
-async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (let waitedMs = 0; !(await holds()); waitedMs += 10) {
+async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
+  for (let waitedMs = 0; !(await condition()); waitedMs += 10) {
     expect(waitedMs).toBeLessThan(30_000);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
@@ -182,7 +182,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
         ...made,
         status: { conditions: [condition] },
       });
-      const certificate = readFileSync(plane.authority.certPath).toString("base64");
+      const certificate = readFileSync(plane.ca.certPath).toString("base64");
       const status = { ...approved?.status, certificate };
       await cluster.putSubresource<Request>(ref, "status", { ...approved, status });
       expect((await cluster.read<Request>(ref))?.status?.certificate).toBe(certificate);
@@ -201,12 +201,12 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       await recorder.stop(10_000);
       type Event = KubeObject & { readonly note: string; readonly series?: { readonly count: number } };
       const { items } = await cluster.list<Event>(kindOf("events.k8s.io/v1", "Event"), { namespace: "default" });
-      const told = items.filter(({ metadata }) => metadata.name.startsWith("told."));
-      expect(told.map(({ note, series }) => [note.length, series?.count]).sort()).toEqual([
+      const events = items.filter(({ metadata }) => metadata.name.startsWith("told."));
+      expect(events.map(({ note, series }) => [note.length, series?.count]).sort()).toEqual([
         [16, 2],
         [499, undefined],
       ]);
-      expect(told[0]).toMatchObject({ reportingController: "twinrun.dev/operator", type: "Warning" });
+      expect(events[0]).toMatchObject({ reportingController: "twinrun.dev/operator", type: "Warning" });
       expect(recorder.droppedCount).toBe(1);
       recorder.record({ ...event, note: "too late" });
     });
@@ -217,16 +217,16 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
     });
 
     test("an account without permissions is Forbidden, one without a token Unauthorized", async () => {
-      const other = await plane.authority.issue({ name: "nobody", subject: "/CN=nobody" });
+      const other = await plane.ca.issue({ name: "nobody", subject: "/CN=nobody" });
       const nobody = Cluster.fromKubeconfig(plane.writeKubeconfig("nobody", other));
       expect(await codeOf(nobody.list(configMaps))).toBe("Forbidden");
       expect(await codeOf(nobody.openPodStream(podCommand))).toBe("Forbidden");
       nobody.close();
-      const access = { server: new URL(plane.url), tls: { ca: readFileSync(plane.authority.certPath) } };
+      const access = { server: new URL(plane.url), tls: { ca: readFileSync(plane.ca.certPath) } };
       const open = (tls: object, token: string): Cluster =>
         new Cluster({
           read: async () => ({ ...access, tls, headers: { authorization: `Bearer ${token}` } }),
-          forget: () => undefined,
+          invalidate: () => undefined,
         });
       const stale = open(access.tls, "stale");
       expect(await codeOf(stale.list(configMaps))).toBe("Unauthorized");

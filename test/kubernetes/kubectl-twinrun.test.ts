@@ -39,7 +39,7 @@ let plane: ControlPlane;
 let bin: string;
 let kubelet: Server;
 
-type Ran = { readonly status: number | null; readonly out: string; readonly said: string };
+type CommandResult = { readonly status: number | null; readonly out: string; readonly stderr: string };
 
 const environment = (): NodeJS.ProcessEnv => ({
   ...process.env,
@@ -48,32 +48,32 @@ const environment = (): NodeJS.ProcessEnv => ({
 });
 
 /** Runs asynchronously, because the test also serves as the fake kubelet. */
-const kubectl = (...args: string[]): Promise<Ran> => startKubectl(...args).ended;
+const kubectl = (...args: string[]): Promise<CommandResult> => startKubectl(...args).ended;
 
-function startKubectl(...args: string[]): { readonly ended: Promise<Ran>; readonly readSaid: () => string } {
+function startKubectl(...args: string[]): { readonly ended: Promise<CommandResult>; readonly readStderr: () => string } {
   const program = findPrograms(["kubectl"]).get("kubectl") ?? "kubectl";
   const child = spawn(program, args, { env: environment(), stdio: ["ignore", "pipe", "pipe"] });
-  let [out, said] = ["", ""];
+  let [out, stderr] = ["", ""];
   child.stdout.setEncoding("utf8").on("data", (text: string) => (out += text));
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
-  const ended = new Promise<Ran>((resolve) => {
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text));
+  const ended = new Promise<CommandResult>((resolve) => {
     child.once("close", (status) => {
-      resolve({ status, out, said });
+      resolve({ status, out, stderr });
     });
   });
-  return { ended, readSaid: () => said };
+  return { ended, readStderr: () => stderr };
 }
-const twinrun = (...args: string[]): Promise<Ran> => kubectl("twinrun", ...args);
+const twinrun = (...args: string[]): Promise<CommandResult> => kubectl("twinrun", ...args);
 
 async function send(method: string, path: string, body?: object, type?: string): Promise<Json> {
-  const answer = await plane.admin.send(method, path, {
+  const respond = await plane.admin.send(method, path, {
     ...(body === undefined ? {} : { body }),
     ...(type === undefined ? {} : { type }),
   });
-  if (answer.status >= 300) {
-    throw new Error(`${method} ${path}: ${JSON.stringify(answer)}`);
+  if (respond.status >= 300) {
+    throw new Error(`${method} ${path}: ${JSON.stringify(respond)}`);
   }
-  return answer.body as Json;
+  return respond.body as Json;
 }
 
 const vmPath = "/apis/twinrun.dev/v1alpha1/namespaces/shop/protectedvms";
@@ -92,7 +92,7 @@ const setStatus = (path: string, object: ResourceObject): Promise<Json> =>
   );
 
 /** Creates a schemaless stand-in for a KubeVirt CRD. */
-function defineOpen(plural: string, kind: string): Promise<Json> {
+function createSchemalessCrd(plural: string, kind: string): Promise<Json> {
   const group = "kubevirt.io";
   const schema = { openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true } };
   return send("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
@@ -240,21 +240,21 @@ async function createEvent(reason: string, note: string, name = "web"): Promise<
 }
 
 /** Acts as the operator: waits for the request annotation, removes it, and reports the outcome. */
-async function answerRequest(annotation: string, answer: () => Promise<void>): Promise<string> {
+async function fulfillRequest(annotation: string, respond: () => Promise<void>): Promise<string> {
   for (;;) {
     const { metadata } = (await send("GET", `${vmPath}/web`)) as {
       metadata: { annotations?: Record<string, string> };
     };
-    const asked = metadata.annotations?.[annotation];
-    if (asked !== undefined) {
-      await answer();
+    const requested = metadata.annotations?.[annotation];
+    if (requested !== undefined) {
+      await respond();
       await send(
         "PATCH",
         `${vmPath}/web`,
         { metadata: { annotations: { [annotation]: null } } },
         "application/merge-patch+json",
       );
-      return asked;
+      return requested;
     }
     await sleep(50);
   }
@@ -296,7 +296,7 @@ async function readMark(node: string): Promise<string> {
   test("reports that Twinrun is not installed, and doctor shows the fix", async () => {
     const status = await twinrun("status", "-n", "shop");
     expect(status).toMatchObject({ status: 1, out: "" });
-    expect(status.said).toContain("protectedvms (twinrun.dev/v1alpha1)");
+    expect(status.stderr).toContain("protectedvms (twinrun.dev/v1alpha1)");
     const doctor = await twinrun("doctor");
     expect(doctor.status).toBe(1);
     expect(doctor.out).toMatch(/FAIL {2}CustomResources: .*protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/);
@@ -310,9 +310,9 @@ async function readMark(node: string): Promise<string> {
         env: environment(),
         cwd: root,
       });
-      await defineOpen("kubevirts", "KubeVirt");
-      await defineOpen("virtualmachines", "VirtualMachine");
-      await defineOpen("virtualmachineinstances", "VirtualMachineInstance");
+      await createSchemalessCrd("kubevirts", "KubeVirt");
+      await createSchemalessCrd("virtualmachines", "VirtualMachine");
+      await createSchemalessCrd("virtualmachineinstances", "VirtualMachineInstance");
       expect(await kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s")).toMatchObject({
         status: 0,
       });
@@ -334,7 +334,7 @@ async function readMark(node: string): Promise<string> {
 
     test("status is a table, JSON as kubectl's, YAML or names", async () => {
       const table = await twinrun("status", "-A");
-      expect(table).toMatchObject({ status: 0, said: "" });
+      expect(table).toMatchObject({ status: 0, stderr: "" });
       const [heads = "", row = "", ...more] = table.out.split("\n");
       expect(heads.split(/ {2,}/)).toEqual([
         ...["NAMESPACE", "NAME", "READY", "REASON", "PRIMARY", "STANDBY", "IN-SYNC", "LAST-FAILOVER", "AGE"],
@@ -354,10 +354,10 @@ async function readMark(node: string): Promise<string> {
       });
       expect((await twinrun("status", "web", "-n", "shop", "-o", "yaml")).out).toContain("\nkind: ProtectedVM\n");
       expect((await twinrun("status", "-n", "shop", "-o", "name")).out).toBe("protectedvm.twinrun.dev/web\n");
-      expect((await twinrun("status")).said).toMatch(/default.* -A/);
+      expect((await twinrun("status")).stderr).toMatch(/default.* -A/);
       const missing = await twinrun("status", "wob", "-n", "shop");
       expect(missing).toMatchObject({ status: 1, out: "" });
-      expect(missing.said).toMatch(/wob.*shop/);
+      expect(missing.stderr).toMatch(/wob.*shop/);
     });
 
     test("status --watch shows a change once", async () => {
@@ -396,16 +396,16 @@ async function readMark(node: string): Promise<string> {
 
     test("recovery lists the points of a guest, and reports on all; doctor checks their DRPolicy", async () => {
       const disasterRecovery = { policyRef: { name: "far-away" } };
-      const kept = { ...buildProtectedVm({ disasterRecovery }), metadata: { name: "kept", namespace: "shop" } };
-      await send("POST", vmPath, kept);
+      const vmWithDr = { ...buildProtectedVm({ disasterRecovery }), metadata: { name: "kept", namespace: "shop" } };
+      await send("POST", vmPath, vmWithDr);
       expect(await twinrun("recovery", "points", "kept", "-n", "shop")).toMatchObject({
         out: "",
-        said: expect.stringContaining("kept"),
+        stderr: expect.stringContaining("kept"),
       });
       const conditions = [ready, condition("RecoveryPointFresh", "True", "Fresh", "")];
-      await setStatus(`${vmPath}/kept`, { ...kept, status: { disasterRecovery: recoveryStatus, conditions } });
+      await setStatus(`${vmPath}/kept`, { ...vmWithDr, status: { disasterRecovery: recoveryStatus, conditions } });
       const points = await twinrun("recovery", "points", "kept", "-n", "shop");
-      expect(points).toMatchObject({ status: 0, said: "" });
+      expect(points).toMatchObject({ status: 0, stderr: "" });
       expect(points.out).toMatch(/^POINT +TIME .*\n7 +2026-01-31T08:29:20Z .*\n6 .*FAILED .* ago\n$/);
       const json = await twinrun("recovery", "points", "kept", "-n", "shop", "-o", "json");
       expect(JSON.parse(json.out)).toMatchObject({ policy: "far-away", points: [{ number: 7 }, { number: 6 }] });
@@ -414,11 +414,11 @@ async function readMark(node: string): Promise<string> {
       expect((await twinrun("status", "-n", "shop")).out).toMatch(/RECOVERY-POINT.*\nkept .* 40s .*\nweb .* <none> /);
       expect(await twinrun("recovery", "points", "web", "-n", "shop")).toMatchObject({
         status: 1,
-        said: expect.stringContaining("spec.disasterRecovery.policyRef"),
+        stderr: expect.stringContaining("spec.disasterRecovery.policyRef"),
       });
       expect(await twinrun("recovery", "restart", "web")).toMatchObject({
         status: 2,
-        said: expect.stringMatching(/points.*credentials.*restart/),
+        stderr: expect.stringMatching(/points.*credentials.*restart/),
       });
       const policies = "/apis/twinrun.dev/v1alpha1/drpolicies";
       await send("POST", policies, buildDrPolicy());
@@ -449,19 +449,19 @@ async function readMark(node: string): Promise<string> {
       });
       const refused = await twinrun("protect", "gamer", "-n", "shop", "--nodes", "node-a,node-c");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.said).toContain("spec.template.spec.domain.devices.gpus");
-      expect(refused.said).toMatch(/-> .*filesystems/);
-      expect(refused.said).toMatch(/spec.placement.nodes.*node-c/);
-      expect(refused.said).toMatch(/gone.*shop/);
-      expect(refused.said).toMatch(/\b4\b/);
+      expect(refused.stderr).toContain("spec.template.spec.domain.devices.gpus");
+      expect(refused.stderr).toMatch(/-> .*filesystems/);
+      expect(refused.stderr).toMatch(/spec.placement.nodes.*node-c/);
+      expect(refused.stderr).toMatch(/gone.*shop/);
+      expect(refused.stderr).toMatch(/\b4\b/);
       expect((await plane.admin.send("GET", `${vmPath}/gamer`)).status).toBe(404);
       const nowhere = await twinrun("protect", "gamer", "-n", "shop");
       expect(nowhere).toMatchObject({ status: 2 });
-      expect(nowhere.said).toMatch(/--nodes.*--selector.*node-a, node-b/);
+      expect(nowhere.stderr).toMatch(/--nodes.*--selector.*node-a, node-b/);
       const twice = await twinrun("protect", "web", "-n", "shop", "--nodes", "node-a,node-b");
       expect(twice).toMatchObject({ status: 3 });
-      expect(twice.said).toContain("ProtectedVM web");
-      expect((await twinrun("protect", "nobody", "-n", "shop", "--nodes", "a,b")).said).toContain(
+      expect(twice.stderr).toContain("ProtectedVM web");
+      expect((await twinrun("protect", "nobody", "-n", "shop", "--nodes", "a,b")).stderr).toContain(
         "VirtualMachine nobody",
       );
     });
@@ -481,8 +481,8 @@ async function readMark(node: string): Promise<string> {
       });
       const unconfirmed = await twinrun("unprotect", "db", "-n", "shop");
       expect(unconfirmed).toMatchObject({ status: 3 });
-      expect(unconfirmed.said).toContain("VirtualMachine db");
-      expect(unconfirmed.said).toContain("--yes");
+      expect(unconfirmed.stderr).toContain("VirtualMachine db");
+      expect(unconfirmed.stderr).toContain("--yes");
       const gone = await twinrun("unprotect", "db", "-n", "shop", "--yes");
       expect(gone).toMatchObject({ status: 0 });
       expect((await plane.admin.send("GET", `${vmPath}/db`)).status).toBe(404);
@@ -498,7 +498,7 @@ async function readMark(node: string): Promise<string> {
         ...object,
         status: { conditions: [condition("Ready", "False", "Creating", "volumes are being made")] },
       });
-      await waitFor(() => waiting.readSaid().includes("volumes are being made\n"));
+      await waitFor(() => waiting.readStderr().includes("volumes are being made\n"));
       await setStatus(`${vmPath}/mail`, { ...object, status: { conditions: [ready] } });
       expect((await waiting.ended).status).toBe(0);
       await send("DELETE", `${vmPath}/mail`);
@@ -516,12 +516,12 @@ async function readMark(node: string): Promise<string> {
         liveProtection: { phase: "Refused", reason: "MemoryTooBusy", neededPauseMs: 1_800, generation: 1 },
       });
       const waiting = startKubectl("twinrun", ...protect, "--max-pause", "1800ms", "--wait");
-      const { says } = decideReady({
+      const { message } = decideReady({
         apiVersion: "twinrun.dev/v1alpha1",
         kind: "ProtectedVM",
         metadata: { name: "busy" },
       });
-      await waitFor(() => waiting.readSaid().includes(`${says}\n`));
+      await waitFor(() => waiting.readStderr().includes(`${message}\n`));
       expect(await send("GET", `${vmPath}/busy`)).toMatchObject({ spec: { liveProtection: { maxPauseMs: 1_800 } } });
       const liveProtection = { phase: "Moved", targetNode: "node-b", pauseMs: 1_500 };
       await report({ observedGeneration: 2, conditions: [ready], liveProtection });
@@ -530,7 +530,7 @@ async function readMark(node: string): Promise<string> {
     });
 
     test("switchover writes the annotation and waits until the sides have changed", async () => {
-      const asked = answerRequest("twinrun.dev/switchover-to", async () => {
+      const requested = fulfillRequest("twinrun.dev/switchover-to", async () => {
         const status = { ...calmStatus, primary: side("node-b"), standby: side("node-a") };
         await setStatus(`${vmPath}/web`, buildProtectedVm({}, status));
       });
@@ -538,7 +538,7 @@ async function readMark(node: string): Promise<string> {
         status: 0,
         out: expect.stringContaining("node-b"),
       });
-      expect(await asked).toBe("node-b");
+      expect(await requested).toBe("node-b");
       expect(await twinrun("switchover", "web", "-n", "shop", "--to", "node-b")).toMatchObject({
         status: 0,
         out: expect.stringContaining("node-b"),
@@ -547,19 +547,19 @@ async function readMark(node: string): Promise<string> {
     });
 
     test("switchover says why the operator refused", async () => {
-      const asked = answerRequest("twinrun.dev/switchover-to", () =>
+      const requested = fulfillRequest("twinrun.dev/switchover-to", () =>
         createEvent("SwitchoverRefused", "the standby is not in sync"),
       );
       const refused = await twinrun("switchover", "web", "-n", "shop", "--to", "node-a");
-      expect(await asked).toBe("node-a");
+      expect(await requested).toBe("node-a");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.said).toContain("the standby is not in sync");
+      expect(refused.stderr).toContain("the standby is not in sync");
     });
 
     test("switchover times out without a response, and shows how to withdraw the request", async () => {
       const late = await twinrun("switchover", "web", "-n", "shop", "--to", "node-a", "--timeout", "1500ms");
       expect(late).toMatchObject({ status: 4 });
-      expect(late.said).toContain("kubectl annotate pvm -n shop web twinrun.dev/switchover-to-");
+      expect(late.stderr).toContain("kubectl annotate pvm -n shop web twinrun.dev/switchover-to-");
       expect(await kubectl("annotate", "pvm", "-n", "shop", "web", "twinrun.dev/switchover-to-")).toMatchObject({
         status: 0,
       });
@@ -568,18 +568,18 @@ async function readMark(node: string): Promise<string> {
     test("failover asks for confirmation, and reports how long the VM was paused", async () => {
       expect(await twinrun("failover", "web", "-n", "shop")).toMatchObject({ status: 3 });
       const lastFailover = { cause: "asked for", at: "2026-01-31T08:30:00Z", durationMs: 35, epoch: 41 };
-      const asked = answerRequest("twinrun.dev/failover-from", async () => {
+      const requested = fulfillRequest("twinrun.dev/failover-from", async () => {
         await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...calmStatus, lastFailover }));
       });
       const done = await twinrun("failover", "web", "-n", "shop", "--yes");
       expect(done).toMatchObject({ status: 0, out: expect.stringMatching(/node-a.*35 ms/) });
-      expect(await asked).toBe("node-b");
+      expect(await requested).toBe("node-b");
     });
 
     test("maintenance marks and cordons a node, waits for the operator, and undoes it", async () => {
       const refused = await twinrun("maintenance", "node-b", "begin");
       expect(refused).toMatchObject({ status: 3 });
-      expect(refused.said).toContain("--yes");
+      expect(refused.stderr).toContain("--yes");
       const settle = (async (): Promise<void> => {
         const since = await readMark("node-b");
         const annotations = { "twinrun.dev/settled-for": `node-b@${since}`, "twinrun.dev/protected-vm": "shop/web" };
@@ -595,7 +595,7 @@ async function readMark(node: string): Promise<string> {
       expect(node).toMatchObject({ spec: { unschedulable: true } });
       const other = await twinrun("maintenance", "node-a", "begin", "--yes");
       expect(other).toMatchObject({ status: 3, out: "" });
-      expect(other.said).toContain("kubectl twinrun maintenance node-b end");
+      expect(other.stderr).toContain("kubectl twinrun maintenance node-b end");
       const status = await twinrun("maintenance", "node-b", "status");
       expect(status.out).toMatch(/node-b .*new memory\nGUEST /);
       expect(JSON.parse((await twinrun("maintenance", "node-b", "status", "-o", "json")).out)).toMatchObject({
@@ -619,19 +619,19 @@ async function readMark(node: string): Promise<string> {
       const force = ["failover", "web", "-n", "shop", "--force-owner", "node-a"];
       expect(await twinrun(...force, "--yes")).toMatchObject({ status: 2 });
       const because = [...force, "--reason", "the other site burnt down"];
-      const unasked = await twinrun(...because);
-      expect(unasked).toMatchObject({ status: 3 });
-      expect(unasked.said).toMatch(/([A-Z]+ ){3}[^]*--yes/); // The warning is in capitals.
+      const unconfirmed = await twinrun(...because);
+      expect(unconfirmed).toMatchObject({ status: 3 });
+      expect(unconfirmed.stderr).toMatch(/([A-Z]+ ){3}[^]*--yes/); // The warning is in capitals.
       const annotation = "twinrun.dev/force-owner";
-      const refusing = answerRequest(annotation, () => createEvent("OverrideRefused", "node-b may run the guest"));
+      const refusing = fulfillRequest(annotation, () => createEvent("OverrideRefused", "node-b may run the guest"));
       const refused = await twinrun(...because, "--yes");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.said).toContain("node-b may run the guest");
+      expect(refused.stderr).toContain("node-b may run the guest");
       expect(JSON.parse(await refusing)).toMatchObject({ node: "node-a", isCertain: false });
-      const asked = answerRequest(annotation, () => createEvent("OwnerForced", "somebody made node-a the owner"));
+      const requested = fulfillRequest(annotation, () => createEvent("OwnerForced", "somebody made node-a the owner"));
       const done = await twinrun(...because, "--yes", "--i-know-the-other-side-is-down");
       expect(done).toMatchObject({ status: 0, out: expect.stringContaining("node-a") });
-      expect(JSON.parse(await asked)).toMatchObject({
+      expect(JSON.parse(await requested)).toMatchObject({
         node: "node-a",
         why: "the other site burnt down",
         isCertain: true,
@@ -680,22 +680,22 @@ async function readMark(node: string): Promise<string> {
       const list = JSON.parse((await twinrun("faults", "web", "-n", "shop", "-o", "json")).out) as { faults: Json[] };
       expect(list.faults).toEqual([{ namespace: "shop", protectedVm: "web", ...record }]);
       expect((await twinrun("describe", "web", "-n", "shop")).out).toMatch(/^Faults:\n +NODE +COMPONENT/m);
-      const unasked = await twinrun("faults", "clear", "web", "-n", "shop");
-      expect(unasked.status).toBe(3);
-      expect(unasked.said).toContain("--yes");
+      const unconfirmed = await twinrun("faults", "clear", "web", "-n", "shop");
+      expect(unconfirmed.status).toBe(3);
+      expect(unconfirmed.stderr).toContain("--yes");
       const wrong = await twinrun("faults", "clear", "web", "roof", "-n", "shop", "--yes");
-      expect(wrong.said).toMatch(/roof.*node-a[/]disk[/]system/);
-      const answer = answerRequest("twinrun.dev/clear-faults", () => createEvent("FaultsCleared", "used again"));
+      expect(wrong.stderr).toMatch(/roof.*node-a[/]disk[/]system/);
+      const respond = fulfillRequest("twinrun.dev/clear-faults", () => createEvent("FaultsCleared", "used again"));
       const cleared = await twinrun("faults", "clear", "web", "node-a/disk/system", "-n", "shop", "--yes");
       expect(cleared).toMatchObject({ status: 0 });
-      expect(await answer).toBe("node-a/disk/system");
+      expect(await respond).toBe("node-a/disk/system");
       const typed = ["faults", "clear", "-n", "shop", "web", ""];
       expect((await kubectl("__complete", "twinrun", ...typed)).out).toContain("node-a/disk/system\n");
       await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
       expect(await twinrun("faults", "-n", "shop")).toMatchObject({
         status: 0,
         out: "",
-        said: expect.stringContaining("shop"),
+        stderr: expect.stringContaining("shop"),
       });
     });
 
@@ -718,11 +718,11 @@ async function readMark(node: string): Promise<string> {
         await send("POST", `${core}/pods`, user);
         const refused = await twinrun(...importing, "--overwrite");
         expect(refused).toMatchObject({ status: 3, out: "" });
-        expect(refused.said).toMatch(/\buser\b.*old-disk/);
+        expect(refused.stderr).toMatch(/\buser\b.*old-disk/);
         await send("DELETE", `${core}/pods/user?gracePeriodSeconds=0`);
         const imported = await twinrun(...importing);
         expect(imported).toMatchObject({ status: 0, out: "protectedvm.twinrun.dev/old created\n" });
-        expect(imported.said).toMatch(/old-disk.*--overwrite/);
+        expect(imported.stderr).toMatch(/old-disk.*--overwrite/);
         await send("DELETE", `${vmPath}/old`);
       } finally {
         rmSync(directory, { recursive: true });
@@ -786,7 +786,7 @@ async function readMark(node: string): Promise<string> {
           { apiGroups: ["events.k8s.io"], resources: ["events"], verbs: ["get", "list", "watch"] },
         ],
       });
-      const certificate = await plane.authority.issue({ name: "tenant", subject: "/CN=tenant" });
+      const certificate = await plane.ca.issue({ name: "tenant", subject: "/CN=tenant" });
       const kubeconfig = plane.writeKubeconfig("tenant", certificate);
       const tenant = ["--kubeconfig", kubeconfig, "-n", "shop"];
       const described = await twinrun("describe", "web", ...tenant);
@@ -795,7 +795,7 @@ async function readMark(node: string): Promise<string> {
       expect(described.out).toContain("the standby on node-b is in sync");
       const all = await twinrun("status", "-A", "--kubeconfig", kubeconfig);
       expect(all).toMatchObject({ status: 5, out: "" });
-      expect(all.said).toContain('User "tenant" cannot list resource "protectedvms"');
+      expect(all.stderr).toContain('User "tenant" cannot list resource "protectedvms"');
       const doctor = await twinrun("doctor", ...tenant);
       expect(doctor.out).toMatch(/\? {5}FitNodes: .*forbidden/);
     });
@@ -806,21 +806,21 @@ async function readMark(node: string): Promise<string> {
     spawnSync("sh", ["-c", `sed 's#https://[^"]*#https://127.0.0.1:1#' "$0" > "$1"`, plane.kubeconfigPath, kubeconfig]);
     const nowhere = await twinrun("status", "--kubeconfig", kubeconfig);
     expect(nowhere).toMatchObject({ status: 5, out: "" });
-    expect(nowhere.said).toContain("127.0.0.1:1");
+    expect(nowhere.stderr).toContain("127.0.0.1:1");
     expect(await twinrun("version", "--client", "--kubeconfig", kubeconfig)).toMatchObject({ status: 0 });
   });
 });
 
 /** Starts a fake kubelet that serves only pod logs. */
 async function startKubelet(): Promise<Server> {
-  const { certPath, keyPath } = await plane.authority.issue({
+  const { certPath, keyPath } = await plane.ca.issue({
     name: "kubelet",
     subject: "/CN=kubelet",
     hosts: ["127.0.0.1"],
   });
-  const server = createServer({ cert: readFileSync(certPath), key: readFileSync(keyPath) }, (request, answer) => {
+  const server = createServer({ cert: readFileSync(certPath), key: readFileSync(keyPath) }, (request, respond) => {
     const path = (request.url ?? "").split("?")[0] ?? "";
-    answer.end(`the log of ${path}\nauthorization: Bearer eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl\n`);
+    respond.end(`the log of ${path}\nauthorization: Bearer eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl\n`);
   });
   await new Promise<void>((resolve) => {
     server.listen(0, "127.0.0.1", resolve);
@@ -832,8 +832,8 @@ async function waitUntilServed(path: string): Promise<void> {
   await waitFor(async () => (await plane.admin.send("GET", path)).status === 200);
 }
 
-async function waitFor(holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (let waitedMs = 0; !(await holds()); waitedMs += 50) {
+async function waitFor(condition: () => boolean | Promise<boolean>): Promise<void> {
+  for (let waitedMs = 0; !(await condition()); waitedMs += 50) {
     expect(waitedMs).toBeLessThan(60_000);
     await sleep(50);
   }

@@ -13,7 +13,7 @@ import { LeaseStore, type LeaseStoreOptions } from "../../src/replication/quorum
 import { StoreFailure } from "../../src/replication/quorum/record-store.ts";
 import { describeRecordStore } from "../fixtures/quorum/record-store-contract.ts";
 import { aRecord } from "../fixtures/quorum/records.ts";
-import { openSwallower } from "../fixtures/quorum/swallower.ts";
+import { openLossyProxy } from "../fixtures/quorum/lossy-proxy.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { create, createAccount, mountToken } from "../lab/kubernetes/service-accounts.ts";
@@ -21,7 +21,7 @@ import { create, createAccount, mountToken } from "../lab/kubernetes/service-acc
 const namespace = "twinrun";
 const startMsMax = 180_000;
 /** Long timeouts, for a busy host. */
-const patient = { attemptTimeoutMs: 10_000, timeoutMs: 20_000 } as const;
+const longTimeouts = { attemptTimeoutMs: 10_000, timeoutMs: 20_000 } as const;
 const writer = new URL("../fixtures/quorum/lease-store-writer.ts", import.meta.url).pathname;
 
 let plane: ControlPlane;
@@ -29,10 +29,10 @@ let directory = "";
 let account = "";
 
 type Timing = Pick<LeaseStoreOptions, "attemptTimeoutMs" | "timeoutMs">;
-type StoreWish = { readonly url?: string; readonly mounted?: string; readonly timing?: Timing };
+type StoreOptions = { readonly url?: string; readonly mounted?: string; readonly timing?: Timing };
 
 /** As a quorum's pod opens it. */
-function openStore({ url = plane.url, mounted = account, timing = patient }: StoreWish = {}): LeaseStore {
+function openStore({ url = plane.url, mounted = account, timing = longTimeouts }: StoreOptions = {}): LeaseStore {
   const { hostname, port } = new URL(url);
   const source = openServiceAccount(mounted, { KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port });
   return new LeaseStore({ leases: new LeaseClient(source, namespace), ...timing });
@@ -80,7 +80,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
     await store.compareAndSet("raced", undefined, aRecord({ guest: "raced" }));
     const writers = ["p", "q"].map((name) => startWriter({ name, guest: "raced", changes: 60 }));
     await Promise.all(writers.map(({ ready }) => ready));
-    const counts = await Promise.all(writers.map(({ begin }) => begin()));
+    const counts = await Promise.all(writers.map(({ start }) => start()));
     const stored = present(await store.read("raced"), "record");
     expect(counts.map(({ stored: count }) => count)).toEqual([60, 60]);
     expect(stored.record.version).toBe(1 + 60 + 60);
@@ -100,20 +100,20 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
   });
 
   test("the outcome is unknown if every response is lost, and a later read shows that it was stored", async () => {
-    const way = await openSwallower(plane.url);
+    const way = await openLossyProxy(plane.url);
     const store = openStore({ url: way.url, timing: { attemptTimeoutMs: 1_000, timeoutMs: 2_000 } });
     await store.read("warm");
-    way.swallow = true;
+    way.dropsResponses = true;
     expect(await store.compareAndSet("lost", undefined, aRecord({ guest: "lost" }))).toMatchObject({ tag: "unknown" });
     expect(await codeOf(store.read("lost"))).toBe("StoreUnavailable");
-    way.swallow = false;
+    way.dropsResponses = false;
     expect((await store.read("lost"))?.record).toEqual(aRecord({ guest: "lost" }));
     way.close();
     await store.close();
   });
 
   test("a silently dead connection is dropped, together with the idle ones", async () => {
-    const way = await openSwallower(plane.url);
+    const way = await openLossyProxy(plane.url);
     // Trying each in turn would use up the timeout.
     const store = openStore({ url: way.url, timing: { attemptTimeoutMs: 3_000, timeoutMs: 12_000 } });
     await Promise.all(["a", "b", "c", "d"].map((guest) => store.read(guest)));
@@ -151,23 +151,23 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
   });
 });
 
-type WriterWish = { readonly name: string; readonly guest: string; readonly changes: number };
+type WriterOptions = { readonly name: string; readonly guest: string; readonly changes: number };
 type WriterCounts = { readonly stored: number; readonly conflicts: number };
 
-type Writer = { readonly ready: Promise<unknown>; readonly begin: () => Promise<WriterCounts> };
+type Writer = { readonly ready: Promise<unknown>; readonly start: () => Promise<WriterCounts> };
 
 /** The writer waits for a signal, so that several start together. */
-function startWriter({ name, guest, changes }: WriterWish): Writer {
+function startWriter({ name, guest, changes }: WriterOptions): Writer {
   const args = [writer, plane.url, account, guest, name, String(changes)];
   const child = spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
   const lines = createInterface({ input: child.stdout });
   const ended = once(child, "close") as Promise<[number | null]>;
-  const begin = async (): Promise<WriterCounts> => {
+  const start = async (): Promise<WriterCounts> => {
     const counts = once(lines, "line") as Promise<[string]>;
     child.stdin.end();
-    const [said] = await counts;
+    const [output] = await counts;
     expect(await ended).toEqual([0, null]);
-    return JSON.parse(said) as WriterCounts;
+    return JSON.parse(output) as WriterCounts;
   };
-  return { ready: once(lines, "line"), begin };
+  return { ready: once(lines, "line"), start };
 }

@@ -14,11 +14,11 @@ import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts"
 import { present } from "../../src/lib/assert.ts";
 import { isIssuedBy, readCertificate, readCertificates } from "../../src/platform/net/certificate.ts";
 import { CertificateDirectory } from "../../src/platform/net/certificate-directory.ts";
-import { makeAuthority, makeRequest } from "../../src/platform/net/pki.ts";
+import { generateCa, generateCsr } from "../../src/platform/net/pki.ts";
 import { connectSecurely } from "../../src/platform/net/secure-connect.ts";
 import { SecureListener } from "../../src/platform/net/secure-listener.ts";
 import { TlsCredentials } from "../../src/platform/net/tls.ts";
-import { type SecretObject } from "../../src/cluster/certificates/authority-secret.ts";
+import { type SecretObject } from "../../src/cluster/certificates/ca-secret.ts";
 import {
   startCertificates,
   type Certificates,
@@ -41,7 +41,7 @@ const startMsMax = 180_000;
 /** Long enough for a busy host. */
 jest.setTimeout(startMsMax);
 const dayMs = 86_400_000;
-const patienceMs = 60_000;
+const waitTimeoutMs = 60_000;
 const agentScript = new URL("../../src/main/agent.ts", import.meta.url).pathname;
 const timing = { pollEveryMs: 100, retryMsMin: 100, requestMs: 30_000 } as const;
 
@@ -76,7 +76,7 @@ let operator: Cluster;
 const running: { stop(): Promise<void> }[] = [];
 const clusters: Cluster[] = [];
 
-const keep = <T extends { stop(): Promise<void> }>(started: T): T => {
+const stopLater = <T extends { stop(): Promise<void> }>(started: T): T => {
   running.push(started);
   return started;
 };
@@ -97,12 +97,12 @@ async function openAgent(node: string, account = "twinrun-agent"): Promise<Clust
 }
 
 const startOperator = (options: Partial<CertificatesOptions> = {}, cluster = operator): Certificates =>
-  keep(startCertificates(cluster, { namespace, log: silentLog, ...options }));
+  stopLater(startCertificates(cluster, { namespace, log: silentLog, ...options }));
 
 const startAgent = async (node: string, nowMs: () => number = Date.now): Promise<NodeCertificate> => {
   const cluster = await openAgent(node);
   const path = join(directory, namespace, `pki-${node}`);
-  return keep(
+  return stopLater(
     await ensureNodeCertificate(cluster, { node, directory: path, namespace, log: silentLog, timing, nowMs }),
   );
 };
@@ -117,7 +117,7 @@ const readBundle = async (): Promise<string> => {
 };
 
 async function waitFor<T>(what: string, read: () => Promise<T | undefined>): Promise<T> {
-  const endMs = performance.now() + patienceMs;
+  const endMs = performance.now() + waitTimeoutMs;
   for (;;) {
     const found = await read();
     if (found !== undefined) {
@@ -179,8 +179,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     await create(plane, "/api/v1/namespaces", { metadata: { name: namespace } });
     await createAccount(plane, { namespace, name: "twinrun-operator", rules: operatorRules });
     await createAccount(plane, { namespace, name: "twinrun-agent", rules: agentRules });
-    const wish = { namespace, account: "twinrun-operator" };
-    operator = openCluster(await mountToken(plane, wish, join(directory, namespace, "operator")));
+    const options = { namespace, account: "twinrun-operator" };
+    operator = openCluster(await mountToken(plane, options, join(directory, namespace, "operator")));
   });
 
   /** An installation denies what another one's agents ask for: a cluster has only one. */
@@ -220,21 +220,21 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     ])("is denied one $when", async ({ from, ask, account, reason }) => {
       startOperator();
       await createAccount(plane, { namespace, name: account, rules: agentRules });
-      const asking = await openAgent(from, account);
-      const made = await askFor(asking, ask);
+      const requester = await openAgent(from, account);
+      const made = await submitCsr(requester, ask);
       expect(await awaitVerdict(made)).toMatchObject({ type: "Denied", reason });
     });
 
     test("is denied one with a token that is bound to no pod", async () => {
       startOperator();
-      const wish = { namespace, account: "twinrun-agent" };
-      const unbound = openCluster(await mountToken(plane, wish, join(directory, namespace, "unbound")));
-      expect(await awaitVerdict(await askFor(unbound, "node-1"))).toMatchObject({ reason: "NodeUnknown" });
+      const options = { namespace, account: "twinrun-agent" };
+      const unbound = openCluster(await mountToken(plane, options, join(directory, namespace, "unbound")));
+      expect(await awaitVerdict(await submitCsr(unbound, "node-1"))).toMatchObject({ reason: "NodeUnknown" });
     });
 
     test("gets none for what somebody else has approved by hand", async () => {
       await createAccount(plane, { namespace, name: "intruder", rules: agentRules });
-      const made = await askFor(await openAgent("node-1", "intruder"), "node-1");
+      const made = await submitCsr(await openAgent("node-1", "intruder"), "node-1");
       const path = `/apis/certificates.k8s.io/v1/certificatesigningrequests/${made}`;
       const request = (await plane.admin.send("GET", path)).body as object;
       const approval = { type: "Approved", status: "True", reason: "ByHand", message: "" };
@@ -280,7 +280,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       data,
     });
     const certificates = startOperator({ hasVault: true });
-    await certificates.keep();
+    await certificates.reconcile();
     const [one, other] = await Promise.all([startAgent("node-1"), startAgent("node-2")]);
     const readKeys = async () => [
       readFileSync(other.files.keyPath, "utf8"),
@@ -296,7 +296,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
         data: { "node.node-2": until, "site.hamburg": until, mistyped: until },
       };
       await operator.apply(map, "administrator");
-      await certificates.keep();
+      await certificates.reconcile();
       await Promise.all([one.check(), other.check()]);
     };
     await revoke("all");
@@ -316,10 +316,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
   test("the agent's process asks for its certificate before it starts", async () => {
     const started = startOperator();
-    await started.keep();
-    const wish = { namespace, name: "agent-1", account: "twinrun-agent", node: "node-1" };
-    const pod = await createPod(plane, wish);
-    const mounted = await mountToken(plane, { ...wish, pod }, join(directory, namespace, "agent"));
+    await started.reconcile();
+    const options = { namespace, name: "agent-1", account: "twinrun-agent", node: "node-1" };
+    const pod = await createPod(plane, options);
+    const mounted = await mountToken(plane, { ...options, pod }, join(directory, namespace, "agent"));
     const state = join(directory, namespace, "state");
     const agent = spawn(
       process.execPath,
@@ -331,9 +331,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       { stdio: ["ignore", "pipe", "inherit"] },
     );
     try {
-      let said = "";
-      agent.stdout.on("data", (chunk: Buffer) => (said += chunk.toString()));
-      await waitFor("the agent", () => Promise.resolve(/"agent started"/.exec(said) ?? undefined));
+      let output = "";
+      agent.stdout.on("data", (chunk: Buffer) => (output += chunk.toString()));
+      await waitFor("the agent", () => Promise.resolve(/"agent started"/.exec(output) ?? undefined));
       const { files } = new CertificateDirectory(join(state, "pki"));
       expect(readCertificate(readFileSync(files.certPath, "utf8"))?.identity).toEqual({
         service: "node",
@@ -348,7 +348,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
   describe("the CA", () => {
     test("is created once by many operators that start together", async () => {
       const many = Array.from({ length: 4 }, () => startOperator());
-      await Promise.all(many.map((one) => one.keep()));
+      await Promise.all(many.map((one) => one.reconcile()));
       const authorities = readCertificates(await readBundle());
       expect(authorities.length).toBe(1);
       for (const name of ["twinrun-quorum-tls", "twinrun-operator-tls", "twinrun-metrics-tls"]) {
@@ -364,24 +364,24 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
     test("nothing is written while nothing is due", async () => {
       const started = startOperator();
-      await started.keep();
+      await started.reconcile();
       const names = ["twinrun-ca", "twinrun-quorum-tls", "twinrun-operator-tls", "twinrun-metrics-tls"];
       const versions = async (): Promise<unknown> =>
         Promise.all(names.map(async (name) => (await readSecret(name))?.metadata.resourceVersion));
       const before = await versions();
-      await started.keep();
-      await started.keep();
+      await started.reconcile();
+      await started.reconcile();
       expect(await versions()).toEqual(before);
     });
 
     test("a certificate that somebody deleted or damaged is recreated", async () => {
       const started = startOperator();
-      await started.keep();
+      await started.reconcile();
       const path = `/api/v1/namespaces/${namespace}/secrets`;
       await plane.admin.send("DELETE", `${path}/twinrun-quorum-tls`);
       const patch = { body: { data: { "tls.key": "AAAA" } }, type: "application/merge-patch+json" };
       await plane.admin.send("PATCH", `${path}/twinrun-operator-tls`, patch);
-      await started.keep();
+      await started.reconcile();
       for (const name of ["twinrun-quorum-tls", "twinrun-operator-tls"]) {
         expect(readCertificate(textOf(await readSecret(name), "tls.crt"))).toBeDefined();
       }
@@ -390,10 +390,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
     test("is reported and not replaced if it is damaged", async () => {
       const started = startOperator();
-      await started.keep();
+      await started.reconcile();
       const patch = { body: { data: { "tls.key": "AAAA" } }, type: "application/merge-patch+json" };
       await plane.admin.send("PATCH", `/api/v1/namespaces/${namespace}/secrets/twinrun-ca`, patch);
-      await expect(started.keep()).rejects.toMatchObject({ detail: { code: "AuthorityDamaged" } });
+      await expect(started.reconcile()).rejects.toMatchObject({ detail: { code: "AuthorityDamaged" } });
     });
 
     test("is rotated while any two nodes accept each other at every step", async () => {
@@ -407,8 +407,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
         expect([await connect(one, other), await connect(other, one)]).toEqual([true, true]);
       };
 
-      await askForRotation();
-      await started.keep();
+      await requestRotation();
+      await started.reconcile();
       const announced = readCertificates(await readBundle());
       expect(announced.map(({ id }) => id === first.id)).toEqual([true, false]);
       await one.check();
@@ -416,10 +416,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       await other.check();
       await expectAllConnect();
 
-      await started.keep();
+      await started.reconcile();
       expect(readCertificate(await readBundle())?.id).toBe(first.id);
       aheadMs = 2 * dayMs;
-      await started.keep();
+      await started.reconcile();
       const second = present(readCertificate(await readBundle()), "second authority");
       expect(second.id).toBe(announced[1]?.id);
       expect(isIssuedBy(textOf(await readSecret("twinrun-quorum-tls"), "tls.crt"), second.pem)).toBe(true);
@@ -433,7 +433,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       credentials.close();
 
       aheadMs += 92 * dayMs;
-      await started.keep();
+      await started.reconcile();
       expect(readCertificates(await readBundle()).map(({ id }) => id)).toEqual([second.id]);
       await Promise.all([one.check(), other.check()]);
       await expectAllConnect();
@@ -453,7 +453,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
         ...backup,
         metadata: { ...metadata, uid: null, resourceVersion: null },
       });
-      await startOperator().keep();
+      await startOperator().reconcile();
       const after = await startAgent("node-2");
       expect([await connect(before, after), await connect(after, before)]).toEqual([true, true]);
       const quorumPem = textOf(await readSecret("twinrun-quorum-tls"), "tls.crt");
@@ -462,36 +462,36 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
     test("is rotated on a user's request", async () => {
       const started = startOperator();
-      await started.keep();
-      await askForRotation();
-      await started.keep();
-      await started.keep();
+      await started.reconcile();
+      await requestRotation();
+      await started.reconcile();
+      await started.reconcile();
       expect(readCertificates(await readBundle()).length).toBe(2);
       const annotations = (await readSecret("twinrun-ca"))?.metadata.annotations ?? {};
       expect(annotations["twinrun.dev/rotate-authority"]).toBeUndefined();
     });
 
     test("is awaited if cert-manager issues it", async () => {
-      const started = startOperator({ isOfCertManager: true });
-      await expect(started.keep()).rejects.toMatchObject({
+      const started = startOperator({ usesCertManager: true });
+      await expect(started.reconcile()).rejects.toMatchObject({
         detail: { code: "AuthorityMissing", secret: "twinrun-ca" },
       });
       expect(await readSecret("twinrun-ca")).toBeUndefined();
-      const { certPem, keyPem } = await makeAuthority("twinrun-ca", 30 * 86_400);
+      const { certPem, keyPem } = await generateCa("twinrun-ca", 30 * 86_400);
       const data = { "tls.crt": certPem, "tls.key": keyPem, "ca.crt": certPem };
       await create(plane, `/api/v1/namespaces/${namespace}/secrets`, {
         metadata: { name: "twinrun-ca", annotations: { "cert-manager.io/certificate-name": "twinrun-ca" } },
         type: "kubernetes.io/tls",
         stringData: data,
       });
-      await started.keep();
+      await started.reconcile();
       expect(isIssuedBy(textOf(await readSecret("twinrun-quorum-tls"), "tls.crt"), certPem)).toBe(true);
       expect(textOf(await readSecret("twinrun-ca"), "tls.crt")).toBe(certPem);
     });
 
     test("from cert-manager is used for signing and never modified", async () => {
       const started = startOperator();
-      await started.keep();
+      await started.reconcile();
       const secret = present(await readSecret("twinrun-ca"), "secret");
       const path = `/api/v1/namespaces/${namespace}/secrets/twinrun-ca`;
       const patch = {
@@ -501,7 +501,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       await plane.admin.send("PATCH", path, patch);
       await started.stop();
       const later = startOperator({ nowMs: () => Date.now() + 3_000 * dayMs });
-      await later.keep();
+      await later.reconcile();
       expect((await readSecret("twinrun-ca"))?.data).toEqual(secret.data);
     });
   });
@@ -513,7 +513,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       spec: { ports: [{ port: 2379 }] },
     });
     const started = startOperator();
-    await started.keep();
+    await started.reconcile();
     const [authority, server, client] = await Promise.all(
       ["twinrun-etcd-ca", "twinrun-etcd-tls", "twinrun-etcd-client-tls"].map(readSecret),
     );
@@ -540,7 +540,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     expect(credentials.identity).toEqual({ service: "operator", name: "twinrun" });
     const replaced = new Promise((resolve) => credentials.onReloaded(resolve));
     await plane.admin.send("DELETE", `/api/v1/namespaces/${namespace}/secrets/twinrun-operator-tls`);
-    await started.keep();
+    await started.reconcile();
     expect(await replaced).toBeUndefined();
     stopping.abort();
     credentials.close();
@@ -548,7 +548,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 });
 
 /** Requests a rotation as a user does. */
-async function askForRotation(): Promise<void> {
+async function requestRotation(): Promise<void> {
   const body = { metadata: { annotations: { "twinrun.dev/rotate-authority": "now" } } };
   const path = `/api/v1/namespaces/${namespace}/secrets/twinrun-ca`;
   await plane.admin.send("PATCH", path, { body, type: "application/merge-patch+json" });
@@ -560,10 +560,10 @@ type RequestStatus = {
 };
 
 /** Requests the certificate of `node` with the identity of `cluster`, and returns the request's name. */
-async function askFor(cluster: Cluster, node: string): Promise<string> {
+async function submitCsr(cluster: Cluster, node: string): Promise<string> {
   count += 1;
   const name = `asked-${count}`;
-  const { requestPem } = await makeRequest({ service: "node", name: node });
+  const { requestPem } = await generateCsr({ service: "node", name: node });
   const spec = {
     signerName: NODE_SIGNER,
     usages: NODE_CERTIFICATE_USAGES,

@@ -11,12 +11,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { parseAllDocuments, parse } from "yaml";
 import { type ProtectedVmStatus } from "../../src/api/protected-vm.ts";
-import { guestNameOf, sideMark } from "../../src/api/guest-names.ts";
+import { guestNameOf, sideSuffix } from "../../src/api/guest-names.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject, type ResourceKind } from "../../src/platform/kube/kube-object.ts";
 import { encodeMicroTime } from "../../src/platform/kube/micro-time.ts";
 import { type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
-import { createAuthority, issueCertificate } from "../../src/platform/net/pki.ts";
+import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
 import { leaseNameOf } from "../../src/replication/quorum/lease-store.ts";
 import { addNode } from "../fixtures/cluster/cluster-node.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
@@ -30,7 +30,7 @@ import { asRestored } from "../fixtures/cluster/restored-object.ts";
 const root = resolve(import.meta.dirname, "../..");
 const startMsMax = 300_000;
 /** Enough for twenty operator restarts on a busy host. */
-const patienceMs = 150_000;
+const waitTimeoutMs = 150_000;
 
 type Stored = KubeObject & { readonly spec?: Json; readonly status?: Json };
 
@@ -49,7 +49,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   let cluster: Cluster;
   let directory: string;
   let operator: ChildProcess | undefined;
-  let said = "";
+  let output = "";
   let startsCount = 0;
 
   beforeAll(async () => {
@@ -110,11 +110,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       env: { ...process.env, TMPDIR: directory, ...environment },
       stdio: ["ignore", "pipe", "pipe"],
     });
-    const hear = (text: Buffer): void => {
-      said += text.toString();
+    const onOutput = (text: Buffer): void => {
+      output += text.toString();
     };
-    child.stdout.on("data", hear);
-    child.stderr.on("data", hear);
+    child.stdout.on("data", onOutput);
+    child.stderr.on("data", onOutput);
     operator = child;
     return child;
   }
@@ -130,11 +130,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     return code;
   }
 
-  async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
+  async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
     const startedAtMs = performance.now();
-    while (!(await holds())) {
-      if (performance.now() - startedAtMs > patienceMs) {
-        throw new Error(`timed out; operator output:\n${said.split("\n").slice(-20).join("\n")}`);
+    while (!(await condition())) {
+      if (performance.now() - startedAtMs > waitTimeoutMs) {
+        throw new Error(`timed out; operator output:\n${output.split("\n").slice(-20).join("\n")}`);
       }
       await sleep(50);
     }
@@ -167,7 +167,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     const object = { ...sample, metadata: { ...sample.metadata, name }, spec: mergeJson(sample.spec ?? {}, spec) };
     const made = await cluster.apply<KubeObject>(object, "kubectl");
     const uid = made.metadata.uid ?? "";
-    return { guest: guestNameOf(name, uid), marks: [sideMark(uid, "node-a"), sideMark(uid, "node-b")] };
+    return { guest: guestNameOf(name, uid), marks: [sideSuffix(uid, "node-a"), sideSuffix(uid, "node-b")] };
   }
 
   /** As CDI does. */
@@ -253,10 +253,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       const label = async (node: string, site: string | null): Promise<void> => {
         await cluster.patch({ kind: kindOf("v1", "Node"), name: node }, { metadata: { labels: { site } } });
       };
-      const isReady = (wanted: string) => async (): Promise<boolean> => {
+      const isReady = (expected: string) => async (): Promise<boolean> => {
         const found = await cluster.read<Stored>({ kind: splitSitePairs, name: "campus" });
         const ready = readObjects(found?.status, "conditions").find(({ type }) => type === "Ready");
-        return ready?.["status"] === wanted;
+        return ready?.["status"] === expected;
       };
       await label("node-a", "north");
       const sites = ["north", "south"].map((name) => ({ name, nodeSelector: { site: name } }));
@@ -268,7 +268,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await label("node-b", null);
       await until(isReady("False"));
     },
-    patienceMs,
+    waitTimeoutMs,
   );
 
   test(
@@ -283,7 +283,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
         });
         return Object.keys(secret?.data ?? {}).sort();
       };
-      const policySays = (type: string, reason: string) => async (): Promise<boolean> => {
+      const policyHasReason = (type: string, reason: string) => async (): Promise<boolean> => {
         const policy = await cluster.read<Stored>({ kind: drPolicies, name: "far-away" });
         return readObjects(policy?.status, "conditions").some(
           (each) => each["type"] === type && each["reason"] === reason,
@@ -291,13 +291,13 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       };
       const applyPolicy = (): Promise<Stored> => cluster.apply(buildDrPolicy() as unknown as Stored, "gitops");
       const applied = await applyPolicy();
-      await until(policySays("Stalled", "SecretNotFound"));
-      const kept = await applySample("kept", { disasterRecovery: { policyRef: { name: "far-away" } } });
+      await until(policyHasReason("Stalled", "SecretNotFound"));
+      const vmWithDr = await applySample("kept", { disasterRecovery: { policyRef: { name: "far-away" } } });
       await waitForCondition("kept", "RecoveryPointFresh", "PolicyNotReady");
-      expect((await waitFor(pairs, "twinrun", kept.guest)).spec).not.toHaveProperty("recovery");
+      expect((await waitFor(pairs, "twinrun", vmWithDr.guest)).spec).not.toHaveProperty("recovery");
 
       const authority = join(directory, "vault-pki");
-      await createAuthority(authority);
+      await ensureCaDirectory(authority);
       const { certPath, keyPath, caPath } = await issueCertificate(authority, {
         identity: { service: "site", name: "north" },
       });
@@ -305,10 +305,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       const data = Object.entries(files).map(([name, path]) => [name, readFileSync(path).toString("base64")]);
       const secret = { apiVersion: "v1", kind: "Secret", metadata: { namespace: "twinrun", name: "far-away" } };
       await cluster.create({ ...secret, data: Object.fromEntries(data) as Json } as KubeObject);
-      await until(policySays("Ready", "Usable"));
+      await until(policyHasReason("Ready", "Usable"));
       expect(await readEntries()).toEqual(["far-away_ca.crt", "far-away_tls.crt", "far-away_tls.key"]);
-      await until(async () => (await read(pairs, "twinrun", kept.guest))?.spec?.["recovery"] !== undefined);
-      expect((await read(pairs, "twinrun", kept.guest))?.spec).toMatchObject({
+      await until(async () => (await read(pairs, "twinrun", vmWithDr.guest))?.spec?.["recovery"] !== undefined);
+      expect((await read(pairs, "twinrun", vmWithDr.guest))?.spec).toMatchObject({
         recovery: {
           policy: "far-away",
           vault: { host: "vault.example.org", port: 7_443 },
@@ -316,9 +316,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
         },
       });
 
-      await bringUp("kept", kept);
+      await bringUp("kept", vmWithDr);
       const fresh = { ...courierStatus, fresh: true, trouble: undefined };
-      await report(kept.guest, "node-b", { role: "standby", courier: fresh });
+      await report(vmWithDr.guest, "node-b", { role: "standby", courier: fresh });
       await waitForCondition("kept", "RecoveryPointFresh", "Fresh");
       expect((await read(protectedVms, "shop", "kept"))?.status).toMatchObject({
         disasterRecovery: { policy: "far-away", newestPoint: "2026-01-31T08:29:20Z", points: courierStatus.points },
@@ -328,29 +328,29 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
         const policy = await cluster.read<Stored>({ kind: drPolicies, name: "far-away" });
         return policy?.status?.["oldestPointSeconds"] !== undefined;
       });
-      await until(policySays("RecoveryPointsFresh", "Fresh"));
+      await until(policyHasReason("RecoveryPointsFresh", "Fresh"));
       expect((await cluster.read<Stored>({ kind: drPolicies, name: "far-away" }))?.status).toMatchObject({
         guests: { count: 1, fresh: 1 },
         oldestPointSeconds: 95,
       });
 
       // GitOps applies the same policy again, which changes neither it nor the agents' configuration.
-      const told = (await read(pairs, "twinrun", kept.guest))?.spec?.["recovery"];
+      const recoverySpec = (await read(pairs, "twinrun", vmWithDr.guest))?.spec?.["recovery"];
       const again = await applyPolicy();
       expect([again.metadata.generation, again.spec]).toEqual([1, applied.spec]);
       expect(again.status).toMatchObject({ observedGeneration: 1, guests: { count: 1 } });
-      expect((await read(pairs, "twinrun", kept.guest))?.spec?.["recovery"]).toEqual(told);
+      expect((await read(pairs, "twinrun", vmWithDr.guest))?.spec?.["recovery"]).toEqual(recoverySpec);
 
       await cluster.remove({ kind: drPolicies, name: "far-away" });
       await waitForCondition("kept", "RecoveryPointFresh", "PolicyNotFound");
       await until(async () => (await readEntries()).length === 0);
       // The engines' recorded changes are retained.
-      expect((await read(pairs, "twinrun", kept.guest))?.spec).toHaveProperty("recovery");
+      expect((await read(pairs, "twinrun", vmWithDr.guest))?.spec).toHaveProperty("recovery");
       const ref = { kind: protectedVms, namespace: "shop", name: "kept" };
       await cluster.patch(ref, { spec: { disasterRecovery: null } });
-      await until(async () => (await read(pairs, "twinrun", kept.guest))?.spec?.["recovery"] === undefined);
+      await until(async () => (await read(pairs, "twinrun", vmWithDr.guest))?.spec?.["recovery"] === undefined);
       await cluster.remove(ref);
-      await expectGone("kept", kept.guest);
+      await expectGone("kept", vmWithDr.guest);
     },
     startMsMax,
   );
@@ -366,7 +366,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await waitFor(secrets, "twinrun", "twinrun-operator-tls");
       // There is no response without a Twinrun certificate.
       await expect(fetch("https://127.0.0.1:7198/metrics")).rejects.toThrow();
-      await until(() => said.includes('"port":7196'));
+      await until(() => output.includes('"port":7196'));
       await expect(fetch("https://127.0.0.1:7196/apis")).rejects.toThrow();
       expect(pair.spec).toMatchObject({ roles: { term: 1, primary: "node-a" }, port: 7_100, disks: ["system"] });
       await bringUp("web", guest);
@@ -525,7 +525,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await until(isOurs);
       const taken = { holderIdentity: "another", leaseDurationSeconds: 3, renewTime: encodeMicroTime(new Date()) };
       await cluster.patch(lease, { spec: taken });
-      await until(() => said.includes("leadership lost"));
+      await until(() => output.includes("leadership lost"));
       const guest = await applySample("late");
       await waitFor(pairs, "twinrun", guest.guest);
       expect(await isOurs()).toBe(true);
@@ -573,7 +573,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
           ],
         });
       }
-      expect(said).not.toMatch(/tried again|reconcile failed/);
+      expect(output).not.toMatch(/tried again|reconcile failed/);
       for (const [index, name] of ["db", "cache"].entries()) {
         await cluster.remove({ kind: protectedVms, namespace: "shop", name });
         await expectGone(name, guests[index]?.guest ?? "");
@@ -587,12 +587,12 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     "guests that are created simultaneously get distinct ports, without errors",
     async () => {
       startOperator();
-      said = "";
+      output = "";
       const names = Array.from({ length: 8 }, (_, index) => `crowd-${index}`);
       const guests = await Promise.all(names.map((name) => applySample(name)));
       const made = await Promise.all(guests.map(({ guest }) => waitFor(pairs, "twinrun", guest)));
       expect(new Set(made.map(({ spec }) => spec?.["port"])).size).toBe(names.length);
-      expect(said).not.toMatch(/tried again|reconcile failed/);
+      expect(output).not.toMatch(/tried again|reconcile failed/);
       for (const [index, name] of names.entries()) {
         await cluster.remove({ kind: protectedVms, namespace: "shop", name });
         await expectGone(name, guests[index]?.guest ?? "");

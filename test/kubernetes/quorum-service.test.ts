@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "node:tls";
 import { QuorumEndpoints } from "../../src/agent/quorum-endpoints.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
-import { createAuthority, filesOf, issueCertificate } from "../../src/platform/net/pki.ts";
+import { ensureCaDirectory, filesOf, issueCertificate } from "../../src/platform/net/pki.ts";
 import { QuorumConnection } from "../../src/replication/quorum/client/quorum-connection.ts";
 import { TlsCredentials } from "../../src/platform/net/tls.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
@@ -42,10 +42,10 @@ function startReplica(name: string): Promise<Replica> {
   const env = { ...process.env, KUBECONFIG: kubeconfigPath };
   const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "inherit"] });
   return new Promise((resolve, reject) => {
-    let said = "";
+    let output = "";
     child.stdout.on("data", (chunk: Buffer) => {
-      said += chunk.toString();
-      const port = Number(/"port":([0-9]+),"msg":"quorum listens"/.exec(said)?.[1] ?? 0);
+      output += chunk.toString();
+      const port = Number(/"port":([0-9]+),"msg":"quorum listens"/.exec(output)?.[1] ?? 0);
       if (port > 0) {
         const replica = { child, port, healthDirectory };
         replicas.push(replica);
@@ -53,20 +53,20 @@ function startReplica(name: string): Promise<Replica> {
       }
     });
     child.once("close", () => {
-      reject(new Error(said));
+      reject(new Error(output));
     });
   });
 }
 
 /** Sends a request as this node's engine, with a long timeout. */
-async function ask<T>(
+async function requestAs<T>(
   node: string,
   ports: readonly number[],
   act: (quorum: QuorumConnection) => Promise<T>,
 ): Promise<T> {
   const credentials = await TlsCredentials.open(filesOf(directory, { service: "node", name: node }));
   const endpoints = ports.map((port) => ({ host: "127.0.0.1", port }));
-  const timing = { askTimeoutMs: 20_000, answerTimeoutMs: 5_000, connectTimeoutMs: 10_000 };
+  const timing = { requestTimeoutMs: 20_000, responseTimeoutMs: 5_000, connectTimeoutMs: 10_000 };
   const quorum = new QuorumConnection({ endpoints, credentials, timing });
   try {
     return await act(quorum);
@@ -76,9 +76,9 @@ async function ask<T>(
   }
 }
 
-async function waitUntil(what: string, holds: () => boolean): Promise<void> {
+async function waitUntil(what: string, condition: () => boolean): Promise<void> {
   const endMs = performance.now() + 60_000;
-  while (!holds()) {
+  while (!condition()) {
     expect({ what, isLate: performance.now() > endMs }).toEqual({ what, isLate: false });
     await sleep(20);
   }
@@ -96,7 +96,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
     });
     const mounted = await mountToken(plane, { namespace, account: "twinrun-quorum" }, join(directory, "mounted"));
     kubeconfigPath = writeTokenKubeconfig(plane, mounted);
-    await createAuthority(directory);
+    await ensureCaDirectory(directory);
     await issueCertificate(directory, { identity: { service: "quorum", name: "twinrun" } });
     await Promise.all(["a", "b"].map((name) => issueCertificate(directory, { identity: { service: "node", name } })));
   }, startMsMax);
@@ -111,22 +111,22 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
     const [one, other] = await Promise.all([startReplica("one"), startReplica("other")]);
     await waitUntil("both are ready", () => isReady(one) && isReady(other));
 
-    expect(await ask("a", [one.port], (quorum) => quorum.ask(aRequest()))).toMatchObject({ tag: "granted" });
-    expect(await ask("b", [other.port], (quorum) => quorum.read("guest"))).toMatchObject({
+    expect(await requestAs("a", [one.port], (quorum) => quorum.submit(aRequest()))).toMatchObject({ tag: "granted" });
+    expect(await requestAs("b", [other.port], (quorum) => quorum.read("guest"))).toMatchObject({
       record: { owner: "a", peer: "b" },
     });
-    expect(await ask("b", [other.port], (quorum) => quorum.ask(aRequest({ by: "a" })))).toMatchObject({
+    expect(await requestAs("b", [other.port], (quorum) => quorum.submit(aRequest({ by: "a" })))).toMatchObject({
       failure: { detail: { code: "ForeignNode" } },
     });
-    expect(await isLetIn(one.port)).toBe(false);
+    expect(await servesAnonymous(one.port)).toBe(false);
 
     one.child.kill("SIGKILL");
     const change = { tag: "declareInSync", epoch: 7 } as const;
     const request = aRequest({ requestId: "r2", expectedVersion: 1, change });
     const ports = [one.port, other.port];
-    expect(await ask("a", ports, (quorum) => quorum.ask(request))).toMatchObject({ tag: "granted" });
+    expect(await requestAs("a", ports, (quorum) => quorum.submit(request))).toMatchObject({ tag: "granted" });
     const takeOver = aRequest({ by: "b", requestId: "r3", expectedVersion: 2, change: { tag: "takeOver" } });
-    expect(await ask("b", ports, (quorum) => quorum.ask(takeOver))).toMatchObject({
+    expect(await requestAs("b", ports, (quorum) => quorum.submit(takeOver))).toMatchObject({
       tag: "granted",
       record: { owner: "b", term: 2 },
     });
@@ -190,7 +190,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
     await plane.stop();
     await waitUntil("it is not ready", () => !isReady(replica));
     const request = aRequest({ guest: "late", requestId: "late" });
-    expect(await ask("a", [replica.port], (quorum) => quorum.ask(request))).toMatchObject({
+    expect(await requestAs("a", [replica.port], (quorum) => quorum.submit(request))).toMatchObject({
       tag: "unreachable",
       failure: { detail: { code: "StoreUnavailable" } },
     });
@@ -198,7 +198,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
 });
 
 /** Checks whether a client without a certificate receives any data. */
-function isLetIn(port: number): Promise<boolean> {
+function servesAnonymous(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ host: "127.0.0.1", port, rejectUnauthorized: false });
     socket.on("secureConnect", () => socket.write(Buffer.from([0, 0, 0, 2, 0x7b, 0x7d])));

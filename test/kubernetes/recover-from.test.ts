@@ -23,7 +23,7 @@ import { mountToken, writeTokenKubeconfig } from "../lab/kubernetes/service-acco
 
 const root = resolve(import.meta.dirname, "../..");
 const startMsMax = 300_000;
-const patienceMs = 120_000;
+const waitTimeoutMs = 120_000;
 const MIB = 2 ** 20;
 
 type Stored = KubeObject & { readonly spec?: Json; readonly status?: Json };
@@ -45,7 +45,7 @@ const machine = {
   disks: [{ id: "root", bus: "virtio" }],
   nics: [{ mac: "02:00:00:00:00:01", model: "virtio" }],
 } as const;
-const kept = {
+const storedGuest = {
   guest: { uid: "0a1b", name: "shop/web", machine },
   site: "far",
   disks: [{ id: "root", bytes: 64 * MIB }],
@@ -61,12 +61,12 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
   let directory: string;
   let vault: ScriptedVault;
   let operator: ChildProcess | undefined;
-  let said = "";
+  let output = "";
   let heartbeats: NodeJS.Timeout | undefined;
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
-    vault = await ScriptedVault.start(join(directory, "pki"), { guests: [kept], disks: [Buffer.alloc(64 * MIB)] });
+    vault = await ScriptedVault.start(join(directory, "pki"), { guests: [storedGuest], disks: [Buffer.alloc(64 * MIB)] });
     plane = await startControlPlane({ with: ["kube-controller-manager"] });
     cluster = Cluster.fromKubeconfig(plane.kubeconfigPath);
     const files = ["protectedvms", "guestpairs", "splitsitepairs"].map((plural) => `crds/${plural}.yaml`);
@@ -117,9 +117,9 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
   async function startOperator(): Promise<void> {
     const endpoint = `127.0.0.1:${vault.port}`;
     const chart = renderChart({ vault: { endpoint, tlsSecret: "vault-operator" } });
-    const rights = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"];
+    const rbacKinds = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"];
     for (const object of chart.filter(
-      ({ kind, metadata }) => rights.includes(kind) && /operator/.test(metadata.name),
+      ({ kind, metadata }) => rbacKinds.includes(kind) && /operator/.test(metadata.name),
     )) {
       await apply(object);
     }
@@ -150,15 +150,15 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
     const env = { ...process.env, TMPDIR: directory };
     operator = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe"] });
     for (const stream of [operator.stdout, operator.stderr]) {
-      stream?.on("data", (text: Buffer) => (said += text.toString()));
+      stream?.on("data", (text: Buffer) => (output += text.toString()));
     }
   }
 
-  async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
+  async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
     const startedAtMs = performance.now();
-    while (!(await holds())) {
-      if (performance.now() - startedAtMs > patienceMs) {
-        throw new Error(`timed out; operator output:\n${said.split("\n").slice(-20).join("\n")}`);
+    while (!(await condition())) {
+      if (performance.now() - startedAtMs > waitTimeoutMs) {
+        throw new Error(`timed out; operator output:\n${output.split("\n").slice(-20).join("\n")}`);
       }
       await sleep(50);
     }
@@ -191,8 +191,8 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
 
   /** As a provisioner and a kubelet do: the claim gets a volume, and the pod succeeds. Returns the volume's name. */
   async function fill(guest: string): Promise<string> {
-    const wanted = new RegExp(`^recovery-${guest}-[0-9a-f]{8}-[0-9a-f]{8}$`);
-    const { metadata, spec } = await waitFor(claims, "twinrun", wanted);
+    const expected = new RegExp(`^recovery-${guest}-[0-9a-f]{8}-[0-9a-f]{8}$`);
+    const { metadata, spec } = await waitFor(claims, "twinrun", expected);
     const volume = `volume-of-${guest}`;
     await apply({
       apiVersion: "v1",
@@ -239,7 +239,7 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
         name: "web-root",
         uid: claim?.metadata.uid,
       });
-      const starts = vault.questions.flatMap(({ question }) => (question.tag === "startWanted" ? [question] : []));
+      const starts = vault.requests.flatMap(({ request }) => (request.tag === "startWanted" ? [request] : []));
       const start = { guest: "0a1b", by: "ProtectedVM shop/web", reason: "fire", isPlanned: false };
       expect(starts).toEqual([{ tag: "startWanted", ...start }]);
       // From here on it is protected like any other.

@@ -7,8 +7,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { findVhostDevice, usesKvm } from "../../src/platform/memory/shim.ts";
 import { findMemories } from "../integration/migrated-memory.ts";
-import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../integration/migration-story.ts";
-import { startPlayedPlane } from "./played-plane.ts";
+import { MIGRATION_TIMEOUT_MS, type MigrationScenario, runMigrationScenario } from "../integration/migration-scenario.ts";
+import { startFakeControlPlane } from "./fake-control-plane.ts";
 
 /** KVM rewrites the boot time in guest memory when QEMU loads the guest. */
 const WALL_CLOCK_BYTES = 12;
@@ -18,60 +18,60 @@ const listThreadNames = (pid: number): readonly string[] =>
   readdirSync(`/proc/${pid}/task`).map((tid) => readFileSync(`/proc/${pid}/task/${tid}/comm`, "utf8").trim());
 
 /** QEMU falls back to user-space virtio if vhost does not start. */
-async function isVhostStarted(story: MigrationStory): Promise<boolean | undefined> {
-  const path = present(/^(\S+) \[virtio-net\]/m.exec(await story.askSource("info virtio"))?.[1], "the card");
-  return (await story.source.execute("x-query-virtio-status", { path }))["vhost-started"];
+async function isVhostStarted(scenario: MigrationScenario): Promise<boolean | undefined> {
+  const path = present(/^(\S+) \[virtio-net\]/m.exec(await scenario.runSourceHmp("info virtio"))?.[1], "the card");
+  return (await scenario.source.execute("x-query-virtio-status", { path }))["vhost-started"];
 }
 
-async function giveSwitchUp(story: MigrationStory): Promise<void> {
-  const untouched = await story.readLeftovers();
-  await story.strikeAt("b", "granted", () => story.cluster.podOf("b").end());
-  expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
-  expect(await story.readLeftovers()).toEqual(untouched);
-  expect(await isVhostStarted(story)).toBe(true);
-  await story.hear();
+async function abortCutover(scenario: MigrationScenario): Promise<void> {
+  const untouched = await scenario.readLeftovers();
+  await scenario.injectAt("b", "granted", () => scenario.cluster.podOf("b").end());
+  expect(await scenario.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
+  expect(await scenario.readLeftovers()).toEqual(untouched);
+  expect(await isVhostStarted(scenario)).toBe(true);
+  await scenario.waitForReplies();
 }
 
-async function moveGuest(story: MigrationStory): Promise<void> {
-  const { cluster } = story;
+async function moveGuest(scenario: MigrationScenario): Promise<void> {
+  const { cluster } = scenario;
   const source = cluster.podOf("a").pid;
-  const memories = await findMemories(story);
+  const memories = await findMemories(scenario);
   let sentCount = 0;
-  await story.strikeAt("b", "received", async () => {
-    await story.waitUntilFrozen();
-    sentCount = story.countPackets("a").sentCount;
+  await scenario.injectAt("b", "received", async () => {
+    await scenario.waitUntilFrozen();
+    sentCount = scenario.countPackets("a").sentCount;
     // Since Linux 6.4 the workers of vhost, one for each pair of queues, are threads of QEMU.
     expect(listThreadNames(source).filter((name) => name === `vhost-${source}`)).toHaveLength(options.nicQueuesCount);
     // QEMU learns of vhost's writes to guest memory only from vhost's dirty log.
     expect(memories.measureDifference()).toBeLessThanOrEqual(WALL_CLOCK_BYTES);
   });
-  expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
-  await story.hear();
+  expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved" });
+  await scenario.waitForReplies();
   expect(sentCount).toBeGreaterThan(0);
-  expect(story.countPackets("a").sentCount).toBe(sentCount);
+  expect(scenario.countPackets("a").sentCount).toBe(sentCount);
 }
 
 test(
   "a guest keeps vhost after a failed cutover, is protected without it on retry, and survives the loss of its new node",
   () =>
-    tellMigration(
-      async (story) => {
-        const { cluster } = story;
+    runMigrationScenario(
+      async (scenario) => {
+        const { cluster } = scenario;
         expect(usesKvm(cluster.podOf("a").pid)).toBe(true);
-        expect(await isVhostStarted(story)).toBe(true);
+        expect(await isVhostStarted(scenario)).toBe(true);
 
-        await giveSwitchUp(story);
-        await moveGuest(story);
+        await abortCutover(scenario);
+        await moveGuest(scenario);
         const { pid } = cluster.podOf("b");
         expect([usesKvm(pid), findVhostDevice(pid)]).toEqual([true, undefined]);
 
-        await cluster.waitUntilProtected("b", MIGRATION_PATIENCE_MS);
-        await story.hear();
+        await cluster.waitUntilProtected("b", MIGRATION_TIMEOUT_MS);
+        await scenario.waitForReplies();
         await cluster.podOf("b").end();
-        await cluster.waitFor("the guest runs on A", ({ a }) => a?.role === "primary", MIGRATION_PATIENCE_MS);
+        await cluster.waitFor("the guest runs on A", ({ a }) => a?.role === "primary", MIGRATION_TIMEOUT_MS);
         expect(cluster.shapes.filter((shape) => shape.startsWith("primary"))).toEqual([]);
       },
-      { options, startPlane: startPlayedPlane },
+      { options, startPlane: startFakeControlPlane },
     ),
-  2 * MIGRATION_PATIENCE_MS,
+  2 * MIGRATION_TIMEOUT_MS,
 );

@@ -2,14 +2,14 @@
 import { closeSync, readFileSync } from "node:fs";
 import koffi from "koffi";
 import { check, openPidfd } from "../../src/platform/memory/libc.ts";
-import { readNotedMappings } from "../../src/platform/memory/shim.ts";
+import { readRecordedMappings } from "../../src/platform/memory/shim.ts";
 
 const MADV_PAGEOUT = 21;
 const processMadvise = koffi.load(null).func("long process_madvise(int, void *, size_t, int, uint)");
 
 /** Moves the memory of the VM in QEMU `pid` to swap. */
 export function swapOut(pid: number): void {
-  const ranges = BigUint64Array.from(readNotedMappings(pid).flatMap(({ address, bytes }) => [address, BigInt(bytes)]));
+  const ranges = BigUint64Array.from(readRecordedMappings(pid).flatMap(({ address, bytes }) => [address, BigInt(bytes)]));
   const pidfd = openPidfd(pid);
   // Older kernels keep a page that KVM has marked as accessed, and only clear the mark.
   for (let pass = 0; pass < 3; pass += 1) {

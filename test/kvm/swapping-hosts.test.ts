@@ -1,11 +1,11 @@
 /** Real agents and engines on hosts that swap. `make kvm` runs this on Debian 12's Linux 6.1, which has no PAGEMAP_SCAN. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
-import { ask, patienceMs, type Story, tellToClients, waitUntilOnB } from "../integration/guest-story.ts";
+import { runInGuest, waitTimeoutMs, type Scenario, runWithClients, waitUntilOnB } from "../integration/guest-scenario.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { countSwapped, swapOut } from "./swap.ts";
 
-async function swapAndCompare({ cluster, guest }: Story): Promise<void> {
+async function swapAndCompare({ cluster, guest }: Scenario): Promise<void> {
   const { primary, sides, report } = await cluster.readGuest(guest.name);
   const before = countSwapped("out");
   swapOut(present(sides[present(primary, "a primary")]?.qemu, "its QEMU").pid);
@@ -17,14 +17,14 @@ async function swapAndCompare({ cluster, guest }: Story): Promise<void> {
 test(
   "no page differs on the standby, before and after a takeover",
   async () => {
-    await tellToClients({ options: { secondMonitor: true } }, async (story) => {
-      const remembered = await ask(story, "remember");
-      await swapAndCompare(story);
-      await story.cluster.killQemu("a", story.guest.name);
-      await waitUntilOnB(story);
-      expect(await ask(story, "recall")).toBe(remembered);
-      await swapAndCompare(story);
+    await runWithClients({ options: { secondMonitor: true } }, async (scenario) => {
+      const remembered = await runInGuest(scenario, "remember");
+      await swapAndCompare(scenario);
+      await scenario.cluster.killQemu("a", scenario.guest.name);
+      await waitUntilOnB(scenario);
+      expect(await runInGuest(scenario, "recall")).toBe(remembered);
+      await swapAndCompare(scenario);
     });
   },
-  patienceMs,
+  waitTimeoutMs,
 );

@@ -2,9 +2,9 @@
 import { request } from "node:http";
 import { join } from "node:path";
 import { type GuestStatus } from "../../src/agent/guest-status.ts";
-import { type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
+import { type SwitchoverResponse } from "../../src/agent/guest-runner.ts";
 import { type PeerLinkStatus } from "../../src/agent/node-heartbeat.ts";
-import { type NodeStats, parseNodeFigures } from "../../src/monitoring/api/node-stats.ts";
+import { type NodeStats, parseNodeStats } from "../../src/monitoring/api/node-stats.ts";
 
 export type AgentStatus = {
   readonly node: string;
@@ -14,46 +14,46 @@ export type AgentStatus = {
   readonly links: readonly PeerLinkStatus[];
 };
 
-type Answer = { readonly status: number; readonly body: string };
+type AgentResponse = { readonly status: number; readonly body: string };
 
 /** Returns undefined if the agent is absent or unresponsive. */
 export async function readAgentStatus(runDirectory: string): Promise<AgentStatus | undefined> {
-  const answer = await ask(runDirectory, "GET", "/status");
-  return answer?.status === 200 ? (JSON.parse(answer.body) as AgentStatus) : undefined;
+  const response = await sendRequest(runDirectory, "GET", "/status");
+  return response?.status === 200 ? (JSON.parse(response.body) as AgentStatus) : undefined;
 }
 
 export async function readAgentMetrics(runDirectory: string): Promise<string | undefined> {
-  return (await ask(runDirectory, "GET", "/metrics"))?.body;
+  return (await sendRequest(runDirectory, "GET", "/metrics"))?.body;
 }
 
 /** Returns undefined if the agent is absent or unresponsive. */
-export async function readAgentFigures(
+export async function readAgentStats(
   runDirectory: string,
   guests: readonly string[],
 ): Promise<NodeStats | undefined> {
-  const answer = await ask(runDirectory, "GET", `/figures?guests=${guests.join(",")}`);
-  return answer?.status === 200 ? parseNodeFigures(JSON.parse(answer.body), "the agent's metrics") : undefined;
+  const response = await sendRequest(runDirectory, "GET", `/figures?guests=${guests.join(",")}`);
+  return response?.status === 200 ? parseNodeStats(JSON.parse(response.body), "the agent's metrics") : undefined;
 }
 
-export async function requestSwitchover(runDirectory: string, guest: string): Promise<SwitchoverAnswer> {
-  const answer = await ask(runDirectory, "POST", `/guests/${guest}/switchover`);
-  return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };
+export async function requestSwitchover(runDirectory: string, guest: string): Promise<SwitchoverResponse> {
+  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/switchover`);
+  return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 
 /** Starts a guest that has shut itself down. */
-export async function requestStart(runDirectory: string, guest: string): Promise<SwitchoverAnswer> {
-  const answer = await ask(runDirectory, "POST", `/guests/${guest}/start`);
-  return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };
+export async function requestStart(runDirectory: string, guest: string): Promise<SwitchoverResponse> {
+  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/start`);
+  return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 
-export async function requestOverride(runDirectory: string, guest: string, reason: string): Promise<SwitchoverAnswer> {
-  const answer = await ask(runDirectory, "POST", `/guests/${guest}/force-owner?reason=${encodeURIComponent(reason)}`);
-  return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };
+export async function requestOverride(runDirectory: string, guest: string, reason: string): Promise<SwitchoverResponse> {
+  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/force-owner?reason=${encodeURIComponent(reason)}`);
+  return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 
-function ask(runDirectory: string, method: string, path: string): Promise<Answer | undefined> {
+function sendRequest(runDirectory: string, method: string, path: string): Promise<AgentResponse | undefined> {
   return new Promise((resolve) => {
-    const asking = request(
+    const outgoing = request(
       { socketPath: join(runDirectory, "agent.sock"), method, path, timeout: 3000 },
       (response) => {
         let body = "";
@@ -66,10 +66,10 @@ function ask(runDirectory: string, method: string, path: string): Promise<Answer
         });
       },
     );
-    asking.on("timeout", () => asking.destroy());
-    asking.on("error", () => {
+    outgoing.on("timeout", () => outgoing.destroy());
+    outgoing.on("error", () => {
       resolve(undefined);
     });
-    asking.end();
+    outgoing.end();
   });
 }

@@ -16,18 +16,18 @@ import {
   measurePgbench,
   measureRedis,
   measureSynced,
-  type WorkloadFigures,
+  type WorkloadStats,
 } from "./workloads.ts";
 import { waitForPostgres } from "./clients/pgbench.ts";
 
-const say = (line: string): void => {
+const log = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };
 
 const durationMs = 1000 * Number(process.argv[2] ?? "5");
 const kinds: readonly GuestKind[] = process.argv.includes("--debian") ? ["debian"] : ["busybox", "debian"];
 
-type Load = readonly [name: string, run: (lab: Lab, host: string) => Promise<WorkloadFigures>];
+type Load = readonly [name: string, run: (lab: Lab, host: string) => Promise<WorkloadStats>];
 const loads: Readonly<Record<GuestKind, readonly Load[]>> = {
   busybox: [
     ["synced request, 1 client", (lab, host) => measureSynced(lab, host, durationMs)],
@@ -49,15 +49,15 @@ async function measureGuest(lab: Lab, guest: PlacedGuest): Promise<void> {
   const startedAtMs = Date.now();
   const qemu = startUnprotected(lab, guest, "a");
   await waitForGuest(guest, 120_000);
-  say(`${guest.kind}: services after ${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
+  log(`${guest.kind}: services after ${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
   if (guest.kind === "debian") {
     await waitForPostgres(lab, guest.address, 120_000);
-    say(`${guest.kind}: PostgreSQL after ${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
+    log(`${guest.kind}: PostgreSQL after ${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
     await sleep(3000); // Let systemd finish starting before measuring.
   }
   for (const [name, run] of loads[guest.kind]) {
     const { perSecond, latency } = await run(lab, guest.address);
-    say(
+    log(
       `${guest.kind}: ${name.padEnd(26)} ${perSecond.toFixed(1).padStart(10)} /s   ` +
         `p50 ${latency.p50Ms.toFixed(2)}  p99 ${latency.p99Ms.toFixed(2)}  max ${latency.maxMs.toFixed(1)} ms`,
     );
@@ -65,11 +65,11 @@ async function measureGuest(lab: Lab, guest: PlacedGuest): Promise<void> {
   qemu.kill("SIGKILL");
 }
 
-await withLab({ say }, async (lab) => {
+await withLab({ log }, async (lab) => {
   const stream = await measureStream(lab, ["a", "b"], "replication1", 1024 * 1024 * 1024);
-  say(`raw TCP stream between the hosts: ${stream.mebibytesPerSecond.toFixed(0)} MiB/s`);
+  log(`raw TCP stream between the hosts: ${stream.mebibytesPerSecond.toFixed(0)} MiB/s`);
   for (const [index, kind] of kinds.entries()) {
-    const image = await provideImage(kind, say);
+    const image = await provideImage(kind, log);
     await measureGuest(lab, placeGuest(lab, { name: `base-${kind}`, kind, image, index }, "a"));
   }
 });

@@ -7,10 +7,10 @@ import { provideImage } from "./images.ts";
 export const bootDiskBytes = 32 * 2 ** 20;
 
 /** Writes a raw image. `address` is the guest's IP address. */
-export async function writeBootDisk(path: string, address: string, say: (line: string) => void): Promise<void> {
-  const { kernel, initrd } = await provideImage("busybox", say);
-  const words = `console=ttyS0 quiet ${kernelOptions} rdinit=/init twinrun.ip=${address}/${guestNetworkBits}`;
-  const menu = `DEFAULT guest\nLABEL guest\nLINUX vmlinuz\nINITRD initrd.img\nAPPEND ${words}\n`;
+export async function writeBootDisk(path: string, address: string, log: (line: string) => void): Promise<void> {
+  const { kernel, initrd } = await provideImage("busybox", log);
+  const kernelArgs = `console=ttyS0 quiet ${kernelOptions} rdinit=/init twinrun.ip=${address}/${guestNetworkBits}`;
+  const menu = `DEFAULT guest\nLABEL guest\nLINUX vmlinuz\nINITRD initrd.img\nAPPEND ${kernelArgs}\n`;
   writeFileSync(path, "");
   truncateSync(path, bootDiskBytes);
   execFileSync("mformat", ["-i", path, "::"]);

@@ -3,13 +3,13 @@ import { closeSync, existsSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
-import { encodeArchive, TELL_CLOCK } from "../fixtures/replication/guest-qemu.ts";
+import { encodeArchive, PRINT_CLOCK } from "../fixtures/replication/guest-qemu.ts";
 import { type GuestImage } from "./guests.ts";
 import { type Lab } from "./hosts.ts";
 import { pairHosts, type PlacedGuest } from "./placement.ts";
 
 const READY = 'echo "twinrun: guest ready"';
-const LOOK_MS = 2;
+const POLL_INTERVAL_MS = 2;
 
 /** Lines may arrive late; a window of this length contains at least one prompt line. */
 export const settleMs = 3_000;
@@ -25,7 +25,7 @@ export type Reading = {
 export async function addClock(lab: Lab, image: GuestImage): Promise<GuestImage> {
   const init = await readFile(new URL("images/busybox/init.sh", import.meta.url), "utf8");
   const initrd = join(lab.logDirectory, "clock-initrd.img");
-  const archive = encodeArchive("init", init.replace(READY, `${TELL_CLOCK}\n${READY}`));
+  const archive = encodeArchive("init", init.replace(READY, `${PRINT_CLOCK}\n${READY}`));
   await writeFile(initrd, Buffer.concat([await readFile(image.initrd), archive]));
   return { ...image, initrd };
 }
@@ -44,7 +44,7 @@ export class ClockWatch {
     this.#timer = setInterval(() => {
       const atMs = performance.now();
       this.readings.push(...this.#logs.flatMap((log) => log.readClocks().map((clockMs) => ({ clockMs, atMs }))));
-    }, LOOK_MS);
+    }, POLL_INTERVAL_MS);
   }
 
   stop(): void {

@@ -9,10 +9,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
 import { type GuestStatus } from "../../src/agent/guest-status.ts";
-import { type SwitchoverAnswer } from "../../src/agent/guest-runner.ts";
+import { type SwitchoverResponse } from "../../src/agent/guest-runner.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import {
-  type CheckpointContract,
+  type CheckpointLimits,
   type EngineConditionType,
   type EngineReport,
   type FailoverTiming,
@@ -38,7 +38,7 @@ const heartbeatPort = 7401;
 const firstGuestPort = 7500;
 
 /** Tolerates engines that get no CPU for half a second, which would cause spurious takeovers on a busy host. */
-const patientFailover: FailoverTiming = { detectionTimeoutMs: 2_000 };
+const tolerantFailover: FailoverTiming = { detectionTimeoutMs: 2_000 };
 /** For runs that measure or demonstrate detection time and tolerate spurious takeovers. */
 export const quickFailover: FailoverTiming = { detectionTimeoutMs: 500 };
 
@@ -46,7 +46,7 @@ export type ClusterOptions = {
   readonly guests: readonly PlacedGuest[];
   readonly firstPrimary: PairHost;
   readonly mode?: AvailabilityMode;
-  readonly checkpoint?: Partial<CheckpointContract>;
+  readonly checkpoint?: Partial<CheckpointLimits>;
   readonly failover?: Partial<FailoverTiming>;
   readonly tracker?: "auto" | TrackerMethod;
   /** Path of a shim to use instead of the checkout's. */
@@ -88,9 +88,9 @@ export type TraceVerdict = { readonly accepted: boolean; readonly lines: readonl
 
 /** Replays the traces of a run through the model (test/traces); the engines must not be writing them any more. */
 export async function checkTraces(directory: string): Promise<TraceVerdict> {
-  const program = join(root, "test/traces/main.ts");
+  const script = join(root, "test/traces/main.ts");
   const { status, output } = await new Promise<{ status: number; output: string }>((resolve) => {
-    execFile(process.execPath, [program, directory], { maxBuffer: 64 * 1024 * 1024 }, (error, stdout, stderr) => {
+    execFile(process.execPath, [script, directory], { maxBuffer: 64 * 1024 * 1024 }, (error, stdout, stderr) => {
       resolve({ status: error === null ? 0 : 1, output: stdout + stderr });
     });
   });
@@ -118,12 +118,12 @@ export class Cluster {
       host: "q",
       logPath: join(lab.logDirectory, "quorum.log"),
       command: [
-        ...[...this.#program("quorum"), "--listen", `${addressOf("q", "management")}:${quorumPort}`],
+        ...[...this.#script("quorum"), "--listen", `${addressOf("q", "management")}:${quorumPort}`],
         ...["--store", `file:${join(lab.diskDirectory("q"), "quorum")}`],
         ...["--cert", tls.q.certPath, "--key", tls.q.keyPath, "--ca", tls.q.caPath],
       ],
     });
-    this.agents = { a: this.#planAgent("a", tls.a), b: this.#planAgent("b", tls.b) };
+    this.agents = { a: this.#createAgent("a", tls.a), b: this.#createAgent("b", tls.b) };
     this.transitions = { a: new TransitionLog(this.#agentLog("a")), b: new TransitionLog(this.#agentLog("b")) };
   }
 
@@ -161,20 +161,20 @@ export class Cluster {
     return Promise.all(this.guests.map(({ name }) => this.readGuest(name)));
   }
 
-  /** Polls until `holds` is true. Throws with the last state on timeout. */
+  /** Polls until `predicate` is true. Throws with the last state on timeout. */
   async waitFor(
-    what: string,
-    holds: (views: readonly GuestView[]) => boolean,
+    description: string,
+    predicate: (views: readonly GuestView[]) => boolean,
     timeoutMs: number,
   ): Promise<GuestView[]> {
     const deadlineMs = Date.now() + timeoutMs;
     for (;;) {
       const views = await this.readGuests();
-      if (holds(views)) {
+      if (predicate(views)) {
         return views;
       }
       if (Date.now() > deadlineMs || this.lab.isDestroyed) {
-        throw new Error(`waited ${timeoutMs} ms for: ${what}\n${views.map(describeView).join("\n")}`);
+        throw new Error(`waited ${timeoutMs} ms for: ${description}\n${views.map(formatView).join("\n")}`);
       }
       await sleep(50);
     }
@@ -223,10 +223,10 @@ export class Cluster {
     this.transitions[host].read();
     const steps = this.transitions[host].all.filter((step) => step.guest === guest && step.atMs >= sinceMs);
     const running = steps.find(({ from, to }) => from === "activating" && to === "alone");
-    const asking = steps.find(({ to }) => to === "asking");
+    const quorumRequest = steps.find(({ to }) => to === "asking");
     return running === undefined
       ? undefined
-      : { detectionMs: (asking ?? running).atMs - sinceMs, totalMs: running.atMs - sinceMs, epoch: running.epoch };
+      : { detectionMs: (quorumRequest ?? running).atMs - sinceMs, totalMs: running.atMs - sinceMs, epoch: running.epoch };
   }
 
   /** Waits for a takeover that has already started to appear in the log. */
@@ -281,9 +281,9 @@ export class Cluster {
   }
 
   /** Replaces an agent as an upgrade does: the next one starts first, and the old one is stopped once `prepared` has resolved. */
-  async succeedAgent(host: PairHost, prepared: () => Promise<unknown>): Promise<void> {
+  async replaceAgent(host: PairHost, prepared: () => Promise<unknown>): Promise<void> {
     const old = this.agents[host];
-    this.agents[host] = old.startTwin("--successor");
+    this.agents[host] = old.startCopy("--successor");
     try {
       await prepared();
     } finally {
@@ -321,7 +321,7 @@ export class Cluster {
   }
 
   /** Sends SIGTERM as libvirt does, so that QEMU closes its mirrors and files cleanly. */
-  async endQemu(host: PairHost, guest: string): Promise<number> {
+  async terminateQemu(host: PairHost, guest: string): Promise<number> {
     const { qemu } = present((await this.readGuest(guest)).sides[host], `status of ${guest} on host ${host}`);
     const atMs = Date.now();
     process.kill(present(qemu, `a QEMU of ${guest} on host ${host}`).pid, "SIGTERM");
@@ -347,7 +347,7 @@ export class Cluster {
 
   /** Returns the time of the power loss. */
   async powerOff(host: PairHost): Promise<number> {
-    this.agents[host].abandon();
+    this.agents[host].disableRestart();
     const atMs = Date.now();
     await this.lab.powerOff(host);
     return atMs;
@@ -362,7 +362,7 @@ export class Cluster {
   reassign(
     guest: string,
     change: {
-      readonly checkpoint: Partial<CheckpointContract>;
+      readonly checkpoint: Partial<CheckpointLimits>;
       readonly fullResync?: string;
       readonly verify?: string;
       readonly linkCapacity?: LinkCapacity;
@@ -372,14 +372,14 @@ export class Cluster {
       const path = join(this.lab.diskDirectory(host), "etc/assignments.json");
       const { guests } = JSON.parse(readFileSync(path, "utf8")) as AssignmentFile;
       const changed = guests.map((each) =>
-        each.guest === guest ? { ...each, ...change, checkpoint: this.#planCheckpoint(change.checkpoint) } : each,
+        each.guest === guest ? { ...each, ...change, checkpoint: this.#buildCheckpoint(change.checkpoint) } : each,
       );
       writeFileSync(`${path}.new`, JSON.stringify({ guests: changed }, null, 2));
       renameSync(`${path}.new`, path);
     }
   }
 
-  switchOver(host: PairHost, guest: string): Promise<SwitchoverAnswer> {
+  switchOver(host: PairHost, guest: string): Promise<SwitchoverResponse> {
     return requestSwitchover(this.lab.runDirectory(host), guest);
   }
 
@@ -411,7 +411,7 @@ export class Cluster {
 
   // Setup.
 
-  #program(name: "agent" | "quorum"): readonly string[] {
+  #script(name: "agent" | "quorum"): readonly string[] {
     const { installation, sourceTree = root } = this.#options;
     return installation === undefined
       ? [process.execPath, join(sourceTree, "src/main", `${name}.ts`)]
@@ -435,7 +435,7 @@ export class Cluster {
     return join(this.lab.logDirectory, `agent-${host}.log`);
   }
 
-  #planAgent(host: PairHost, tls: TlsFiles): Supervised {
+  #createAgent(host: PairHost, tls: TlsFiles): Supervised {
     const etc = join(this.lab.diskDirectory(host), "etc");
     mkdirSync(etc, { recursive: true });
     const config = {
@@ -457,14 +457,14 @@ export class Cluster {
       lab: this.lab,
       host,
       logPath: this.#agentLog(host),
-      command: withControlGroups([...this.#program("agent"), "--config", join(etc, "agent.json")]),
+      command: withControlGroups([...this.#script("agent"), "--config", join(etc, "agent.json")]),
       ...(this.#options.environment === undefined ? {} : { environment: this.#options.environment }),
     });
   }
 
-  #planCheckpoint(change: Partial<CheckpointContract>): CheckpointContract {
-    const usual = { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1000 };
-    return { ...usual, ...this.#options.checkpoint, ...change };
+  #buildCheckpoint(change: Partial<CheckpointLimits>): CheckpointLimits {
+    const defaults = { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1000 };
+    return { ...defaults, ...this.#options.checkpoint, ...change };
   }
 
   #writeAssignments(host: PairHost): void {
@@ -495,8 +495,8 @@ export class Cluster {
       })),
       disks: spec.disks.map(({ id, path }) => ({ id, path })),
       qemu: { binary: qemuBinary, args: listGuestArguments(spec) },
-      checkpoint: this.#planCheckpoint({}),
-      failover: { ...patientFailover, ...failover },
+      checkpoint: this.#buildCheckpoint({}),
+      failover: { ...tolerantFailover, ...failover },
       tracker,
     };
   }
@@ -528,7 +528,7 @@ export const hasProblem = (side: GuestStatus | undefined, { type, reason, names 
   );
 
 /** Formats both sides' state as one diagnostic line. */
-export function describeView({ name, sides }: GuestView): string {
+export function formatView({ name, sides }: GuestView): string {
   const describe = (side: GuestStatus | undefined): string => {
     if (side === undefined) {
       return "no status";

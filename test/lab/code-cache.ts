@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { openEngineCache } from "../../src/agent/engine-process.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 
-const programs = new URL("../../src/main/", import.meta.url).pathname;
+const mainDirectory = new URL("../../src/main/", import.meta.url).pathname;
 /** Each loads its code and then exits on an unknown flag. */
 const services = ["agent", "quorum", "operator", "prober", "vault", "vault-service", "watchdog"];
 const engineCacheVariable = "TWINRUN_TEST_ENGINE_CACHE";
@@ -17,13 +17,13 @@ const engineCacheVariable = "TWINRUN_TEST_ENGINE_CACHE";
 export async function fillCodeCache(directory: string): Promise<Readonly<Record<string, string>>> {
   const environment = { NODE_COMPILE_CACHE: join(directory, "all"), [engineCacheVariable]: join(directory, "engine") };
   for (const service of services) {
-    spawnSync(process.execPath, [join(programs, `${service}.ts`), "--no-such-flag"], {
+    spawnSync(process.execPath, [join(mainDirectory, `${service}.ts`), "--no-such-flag"], {
       env: { ...process.env, ...environment },
       stdio: "ignore",
       timeout: 60_000,
     });
   }
-  await openEngineCache(environment[engineCacheVariable], join(programs, "engine.ts"), silentLog);
+  await openEngineCache(environment[engineCacheVariable], join(mainDirectory, "engine.ts"), silentLog);
   return environment;
 }
 

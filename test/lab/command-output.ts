@@ -7,16 +7,16 @@ export class LabCommandFailure extends Failure<{ readonly code: "LabCommandFaile
 /** Returns stdout, or throws a {@link LabCommandFailure} with stderr. `where` names the host in the message. */
 export function collectOutput(child: ChildProcess, command: readonly string[], where: string): Promise<string> {
   let output = "";
-  let said = "";
+  let stderr = "";
   child.stdout?.setEncoding("utf8").on("data", (text: string) => (output += text));
-  child.stderr?.setEncoding("utf8").on("data", (text: string) => (said += text));
+  child.stderr?.setEncoding("utf8").on("data", (text: string) => (stderr += text));
   return new Promise((resolve, reject) => {
     child.on("error", reject).on("close", (status, signal) => {
       if (status === 0) {
         resolve(output);
       } else {
         const line = command.join(" ");
-        const message = `${line} on ${where} ended with ${signal ?? String(status)}: ${said.trim()}`;
+        const message = `${line} on ${where} ended with ${signal ?? String(status)}: ${stderr.trim()}`;
         reject(new LabCommandFailure({ code: "LabCommandFailed", command: line }, message));
       }
     });

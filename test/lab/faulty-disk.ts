@@ -19,18 +19,18 @@ import { type PairHost } from "./placement.ts";
 
 /** EIO simulates a failing disk, and ENOSPC a full volume. */
 export type DiskErrno = "EIO" | "ENOSPC";
-const NUMBERS: Readonly<Record<DiskErrno, number>> = { EIO: 5, ENOSPC: 28 };
+const ERRNO_CODES: Readonly<Record<DiskErrno, number>> = { EIO: 5, ENOSPC: 28 };
 
 const START_MS = 30_000;
 
 export class FaultyDisk {
-  readonly #place: Place;
-  #served: Served;
+  readonly #location: DiskLocation;
+  #diskExport: DiskExport;
   #isBad = false;
 
-  private constructor(place: Place, served: Served) {
-    this.#place = place;
-    this.#served = served;
+  private constructor(location: DiskLocation, diskExport: DiskExport) {
+    this.#location = location;
+    this.#diskExport = diskExport;
   }
 
   /** Wraps the disk at `path`, which must not be open yet. The daemon dies with its host. */
@@ -45,34 +45,34 @@ export class FaultyDisk {
   }
 
   /** Wraps a local file until this process exits or {@link eject} is called. */
-  static insertHere(path: string): Promise<FaultyDisk> {
+  static insertLocal(path: string): Promise<FaultyDisk> {
     const runner = ["setpriv", "--pdeathsig", "KILL"];
     return FaultyDisk.#insert({ path, directory: dirname(path), runner, logPath: `${path}.log` });
   }
 
-  static async #insert(place: Place): Promise<FaultyDisk> {
-    const { path } = place;
+  static async #insert(location: DiskLocation): Promise<FaultyDisk> {
+    const { path } = location;
     const { size } = statSync(path);
     renameSync(path, storeOf(path));
     writeFileSync(path, "");
     truncateSync(path, size);
-    return new FaultyDisk(place, await serveDisk(place));
+    return new FaultyDisk(location, await serveDisk(location));
   }
 
   get path(): string {
-    return this.#place.path;
+    return this.#location.path;
   }
 
   /** Exports the disk again, without faults, after its host has restarted. */
   async serve(): Promise<void> {
     runCommand(["umount", "--lazy", this.path]);
     this.#isBad = false;
-    this.#served = await serveDisk(this.#place);
+    this.#diskExport = await serveDisk(this.#location);
   }
 
   /** Removes the disk, even if it is in use. */
   async eject(): Promise<void> {
-    const { daemon, qmp } = this.#served;
+    const { daemon, qmp } = this.#diskExport;
     runCommand(["umount", "--lazy", this.path]);
     qmp.close();
     if (daemon.exitCode === null && daemon.signalCode === null) {
@@ -89,11 +89,11 @@ export class FaultyDisk {
 
   /** The daemon's PID. */
   get pid(): number {
-    return this.#served.daemon.pid ?? 0;
+    return this.#diskExport.daemon.pid ?? 0;
   }
 
   get #qmp(): QmpClient {
-    return this.#served.qmp;
+    return this.#diskExport.qmp;
   }
 
   /** Every write, or every read, fails from now on. */
@@ -103,9 +103,9 @@ export class FaultyDisk {
       driver: "blkdebug",
       image: "good",
       // Flushes must succeed: the daemon flushes before it switches the child node.
-      "inject-error": [{ event: "none", iotype: operation, errno: NUMBERS[errno], once: false, immediately: true }],
+      "inject-error": [{ event: "none", iotype: operation, errno: ERRNO_CODES[errno], once: false, immediately: true }],
     });
-    await this.#putBelow("bad");
+    await this.#switchChild("bad");
     this.#isBad = true;
   }
 
@@ -113,39 +113,39 @@ export class FaultyDisk {
   async repair(): Promise<void> {
     if (this.#isBad) {
       this.#isBad = false;
-      await this.#putBelow("good");
+      await this.#switchChild("good");
       await this.#qmp.execute("blockdev-del", { "node-name": "bad" });
     }
   }
 
   /** 0 removes the limit. */
-  async slowDown(requestsPerSecond: number): Promise<void> {
+  async limitIops(requestsPerSecond: number): Promise<void> {
     const limits = { "iops-total": requestsPerSecond };
     await this.#qmp.execute("qom-set", { path: "/objects/pace", property: "limits", value: limits });
   }
 
-  async narrow(mibPerSecond: number): Promise<void> {
+  async limitBandwidth(mibPerSecond: number): Promise<void> {
     const limits = { "bps-total": Math.round(mibPerSecond * 2 ** 20) };
     await this.#qmp.execute("qom-set", { path: "/objects/pace", property: "limits", value: limits });
   }
 
   /** Hangs all I/O until `resume`. */
   freeze(): void {
-    this.#served.daemon.kill("SIGSTOP");
+    this.#diskExport.daemon.kill("SIGSTOP");
   }
 
   resume(): void {
-    this.#served.daemon.kill("SIGCONT");
+    this.#diskExport.daemon.kill("SIGCONT");
   }
 
-  #putBelow(node: "good" | "bad"): Promise<unknown> {
+  #switchChild(node: "good" | "bad"): Promise<unknown> {
     const options = [{ "node-name": "top", driver: "raw", file: node, discard: "unmap" }];
     // The engine does not use this command, so its QMP client has no type for it.
     return this.#qmp.execute("blockdev-reopen" as "stop", { options } as unknown as Record<string, never>);
   }
 }
 
-type Place = {
+type DiskLocation = {
   readonly path: string;
   /** Directory of the QMP socket. */
   readonly directory: string;
@@ -153,11 +153,11 @@ type Place = {
   readonly runner: readonly string[];
   readonly logPath: string;
 };
-type Served = { readonly daemon: ChildProcess; readonly qmp: QmpClient };
+type DiskExport = { readonly daemon: ChildProcess; readonly qmp: QmpClient };
 
 const storeOf = (path: string): string => `${path}.store`;
 
-async function serveDisk({ path, directory, runner, logPath }: Place): Promise<Served> {
+async function serveDisk({ path, directory, runner, logPath }: DiskLocation): Promise<DiskExport> {
   const store = storeOf(path);
   const socket = join(directory, `disk-${randomUUID().slice(0, 8)}.qmp`);
   const log = openSync(logPath, "a");
@@ -174,9 +174,9 @@ async function serveDisk({ path, directory, runner, logPath }: Place): Promise<S
   return { daemon, qmp };
 }
 
-type Places = { readonly store: string; readonly path: string; readonly socket: string };
+type DaemonPaths = { readonly store: string; readonly path: string; readonly socket: string };
 
-function listArguments({ store, path, socket }: Places): string[] {
+function listArguments({ store, path, socket }: DaemonPaths): string[] {
   return [
     ...["--blockdev", `driver=file,node-name=store,filename=${store},discard=unmap`],
     ...["--object", "throttle-group,id=pace"],

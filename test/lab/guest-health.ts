@@ -18,8 +18,8 @@ export async function waitForGuest(guest: PlacedGuest, timeoutMs: number): Promi
   const deadlineMs = Date.now() + timeoutMs;
   while (!pairHosts.some((host) => isReadyOn(guest, host))) {
     if (Date.now() > deadlineMs) {
-      const said = logs.map((path) => (existsSync(path) ? readFileSync(path, "latin1").slice(-2000) : "")).join("\n");
-      throw new Error(`guest ${guest.name} is not ready after ${timeoutMs} ms; serial log:\n${said}`);
+      const output = logs.map((path) => (existsSync(path) ? readFileSync(path, "latin1").slice(-2000) : "")).join("\n");
+      throw new Error(`guest ${guest.name} is not ready after ${timeoutMs} ms; serial log:\n${output}`);
     }
     await sleep(50);
   }

@@ -55,7 +55,7 @@ export type GuestOptions = {
   readonly kubevirtDevices?: true;
   /** Busybox only: a disk whose last quarter the guest reads continuously, bypassing its cache. */
   readonly rereads?: "vda" | "vdb";
-  /** Busybox only: boot waits, before the disks appear, until {@link letBootGoOn} is called. */
+  /** Busybox only: boot waits, before the disks appear, until {@link resumeBoot} is called. */
   readonly bootStops?: true;
   /** Without IPv6 a guest sends no unsolicited packets. */
   readonly withoutIpv6?: true;
@@ -123,10 +123,10 @@ export function listGuestArguments(guest: GuestSpec): string[] {
   const isKubevirt = options.kubevirtDevices === true;
   const list = [
     ...["-name", guest.name, "-nodefaults", "-no-user-config", "-display", "none"],
-    ...["-accel", accelerator.name, "-cpu", accelerator.processor],
+    ...["-accel", accelerator.name, "-cpu", accelerator.cpuModel],
     ...["-machine", `${guest.kind === "debian" || isKubevirt ? "q35" : "pc"},memory-backend=ram,usb=off,vmport=off`],
     ...["-m", `${options.memoryMiB}M`, "-smp", String(options.vcpuCount)],
-    ...["-object", describeMemory(options)],
+    ...["-object", formatMemoryBackend(options)],
     ...["-chardev", `file,id=serial0,path=${guest.serialLog},append=on`, "-serial", "chardev:serial0"],
     ...(options.secondMonitor ? listMonitorArguments(secondMonitorOf(guest)) : []),
     ...(options.display ? ["-vga", "std"] : ["-vga", "none"]),
@@ -139,7 +139,7 @@ export function listGuestArguments(guest: GuestSpec): string[] {
   return isKubevirt ? addKubevirtDevices(list, `socket,path=${agentChannelOf(guest)},server=on,wait=off`) : list;
 }
 
-const describeMemory = ({ memoryMiB, vhost = false }: GuestOptions): string =>
+const formatMemoryBackend = ({ memoryMiB, vhost = false }: GuestOptions): string =>
   vhost ? `memory-backend-ram,id=ram,size=${memoryMiB}M` : `memory-backend-memfd,id=ram,size=${memoryMiB}M,share=on`;
 
 export const secondMonitorOf = ({ serialLog }: GuestSpec): string => `${serialLog}.qmp`;
@@ -174,8 +174,8 @@ function kernelCommandLine({ kind, nics, options }: GuestSpec): string {
   const root = kind === "debian" ? ["root=/dev/vda", "rw", "fsck.mode=skip", "net.ifnames=1"] : ["rdinit=/init"];
   const memory = options.usedMiB === undefined ? [] : [`mem=${options.usedMiB}M`];
   const rereads = options.rereads === undefined ? [] : [`twinrun.reread=${options.rereads}`];
-  const knock = options.bootStops === undefined ? [] : ["twinrun.knock"];
-  const own = [...memory, ...root, ...addresses, ...rereads, ...knock];
+  const bootGate = options.bootStops === undefined ? [] : ["twinrun.knock"];
+  const own = [...memory, ...root, ...addresses, ...rereads, ...bootGate];
   const network = options.withoutIpv6 === true ? ["ipv6.disable=1"] : [];
   return ["console=ttyS0", "quiet", kernelOptions, ...network, ...own].join(" ");
 }
@@ -197,10 +197,10 @@ function listFirmwareArguments({ firmware }: GuestOptions): string[] {
 function listNicArguments({ tap, mac }: GuestNic, index: number, options: GuestOptions): string[] {
   const { nicQueuesCount: queues = 1, ioeventfd, vhost = false } = options;
   // An interrupt for each queue, one for the control queue, and one for changes of the configuration.
-  const [ofTap, ofCard] = queues === 1 ? ["", ""] : [`,queues=${queues}`, `,mq=on,vectors=${2 * queues + 2}`];
+  const [tapOptions, nicOptions] = queues === 1 ? ["", ""] : [`,queues=${queues}`, `,mq=on,vectors=${2 * queues + 2}`];
   return [
-    ...["-netdev", `tap,id=net${index},ifname=${tap},script=no,downscript=no,vhost=${onOff(vhost)}${ofTap}`],
-    ...["-device", `virtio-net-pci,netdev=net${index},mac=${mac},romfile=,ioeventfd=${onOff(ioeventfd)}${ofCard}`],
+    ...["-netdev", `tap,id=net${index},ifname=${tap},script=no,downscript=no,vhost=${onOff(vhost)}${tapOptions}`],
+    ...["-device", `virtio-net-pci,netdev=net${index},mac=${mac},romfile=,ioeventfd=${onOff(ioeventfd)}${nicOptions}`],
   ];
 }
 

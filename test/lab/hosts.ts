@@ -81,13 +81,13 @@ const hexByte = (value: number): string => value.toString(16).padStart(2, "0");
 // Resource records, which let a later run clean up.
 
 /** Network namespaces, with every process in them, directories, and control groups (v1, by their name in every hierarchy). */
-type Belongings = {
+type LabResources = {
   readonly namespaces: readonly string[];
   readonly directories: readonly string[];
   readonly controlGroups?: readonly string[];
 };
 
-export type LabRecord = Belongings & { readonly id: string; readonly pid: number; readonly startTime: string };
+export type LabRecord = LabResources & { readonly id: string; readonly pid: number; readonly startTime: string };
 
 const recordsPath = "/tmp";
 const recordPath = (id: string): string => join(recordsPath, `twinrun-lab-${id}.json`);
@@ -98,7 +98,7 @@ export const volatileBase = existsSync("/dev/shm") ? "/dev/shm" : "/tmp";
 export type LabOptions = {
   /** Disks of the hosts go here, several GiB (sparse). */
   readonly diskBase?: string;
-  readonly say?: (line: string) => void;
+  readonly log?: (line: string) => void;
   /** Paths of the cgroups that the run will create. They are removed with the lab. */
   readonly controlGroups?: readonly string[];
   /** Distinguishes labs that one process has at the same time. */
@@ -182,7 +182,7 @@ export class Lab {
     this.#taps.set(host, taps);
     if (!taps.has(tap)) {
       taps.set(tap, queuesCount);
-      makeTap(this.namespaceOf(host), tap, queuesCount);
+      addTap(this.namespaceOf(host), tap, queuesCount);
     }
   }
 
@@ -264,11 +264,11 @@ export class Lab {
       return;
     }
     removeSwitchPorts(this.id, host);
-    makeHost(this.id, host);
+    createHost(this.id, host);
     mkdirSync(this.runDirectory(host), { recursive: true });
     this.#poweredOff.delete(host);
     for (const [tap, queuesCount] of this.#taps.get(host) ?? []) {
-      makeTap(this.namespaceOf(host), tap, queuesCount);
+      addTap(this.namespaceOf(host), tap, queuesCount);
     }
   }
 
@@ -305,9 +305,9 @@ const portName = (host: HostName, network: NetworkName): string => `${host}-${de
 
 /** Creates a lab, after removing the leftovers of dead runs. */
 export async function createLab(options: LabOptions = {}): Promise<Lab> {
-  const { diskBase = "/tmp", say, controlGroups = [], idSuffix = "" } = options;
+  const { diskBase = "/tmp", log, controlGroups = [], idSuffix = "" } = options;
   assertLabPossible();
-  await removeDeadLabs(say);
+  await removeDeadLabs(log);
   const id = `tr${process.pid.toString(36)}${idSuffix}`;
   const record = writeLabRecord(id, {
     namespaces: [...hostNames.map((host) => namespaceName(id, host)), switchName(id)],
@@ -316,9 +316,9 @@ export async function createLab(options: LabOptions = {}): Promise<Lab> {
   });
   const lab = new Lab(record);
   try {
-    makeSwitch(id);
+    createSwitch(id);
     for (const host of hostNames) {
-      makeHost(id, host);
+      createHost(id, host);
       mkdirSync(lab.diskDirectory(host), { recursive: true });
       mkdirSync(lab.runDirectory(host), { recursive: true });
     }
@@ -337,13 +337,13 @@ export async function createLab(options: LabOptions = {}): Promise<Lab> {
 export async function withLab<T>(options: LabOptions, body: (lab: Lab, signal: AbortSignal) => Promise<T>): Promise<T> {
   const lab = await createLab(options);
   const abort = new AbortController();
-  const end = (status: number, why: string): void => {
+  const end = (status: number, reason: string): void => {
     if (!abort.signal.aborted) {
-      abort.abort(new Error(why));
+      abort.abort(new Error(reason));
       void lab.destroy().finally(() => process.exit(status));
     }
   };
-  const stops = new Map<string, (cause: unknown) => void>(
+  const handlers = new Map<string, (cause: unknown) => void>(
     Object.entries({ SIGINT: 130, SIGTERM: 143, SIGHUP: 129 }).map(([name, status]) => [
       name,
       (): void => {
@@ -352,14 +352,14 @@ export async function withLab<T>(options: LabOptions, body: (lab: Lab, signal: A
     ]),
   );
   // A bug in what runs here must not leave a lab behind either.
-  stops.set("uncaughtException", (cause) => {
+  handlers.set("uncaughtException", (cause) => {
     if (abort.signal.aborted) {
       return; // Errors during teardown are expected.
     }
     process.stderr.write(`${cause instanceof Error ? (cause.stack ?? cause.message) : String(cause)}\n`);
     end(1, "a bug");
   });
-  for (const [name, stop] of stops) {
+  for (const [name, stop] of handlers) {
     process.on(name, stop);
   }
   try {
@@ -369,7 +369,7 @@ export async function withLab<T>(options: LabOptions, body: (lab: Lab, signal: A
     if (abort.signal.aborted) {
       await new Promise(() => undefined); // The process is about to exit; the body's error would be misleading.
     }
-    for (const [name, stop] of stops) {
+    for (const [name, stop] of handlers) {
       process.off(name, stop);
     }
   }
@@ -395,19 +395,19 @@ function findLabProblem(): string | undefined {
     }
   }
   const probe = `trprobe${process.pid.toString(36)}`;
-  const made = spawnSync("ip", ["netns", "add", probe], { encoding: "utf8" });
+  const result = spawnSync("ip", ["netns", "add", probe], { encoding: "utf8" });
   spawnSync("ip", ["netns", "delete", probe]);
-  return made.status === 0
+  return result.status === 0
     ? undefined
-    : `ip netns add fails (${made.stderr.trim()}); it needs CAP_SYS_ADMIN and CAP_NET_ADMIN`;
+    : `ip netns add fails (${result.stderr.trim()}); it needs CAP_SYS_ADMIN and CAP_NET_ADMIN`;
 }
 
 // Setup.
 
-function makeSwitch(id: string): void {
+function createSwitch(id: string): void {
   const netns = switchName(id);
   runCommand(["ip", "netns", "add", netns]);
-  silenceIpv6(netns);
+  disableIpv6(netns);
   runBatch(netns, [
     "link set lo up",
     ...networkNames.flatMap((name) => [
@@ -418,11 +418,11 @@ function makeSwitch(id: string): void {
   ]);
 }
 
-function makeHost(id: string, host: HostName): void {
+function createHost(id: string, host: HostName): void {
   const netns = namespaceName(id, host);
   const networks = networkNames.filter((name) => members[name].includes(host));
   runCommand(["ip", "netns", "add", netns]);
-  silenceIpv6(netns);
+  disableIpv6(netns);
   runBatch(
     switchName(id),
     networks.flatMap((name) => [
@@ -453,7 +453,7 @@ function listHostCommands(host: HostName, network: NetworkName): string[] {
 }
 
 /** Router solicitations and the like would be noise on networks whose silence is part of the tests. */
-export function silenceIpv6(netns: string): void {
+export function disableIpv6(netns: string): void {
   const all = "/proc/sys/net/ipv6/conf/all/disable_ipv6";
   if (existsSync(all)) {
     runCommand(["ip", "netns", "exec", netns, "sh", "-c", `echo 1 >${all}; echo 1 >${all.replace("all", "default")}`]);
@@ -461,7 +461,7 @@ export function silenceIpv6(netns: string): void {
 }
 
 /** It belongs to the user of QEMUs in pods, as KubeVirt's taps do: some kernels let only root use a tap without an owner. */
-function makeTap(netns: string, tap: string, queuesCount: number): void {
+function addTap(netns: string, tap: string, queuesCount: number): void {
   runBatch(netns, [
     `tuntap add ${tap} mode tap user 107${queuesCount > 1 ? " multi_queue" : ""}`,
     `link set ${tap} master ${guestBridge}`,
@@ -479,10 +479,10 @@ function removeSwitchPorts(id: string, host: HostName): void {
 // Teardown.
 
 /** Removes every lab whose process is gone. */
-export async function removeDeadLabs(say: (line: string) => void = () => undefined): Promise<void> {
+export async function removeDeadLabs(log: (line: string) => void = () => undefined): Promise<void> {
   for (const record of listRecords()) {
     if (readStartTime(record.pid) !== record.startTime) {
-      say(`removing leftovers of run ${record.id} (process ${record.pid} is dead)`);
+      log(`removing leftovers of run ${record.id} (process ${record.pid} is dead)`);
       await removeLeftovers(record);
     }
   }
@@ -509,9 +509,9 @@ export function removeLabsOnSignal(): () => void {
 }
 
 /** Call before creating the resources, so that they can be removed even if this process is killed. */
-export function writeLabRecord(id: string, belongings: Belongings): LabRecord {
+export function writeLabRecord(id: string, resources: LabResources): LabRecord {
   const startTime = present(readStartTime(process.pid), "own start time");
-  const record: LabRecord = { id, pid: process.pid, startTime, ...belongings };
+  const record: LabRecord = { id, pid: process.pid, startTime, ...resources };
   writeFileSync(recordPath(id), JSON.stringify(record));
   return record;
 }
@@ -655,9 +655,9 @@ function listNamespaceProcesses(netns: string): number[] {
   if (!existsSync(path)) {
     return []; // Two runs may be removing the same dead one.
   }
-  const wanted = `net:[${statSync(path).ino}]`;
+  const target = `net:[${statSync(path).ino}]`;
   return readdirSync("/proc")
-    .filter((name) => /^[0-9]+$/.test(name) && readNamespace(name) === wanted)
+    .filter((name) => /^[0-9]+$/.test(name) && readNamespace(name) === target)
     .map(Number);
 }
 
@@ -691,20 +691,20 @@ export function runCommand(command: readonly string[], input = ""): string {
   const [program, ...args] = command;
   const done = spawnSync(present(program, "a program"), args, { input, encoding: "utf8" });
   if (done.status !== 0) {
-    const said = done.error?.message ?? done.stderr.trim();
+    const stderr = done.error?.message ?? done.stderr.trim();
     throw new LabFailure(
       { code: "LabCommandFailed", command: command.join(" ") },
-      `${command.join(" ")} failed: ${said}${input === "" ? "" : `\n${input}`}`,
+      `${command.join(" ")} failed: ${stderr}${input === "" ? "" : `\n${input}`}`,
     );
   }
   return done.stdout;
 }
 
 if (import.meta.main) {
-  const say = (line: string): void => {
+  const log = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
   assert(process.argv[2] === "clean", "usage: node test/lab/hosts.ts clean");
   assertLabPossible();
-  await removeDeadLabs(say);
+  await removeDeadLabs(log);
 }

@@ -26,16 +26,16 @@ export function cachePath(): string {
   return chosen !== undefined && chosen !== "" ? chosen : join(homedir(), ".cache", "twinrun");
 }
 
-/** Returns the image, building it if it is not cached. `say` receives progress lines. */
-export async function provideImage(kind: GuestKind, say: (line: string) => void): Promise<GuestImage> {
-  const folder = join(cachePath(), "images");
-  await mkdir(folder, { recursive: true });
-  const final = join(folder, `${kind}-${await hashRecipe(kind)}`);
+/** Returns the image, building it if it is not cached. `log` receives progress lines. */
+export async function provideImage(kind: GuestKind, log: (line: string) => void): Promise<GuestImage> {
+  const directory = join(cachePath(), "images");
+  await mkdir(directory, { recursive: true });
+  const final = join(directory, `${kind}-${await hashRecipe(kind)}`);
   if (!existsSync(final)) {
-    const unlock = await lockFile(`${final}.lock`, say);
+    const unlock = await lockFile(`${final}.lock`, log);
     try {
       if (!existsSync(final)) {
-        await buildImage(kind, final, say);
+        await buildImage(kind, final, log);
       }
     } finally {
       await unlock();
@@ -56,13 +56,13 @@ async function hashRecipe(kind: GuestKind): Promise<string> {
   return hash.digest("hex").slice(0, 16);
 }
 
-async function buildImage(kind: GuestKind, final: string, say: (line: string) => void): Promise<void> {
+async function buildImage(kind: GuestKind, final: string, log: (line: string) => void): Promise<void> {
   const building = `${final}.building`;
   const startedAtMs = Date.now();
-  say(`building the ${kind} guest image (once; cached in ${final})`);
+  log(`building the ${kind} guest image (once; cached in ${final})`);
   await rm(building, { recursive: true, force: true });
   await mkdir(building);
-  const status = await runRecipe(join(recipesPath, kind, "recipe.sh"), building, say);
+  const status = await runRecipe(join(recipesPath, kind, "recipe.sh"), building, log);
   if (status !== 0) {
     throw new ImageBuildFailure(
       { code: "ImageBuildFailed", image: kind },
@@ -71,15 +71,15 @@ async function buildImage(kind: GuestKind, final: string, say: (line: string) =>
     );
   }
   await rename(building, final);
-  say(`built the ${kind} guest image in ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
+  log(`built the ${kind} guest image in ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
 }
 
-function runRecipe(recipe: string, target: string, say: (line: string) => void): Promise<number> {
+function runRecipe(recipe: string, target: string, log: (line: string) => void): Promise<number> {
   return new Promise((resolve, reject) => {
     const child = spawn("bash", [recipe, target], { stdio: ["ignore", "pipe", "pipe"] });
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding("utf8").on("data", (text: string) => {
-        text.split("\n").filter(Boolean).forEach(say);
+        text.split("\n").filter(Boolean).forEach(log);
       });
     }
     child.on("error", reject).on("close", (status) => {
@@ -89,7 +89,7 @@ function runRecipe(recipe: string, target: string, say: (line: string) => void):
 }
 
 /** Acquires a lock file with the holder's PID. It is written and then linked, so it is never seen empty. */
-export async function lockFile(path: string, say: (line: string) => void): Promise<() => Promise<void>> {
+export async function lockFile(path: string, log: (line: string) => void): Promise<() => Promise<void>> {
   const own = `${path}.${process.pid}`;
   await writeFile(own, String(process.pid));
   try {
@@ -100,7 +100,7 @@ export async function lockFile(path: string, say: (line: string) => void): Promi
         continue;
       }
       if (attempt === 0) {
-        say(`waiting for process ${holder}, which is building the same image`);
+        log(`waiting for process ${holder}, which is building the same image`);
       }
       await sleep(1000);
     }
@@ -124,11 +124,11 @@ async function tryLink(own: string, path: string): Promise<boolean> {
 }
 
 if (import.meta.main) {
-  const say = (line: string): void => {
+  const log = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
   for (const kind of (["busybox", "debian"] as const).filter((each) => each === (process.argv[2] ?? each))) {
-    const image = await provideImage(kind, say);
-    say(`${kind}: ${image.rootDisk ?? image.initrd}`);
+    const image = await provideImage(kind, log);
+    log(`${kind}: ${image.rootDisk ?? image.initrd}`);
   }
 }

@@ -19,14 +19,14 @@ export async function issueCertificates(lab: Lab): Promise<LabCertificates> {
   const directory = join(lab.diskDirectory("q"), "pki");
   const names = pairHosts.flatMap((host) => ["--node", nodeName(host)]);
   const { stdout } = await run(process.execPath, [program, "--dir", directory, ...names, "--quorum", "quorum"]);
-  const made = stdout
+  const issued = stdout
     .trim()
     .split("\n")
     .map((line) => JSON.parse(line) as TlsFiles & { readonly name: string });
-  const find = (wanted: string): TlsFiles => {
+  const find = (subject: string): TlsFiles => {
     const { certPath, keyPath, caPath } = present(
-      made.find(({ name }) => name === wanted),
-      `a certificate for ${wanted}`,
+      issued.find(({ name }) => name === subject),
+      `a certificate for ${subject}`,
     );
     return { certPath, keyPath, caPath };
   };

@@ -5,13 +5,13 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startClient, type Client } from "./clients/client-process.ts";
-import { type ConversationResult, type FaultKind } from "./clients/conversation.ts";
+import { type ClientResult, type FaultKind } from "./clients/client-session.ts";
 import { type Lab } from "./hosts.ts";
 import { type PlacedGuest } from "./placement.ts";
 
 export type Witness = { readonly name: string; readonly guest: string; readonly client: Client };
 
-export type WitnessResult = { readonly name: string; readonly guest: string; readonly result: ConversationResult };
+export type WitnessResult = { readonly name: string; readonly guest: string; readonly result: ClientResult };
 
 export type WitnessOptions = {
   readonly connectionsCount: number;
@@ -61,11 +61,11 @@ export async function countLastReplies(witnesses: readonly Witness[]): Promise<n
 
 /** Waits for `count` more replies. */
 export async function waitForReplies(witnesses: readonly Witness[], count: number, timeoutMs: number): Promise<void> {
-  const wanted = countReplies(witnesses) + count;
+  const expected = countReplies(witnesses) + count;
   const deadlineMs = Date.now() + timeoutMs;
-  while (countReplies(witnesses) < wanted) {
+  while (countReplies(witnesses) < expected) {
     if (Date.now() > deadlineMs) {
-      throw new Error(`${countReplies(witnesses)} replies after ${timeoutMs} ms, ${wanted} expected`);
+      throw new Error(`${countReplies(witnesses)} replies after ${timeoutMs} ms, ${expected} expected`);
     }
     await sleep(50);
   }
@@ -81,7 +81,7 @@ export type Verdicts = Readonly<Record<FaultKind, number>> & {
 };
 
 export function sumVerdicts(results: readonly WitnessResult[]): Verdicts {
-  const sum = (pick: (result: ConversationResult) => number): number =>
+  const sum = (pick: (result: ClientResult) => number): number =>
     results.reduce((total, { result }) => total + pick(result), 0);
   return {
     connections: sum(({ connectionsCount }) => connectionsCount),

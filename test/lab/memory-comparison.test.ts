@@ -2,12 +2,12 @@ import { expect, test } from "@jest/globals";
 import { closeSync, openSync, readSync, writeSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { QmpClient } from "../../src/platform/qemu/qmp-client.ts";
-import { ask, patienceMs, type Story, tellToClients } from "../integration/guest-story.ts";
+import { runInGuest, waitTimeoutMs, type Scenario, runWithClients } from "../integration/guest-scenario.ts";
 import { secondMonitorOf } from "./guests.ts";
 import { compareMemory, QemuRam } from "./memory-comparison.ts";
 
 /** Flips one byte of the standby's memory through its QEMU's address space. */
-async function damageStandby({ cluster, guest }: Story, block: string, offset: number): Promise<void> {
+async function damageStandby({ cluster, guest }: Scenario, block: string, offset: number): Promise<void> {
   const { sides } = await cluster.readGuest(guest.name);
   const { pid } = present(sides.b?.qemu, "a standby");
   const monitor = await QmpClient.connect(secondMonitorOf(guest.specs.b));
@@ -29,8 +29,8 @@ test(
   "a protected guest has the same memory on both sides, and one changed byte is found",
   async () => {
     const options = { secondMonitor: true, display: true, vcpuCount: 2 };
-    await tellToClients({ disksCount: 2, options }, async (story) => {
-      const { cluster, guest } = story;
+    await runWithClients({ disksCount: 2, options }, async (scenario) => {
+      const { cluster, guest } = scenario;
       const equal = await compareMemory(cluster, guest.name);
       expect(equal.differing).toEqual([]);
       expect(equal.blocks).toEqual(expect.arrayContaining(["ram", "pc.bios", "/rom@etc/acpi/tables"]));
@@ -44,13 +44,13 @@ test(
         { block: vram, offset: 0xff_f000 },
       ];
       for (const { block, offset } of damages) {
-        await damageStandby(story, block, offset + 4095);
+        await damageStandby(scenario, block, offset + 4095);
       }
       const damaged = await compareMemory(cluster, guest.name);
       expect(damaged.differing).toHaveLength(2);
       expect(damaged.differing).toEqual(expect.arrayContaining(damages));
-      expect(await ask(story, "devices")).toContain("vda vdb"); // The guest still runs.
+      expect(await runInGuest(scenario, "devices")).toContain("vda vdb"); // The guest still runs.
     });
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );

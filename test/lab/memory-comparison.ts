@@ -14,7 +14,7 @@ import { promisify } from "node:util";
 import { assert, present } from "../../src/lib/assert.ts";
 import { closeBacking, openBacking, type Backing } from "../../src/platform/memory/backing-file.ts";
 import { PAGE_BYTES, planLayout, planRamBlocks, type RamBlock } from "../../src/platform/memory/ram-blocks.ts";
-import { readNotedMappings } from "../../src/platform/memory/shim.ts";
+import { readRecordedMappings } from "../../src/platform/memory/shim.ts";
 import { parseRamBlocks } from "../../src/platform/qemu/machine.ts";
 import { QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import { type Cluster, type GuestView } from "./cluster.ts";
@@ -35,12 +35,12 @@ export type MemoryComparison = {
 };
 
 const CHUNK_BYTES = 4 * 1024 * 1024;
-const LOOK_AGAIN_MS = 50;
+const RECHECK_INTERVAL_MS = 50;
 /** Engines report once a second, so later reports describe the paused guest. */
 const REPORTED_MS = 2_000;
 /** More epochs than can be in flight, so the standby has applied the first. */
-const EPOCHS_ENOUGH = 5;
-const PATIENCE_MS = 60_000;
+const SETTLE_EPOCHS = 5;
+const TIMEOUT_MS = 60_000;
 const PROTECT_MS = 120_000;
 const INTERRUPTIONS_MAX = 5;
 const readAt = promisify(read);
@@ -61,12 +61,12 @@ export class QemuRam {
   static async open(pid: number, monitor: QmpClient): Promise<QemuRam> {
     const text = await monitor.execute("human-monitor-command", { "command-line": "info ramblock" });
     const listed = parseRamBlocks(text, []);
-    const told = listed.flatMap(({ name, bytes, address }) =>
+    const located = listed.flatMap(({ name, bytes, address }) =>
       address === undefined ? [] : [{ name, bytes, address }],
     );
     return new QemuRam(
       pid,
-      planLayout(told.length === listed.length ? told : planRamBlocks(listed, readNotedMappings(pid))),
+      planLayout(located.length === listed.length ? located : planRamBlocks(listed, readRecordedMappings(pid))),
     );
   }
 
@@ -154,7 +154,7 @@ function watchForEpoch(cluster: Cluster, name: string): () => Promise<boolean> {
     const waitedMs = performance.now() - pausedAtMs;
     const epoch = waitedMs < REPORTED_MS ? undefined : (await cluster.readGuest(name)).report?.epoch;
     first ??= epoch;
-    return waitedMs < PATIENCE_MS && (epoch === undefined || epoch < (first ?? epoch) + EPOCHS_ENOUGH);
+    return waitedMs < TIMEOUT_MS && (epoch === undefined || epoch < (first ?? epoch) + SETTLE_EPOCHS);
   };
 }
 
@@ -171,7 +171,7 @@ export async function compareRam(
   let differing = await findDiffering(one, other, blocks.flatMap(listChunks));
   let roundsCount = 1;
   while (differing.length > 0 && (await mayChange())) {
-    await sleep(LOOK_AGAIN_MS);
+    await sleep(RECHECK_INTERVAL_MS);
     differing = await findDiffering(one, other, differing);
     roundsCount += 1;
   }
@@ -185,20 +185,20 @@ export async function compareRam(
 }
 
 /** A range in the RAM block at `index`. */
-type Part = { readonly index: number; readonly offset: number; readonly bytes: number };
+type RamExtent = { readonly index: number; readonly offset: number; readonly bytes: number };
 
-function listChunks({ bytes }: RamBlock, index: number): readonly Part[] {
+function listChunks({ bytes }: RamBlock, index: number): readonly RamExtent[] {
   return Array.from({ length: Math.ceil(bytes / CHUNK_BYTES) }, (_, chunk) => {
     const offset = chunk * CHUNK_BYTES;
     return { index, offset, bytes: Math.min(CHUNK_BYTES, bytes - offset) };
   });
 }
 
-/** The pages of `parts` that are not the same on both sides. */
-async function findDiffering(one: QemuRam, other: QemuRam, parts: readonly Part[]): Promise<readonly Part[]> {
+/** The pages of `extents` that are not the same on both sides. */
+async function findDiffering(one: QemuRam, other: QemuRam, extents: readonly RamExtent[]): Promise<readonly RamExtent[]> {
   const buffers = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)] as const;
-  const differing: Part[] = [];
-  for (const { index, offset, bytes } of parts) {
+  const differing: RamExtent[] = [];
+  for (const { index, offset, bytes } of extents) {
     const [a, b] = [buffers[0].subarray(0, bytes), buffers[1].subarray(0, bytes)];
     await Promise.all([one.read(index, offset, a), other.read(index, offset, b)]);
     for (let page = 0; page < bytes && !a.equals(b); page += PAGE_BYTES) {

@@ -52,7 +52,7 @@ export function placeGuest(lab: Lab, request: GuestRequest, firstHost: PairHost)
     for (const { tap } of specs[host].nics) {
       lab.createTap(host, tap, specs[host].options.nicQueuesCount);
     }
-    makeDisks(specs[host], host === firstHost);
+    createDisks(specs[host], host === firstHost);
   }
   const { name, kind, index } = request;
   return { name, kind, index, address: guestAddress(index), specs };
@@ -89,7 +89,7 @@ function specifyGuest(lab: Lab, request: GuestRequest, host: PairHost): GuestSpe
   };
 }
 
-function makeDisks({ disks, image, options }: GuestSpec, withContent: boolean): void {
+function createDisks({ disks, image, options }: GuestSpec, withContent: boolean): void {
   for (const [index, { path, sizeBytes }] of disks.entries()) {
     if (index === 0 && withContent && image.rootDisk !== undefined) {
       execFileSync("cp", ["--sparse=always", "--reflink=auto", image.rootDisk, path]);

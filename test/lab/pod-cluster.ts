@@ -29,7 +29,7 @@ const quorumPort = 7400;
 const LAST_LINES = 30;
 const pairsPath = `/apis/${API_VERSION}/namespaces/${namespace}/guestpairs`;
 
-export type SideSeen = NonNullable<GuestPairStatus["sides"]>[number];
+export type ObservedSide = NonNullable<GuestPairStatus["sides"]>[number];
 /** Backing of a guest's disk in its pods. Default: a raw file on a volume. */
 export type PodDisk =
   /** A qcow2 overlay in the pod on the host's file, like KubeVirt's containerDisk. */
@@ -39,13 +39,13 @@ export type PodDisk =
   | { readonly tag: "device"; readonly paths: Readonly<Record<PairHost, string>> };
 export type PodDisks = Readonly<Record<string, PodDisk>>;
 
-export type PodSetting = {
+export type PodClusterOptions = {
   readonly podDisks?: PodDisks;
   /** As `system` of a launcher pod. */
   readonly system?: string | undefined;
 };
 
-export type PairSeen = Readonly<Record<PairHost, SideSeen | undefined>>;
+export type ObservedPair = Readonly<Record<PairHost, ObservedSide | undefined>>;
 
 /** Minimal control plane interface, so that a fake can be used where a real one is too slow. */
 export type PodPlane = Pick<ControlPlane, "url" | "kubeconfigPath" | "stop"> & {
@@ -64,12 +64,12 @@ export class PodCluster {
   readonly #relays: Readonly<Record<PairHost, Supervised>>;
   readonly #pods = new Map<PairHost, LauncherPod>();
   readonly #sockets = new Set<Socket>();
-  #gate: Server | undefined;
+  #apiProxy: Server | undefined;
   /** Every pod created, in order. */
   readonly shapes: string[] = [];
-  #keeping: NodeJS.Timeout | undefined;
+  #reconcileTimer: NodeJS.Timeout | undefined;
 
-  constructor(parts: Pick<PodCluster, "lab" | "plane" | "guest" | "tls"> & PodSetting) {
+  constructor(parts: Pick<PodCluster, "lab" | "plane" | "guest" | "tls"> & PodClusterOptions) {
     const { lab } = parts;
     this.#podDisks = parts.podDisks ?? {};
     this.#system = parts.system;
@@ -83,8 +83,8 @@ export class PodCluster {
       ...["--store", `file:${join(lab.diskDirectory("q"), "quorum")}`],
       ...["--cert", certPath, "--key", keyPath, "--ca", caPath],
     ]);
-    this.agents = { a: this.#planAgent("a"), b: this.#planAgent("b") };
-    this.#relays = { a: this.#planRelay("a"), b: this.#planRelay("b") };
+    this.agents = { a: this.#createAgent("a"), b: this.#createAgent("b") };
+    this.#relays = { a: this.#createRelay("a"), b: this.#createRelay("b") };
   }
 
   get tls(): LabCertificates {
@@ -95,16 +95,16 @@ export class PodCluster {
   async start(): Promise<void> {
     await this.#expect("POST", "/api/v1/namespaces", { metadata: { name: namespace } });
     await this.#expect("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", encodeCrd(guestPairResource));
-    await this.#openGate();
+    await this.#startApiProxy();
     this.quorum.start();
     for (const host of pairHosts) {
       this.#relays[host].start();
       this.agents[host].start();
     }
-    this.#keeping = setInterval(() => void this.#keepPods().catch(() => undefined), 200);
+    this.#reconcileTimer = setInterval(() => void this.#reconcilePods().catch(() => undefined), 200);
   }
 
-  async createPair(more: Partial<GuestPairSpec> = {}): Promise<void> {
+  async createPair(overrides: Partial<GuestPairSpec> = {}): Promise<void> {
     const sides = pairHosts.map((host) => ({
       node: nodeName(host),
       vmi: { namespace, name: `${this.guest.name}-${host}` },
@@ -120,7 +120,7 @@ export class PodCluster {
       port: 7500,
       checkpoint: {},
       failover: { detectionTimeoutMs: 2_000 },
-      ...more,
+      ...overrides,
     };
     const metadata = { name: this.guest.name, namespace };
     for (;;) {
@@ -143,29 +143,29 @@ export class PodCluster {
     await this.#expect("DELETE", `${pairsPath}/${this.guest.name}`);
   }
 
-  async readPair(): Promise<PairSeen> {
+  async readPair(): Promise<ObservedPair> {
     const { body } = await this.plane.admin.send("GET", `${pairsPath}/${this.guest.name}`);
     const { status } = body as { readonly status?: GuestPairStatus };
-    const find = (host: PairHost): SideSeen | undefined => status?.sides?.find(({ node }) => node === nodeName(host));
+    const find = (host: PairHost): ObservedSide | undefined => status?.sides?.find(({ node }) => node === nodeName(host));
     return { a: find("a"), b: find("b") };
   }
 
-  /** Polls until `holds` is true. Throws with the last state on timeout. */
-  async waitFor(what: string, holds: (pair: PairSeen) => boolean, timeoutMs: number): Promise<PairSeen> {
+  /** Polls until `predicate` is true. Throws with the last state on timeout. */
+  async waitFor(description: string, predicate: (pair: ObservedPair) => boolean, timeoutMs: number): Promise<ObservedPair> {
     const deadlineMs = Date.now() + timeoutMs;
     for (;;) {
       const pair = await this.readPair();
-      if (holds(pair)) {
+      if (predicate(pair)) {
         return pair;
       }
       if (Date.now() > deadlineMs) {
-        throw new Error(`waited ${timeoutMs} ms for: ${what}\n${JSON.stringify(pair, undefined, 1)}`);
+        throw new Error(`waited ${timeoutMs} ms for: ${description}\n${JSON.stringify(pair, undefined, 1)}`);
       }
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
   }
 
-  waitUntilProtected(primary: PairHost, timeoutMs: number): Promise<PairSeen> {
+  waitUntilProtected(primary: PairHost, timeoutMs: number): Promise<ObservedPair> {
     const standby = otherHost(primary);
     return this.waitFor(
       `the guest is protected on ${primary}`,
@@ -175,8 +175,8 @@ export class PodCluster {
   }
 
   /** Waits until the pair is in sync again after an agent fault at Unix time `sinceMs`, with either side as primary. */
-  waitUntilWhole(sinceMs: number, timeoutMs: number): Promise<PairSeen> {
-    const isInSyncAgain = (side: SideSeen | undefined): boolean =>
+  waitUntilResynced(sinceMs: number, timeoutMs: number): Promise<ObservedPair> {
+    const isInSyncAgain = (side: ObservedSide | undefined): boolean =>
       side?.state === "protected" &&
       side.conditions.some(
         ({ type, lastTransitionTime }) => type === "InSync" && Date.parse(lastTransitionTime) > sinceMs,
@@ -194,13 +194,13 @@ export class PodCluster {
 
   /** Disconnects all agents from the API server until {@link openApi}. */
   async closeApi(): Promise<void> {
-    const closed = new Promise((resolve) => this.#gate?.close(resolve));
+    const closed = new Promise((resolve) => this.#apiProxy?.close(resolve));
     this.#sockets.forEach((socket) => socket.destroy());
     await closed;
   }
 
   openApi(): Promise<void> {
-    return this.#openGate();
+    return this.#startApiProxy();
   }
 
   /** Returns the tail of every log, for diagnosing a stuck test. */
@@ -210,13 +210,13 @@ export class PodCluster {
       return `${name}:\n${lines.slice(-LAST_LINES).join("\n")}`;
     });
     const pods = [...this.#pods].map(
-      ([host, { output, isOver }]) => `pod ${host}, over ${isOver}:\n${output.slice(-2_000)}`,
+      ([host, { output, hasExited }]) => `pod ${host}, over ${hasExited}:\n${output.slice(-2_000)}`,
     );
     return [...logs, ...pods].join("\n");
   }
 
   async stop(): Promise<void> {
-    clearInterval(this.#keeping);
+    clearInterval(this.#reconcileTimer);
     await Promise.all(
       [...Object.values(this.agents), ...Object.values(this.#relays), this.quorum].map((each) => each.stop("SIGKILL")),
     );
@@ -225,14 +225,14 @@ export class PodCluster {
   }
 
   /** Creates each missing pod in the shape that its agent requests, as the operator does. */
-  async #keepPods(): Promise<void> {
+  async #reconcilePods(): Promise<void> {
     const pair = await this.readPair();
     for (const host of pairHosts) {
-      const wanted = pair[host]?.wantedShape;
+      const desiredShape = pair[host]?.wantedShape;
       const pod = this.#pods.get(host);
-      if (wanted !== undefined && (pod === undefined || pod.isOver)) {
+      if (desiredShape !== undefined && (pod === undefined || pod.hasExited)) {
         await pod?.end();
-        this.#pods.set(host, this.startPod(host, wanted));
+        this.#pods.set(host, this.startPod(host, desiredShape));
       }
     }
   }
@@ -296,7 +296,7 @@ export class PodCluster {
     return new Supervised({ lab: this.lab, host, logPath, command, environment: { TWINRUN_FAIL_POINTS: "1" } });
   }
 
-  #planAgent(host: PairHost): Supervised {
+  #createAgent(host: PairHost): Supervised {
     const config = {
       node: nodeName(host),
       runDirectory: this.lab.runDirectory(host),
@@ -319,15 +319,15 @@ export class PodCluster {
     return join(this.lab.diskDirectory(host), "pod-logs");
   }
 
-  get #gatePath(): string {
+  get #apiProxyPath(): string {
     return join(this.lab.diskDirectory("q"), "api.sock");
   }
 
   /** Listens on the host's loopback, at the kubeconfig's API server address. */
-  #planRelay(host: PairHost): Supervised {
+  #createRelay(host: PairHost): Supervised {
     const script = `const net = require("node:net");
       net.createServer((near) => {
-        const far = net.connect(${JSON.stringify(this.#gatePath)});
+        const far = net.connect(${JSON.stringify(this.#apiProxyPath)});
         for (const [one, other] of [[near, far], [far, near]]) {
           one.pipe(other);
           one.on("error", () => other.destroy()).on("close", () => other.destroy());
@@ -336,10 +336,10 @@ export class PodCluster {
     return this.#supervise(host, `relay-${host}`, ["-e", script]);
   }
 
-  #openGate(): Promise<void> {
-    rmSync(this.#gatePath, { force: true });
+  #startApiProxy(): Promise<void> {
+    rmSync(this.#apiProxyPath, { force: true });
     const { hostname: host, port } = new URL(this.plane.url);
-    this.#gate = createServer((near) => {
+    this.#apiProxy = createServer((near) => {
       const far = connect({ host, port: Number(port) });
       for (const [one, other] of [
         [near, far],
@@ -354,13 +354,13 @@ export class PodCluster {
         });
       }
     });
-    return new Promise((resolve) => this.#gate?.listen(this.#gatePath, resolve));
+    return new Promise((resolve) => this.#apiProxy?.listen(this.#apiProxyPath, resolve));
   }
 
   async #expect(method: string, path: string, body?: unknown): Promise<void> {
-    const { status, body: answer } = await this.plane.admin.send(method, path, body === undefined ? {} : { body });
+    const { status, body: responseBody } = await this.plane.admin.send(method, path, body === undefined ? {} : { body });
     if (status >= 300) {
-      throw new Error(`${method} ${path}: ${status} ${JSON.stringify(answer)}`);
+      throw new Error(`${method} ${path}: ${status} ${JSON.stringify(responseBody)}`);
     }
   }
 }
@@ -411,7 +411,7 @@ export async function createPodCluster(
   lab: Lab,
   plane: PodPlane,
   guest: PlacedGuest,
-  setting: PodSetting = {},
+  options: PodClusterOptions = {},
 ): Promise<PodCluster> {
-  return new PodCluster({ ...setting, lab, plane, guest, tls: await issueCertificates(lab) });
+  return new PodCluster({ ...options, lab, plane, guest, tls: await issueCertificates(lab) });
 }

@@ -21,7 +21,7 @@ export class Supervised {
   readonly #options: SupervisedOptions;
   #child: ChildProcess | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #isWanted = false;
+  #shouldRun = false;
   startsCount = 0;
 
   constructor(options: SupervisedOptions) {
@@ -37,17 +37,17 @@ export class Supervised {
   }
 
   start(): void {
-    this.#isWanted = true;
+    this.#shouldRun = true;
     if (this.#child === undefined) {
       this.#spawn();
     }
   }
 
   /** Starts another process like this one beside it, with more arguments. */
-  startTwin(...args: readonly string[]): Supervised {
-    const twin = new Supervised({ ...this.#options, command: [...this.#options.command, ...args] });
-    twin.start();
-    return twin;
+  startCopy(...args: readonly string[]): Supervised {
+    const copy = new Supervised({ ...this.#options, command: [...this.#options.command, ...args] });
+    copy.start();
+    return copy;
   }
 
   /** Kills the process with -9. It is then restarted. */
@@ -57,7 +57,7 @@ export class Supervised {
 
   /** Stops the process with `signal` and does not restart it. */
   async stop(signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
-    this.abandon();
+    this.disableRestart();
     const child = this.#child;
     if (child !== undefined) {
       const ended = new Promise((resolve) => child.once("exit", resolve));
@@ -67,8 +67,8 @@ export class Supervised {
   }
 
   /** Call before the host loses power, so that the kill causes no restart. */
-  abandon(): void {
-    this.#isWanted = false;
+  disableRestart(): void {
+    this.#shouldRun = false;
     clearTimeout(this.#timer);
   }
 
@@ -89,7 +89,7 @@ export class Supervised {
     this.#child = child;
     child.once("exit", () => {
       this.#child = undefined;
-      if (this.#isWanted) {
+      if (this.#shouldRun) {
         this.#timer = setTimeout(() => {
           this.#spawn();
         }, restartAfterMs);

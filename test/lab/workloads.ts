@@ -5,14 +5,14 @@
  */
 import { assert } from "../../src/lib/assert.ts";
 import { runClient } from "./clients/client-process.ts";
-import { type ConversationOptions, type ConversationResult } from "./clients/conversation.ts";
-import { type LatencyFigures } from "./clients/figures.ts";
+import { type ClientSessionOptions, type ClientResult } from "./clients/client-session.ts";
+import { type LatencyStats } from "./clients/latency-stats.ts";
 import { runPgbench } from "./clients/pgbench.ts";
 import { type Lab } from "./hosts.ts";
 
-export type WorkloadFigures = { readonly perSecond: number; readonly latency: LatencyFigures };
+export type WorkloadStats = { readonly perSecond: number; readonly latency: LatencyStats };
 
-type Base = Partial<ConversationOptions> & {
+type WorkloadOptions = Partial<ClientSessionOptions> & {
   /** First of the guest's numbered services that this workload uses. */
   readonly firstConnection?: number;
   /** With two disks, odd connections of the synced service use the second. */
@@ -24,9 +24,9 @@ export async function measureSynced(
   lab: Lab,
   host: string,
   durationMs: number,
-  base: Base = {},
-): Promise<WorkloadFigures> {
-  return assertFlawless(await runClient(lab, "counted", { host, ...base }, durationMs));
+  options: WorkloadOptions = {},
+): Promise<WorkloadStats> {
+  return assertNoFaults(await runClient(lab, "counted", { host, ...options }, durationMs));
 }
 
 /** Request-reply from memory. */
@@ -34,9 +34,9 @@ export async function measureEcho(
   lab: Lab,
   host: string,
   durationMs: number,
-  base: Base = {},
-): Promise<WorkloadFigures> {
-  return assertFlawless(await runClient(lab, "counted", { host, memoryOnly: true, ...base }, durationMs));
+  options: WorkloadOptions = {},
+): Promise<WorkloadStats> {
+  return assertNoFaults(await runClient(lab, "counted", { host, memoryOnly: true, ...options }, durationMs));
 }
 
 /** Redis SET with `connectionsCount` clients, one request in flight on each. */
@@ -44,10 +44,10 @@ export async function measureRedis(
   lab: Lab,
   host: string,
   durationMs: number,
-  base: Base = {},
-): Promise<WorkloadFigures> {
+  options: WorkloadOptions = {},
+): Promise<WorkloadStats> {
   const session = `measure-${Date.now()}`;
-  return assertFlawless(await runClient(lab, "redis", { host, mode: "set", session, ...base }, durationMs));
+  return assertNoFaults(await runClient(lab, "redis", { host, mode: "set", session, ...options }, durationMs));
 }
 
 export async function measurePgbench(
@@ -55,7 +55,7 @@ export async function measurePgbench(
   host: string,
   durationMs: number,
   clientsCount: number,
-): Promise<WorkloadFigures & { readonly samplesMs: readonly number[] }> {
+): Promise<WorkloadStats & { readonly samplesMs: readonly number[] }> {
   const durationSeconds = Math.max(1, Math.round(durationMs / 1000));
   const result = await runPgbench(lab, { host, clientsCount, durationSeconds });
   assert(result.lostCount === 0 && result.sumsAgree && result.failedCount === 0, `pgbench: ${JSON.stringify(result)}`);
@@ -68,12 +68,12 @@ export async function measureBurn(
   host: string,
   durationMs: number,
   turns = 50_000,
-): Promise<WorkloadFigures> {
-  const result = assertFlawless(await runClient(lab, "burn", { host, turns }, durationMs));
+): Promise<WorkloadStats> {
+  const result = assertNoFaults(await runClient(lab, "burn", { host, turns }, durationMs));
   return { perSecond: (1000 * turns) / result.latency.meanMs, latency: result.latency };
 }
 
-function assertFlawless(result: ConversationResult): WorkloadFigures {
+function assertNoFaults(result: ClientResult): WorkloadStats {
   assert(result.faults.length === 0 && result.repliesCount > 0, `a measurement with faults: ${JSON.stringify(result)}`);
   return { perSecond: result.perSecond, latency: result.latency };
 }

@@ -32,7 +32,7 @@ const withEffects = (done: Step, ...effects: readonly Effect[]): Step => ({
 });
 
 /** The primary runs alone without the quorum's permission. */
-function runAloneUnasked(done: Step): Step {
+function runAloneWithoutQuorum(done: Step): Step {
   const { state } = done.side;
   if (!("role" in state) || state.tag !== "arbitrating") {
     return done;
@@ -96,7 +96,7 @@ const brokenRules: readonly Broken[] = [
   },
   {
     rule: "a primary that lost its standby runs alone without asking",
-    rules: { step: stepThen(runAloneUnasked) },
+    rules: { step: stepThen(runAloneWithoutQuorum) },
     finds: /although the record does not say so|while the record does not say/,
   },
   {
@@ -105,7 +105,7 @@ const brokenRules: readonly Broken[] = [
     faults: ["engineCrash"],
     rules: {
       step: stepThen((done, before) =>
-        before.state.tag === "starting" && done.side.record?.peerState === "Stale" ? runAloneUnasked(done) : done,
+        before.state.tag === "starting" && done.side.record?.peerState === "Stale" ? runAloneWithoutQuorum(done) : done,
       ),
     },
     finds: /although the record does not say so|while the record does not say/,
@@ -190,7 +190,7 @@ describe("the model finds that", () => {
     const { rules, finds } = broken;
     const found = runConfiguration({ ...small, ...broken }, { ...productionRules, ...rules });
     const bad = found.violation ?? found.deadlock;
-    expect(bad?.says).toMatch(finds);
+    expect(bad?.message).toMatch(finds);
     expect(bad?.trace.length).toBeGreaterThan(0);
   });
 });

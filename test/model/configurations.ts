@@ -1,8 +1,8 @@
 /** Model configurations: small worlds with their faults, which together cover all rules. */
 import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
-import { explore, type Explored, isProtected } from "./explore.ts";
+import { explore, type ExplorationResult, isProtected } from "./explore.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
-import { type Fault, listMoves, makeMove } from "./moves.ts";
+import { type Fault, listMoves, applyMove } from "./moves.ts";
 import { productionRules, type Rules } from "./shell.ts";
 import { type Budget, createWorld, type World } from "./world.ts";
 
@@ -176,7 +176,7 @@ export const configurations: readonly Configuration[] = [
   ),
 ];
 
-export function runConfiguration(configuration: Configuration, rules: Rules = productionRules): Explored {
+export function runConfiguration(configuration: Configuration, rules: Rules = productionRules): ExplorationResult {
   const { from, links, budget, faults, mode, store, mayBootCold = false } = configuration;
   const none = { faults: 0, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 };
   const start: World =
@@ -199,7 +199,7 @@ function startProtected(links: number, budget: Budget, mode?: AvailabilityMode):
     const next: World[] = [];
     for (const world of level) {
       for (const move of listMoves(world, new Set())) {
-        const after = makeMove(world, move, productionRules);
+        const after = applyMove(world, move, productionRules);
         const { low, high } = fingerprintWorld(after);
         const key = `${low}.${high}`;
         if (!seen.has(key)) {

@@ -3,9 +3,9 @@
  * protected again without another fault; otherwise that world is a deadlock.
  */
 import { checkWorld, hasConflict, type Rules } from "./shell.ts";
-import { type Fault, listMoves, makeMove, type Move } from "./moves.ts";
+import { type Fault, listMoves, applyMove, type Move } from "./moves.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
-import { type Finding, Search, type Searched, Violation } from "./search.ts";
+import { type Finding, Search, type SearchResult, Violation } from "./search.ts";
 import { NODES, type World } from "./world.ts";
 
 export type Exploration = {
@@ -17,7 +17,7 @@ export type Exploration = {
   readonly mayBootCold: boolean;
 };
 
-export type Explored = Searched & {
+export type ExplorationResult = SearchResult & {
   readonly protectedCount: number;
   /** Moves in which a guest was booted from its disks, its memory being lost. */
   readonly coldBootsCount: number;
@@ -47,18 +47,18 @@ export function isProtected({ hosts, record, mode }: World): boolean {
 function isGoal(world: World): boolean {
   return (
     isProtected(world) ||
-    world.hosts.some(({ resting, engine }) => resting || (engine !== null && hasConflict(engine.side)))
+    world.hosts.some(({ isShutDown, engine }) => isShutDown || (engine !== null && hasConflict(engine.side)))
   );
 }
 
-export function explore({ start, faults, rules, worldsMax, mayBootCold }: Exploration): Explored {
+export function explore({ start, faults, rules, worldsMax, mayBootCold }: Exploration): ExplorationResult {
   let coldBootsCount = 0;
   const search = new Search<World, Move>({
     start,
     worldsMax,
     listMoves: (world) => listMoves(world, faults),
-    makeMove: (world, move) => {
-      const after = makeMove(world, move, rules);
+    applyMove: (world, move) => {
+      const after = applyMove(world, move, rules);
       checkWorld(after);
       if (after.coldBoots > world.coldBoots && !mayBootCold) {
         throw new Violation("a guest is booted from its disks, its memory is lost");
@@ -85,8 +85,8 @@ export function explore({ start, faults, rules, worldsMax, mayBootCold }: Explor
 export function describe({ record, hosts, released }: World): string {
   const sides = hosts.map(({ engine, guest }) => {
     const state = engine === null ? "dead" : engine.side.state.tag;
-    const shown = guest === null ? "no QEMU" : `${guest.mode} ${guest.gate} "${guest.past}"`;
-    return `${state}, ${guest?.mode === "incoming" ? `holds ${guest.holds?.epoch ?? "nothing"}` : shown}`;
+    const guestText = guest === null ? "no QEMU" : `${guest.mode} ${guest.gate} "${guest.past}"`;
+    return `${state}, ${guest?.mode === "incoming" ? `holds ${guest.holds?.epoch ?? "nothing"}` : guestText}`;
   });
   const quorum =
     record === null ? "no record" : `v${record.version} t${record.term} ${record.owner} ${record.peerState}`;

@@ -66,21 +66,21 @@ const requestMarks = memoize((requestId) => {
 });
 
 /** Encodes any value with its fields sorted by name. The field name determines the class of its value. */
-function write(value: unknown): string {
+function encodeValue(value: unknown): string {
   if (typeof value !== "object" || value === null) {
     return String(value);
   }
   if (Array.isArray(value)) {
-    return `[${value.map(write).join(",")}]`;
+    return `[${value.map(encodeValue).join(",")}]`;
   }
   let text = "{";
   for (const name of Object.keys(value).sort()) {
-    text += `${writeField(name, (value as Record<string, unknown>)[name])},`;
+    text += `${encodeField(name, (value as Record<string, unknown>)[name])},`;
   }
   return `${text}}`;
 }
 
-function writeField(name: string, value: unknown): string {
+function encodeField(name: string, value: unknown): string {
   switch (name) {
     case "epoch":
     case "first":
@@ -99,44 +99,44 @@ function writeField(name: string, value: unknown): string {
     case "life":
       return value === null ? "-" : lifeMarks(value as string);
     default:
-      return write(value);
+      return encodeValue(value);
   }
 }
 
-function writeRecord(record: QuorumRecord | null): string {
+function encodeRecord(record: QuorumRecord | null): string {
   return record === null
     ? "-"
     : `${mark(VERSION, record.version)}${mark(TERM, record.term)}${record.owner}${record.peerState.charAt(0)}`;
 }
 
-function writeSide(side: Side): string {
+function encodeSide(side: Side): string {
   const { record, ask, links, timers, shape, epoch, state, nonce, isImpaired, mode } = side;
-  const flags = `${ask?.underWay === true ? "u" : ""}${ask?.mayBeDelivered === true ? "m" : ""}`;
-  const asked = ask === null ? "-" : `${requestMarks(ask.request.requestId)}${flags}`;
-  const head = `${nonceMark(nonce)}${isImpaired ? "!" : ""}${writeRecord(record)}|${asked}|${links.join("")}|${timers.join(",")}`;
-  return `${head}|${mode.charAt(0)}${shape === null ? "" : "s"}${mark(EPOCH, epoch)}|${write(state)}`;
+  const flags = `${ask?.inFlight === true ? "u" : ""}${ask?.mayBeDelivered === true ? "m" : ""}`;
+  const pending = ask === null ? "-" : `${requestMarks(ask.request.requestId)}${flags}`;
+  const head = `${nonceMark(nonce)}${isImpaired ? "!" : ""}${encodeRecord(record)}|${pending}|${links.join("")}|${timers.join(",")}`;
+  return `${head}|${mode.charAt(0)}${shape === null ? "" : "s"}${mark(EPOCH, epoch)}|${encodeValue(state)}`;
 }
 
-function writeEngine(engine: Engine): string {
-  const { side, opens, replication, base, reception, starting, activating, deathUnheard } = engine;
-  const flags = `${opens ?? "-"}${starting ?? "-"}${activating ? "!" : ""}${deathUnheard ? "?" : ""}`;
-  return `${writeSide(side)}|${flags}|${write(replication)}|${write(base)}|${write(reception)}`;
+function encodeEngine(engine: Engine): string {
+  const { side, opens, replication, base, reception, starting, activating, isDeathUndetected } = engine;
+  const flags = `${opens ?? "-"}${starting ?? "-"}${activating ? "!" : ""}${isDeathUndetected ? "?" : ""}`;
+  return `${encodeSide(side)}|${flags}|${encodeValue(replication)}|${encodeValue(base)}|${encodeValue(reception)}`;
 }
 
-function writeHost(host: Host): string {
+function encodeHost(host: Host): string {
   if (host.text === "") {
-    const { engine, guest, resting } = host;
-    host.text = `${engine === null ? "-" : writeEngine(engine)}/${write(guest)}${resting ? "r" : ""}`;
+    const { engine, guest, isShutDown } = host;
+    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}`;
   }
   return host.text;
 }
 
-function writeItem(item: Item): string {
+function encodeItem(item: Item): string {
   switch (item.tag) {
     case "hello":
       return `h${mark(TERM, item.term)}`;
     case "welcome":
-      return `w${write(item.holds)}`;
+      return `w${encodeValue(item.holds)}`;
     case "inSync":
       return "i";
     case "refuse":
@@ -144,49 +144,49 @@ function writeItem(item: Item): string {
     case "guestDied":
       return `d${item.session === undefined ? "" : sessionMarks(item.session)}`;
     default:
-      return write(item);
+      return encodeValue(item);
   }
 }
 
-function writeLink(link: Link): string {
+function encodeLink(link: Link): string {
   if (link.text !== "") {
     return link.text;
   }
   const { up, closing, queues } = link;
   const ends = `${Number(up[0])}${Number(up[1])}${Number(closing[0])}${Number(closing[1])}`;
-  link.text = `${ends}${queues.map((queue) => queue.map((item) => writeItem(item)).join(";")).join(">")}`;
+  link.text = `${ends}${queues.map((queue) => queue.map((item) => encodeItem(item)).join(";")).join(">")}`;
   return link.text;
 }
 
-function writeCall(call: Call): string {
+function encodeCall(call: Call): string {
   switch (call.tag) {
     case "read":
-      return `R${call.host}${call.twice ? "2" : ""}${call.records.map(writeRecord).join(",")}`;
+      return `R${call.host}${call.twice ? "2" : ""}${call.records.map(encodeRecord).join(",")}`;
     case "ask": {
       const { decision } = call;
-      const answer = decision === null ? "?" : `${decision.tag}${writeRecord(decision.record ?? null)}`;
-      return `A${call.host}${requestMarks(call.request.requestId)}${answer}`;
+      const response = decision === null ? "?" : `${decision.tag}${encodeRecord(decision.record ?? null)}`;
+      return `A${call.host}${requestMarks(call.request.requestId)}${response}`;
     }
     case "stray":
       return `S${requestMarks(call.request.requestId)}`;
   }
 }
 
-function writeWorld({ mode, record, hosts, links, calls, released, livesCount, budget }: World): string {
+function encodeWorld({ mode, record, hosts, links, calls, released, incarnationsCount, budget }: World): string {
   const last = record === null ? "" : requestMarks(record.lastRequestId);
-  const head = `${writeRecord(record)}${last}#${writeHost(hosts[0])}#${writeHost(hosts[1])}`;
-  const asked = calls.map((call) => writeCall(call));
-  const net = `${links.map(writeLink).join("#")}#${(asked.length > 1 ? asked.sort() : asked).join("#")}`;
+  const head = `${encodeRecord(record)}${last}#${encodeHost(hosts[0])}#${encodeHost(hosts[1])}`;
+  const pending = calls.map((call) => encodeCall(call));
+  const net = `${links.map(encodeLink).join("#")}#${(pending.length > 1 ? pending.sort() : pending).join("#")}`;
   const { faults, outputs, epochs, switchovers, releases, modes } = budget;
   const left = `${faults}.${outputs}.${epochs}.${switchovers}.${releases}.${modes}${mode.charAt(0)}`;
-  return `${head}#${net}#${lifeMarks(released)}#${livesCount === 0 ? "0" : "+"}#${left}`;
+  return `${head}#${net}#${lifeMarks(released)}#${incarnationsCount === 0 ? "0" : "+"}#${left}`;
 }
 
 /**
  * Generations decide nothing while the store is intact (shell.ts checks that), so they count only where it can be lost. Their numbers
  * are not renamed, because a restored record counts through the same versions again.
  */
-function writeStoreLoss({ storeLoss, record, hosts, links }: World): string {
+function encodeStoreLoss({ storeLoss, record, hosts, links }: World): string {
   if (storeLoss === undefined) {
     return "";
   }
@@ -201,7 +201,7 @@ const names = Array.from({ length: CLASSES_COUNT }, () => new Int32Array(4096));
 const seen: number[][] = Array.from({ length: CLASSES_COUNT }, () => []);
 
 export function fingerprintWorld(world: World): Fingerprint {
-  const text = writeWorld(world) + writeStoreLoss(world);
+  const text = encodeWorld(world) + encodeStoreLoss(world);
   rename(text);
   return hashText(text);
 }
@@ -243,12 +243,12 @@ function rename(text: string): void {
   seen.forEach((values, kind) => {
     const table = names[kind];
     if (table !== undefined && values.length > 0) {
-      nameClass(kind, values, table);
+      renumberClass(kind, values, table);
     }
   });
 }
 
-function nameClass(kind: number, values: number[], table: Int32Array): void {
+function renumberClass(kind: number, values: number[], table: Int32Array): void {
   if (kind >= FIRST_NAME) {
     values.forEach((value, index) => (table[value] = index));
     return;

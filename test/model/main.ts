@@ -4,13 +4,13 @@
  * usage: node test/model/main.ts [--long | NAME...]    all but the long ones; all; those that are named
  */
 import { configurations, runConfiguration } from "./configurations.ts";
-import { type Finding, type Searched } from "./search.ts";
+import { type Finding, type SearchResult } from "./search.ts";
 import { exploreSwitch, switchConfigurations } from "./switch/explore.ts";
 
 type Run = {
   readonly name: string;
   readonly isLong?: true;
-  readonly explore: () => Searched & { readonly deadlock: Finding | undefined; readonly more?: string };
+  readonly explore: () => SearchResult & { readonly deadlock: Finding | undefined; readonly more?: string };
 };
 
 const runs: readonly Run[] = [
@@ -24,12 +24,12 @@ const runs: readonly Run[] = [
   ...switchConfigurations.map((configuration) => ({ ...configuration, explore: () => exploreSwitch(configuration) })),
 ];
 
-const wanted = process.argv.slice(2);
-const isWanted = ({ name, isLong }: Run): boolean =>
-  wanted.length === 0 ? isLong !== true : wanted.includes("--long") || wanted.includes(name);
+const selected = process.argv.slice(2);
+const isSelected = ({ name, isLong }: Run): boolean =>
+  selected.length === 0 ? isLong !== true : selected.includes("--long") || selected.includes(name);
 
 let failed = 0;
-for (const { name, explore } of runs.filter(isWanted)) {
+for (const { name, explore } of runs.filter(isSelected)) {
   const startedMs = performance.now();
   const found = explore();
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
@@ -43,7 +43,7 @@ for (const { name, explore } of runs.filter(isWanted)) {
     bad?.trace.forEach((line, index) => {
       process.stdout.write(`  ${index + 1}. ${line}\n`);
     });
-    process.stdout.write(`  ${bad === undefined ? "state limit reached" : `BROKEN: ${bad.says}`}\n`);
+    process.stdout.write(`  ${bad === undefined ? "state limit reached" : `BROKEN: ${bad.message}`}\n`);
   }
 }
 process.exitCode = failed === 0 ? 0 : 1;

@@ -6,7 +6,7 @@
  */
 import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
 import { findRecordConflict } from "../../src/replication/core/generation.ts";
-import { type Holding } from "../../src/replication/core/messages.ts";
+import { type StandbyPosition } from "../../src/replication/core/messages.ts";
 import { startSide } from "../../src/replication/core/side.ts";
 import { type QuorumRecord, type QuorumRequest, type QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
 import { type TimerName } from "../../src/replication/core/side-state.ts";
@@ -24,7 +24,7 @@ import {
   type Link,
   NODES,
   other,
-  withPlace,
+  withElement,
   type World,
 } from "./world.ts";
 
@@ -47,22 +47,22 @@ export type Fault =
   | "impaired"
   /** A hand-over is cancelled because it takes too long. */
   | "handOverCancelled"
-  /** The record moves to the other quorum, which changes only its version (seats.ts). */
+  /** The record moves to the other quorum, which changes only its version (dual-quorum.ts). */
   | "moved";
 
 /** An eager move commutes with all concurrent moves. */
 export type Move = {
-  readonly says: string;
+  readonly description: string;
   readonly isFair: boolean;
   readonly isEager?: boolean;
-  readonly isInstead?: boolean;
-  readonly make: (shell: Shell) => void;
+  readonly isAlternative?: boolean;
+  readonly apply: (shell: Shell) => void;
 };
 
 /** In other states a release has no effect. The budget's last release is reserved for the exit from `alone`. */
 const RELEASED_FROM: ReadonlySet<string> = new Set(["alone", "syncing", "declaring", "protected"]);
 
-const SHAPE = { qemuVersion: "", machine: "", ramBlocks: [], disks: [], devices: [] };
+const LAYOUT = { qemuVersion: "", machine: "", ramBlocks: [], disks: [], devices: [] };
 
 /** Lists the moves that are enabled in `world`. */
 export function listMoves(world: World, faults: ReadonlySet<Fault>): Move[] {
@@ -96,52 +96,52 @@ export function listMoves(world: World, faults: ReadonlySet<Fault>): Move[] {
   addStoreLossMoves(moves, world);
   const eager = moves.find(({ isEager }) => isEager === true);
   // A QEMU that does not start is the one alternative to a move that is eager.
-  return eager === undefined ? moves : [eager, ...moves.filter(({ isInstead }) => isInstead === true)];
+  return eager === undefined ? moves : [eager, ...moves.filter(({ isAlternative }) => isAlternative === true)];
 }
 
 /** The world after `move`. Throws a {@link Violation} where a rule is broken. */
-export function makeMove(world: World, move: Move, rules: Rules): World {
+export function applyMove(world: World, move: Move, rules: Rules): World {
   const next = copyWorld(world);
-  move.make(new Shell(next, rules));
-  forgetIdleStrays(next);
+  move.apply(new Shell(next, rules));
+  pruneStrays(next);
   return next;
 }
 
-function fair(moves: Move[], says: string, make: (shell: Shell) => void): void {
-  moves.push({ says, isFair: true, make });
+function fair(moves: Move[], description: string, apply: (shell: Shell) => void): void {
+  moves.push({ description, isFair: true, apply });
 }
 
 /** Partial-order reduction (see {@link Move}): only this move is explored, not its interleavings with the others. */
-function eager(moves: Move[], says: string, make: (shell: Shell) => void): void {
-  moves.push({ says, isFair: true, isEager: true, make });
+function eager(moves: Move[], description: string, apply: (shell: Shell) => void): void {
+  moves.push({ description, isFair: true, isEager: true, apply });
 }
 
-function fault(moves: Move[], says: string, make: (shell: Shell) => void): void {
-  budgeted(moves, "faults", says, make);
+function fault(moves: Move[], description: string, apply: (shell: Shell) => void): void {
+  budgeted(moves, "faults", description, apply);
 }
 
-function budgeted(moves: Move[], from: keyof Budget, says: string, make: (shell: Shell) => void): void {
+function budgeted(moves: Move[], from: keyof Budget, description: string, apply: (shell: Shell) => void): void {
   moves.push({
-    says: from === "faults" ? `FAULT: ${says}` : says,
+    description: from === "faults" ? `FAULT: ${description}` : description,
     isFair: false,
-    make: (shell) => {
+    apply: (shell) => {
       const { budget } = shell.world;
       shell.world.budget = { ...budget, [from]: budget[from] - 1 };
-      make(shell);
+      apply(shell);
     },
   });
 }
 
 /** Removes duplicate strays, and those on an old version, which can only be refused without effect. */
-function forgetIdleStrays(world: World): void {
+function pruneStrays(world: World): void {
   const version = world.record?.version ?? 0;
-  const kept = world.calls.filter((call, index) => {
+  const retained = world.calls.filter((call, index) => {
     return (
       call.tag !== "stray" || (call.request.expectedVersion === version && !hasEarlier(world, index, call.request))
     );
   });
-  if (kept.length < world.calls.length) {
-    world.calls = kept;
+  if (retained.length < world.calls.length) {
+    world.calls = retained;
   }
 }
 
@@ -154,30 +154,30 @@ function hasEarlier({ calls }: World, index: number, { requestId }: QuorumReques
 type HostFaults = { readonly host: HostIndex; readonly faults: ReadonlySet<Fault> };
 
 function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFaults): void {
-  const { engine, guest, resting } = world.hosts[host];
+  const { engine, guest, isShutDown } = world.hosts[host];
   const node = NODES[host];
   if (engine === null) {
-    if (!resting) {
+    if (!isShutDown) {
       eager(moves, `${node}: an engine starts, finds ${foundState(world, host)}`, (shell) => {
         startEngine(shell, host);
       });
     }
     return;
   }
-  if (engine.deathUnheard) {
+  if (engine.isDeathUndetected) {
     fair(moves, `${node}: detects that QEMU died`, (shell) => {
-      shell.setEngine(host, { deathUnheard: false });
+      shell.setEngine(host, { isDeathUndetected: false });
       shell.post(host, { tag: "guestDied" });
     });
   }
-  if (engine.starting !== null && !engine.deathUnheard) {
+  if (engine.starting !== null && !engine.isDeathUndetected) {
     eager(moves, `${node}: QEMU is ready as ${engine.starting}`, (shell) => {
-      bringGuest(shell, host, engine.starting);
+      provideGuest(shell, host, engine.starting);
     });
   }
   if (engine.side.state.tag === "leaving") {
     eager(moves, `${node}: saves the position of its QEMU`, (shell) => {
-      shell.endWithNote(host);
+      shell.exitWithPosition(host);
     });
   }
   if (engine.activating && guest !== null) {
@@ -240,46 +240,46 @@ function startEngine(shell: Shell, host: HostIndex): void {
     reception: null,
     starting: null,
     activating: false,
-    deathUnheard: false,
+    isDeathUndetected: false,
   };
   const found = foundState(world, host);
   shell.putEngine(host, engine);
   shell.post(host, {
     tag: "started",
     found,
-    shape: found === "none" ? null : SHAPE,
+    shape: found === "none" ? null : LAYOUT,
     generation: world.hosts[host].generation,
   });
 }
 
 /** A nonce that nothing in the world references can be reused. */
 function freshNonce(world: World, node: string): string {
-  const remembered = new Set<string>();
-  const remember = (text: string): void => {
+  const usedNonces = new Set<string>();
+  const markUsed = (text: string): void => {
     for (const word of text.split(/[.:]/)) {
-      remembered.add(word);
+      usedNonces.add(word);
     }
   };
-  remember(world.record?.lastRequestId ?? "");
+  markUsed(world.record?.lastRequestId ?? "");
   for (const { engine, guest } of world.hosts) {
-    remember(engine === null ? "" : `${engine.side.nonce}:${engine.side.ask?.request.requestId ?? ""}`);
-    remember(engine !== null && "session" in engine.side.state ? engine.side.state.session : "");
-    remember(lastSession(engine));
-    remember(
+    markUsed(engine === null ? "" : `${engine.side.nonce}:${engine.side.ask?.request.requestId ?? ""}`);
+    markUsed(engine !== null && "session" in engine.side.state ? engine.side.state.session : "");
+    markUsed(lastSession(engine));
+    markUsed(
       `${engine?.replication?.session ?? ""}:${engine?.base?.session ?? ""}:${engine?.reception?.session ?? ""}`,
     );
-    remember(guest?.holds?.session ?? "");
+    markUsed(guest?.holds?.session ?? "");
   }
   world.links
     .flatMap(({ queues }) => queues.flat())
     .forEach((item) => {
-      remember("session" in item ? (item.session ?? "") : item.tag === "welcome" ? (item.holds?.session ?? "") : "");
+      markUsed("session" in item ? (item.session ?? "") : item.tag === "welcome" ? (item.holds?.session ?? "") : "");
     });
   for (const call of world.calls) {
-    remember(call.tag === "read" ? "" : call.request.requestId);
+    markUsed(call.tag === "read" ? "" : call.request.requestId);
   }
   let count = 1;
-  while (remembered.has(`${node}${count}`)) {
+  while (usedNonces.has(`${node}${count}`)) {
     count += 1;
   }
   return `${node}${count}`;
@@ -295,20 +295,20 @@ function lastSession(engine: Engine | null): string {
   return known?.session ?? "";
 }
 
-function bringGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): void {
+function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): void {
   const { world } = shell;
   const waiting = world.hosts[host].guest;
   if (waiting !== null) {
     shell.setEngine(host, { starting: null });
-    shell.post(host, { tag: "guestReady", shape: SHAPE, holds: listHolding(waiting.holds) });
+    shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: toPosition(waiting.holds) });
     return;
   }
   const isPrimary = as === "primary";
   let past = "";
   let life = "";
   if (isPrimary) {
-    const isFirst = world.livesCount === 0;
-    life = newLife(world);
+    const isFirst = world.incarnationsCount === 0;
+    life = newIncarnation(world);
     past = isFirst ? "" : `!${life}`;
     if (!isFirst) {
       world.coldBoots += 1;
@@ -317,22 +317,22 @@ function bringGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): void
   }
   shell.setEngine(host, { starting: null });
   const mode = isPrimary ? "prelaunch" : "incoming";
-  shell.setGuest(host, { mode, life, past, gate: "held", gone: past.length, holds: null });
-  shell.post(host, { tag: "guestReady", shape: SHAPE, holds: null });
+  shell.setGuest(host, { mode, life, past, gate: "held", consumed: past.length, holds: null });
+  shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: null });
 }
 
-const listHolding = (holds: Content): Holding | null => holds && { session: holds.session, epoch: holds.epoch };
+const toPosition = (holds: Content): StandbyPosition | null => holds && { session: holds.session, epoch: holds.epoch };
 
-function newLife(world: World): string {
-  world.livesCount += 1;
-  return "pqrstuvwxyz".charAt(world.livesCount - 1);
+function newIncarnation(world: World): string {
+  world.incarnationsCount += 1;
+  return "pqrstuvwxyz".charAt(world.incarnationsCount - 1);
 }
 
 function activate(shell: Shell, host: HostIndex): void {
   const past = shell.world.hosts[host].guest?.holds?.past ?? "";
   shell.setEngine(host, { activating: false, reception: null });
-  const life = newLife(shell.world);
-  shell.setGuest(host, { mode: "running", life, past, gate: "held", gone: past.length, holds: null });
+  const life = newIncarnation(shell.world);
+  shell.setGuest(host, { mode: "running", life, past, gate: "held", consumed: past.length, holds: null });
 }
 
 function addReplicationMoves(moves: Move[], world: World, host: HostIndex): void {
@@ -371,12 +371,12 @@ function addReplicationMoves(moves: Move[], world: World, host: HostIndex): void
     }
     return;
   }
-  const { finalWanted } = replication;
-  const says = `${node}: captures epoch ${next}${finalWanted ? ", the last" : ""}`;
-  if (next === first || finalWanted) {
-    fair(moves, says, capture);
+  const { isFinalRequested } = replication;
+  const description = `${node}: captures epoch ${next}${isFinalRequested ? ", the last" : ""}`;
+  if (next === first || isFinalRequested) {
+    fair(moves, description, capture);
   } else if (world.budget.epochs > 0 && replication.marks.length < 2) {
-    budgeted(moves, "epochs", says, capture);
+    budgeted(moves, "epochs", description, capture);
   }
 }
 
@@ -388,7 +388,7 @@ function captureEpoch(shell: Shell, host: HostIndex): void {
   }
   const { session, link, next: epoch, mode } = replication;
   const { past } = guest;
-  const final = replication.finalWanted && mode === "FaultTolerant";
+  const final = replication.isFinalRequested && mode === "FaultTolerant";
   shell.changeGuest(host, {
     gate: guest.gate === "open" && mode === "FaultTolerant" ? "held" : guest.gate,
     mode: final ? "paused" : guest.mode,
@@ -402,15 +402,15 @@ function captureEpoch(shell: Shell, host: HostIndex): void {
 function addTimerMoves(moves: Move[], world: World, { host, faults }: HostFaults): void {
   const { engine } = world.hosts[host];
   for (const timer of engine?.side.timers ?? []) {
-    const make = (shell: Shell): void => {
+    const apply = (shell: Shell): void => {
       shell.post(host, { tag: "timerFired", timer });
     };
     if (isTooEarly(world, host, timer)) {
       if (world.budget.faults > 0 && faults.has("earlyTimer")) {
-        fault(moves, `${NODES[host]}: ${timer} fires prematurely`, make);
+        fault(moves, `${NODES[host]}: ${timer} fires prematurely`, apply);
       }
     } else {
-      fair(moves, `${NODES[host]}: ${timer} fires`, make);
+      fair(moves, `${NODES[host]}: ${timer} fires`, apply);
     }
   }
 }
@@ -441,7 +441,7 @@ function addGuestMoves(moves: Move[], world: World, host: HostIndex): void {
       if (guest.gate === "open" && !isAwaited) {
         shell.release(host, past.length, "gate");
       } else if (guest.gate === "closed") {
-        shell.changeGuest(host, { gone: past.length });
+        shell.changeGuest(host, { consumed: past.length });
       }
     });
   }
@@ -450,16 +450,16 @@ function addGuestMoves(moves: Move[], world: World, host: HostIndex): void {
 /** Every heartbeat that comes back renews a lease. */
 function addLeaseMoves(moves: Move[], world: World, host: HostIndex): void {
   const { engine, guest } = world.hosts[host];
-  const hears =
+  const hasContact =
     engine !== null &&
     world.hosts[other(host)].engine !== null &&
     world.links.some(({ up, closing }) => up[0] && up[1] && !closing[0] && !closing[1]);
-  if (guest?.gate === "leased" && !hears) {
+  if (guest?.gate === "leased" && !hasContact) {
     fair(moves, `${NODES[host]}: the lease expires`, (shell) => {
       shell.changeGuest(host, { gate: "lapsed" });
     });
   }
-  if (guest?.gate === "lapsed" && hears) {
+  if (guest?.gate === "lapsed" && hasContact) {
     fair(moves, `${NODES[host]}: the lease is renewed`, (shell) => {
       shell.changeGuest(host, { gate: "leased" });
     });
@@ -484,7 +484,7 @@ function addHostFaults(moves: Move[], world: World, { host, faults }: HostFaults
     fault(moves, `${node}: QEMU dies`, (shell) => {
       shell.setGuest(host, null);
       if (engine !== null) {
-        shell.setEngine(host, { deathUnheard: true });
+        shell.setEngine(host, { isDeathUndetected: true });
       }
     });
   }
@@ -532,7 +532,7 @@ function addEngineFaults(
       shell.setEngine(host, { starting: null });
       shell.post(host, { tag: "guestFailed" });
     });
-    moves.push(...failing.map((move) => ({ ...move, isInstead: true })));
+    moves.push(...failing.map((move) => ({ ...move, isAlternative: true })));
   }
   if (faults.has("guestFailed") && activating) {
     fault(moves, `${node}: activation fails`, (shell) => {
@@ -561,7 +561,7 @@ function addLinkMoves(moves: Move[], world: World, link: Link, faults: ReadonlyS
     addEndMoves(moves, link, host);
     if (link.up[host] && link.up[other(host)] && world.budget.faults > 0 && faults.has("linkLost")) {
       fault(moves, `link ${link.name} is cut, ${NODES[host]} notices first`, (shell) => {
-        noticeDown(shell, link.name, host);
+        detectLinkDown(shell, link.name, host);
       });
     }
   }
@@ -574,14 +574,14 @@ function addEndMoves(moves: Move[], link: Link, host: HostIndex): void {
   const [item] = link.queues[host];
   if (item !== undefined) {
     const add = item.tag === "inSync" ? eager : fair;
-    add(moves, `${NODES[host]}: receives ${describeItem(item)} on ${link.name}`, (shell) => {
+    add(moves, `${NODES[host]}: receives ${formatItem(item)} on ${link.name}`, (shell) => {
       deliver(shell, link, host);
     });
   }
   const isEnding = link.closing[host] || link.closing[other(host)] || !link.up[other(host)];
   if (isEnding) {
     fair(moves, `${NODES[host]}: link ${link.name} is down`, (shell) => {
-      noticeDown(shell, link.name, host);
+      detectLinkDown(shell, link.name, host);
     });
   }
 }
@@ -589,7 +589,7 @@ function addEndMoves(moves: Move[], link: Link, host: HostIndex): void {
 function connect(shell: Shell, name: string, dialer: HostIndex): void {
   const listener = other(dialer);
   if (shell.world.links.some((link) => link.name === name && link.up[listener])) {
-    noticeDown(shell, name, listener);
+    detectLinkDown(shell, name, listener);
   }
   if (shell.world.hosts[listener].engine?.opens !== "listen") {
     return;
@@ -601,7 +601,7 @@ function connect(shell: Shell, name: string, dialer: HostIndex): void {
   }
 }
 
-function noticeDown(shell: Shell, name: string, host: HostIndex): void {
+function detectLinkDown(shell: Shell, name: string, host: HostIndex): void {
   shell.dropEnd(name, host);
   shell.post(host, { tag: "linkDown", link: name, by: "silent" });
 }
@@ -611,7 +611,7 @@ function deliver(shell: Shell, { name, queues }: Link, host: HostIndex): void {
   if (item === undefined) {
     return;
   }
-  shell.setLink(name, { queues: withPlace(queues, host, rest) });
+  shell.setLink(name, { queues: withElement(queues, host, rest) });
   if (item.tag === "epochFrames") {
     receiveEpoch(shell, { host, link: name, item });
   } else {
@@ -644,7 +644,7 @@ function receiveEpoch(
   shell.post(host, { tag: "epochHeld", session, epoch });
 }
 
-function describeItem(item: Item): string {
+function formatItem(item: Item): string {
   switch (item.tag) {
     case "epochFrames":
       return `all of epoch ${item.epoch} ("${item.past}")`;
@@ -668,26 +668,26 @@ function describeItem(item: Item): string {
 function addStoreLossMoves(moves: Move[], { storeLoss, calls, hosts, record }: World): void {
   // The service is stopped for this, so no request is in flight.
   if (storeLoss?.hasHappened === false && calls.length === 0 && record !== storeLoss.replacement) {
-    const make = (shell: Shell): void => {
+    const apply = (shell: Shell): void => {
       shell.world.record = storeLoss.replacement;
       shell.world.storeLoss = { ...storeLoss, hasHappened: true };
     };
-    const says = `FAULT: the quorum's store is replaced (${describeRecord(storeLoss.replacement)})`;
+    const description = `FAULT: the quorum's store is replaced (${formatRecord(storeLoss.replacement)})`;
     const withPowerLoss = (shell: Shell): void => {
       for (const host of HOSTS) {
         shell.dropEngine(host);
         shell.setGuest(host, null);
       }
-      make(shell);
+      apply(shell);
     };
     moves.push(
-      { says, isFair: false, make },
-      { says: `${says}, and both hosts die`, isFair: false, make: withPowerLoss },
+      { description, isFair: false, apply },
+      { description: `${description}, and both hosts die`, isFair: false, apply: withPowerLoss },
     );
   }
   for (const host of storeLoss?.hasHappened === true ? HOSTS : []) {
     if (["alone", "protected"].includes(hosts[host].engine?.side.state.tag ?? "")) {
-      fair(moves, `${NODES[host]}: polls ${describeRecord(record)}`, (shell) => {
+      fair(moves, `${NODES[host]}: polls ${formatRecord(record)}`, (shell) => {
         shell.post(host, { tag: "recordRead", record });
       });
     }
@@ -703,12 +703,12 @@ function addCallMoves(moves: Move[], world: World, index: number, faults: Readon
     case "read":
       return addReadMoves(moves, world, { call, index, faults });
     case "ask":
-      return addAskMoves(moves, world, { call, index, faults });
+      return addRequestMoves(moves, world, { call, index, faults });
     case "stray":
       moves.push({
-        says: `quorum: applies a stray ${describeRequest(call.request)}`,
+        description: `quorum: applies a stray ${formatRequest(call.request)}`,
         isFair: false,
-        make: (shell) => {
+        apply: (shell) => {
           decide(shell, call.request);
           setCall(shell, index, null);
         },
@@ -729,7 +729,7 @@ function addReadMoves(moves: Move[], world: World, { call, index, faults }: Call
   const isDelivered = (record: QuorumRecord | null): boolean =>
     record === world.record || findRecordConflict(world.hosts[host].generation, record, NODES[host]) === undefined;
   for (const record of records.filter(isDelivered)) {
-    fair(moves, `${NODES[host]}: reads ${describeRecord(record)}`, (shell) => {
+    fair(moves, `${NODES[host]}: reads ${formatRecord(record)}`, (shell) => {
       setCall(shell, index, twice ? { ...call, twice: false } : null);
       shell.post(host, { tag: "recordRead", record });
     });
@@ -742,49 +742,49 @@ function addReadMoves(moves: Move[], world: World, { call, index, faults }: Call
   }
 }
 
-function addAskMoves(moves: Move[], world: World, { call, index, faults }: CallOf<"ask">): void {
+function addRequestMoves(moves: Move[], world: World, { call, index, faults }: CallOf<"ask">): void {
   const { host, request, decision } = call;
-  const asks = describeRequest(request);
+  const requestText = formatRequest(request);
   if (decision === null) {
-    fair(moves, `quorum: decides ${asks}`, (shell) => {
+    fair(moves, `quorum: decides ${requestText}`, (shell) => {
       setCall(shell, index, { ...call, decision: decide(shell, request) });
     });
   } else {
-    fair(moves, `${NODES[host]}: learns that ${asks} is ${decision.tag}`, (shell) => {
-      answer(shell, { call, index, faults }, decision);
+    fair(moves, `${NODES[host]}: learns that ${requestText} is ${decision.tag}`, (shell) => {
+      respond(shell, { call, index, faults }, decision);
     });
   }
   if (world.budget.faults === 0) {
     return;
   }
   if (faults.has("responseLost")) {
-    fault(moves, `${NODES[host]}: no response to ${asks}`, (shell) => {
-      answer(shell, { call, index, faults }, { tag: "unknown" });
+    fault(moves, `${NODES[host]}: no response to ${requestText}`, (shell) => {
+      respond(shell, { call, index, faults }, { tag: "unknown" });
       if (decision === null) {
         shell.world.calls = [...shell.world.calls, { tag: "stray", request }];
       }
     });
   }
   if (faults.has("requestLost") && decision === null) {
-    fault(moves, `${NODES[host]}: cannot reach the quorum for ${asks}`, (shell) => {
-      answer(shell, { call, index, faults }, { tag: "unreachable" });
+    fault(moves, `${NODES[host]}: cannot reach the quorum for ${requestText}`, (shell) => {
+      respond(shell, { call, index, faults }, { tag: "unreachable" });
     });
   }
   if (faults.has("duplicate") && decision === null) {
-    fault(moves, `the network repeats ${asks}`, (shell) => {
+    fault(moves, `the network repeats ${requestText}`, (shell) => {
       shell.world.calls = [...shell.world.calls, { tag: "stray", request }];
     });
   }
 }
 
-function answer(shell: Shell, { call, index }: CallOf<"ask">, outcome: QuorumOutcome): void {
+function respond(shell: Shell, { call, index }: CallOf<"ask">, outcome: QuorumOutcome): void {
   setCall(shell, index, null);
   shell.post(call.host, { tag: "quorumAnswered", requestId: call.request.requestId, outcome });
 }
 
 function setCall(shell: Shell, index: number, call: Call | null): void {
   const { calls } = shell.world;
-  shell.world.calls = calls.flatMap((old, place) => (place !== index ? [old] : call === null ? [] : [call]));
+  shell.world.calls = calls.flatMap((old, position) => (position !== index ? [old] : call === null ? [] : [call]));
 }
 
 function storeRecord(world: World, record: QuorumRecord): void {
@@ -808,11 +808,11 @@ function decide(shell: Shell, request: QuorumRequest): ReturnType<Rules["decide"
   return decision;
 }
 
-function describeRequest({ by, change, expectedVersion }: QuorumRequest): string {
+function formatRequest({ by, change, expectedVersion }: QuorumRequest): string {
   return `${change.tag} of ${by} on version ${expectedVersion}`;
 }
 
-function describeRecord(record: QuorumRecord | null): string {
+function formatRecord(record: QuorumRecord | null): string {
   return record === null
     ? "none"
     : `version ${record.version}, term ${record.term}, owner ${record.owner}, ${record.peerState}`;

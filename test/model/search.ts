@@ -15,14 +15,14 @@ export class Violation extends Error {
 }
 
 /** A fair move is one that happens sooner or later once it is possible. */
-type AnyMove = { readonly says: string; readonly isFair: boolean };
+type AnyMove = { readonly description: string; readonly isFair: boolean };
 
-export type Space<World, Move extends AnyMove> = {
+export type StateSpace<World, Move extends AnyMove> = {
   readonly start: World;
   readonly worldsMax: number;
   readonly listMoves: (world: World) => Iterable<Move>;
   /** Does not modify `world`. Throws a Violation. */
-  readonly makeMove: (world: World, move: Move) => World;
+  readonly applyMove: (world: World, move: Move) => World;
   readonly fingerprint: (world: World) => Fingerprint;
   /** One of a few labels, which identify goals afterwards. */
   readonly label: (world: World) => string;
@@ -30,9 +30,9 @@ export type Space<World, Move extends AnyMove> = {
   readonly describe: (world: World) => string;
 };
 
-export type Finding = { readonly says: string; readonly trace: readonly string[] };
+export type Finding = { readonly message: string; readonly trace: readonly string[] };
 
-export type Searched = {
+export type SearchResult = {
   readonly worldsCount: number;
   readonly movesCount: number;
   readonly depth: number;
@@ -41,7 +41,7 @@ export type Searched = {
 };
 
 /** Growing arrays of numbers: plain ones cost eight times as much. */
-class Numbers {
+class Int32List {
   #items = new Int32Array(1 << 16);
   length = 0;
 
@@ -61,10 +61,10 @@ class Numbers {
 }
 
 /** Number of a world by the 64-bit hash of its encoding. */
-class WorldNumbers {
+class WorldIndex {
   #slots = new Int32Array(1 << 18).fill(-1);
-  #low = new Numbers();
-  #high = new Numbers();
+  #low = new Int32List();
+  #high = new Int32List();
 
   get size(): number {
     return this.#low.length;
@@ -112,33 +112,33 @@ class WorldNumbers {
 export class Search<World, Move extends AnyMove> {
   /** How many worlds have each label. */
   readonly labelCounts = new Map<string, number>();
-  readonly #space: Space<World, Move>;
-  readonly #numbers = new WorldNumbers();
-  readonly #parents = new Numbers();
-  readonly #fairFrom = new Numbers();
-  readonly #fairTo = new Numbers();
+  readonly #space: StateSpace<World, Move>;
+  readonly #numbers = new WorldIndex();
+  readonly #parents = new Int32List();
+  readonly #fairFrom = new Int32List();
+  readonly #fairTo = new Int32List();
   readonly #labels: string[] = [];
   #movesCount = 0;
   #depth = 0;
 
-  constructor(space: Space<World, Move>) {
+  constructor(space: StateSpace<World, Move>) {
     this.#space = space;
   }
 
-  run(): Searched {
+  run(): SearchResult {
     const { start, worldsMax } = this.#space;
     this.#number(start, -1);
     let level: World[] = [start];
     let from = 0;
     let violation: Finding | undefined;
-    let isCut = false;
-    while (level.length > 0 && violation === undefined && !isCut) {
+    let isTruncated = false;
+    while (level.length > 0 && violation === undefined && !isTruncated) {
       const next: World[] = [];
       for (const world of level) {
         violation = this.#expand(world, from, next);
         from += 1;
-        isCut = this.#numbers.size > worldsMax;
-        if (violation !== undefined || isCut) {
+        isTruncated = this.#numbers.size > worldsMax;
+        if (violation !== undefined || isTruncated) {
           break;
         }
       }
@@ -149,13 +149,13 @@ export class Search<World, Move extends AnyMove> {
       worldsCount: this.#numbers.size,
       movesCount: this.#movesCount,
       depth: this.#depth,
-      isComplete: violation === undefined && !isCut,
+      isComplete: violation === undefined && !isTruncated,
       violation,
     };
   }
 
   /** After a complete run, finds the nearest world from which no fair moves lead to a goal. */
-  findDeadlock(isGoal: (label: string) => boolean, says: string): Finding | undefined {
+  findDeadlock(isGoal: (label: string) => boolean, message: string): Finding | undefined {
     const count = this.#numbers.size;
     const edges = this.#fairFrom.length;
     // Predecessors over fair moves, grouped by target.
@@ -171,12 +171,12 @@ export class Search<World, Move extends AnyMove> {
     const before = new Int32Array(edges);
     for (let edge = 0; edge < edges; edge += 1) {
       const to = this.#fairTo.at(edge);
-      const place = filled[to] ?? 0;
-      before[place] = this.#fairFrom.at(edge);
-      filled[to] = place + 1;
+      const position = filled[to] ?? 0;
+      before[position] = this.#fairFrom.at(edge);
+      filled[to] = position + 1;
     }
     const reaches = new Uint8Array(count);
-    const queue = new Numbers();
+    const queue = new Int32List();
     this.#labels.forEach((label, number) => {
       if (isGoal(label)) {
         reaches[number] = 1;
@@ -196,20 +196,20 @@ export class Search<World, Move extends AnyMove> {
     const stuck = reaches.indexOf(0);
     return stuck === -1
       ? undefined
-      : { says: `${says} (${count - queue.length} such worlds)`, trace: this.#trace(stuck) };
+      : { message: `${message} (${count - queue.length} such worlds)`, trace: this.#trace(stuck) };
   }
 
   #expand(world: World, from: number, next: World[]): Finding | undefined {
-    const { listMoves, makeMove } = this.#space;
+    const { listMoves, applyMove } = this.#space;
     for (const move of listMoves(world)) {
       let after: World;
       try {
-        after = makeMove(world, move);
+        after = applyMove(world, move);
       } catch (error) {
         if (error instanceof Violation) {
-          return { says: error.message, trace: [...this.#trace(from), move.says] };
+          return { message: error.message, trace: [...this.#trace(from), move.description] };
         }
-        process.stderr.write([...this.#trace(from), move.says].join("\n"));
+        process.stderr.write([...this.#trace(from), move.description].join("\n"));
         throw error;
       }
       this.#movesCount += 1;
@@ -242,14 +242,14 @@ export class Search<World, Move extends AnyMove> {
     for (let number = to; number > 0; number = this.#parents.at(number)) {
       path.unshift(number);
     }
-    const { listMoves, makeMove, fingerprint, describe } = this.#space;
+    const { listMoves, applyMove, fingerprint, describe } = this.#space;
     let world = this.#space.start;
-    return path.map((wanted) => {
+    return path.map((target) => {
       for (const move of listMoves(world)) {
-        const after = makeMove(world, move);
-        if (this.#numbers.add(fingerprint(after)).number === wanted) {
+        const after = applyMove(world, move);
+        if (this.#numbers.add(fingerprint(after)).number === target) {
           world = after;
-          return `${move.says}   [${describe(after)}]`;
+          return `${move.description}   [${describe(after)}]`;
         }
       }
       throw new Error("a path cannot be replayed: the model is not deterministic");

@@ -6,8 +6,8 @@ import { step } from "../../src/replication/core/side.ts";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import {
   type EffectOf,
-  perform,
-  type Performers,
+  runEffect,
+  type EffectHandlers,
   type Side,
   type SideEvent,
   type Step,
@@ -24,7 +24,7 @@ import {
   NODES,
   other,
   type Replication,
-  withPlace,
+  withElement,
   type World,
 } from "./world.ts";
 
@@ -46,7 +46,7 @@ export class Shell {
   readonly world: World;
   readonly #rules: Rules;
   /** An exiting engine has saved QEMU's position for the next one. */
-  #isHoldingKept = false;
+  #isPositionSaved = false;
 
   constructor(world: World, rules: Rules) {
     this.world = world;
@@ -68,7 +68,7 @@ export class Shell {
     }
     this.#setHost(host, { engine: { ...engine, side }, generation: side.generation });
     for (const effect of effects) {
-      perform(Shell.#performers, effect, this, host);
+      runEffect(Shell.#handlers, effect, this, host);
     }
   }
 
@@ -77,14 +77,14 @@ export class Shell {
   }
 
   /** Exits the engine after saving QEMU's position for the next one. */
-  endWithNote(host: HostIndex): void {
-    this.#isHoldingKept = true;
+  exitWithPosition(host: HostIndex): void {
+    this.#isPositionSaved = true;
     this.post(host, { tag: "holdingKept" });
   }
 
   #setHost(host: HostIndex, change: Partial<Host>): void {
     const { hosts } = this.world;
-    this.world.hosts = withPlace(hosts, host, { ...hosts[host], ...change, text: "" });
+    this.world.hosts = withElement(hosts, host, { ...hosts[host], ...change, text: "" });
   }
 
   /** Installs a new engine process. */
@@ -136,7 +136,7 @@ export class Shell {
     }
     const queue = link.queues[to];
     const next = item.tag === "guestDied" ? [item, ...queue] : [...queue, item];
-    this.setLink(name, { queues: withPlace(link.queues, to, next) });
+    this.setLink(name, { queues: withElement(link.queues, to, next) });
   }
 
   /** Drops one end without notifying its engine, which has exited or is notified by the caller. */
@@ -145,9 +145,9 @@ export class Shell {
     if (link?.up[host] !== true) {
       return;
     }
-    const up = withPlace(link.up, host, false);
-    const closing = withPlace(link.closing, host, false);
-    const queues = withPlace(link.queues, host, [] as readonly Item[]);
+    const up = withElement(link.up, host, false);
+    const closing = withElement(link.closing, host, false);
+    const queues = withElement(link.queues, host, [] as readonly Item[]);
     this.setLink(name, { up, closing, queues });
   }
 
@@ -157,7 +157,7 @@ export class Shell {
       this.dropEnd(name, host);
     }
     this.#setHost(host, { engine: null });
-    if (!this.#isHoldingKept) {
+    if (!this.#isPositionSaved) {
       this.changeGuest(host, { holds: null });
     }
     this.world.calls = this.world.calls.flatMap((call) => {
@@ -173,10 +173,10 @@ export class Shell {
   /** Releases the guest's output history up to `length`. */
   release(host: HostIndex, length: number, by: "gate" | "acknowledged"): void {
     const { guest } = this.world.hosts[host];
-    if (guest === null || length <= guest.gone) {
+    if (guest === null || length <= guest.consumed) {
       return;
     }
-    this.changeGuest(host, { gone: length });
+    this.changeGuest(host, { consumed: length });
     const { record, released } = this.world;
     const past = guest.past.slice(0, length);
     if (by === "gate" && this.world.storeLoss !== undefined) {
@@ -210,12 +210,12 @@ export class Shell {
   // Effects.
 
   /** Static, because a new shell is created for every transition. */
-  static readonly #performers: Performers<[shell: Shell, host: HostIndex]> = {
+  static readonly #handlers: EffectHandlers<[shell: Shell, host: HostIndex]> = {
     readRecord: (_, shell, host) => {
       shell.#readRecord(host);
     },
     askQuorum: (effect, shell, host) => {
-      shell.#ask(host, effect);
+      shell.#request(host, effect);
     },
     // Any timer that is armed may fire at any time.
     startTimer: () => undefined,
@@ -237,7 +237,7 @@ export class Shell {
       if (as === "primary" || shell.world.hosts[host].guest?.mode !== "incoming") {
         shell.setGuest(host, null);
       }
-      shell.setEngine(host, { starting: as, replication: null, reception: null, deathUnheard: false });
+      shell.setEngine(host, { starting: as, replication: null, reception: null, isDeathUndetected: false });
     },
     killGuest: (_, shell, host) => {
       shell.setGuest(host, null);
@@ -271,7 +271,7 @@ export class Shell {
       shell.#releaseOutput(host, effect);
     },
     discardOutput: (_, shell, host) => {
-      shell.changeGuest(host, { gate: "closed", gone: shell.world.hosts[host].guest?.past.length ?? 0 });
+      shell.changeGuest(host, { gate: "closed", consumed: shell.world.hosts[host].guest?.past.length ?? 0 });
     },
     beginSync: (effect, shell, host) => {
       shell.#beginSync(host, effect);
@@ -283,7 +283,7 @@ export class Shell {
       shell.#startEpochs(host, effect);
     },
     captureFinal: (_, shell, host) => {
-      shell.setReplication(host, { finalWanted: true });
+      shell.setReplication(host, { isFinalRequested: true });
     },
     resumeStream: (effect, shell, host) => {
       shell.#resumeStream(host, effect);
@@ -341,13 +341,13 @@ export class Shell {
 
   #readRecord(host: HostIndex): void {
     const { calls, record } = this.world;
-    const isAsking = calls.some((call) => call.tag === "read" && call.host === host);
-    this.world.calls = isAsking
+    const isReading = calls.some((call) => call.tag === "read" && call.host === host);
+    this.world.calls = isReading
       ? calls.map((call) => (call.tag === "read" && call.host === host ? { ...call, twice: true } : call))
       : [...calls, { tag: "read", host, records: [record], twice: false }];
   }
 
-  #ask(host: HostIndex, { request }: EffectOf<"askQuorum">): void {
+  #request(host: HostIndex, { request }: EffectOf<"askQuorum">): void {
     const { guest } = this.world.hosts[host];
     if (request.change.tag === "takeOver" && guest !== null && guest.holds === null) {
       throw new Violation(`${NODES[host]} asks for the guest without a complete state`);
@@ -368,7 +368,7 @@ export class Shell {
   #closeLink(host: HostIndex, name: string): void {
     const link = this.world.links.find((candidate) => candidate.name === name);
     if (link?.up[host] === true) {
-      this.setLink(name, { closing: withPlace(link.closing, host, true) });
+      this.setLink(name, { closing: withElement(link.closing, host, true) });
     }
   }
 
@@ -378,7 +378,7 @@ export class Shell {
       this.setGuest(host, null); // By its agent.
     }
     if (reason === "ended" || reason === "released") {
-      this.#setHost(host, { resting: true });
+      this.#setHost(host, { isShutDown: true });
     }
   }
 
@@ -420,7 +420,7 @@ export class Shell {
       copiesMemory: false,
       capturedLength: 0,
       mode: ram.tag === "firmware" ? "HighAvailability" : "FaultTolerant",
-      finalWanted: false,
+      isFinalRequested: false,
       stopped: false,
       heldPast: null,
     };
@@ -501,13 +501,13 @@ export function checkWorld(world: World): void {
   for (const host of HOSTS) {
     checkGate(world, host);
   }
-  if (HOSTS.every((host) => isSeen(world, host))) {
+  if (HOSTS.every((host) => isOutputVisible(world, host))) {
     throw new Violation("two guests are seen");
   }
 }
 
 /** Returns true if the guest's output currently reaches clients. */
-export function isSeen({ hosts }: World, host: HostIndex): boolean {
+export function isOutputVisible({ hosts }: World, host: HostIndex): boolean {
   const { guest } = hosts[host];
   return guest?.mode === "running" && (guest.gate === "open" || guest.gate === "leased");
 }
@@ -516,8 +516,8 @@ function checkGate({ hosts, record }: World, host: HostIndex): void {
   const { guest } = hosts[host];
   const isVisible = guest?.gate === "open" && (guest.mode === "running" || guest.mode === "paused");
   if (isVisible && (record?.owner !== NODES[host] || record.peerState !== "Stale")) {
-    const says = `the record: ${record?.owner ?? "nobody"} owns, ${record?.peerState ?? ""}`;
-    throw new Violation(`the output of ${NODES[host]} passes freely although the record does not say so (${says})`);
+    const message = `the record: ${record?.owner ?? "nobody"} owns, ${record?.peerState ?? ""}`;
+    throw new Violation(`the output of ${NODES[host]} passes freely although the record does not say so (${message})`);
   }
 }
 

@@ -35,7 +35,7 @@ export type Guest = {
   /** `lapsed`: the lease has expired, so output is blocked until it is renewed. */
   readonly gate: "open" | "held" | "closed" | "leased" | "lapsed";
   /** Length of the prefix of `past` that was released or discarded. */
-  readonly gone: number;
+  readonly consumed: number;
   readonly holds: Content;
 };
 
@@ -53,7 +53,7 @@ export type Replication = {
   readonly first: number;
   /** Captured but unreleased epochs, with the history's length at each. */
   readonly marks: readonly { readonly epoch: number; readonly length: number }[];
-  readonly finalWanted: boolean;
+  readonly isFinalRequested: boolean;
   readonly stopped: boolean;
   /** The history that the standby actually last committed in this session. */
   readonly heldPast: string | null;
@@ -69,14 +69,14 @@ export type Engine = {
   readonly starting: "primary" | "standby" | null;
   readonly activating: boolean;
   /** QEMU has exited and the engine has not detected it. */
-  readonly deathUnheard: boolean;
+  readonly isDeathUndetected: boolean;
 };
 
 export type Host = {
   readonly engine: Engine | null;
   readonly guest: Guest | null;
   /** The guest shut itself down, so nothing is restarted. */
-  readonly resting: boolean;
+  readonly isShutDown: boolean;
   readonly generation?: Generation | undefined;
   /** An externally visible history that exists only on these disks. */
   readonly unshared?: string | undefined;
@@ -143,13 +143,13 @@ export type World = {
   calls: readonly Call[];
   /** The longest externally visible history. */
   released: string;
-  livesCount: number;
+  incarnationsCount: number;
   coldBoots: number;
   budget: Budget;
 };
 
 export function createWorld(linksCount: number, budget: Budget, mode: AvailabilityMode = "FaultTolerant"): World {
-  const host: Host = { engine: null, guest: null, resting: false, text: "" };
+  const host: Host = { engine: null, guest: null, isShutDown: false, text: "" };
   const names = ["l", "m", "n"].slice(0, linksCount);
   return {
     mode,
@@ -158,7 +158,7 @@ export function createWorld(linksCount: number, budget: Budget, mode: Availabili
     links: names.map((name) => emptyLink(name)),
     calls: [],
     released: "",
-    livesCount: 0,
+    incarnationsCount: 0,
     coldBoots: 0,
     budget,
   };
@@ -173,6 +173,6 @@ export function copyWorld(world: World): World {
 }
 
 /** A pair with one element replaced. */
-export function withPlace<T>(pair: readonly [T, T], place: HostIndex, value: T): [T, T] {
-  return place === 0 ? [value, pair[1]] : [pair[0], value];
+export function withElement<T>(pair: readonly [T, T], index: HostIndex, value: T): [T, T] {
+  return index === 0 ? [value, pair[1]] : [pair[0], value];
 }

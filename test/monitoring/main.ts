@@ -3,13 +3,13 @@
  *
  * usage: node test/monitoring/main.ts [FILE...]      without files, those in test/monitoring/recordings
  */
-import { type Judgement, judgeRecording } from "./judge.ts";
-import { listKeptRecordings, loadRecording } from "./recording-files.ts";
-import { writeScores } from "./score-table.ts";
+import { type Evaluation, evaluateRecording } from "./evaluation.ts";
+import { listCommittedRecordings, loadRecording } from "./recording-files.ts";
+import { formatScores } from "./score-table.ts";
 
-function judgeFile(path: string): Judgement {
+function evaluateFile(path: string): Evaluation {
   try {
-    return judgeRecording(loadRecording(path));
+    return evaluateRecording(loadRecording(path));
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
     process.stderr.write(
@@ -20,10 +20,10 @@ function judgeFile(path: string): Judgement {
 }
 
 const given = process.argv.slice(2);
-const judgements = (given.length === 0 ? listKeptRecordings() : given).map(judgeFile);
-const lines = writeScores({
-  runs: judgements.flatMap(({ runs }) => runs),
-  calms: judgements.flatMap(({ calms }) => calms),
-  broken: judgements.flatMap(({ broken }) => broken),
+const evaluations = (given.length === 0 ? listCommittedRecordings() : given).map(evaluateFile);
+const lines = formatScores({
+  runs: evaluations.flatMap(({ runs }) => runs),
+  controls: evaluations.flatMap(({ controls }) => controls),
+  incomplete: evaluations.flatMap(({ incomplete }) => incomplete),
 });
 process.stdout.write(`${lines.length === 0 ? "no complete run is recorded yet" : lines.join("\n")}\n`);

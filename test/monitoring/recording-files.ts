@@ -5,14 +5,14 @@ import { constants, gunzipSync } from "node:zlib";
 import { type Recording, type RecordingEntry } from "./lab/recording.ts";
 import { convertPrototype, type PrototypeEntry } from "./prototype-recording.ts";
 
-const KEPT = join(import.meta.dirname, "recordings");
+const RECORDINGS_DIRECTORY = join(import.meta.dirname, "recordings");
 
 /** The paths of the recordings in the repository. */
-export const listKeptRecordings = (): readonly string[] =>
-  readdirSync(KEPT)
+export const listCommittedRecordings = (): readonly string[] =>
+  readdirSync(RECORDINGS_DIRECTORY)
     .filter((name) => /[.]jsonl([.]gz)?$/.test(name))
     .toSorted()
-    .map((name) => join(KEPT, name));
+    .map((name) => join(RECORDINGS_DIRECTORY, name));
 
 function parseLine(line: string, index: number): unknown {
   try {

@@ -47,14 +47,14 @@ function joinProbed(group: readonly RecordedRound[], guest: string, atMs: number
     const joined: Record<string, ProbeSample[]> = {};
     for (const { probed, earlierMs } of parts) {
       for (const [name, samples] of Object.entries(probed[kind])) {
-        const lasting = samples.filter(({ isPending }) => isPending !== true || earlierMs === 0);
-        (joined[name] ??= []).push(...lasting.map((sample) => ({ ...sample, ageMs: sample.ageMs + earlierMs })));
+        const counted = samples.filter(({ isPending }) => isPending !== true || earlierMs === 0);
+        (joined[name] ??= []).push(...counted.map((sample) => ({ ...sample, ageMs: sample.ageMs + earlierMs })));
       }
     }
     return joined;
   };
-  const own = (figure: "waitMs" | "runMs" | "sinceMs"): number =>
-    sumOf(parts.map(({ probed }) => probed.own?.[figure] ?? 0));
+  const own = (field: "waitMs" | "runMs" | "sinceMs"): number =>
+    sumOf(parts.map(({ probed }) => probed.own?.[field] ?? 0));
   return {
     probes: join("probes"),
     services: join("services"),

@@ -4,10 +4,10 @@ import { basename, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { afterAll, describe, expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
-import { type JudgedRun, type Judgement, judgeFinding, judgeRecording, scoreRuns } from "./judge.ts";
+import { type EvaluatedRun, type Evaluation, evaluateFinding, evaluateRecording, scoreRuns } from "./evaluation.ts";
 import { type Recording } from "./lab/recording.ts";
-import { listKeptRecordings, loadRecording } from "./recording-files.ts";
-import { writeScores } from "./score-table.ts";
+import { listCommittedRecordings, loadRecording } from "./recording-files.ts";
+import { formatScores } from "./score-table.ts";
 
 const TARGETS = { precision: 0.95, recall: { quiet: 0.8, busy: 0.6 }, blamedBlindCount: 0 };
 
@@ -18,12 +18,12 @@ const GROUPS = [
 ];
 
 describe.each(GROUPS)("on the recordings that $name", (group) => {
-  const judgements = listKeptRecordings()
+  const judgements = listCommittedRecordings()
     .filter((path) => basename(path).startsWith("development") === group.isDevelopment)
-    .map((path) => judgeRecording(loadRecording(path)));
+    .map((path) => evaluateRecording(loadRecording(path)));
   const runs = judgements.flatMap((judgement) => judgement.runs);
   const alarms = judgements
-    .flatMap(({ calms }) => calms.flatMap((calm) => calm.alarms))
+    .flatMap(({ controls }) => controls.flatMap((calm) => calm.alarms))
     .filter(({ isReal }) => !isReal);
 
   test("a cause that is named is the injected one", () => {
@@ -36,10 +36,10 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
   });
 
   test("others are not blamed when the injected layer's stats are missing", () => {
-    expect(scoreRuns(runs).blamedBlindCount).toBeLessThanOrEqual(group.blamedBlindCount);
+    expect(scoreRuns(runs).ablatedFindingsCount).toBeLessThanOrEqual(group.blamedBlindCount);
   });
 
-  if (judgements.some(({ calms }) => calms.length > 0)) {
+  if (judgements.some(({ controls }) => controls.length > 0)) {
     test("there is no false alarm", () => {
       expect(alarms).toEqual([]);
     });
@@ -58,45 +58,45 @@ describe("the evaluation", () => {
     const entries: Recording["entries"] = recording.entries.map((entry) =>
       entry.kind === "mark" ? { ...entry, expected: "StandbyDisk" } : entry,
     );
-    const judgement = judgeRecording({ ...recording, entries });
-    const runs: readonly JudgedRun[] = judgement.runs.filter(({ cause }) => cause === "clientLink");
-    expect(scoreRuns(runs)).toMatchObject({ feltCount: 1, wrong: 1, precision: 0, points: -2, blamedBlindCount: 1 });
-    expect(writeScores(judgement)).toContainEqual(expect.stringMatching(/^wrong: clientLink, strong, busy: users had/));
+    const judgement = evaluateRecording({ ...recording, entries });
+    const runs: readonly EvaluatedRun[] = judgement.runs.filter(({ cause }) => cause === "clientLink");
+    expect(scoreRuns(runs)).toMatchObject({ noticeableCount: 1, wrong: 1, precision: 0, points: -2, ablatedFindingsCount: 1 });
+    expect(formatScores(judgement)).toContainEqual(expect.stringMatching(/^wrong: clientLink, strong, busy: users had/));
   });
 
-  const shiftMarks = (phase: string, ms: number): readonly JudgedRun[] => {
+  const shiftMarks = (phase: string, ms: number): readonly EvaluatedRun[] => {
     const entries = recording.entries.map((entry) =>
       entry.kind === "mark" && entry.phase === phase ? { ...entry, atMs: entry.atMs + ms } : entry,
     );
-    return judgeRecording({ ...recording, entries }).runs.filter(({ cause }) => cause === "replicationLink");
+    return evaluateRecording({ ...recording, entries }).runs.filter(({ cause }) => cause === "replicationLink");
   };
 
   test("does not take a slowdown from before the injection for the injected one, and reports it", () => {
     expect(shiftMarks("injected", 0)).toMatchObject([{ outcome: "right", early: [] }]);
     const runs = shiftMarks("injected", 13_000);
     expect(runs).toMatchObject([{ outcome: "unseen", early: [{ causes: ["ReplicationLink"] }] }]);
-    expect(writeScores({ runs, calms: [], broken: [] })).toContain("slowdowns declared before the injection: 1");
+    expect(formatScores({ runs, controls: [], incomplete: [] })).toContain("slowdowns declared before the injection: 1");
   });
 
   test("does not take a slowdown that has ended for right", () => {
     const slowdown = present(shiftMarks("injected", 0)[0]?.slowdown, "a slowdown");
     const mark = { expected: "ReplicationLink", atMs: Date.parse(slowdown.since) } as const;
     const findings = [slowdown, { ...slowdown, until: slowdown.since }];
-    expect(findings.map((finding) => judgeFinding(finding, mark))).toEqual(["right", "unseen"]);
+    expect(findings.map((finding) => evaluateFinding(finding, mark))).toEqual(["right", "unseen"]);
   });
 
   test.each(["healthy", "injected", "over"])("reports a run that lacks the mark %s", (phase) => {
     const entries = recording.entries.filter(
       (entry) => entry.kind !== "mark" || entry.cause !== "clientLink" || entry.phase !== phase,
     );
-    expect(writeScores(judgeRecording({ ...recording, entries }))).toContainEqual(
+    expect(formatScores(evaluateRecording({ ...recording, entries }))).toContainEqual(
       expect.stringMatching(/^not evaluated, because a mark is missing: .*clientLink, strong/),
     );
   });
 
   test("distinguishes false alarms from real slowdowns where no cause is marked", () => {
     const rounds = recording.entries.filter((entry) => entry.kind === "round");
-    const judgeSlowed = (seconds: number): Judgement => {
+    const evaluateSlowed = (seconds: number): Evaluation => {
       const entries = rounds.map((round, index) => {
         const ms = index >= 100 && index < 100 + seconds ? 100 : 40;
         const probed = {
@@ -106,13 +106,13 @@ describe("the evaluation", () => {
         };
         return { ...round, nodes: [], guests: { orders: { probed, isInSync: true, usersMs: [] } } };
       });
-      return judgeRecording({ ...recording, entries });
+      return evaluateRecording({ ...recording, entries });
     };
-    const [brief, lasting] = [judgeSlowed(14), judgeSlowed(60)];
-    expect(brief.calms).toMatchObject([{ alarms: [{ probe: "orders/service", usualMs: 40, isReal: false }] }]);
-    expect(brief.calms[0]?.hours).toBeCloseTo(0.06, 2);
-    expect(writeScores(brief)).toContain("  false alarms, whose minute was not 15 ms and 40 % slower: 1 (unknown 1)");
-    expect(writeScores(lasting)).toContain("  real slowdowns that nobody injected: 1 (unknown 1)");
+    const [brief, lasting] = [evaluateSlowed(14), evaluateSlowed(60)];
+    expect(brief.controls).toMatchObject([{ alarms: [{ probe: "orders/service", usualMs: 40, isReal: false }] }]);
+    expect(brief.controls[0]?.hours).toBeCloseTo(0.06, 2);
+    expect(formatScores(brief)).toContain("  false alarms, whose minute was not 15 ms and 40 % slower: 1 (unknown 1)");
+    expect(formatScores(lasting)).toContain("  real slowdowns that nobody injected: 1 (unknown 1)");
   });
 
   test("reads plain files too, and refuses what is no recording", () => {

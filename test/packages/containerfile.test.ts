@@ -8,8 +8,8 @@ const isWithin = (path: string, place: string): boolean => path === place || pat
 test("all that the Containerfile copies is in the checkout, and is not hidden from the build", () => {
   const copies = [...read("config/image/Containerfile").text.matchAll(/^COPY (?!--from)(.+) \S+$/gm)];
   const copied = copies.flatMap(([, names = ""]) => names.split(" "));
-  const shown = [...read(".dockerignore").text.matchAll(/^!(.+)$/gm)].map(([, place = ""]) => place);
+  const included = [...read(".dockerignore").text.matchAll(/^!(.+)$/gm)].map(([, place = ""]) => place);
   expect(copied).toContain("src");
   expectNone(copied.filter((name) => !paths.some((path) => isWithin(path, name))));
-  expectNone(copied.filter((name) => !shown.some((place) => isWithin(name, place))));
+  expectNone(copied.filter((name) => !included.some((place) => isWithin(name, place))));
 });

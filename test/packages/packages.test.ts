@@ -9,7 +9,7 @@ import { parse } from "yaml";
 import { type Lock, readProductionLock } from "../../config/release/npm-lock.ts";
 import { present } from "../../src/lib/assert.ts";
 import { chartPath, runHelm } from "../chart/chart.ts";
-import { patienceMs, tellToClients, waitUntilOnB } from "../integration/guest-story.ts";
+import { waitTimeoutMs, runWithClients, waitUntilOnB } from "../integration/guest-scenario.ts";
 import { expectNone, root } from "../repository.ts";
 
 const makeMs = 600_000;
@@ -86,14 +86,14 @@ describe("the npm package", () => {
   test(
     "protects a guest between two hosts, whose clients do not notice that the first one loses power",
     async () => {
-      await tellToClients({ installation }, async (story) => {
-        await story.cluster.powerOff("a");
-        await story.cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs);
-        story.cluster.powerOn("a");
-        await waitUntilOnB(story);
+      await runWithClients({ installation }, async (scenario) => {
+        await scenario.cluster.powerOff("a");
+        await scenario.cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", waitTimeoutMs);
+        scenario.cluster.powerOn("a");
+        await waitUntilOnB(scenario);
       });
     },
-    3 * patienceMs,
+    3 * waitTimeoutMs,
   );
 });
 

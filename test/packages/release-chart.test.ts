@@ -1,4 +1,4 @@
-/** The chart and install.yaml of a release, without a registry. test/e2e/long/first-evening.test.ts installs both. */
+/** The chart and install.yaml of a release, without a registry. test/e2e/long/first-install.test.ts installs both. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -3,11 +3,11 @@ import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { recordsFolder } from "./records.ts";
+import { recordsDirectory } from "./records.ts";
 import { checkout, listStepFiles, type Shard } from "./shard.ts";
 
 /** The table is no input as a whole: each shard's own entry is hashed instead. */
-const neverInputs = [recordsFolder, "test/shards.ts"];
+const neverInputs = [recordsDirectory, "test/shards.ts"];
 
 export function hashInputs(shard: Shard, root = checkout): string {
   const own = new Set(shard.steps.flatMap((step) => listStepFiles(step, root)));

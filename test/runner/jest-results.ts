@@ -1,8 +1,8 @@
 /** Turns what Jest writes with `--json` into one result for each file. */
 import { z } from "zod";
-import { type SeenTest } from "../fault-table.ts";
+import { type TestOutcome } from "../fault-table.ts";
 
-export type TestResult = SeenTest & { readonly message: string };
+export type TestResult = TestOutcome & { readonly message: string };
 
 /** The result of a test file, or of a script, which counts as one test. */
 export type FileResult = {

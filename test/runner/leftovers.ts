@@ -13,13 +13,13 @@ const runDirectory = "TWINRUN_RUN_DIRECTORY";
 const graceMs = 5_000;
 
 /** Lists the current leftovers, one line each. */
-export const listLeft = (run: string): string[] => [...listProcesses(run), ...listNamespaces()];
+export const listCurrentLeftovers = (run: string): string[] => [...listProcesses(run), ...listNamespaces()];
 
 /** Lists the leftovers after a grace period, except those that existed `before` the run. */
 export async function listLeftovers(run: string, before: readonly string[]): Promise<readonly string[]> {
   const deadlineMs = Date.now() + graceMs;
   for (;;) {
-    const left = listLeft(run).filter((line) => !before.includes(line));
+    const left = listCurrentLeftovers(run).filter((line) => !before.includes(line));
     if (left.length === 0 || Date.now() > deadlineMs) {
       return left;
     }
@@ -29,7 +29,7 @@ export async function listLeftovers(run: string, before: readonly string[]): Pro
 
 /** Kills the processes of an interrupted run. An orphaned worker would otherwise finish its test first. */
 export function killProcesses(run: string): void {
-  for (const pid of listPids((environment) => isOf(environment, run))) {
+  for (const pid of listPids((environment) => belongsToRun(environment, run))) {
     try {
       process.kill(pid, "SIGKILL");
     } catch {
@@ -39,28 +39,28 @@ export function killProcesses(run: string): void {
 }
 
 function listProcesses(run: string): string[] {
-  const isLeft = (environment: readonly string[]): boolean => {
+  const isLeftover = (environment: readonly string[]): boolean => {
     const directory = environment.find((entry) => entry.startsWith(`${runDirectory}=`))?.split("=")[1];
-    return isOf(environment, run) || (directory !== undefined && !existsSync(directory));
+    return belongsToRun(environment, run) || (directory !== undefined && !existsSync(directory));
   };
-  return listPids(isLeft).map((pid) => `process ${pid}: ${readLines(`/proc/${pid}/cmdline`).join(" ").slice(0, 150)}`);
+  return listPids(isLeftover).map((pid) => `process ${pid}: ${readLines(`/proc/${pid}/cmdline`).join(" ").slice(0, 150)}`);
 }
 
-const isOf = (environment: readonly string[], run: string): boolean => environment.includes(`${runMarker}=${run}`);
+const belongsToRun = (environment: readonly string[], run: string): boolean => environment.includes(`${runMarker}=${run}`);
 
-const listPids = (isWanted: (environment: readonly string[]) => boolean): readonly number[] =>
+const listPids = (matches: (environment: readonly string[]) => boolean): readonly number[] =>
   readdirSync("/proc")
     .filter((name) => /^[0-9]+$/.test(name) && Number(name) !== process.pid)
-    .filter((pid) => isWanted(readLines(`/proc/${pid}/environ`)))
+    .filter((pid) => matches(readLines(`/proc/${pid}/environ`)))
     .map(Number);
 
 /** Namespaces of labs and of control planes are named after the process that created them (test/lab/hosts.ts). */
 function listNamespaces(): string[] {
   const names = existsSync("/run/netns") ? readdirSync("/run/netns") : [];
   return names.flatMap((name) => {
-    const made = /^tr([0-9a-z]+)-(a|b|q|c|switch|plane|l[0-9]+-.+)$/.exec(name)?.[1];
-    const isLeft = made !== undefined && !existsSync(`/proc/${Number.parseInt(made, 36)}`);
-    return isLeft ? [`network namespace ${name}`] : [];
+    const creatorPid = /^tr([0-9a-z]+)-(a|b|q|c|switch|plane|l[0-9]+-.+)$/.exec(name)?.[1];
+    const isLeftover = creatorPid !== undefined && !existsSync(`/proc/${Number.parseInt(creatorPid, 36)}`);
+    return isLeftover ? [`network namespace ${name}`] : [];
   });
 }
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { resultOfCheck } from "./jest-results.ts";
 import { listStale, runRecorded } from "./recorded-run.ts";
-import { Records, recordsFolder } from "./records.ts";
+import { Records, recordsDirectory } from "./records.ts";
 import { type Shard } from "./shard.ts";
 
 const shards: Shard[] = [
@@ -32,7 +32,7 @@ const run = (findError: (name: string) => string | undefined = () => undefined) 
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), "twinrun-records-"));
-  records = new Records(join(root, recordsFolder));
+  records = new Records(join(root, recordsDirectory));
   for (const path of ["engine/a.ts", "engine/a.test.ts", "web/b.ts", "web/b.test.ts", "docs/c.md"]) {
     write(path, "first");
   }
@@ -51,7 +51,7 @@ test.each([
   ["engine/__snapshots__/a.test.ts.snap", ["engine"]],
   ["engine/new.test.ts", ["engine"]],
   ["unknown/new.ts", ["engine", "web"]],
-  [`${recordsFolder}web.json`, ["web"]],
+  [`${recordsDirectory}web.json`, ["web"]],
 ])("a change of %s selects %j", async (path, selected) => {
   await run();
   write(path, "second");

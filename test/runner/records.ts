@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 
-export const recordsFolder = "test/results/";
+export const recordsDirectory = "test/results/";
 
 const recordSchema = z.object({
   inputs: z.string(),
@@ -17,10 +17,10 @@ const recordSchema = z.object({
 export type ShardRecord = z.output<typeof recordSchema>;
 
 export class Records {
-  readonly #folder: string;
+  readonly #directory: string;
 
-  constructor(folder: string) {
-    this.#folder = folder;
+  constructor(directory: string) {
+    this.#directory = directory;
   }
 
   /** A missing or damaged record only means that the shard runs again. */
@@ -33,7 +33,7 @@ export class Records {
   }
 
   write(name: string, record: ShardRecord): void {
-    mkdirSync(this.#folder, { recursive: true });
+    mkdirSync(this.#directory, { recursive: true });
     writeFileSync(this.#path(name), `${JSON.stringify(record, null, 2)}\n`);
   }
 
@@ -45,10 +45,10 @@ export class Records {
   }
 
   clear(): void {
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
   #path(name: string): string {
-    return join(this.#folder, `${name}.json`);
+    return join(this.#directory, `${name}.json`);
   }
 }

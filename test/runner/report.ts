@@ -1,6 +1,6 @@
 /** The text at the end of a run. It repeats every failure, because CI keeps only the head and the tail of the output. */
 import { stripVTControlCharacters } from "node:util";
-import { faultTable, judgeFault } from "../fault-table.ts";
+import { faultTable, evaluateFault } from "../fault-table.ts";
 import { type FileResult, hasPassed } from "./jest-results.ts";
 import { type ShardRecord } from "./records.ts";
 
@@ -16,45 +16,45 @@ export function print(line: string): void {
 }
 
 /** The last line is `N passed, N failed`, which scripts read. */
-export function describeRun(shards: readonly ShardResult[]): string[] {
+export function formatRun(shards: readonly ShardResult[]): string[] {
   const files = shards.flatMap((shard) => shard.files);
   const rows = shards.map(({ name, seconds, files }) => {
     const verdict = files.every(hasPassed) ? "passed" : "FAILED";
-    return `${name.padEnd(20)} ${verdict}  ${describeDuration(seconds)}  ${describeCounts(files)}`;
+    return `${name.padEnd(20)} ${verdict}  ${formatDuration(seconds)}  ${formatCounts(files)}`;
   });
-  return [...describeFaults(files), ...describeProblems(files), "", ...rows, "", describeCounts(files)];
+  return [...formatFaults(files), ...formatProblems(files), "", ...rows, "", formatCounts(files)];
 }
 
-export function describeStatus(name: string, record: ShardRecord | undefined, inputs: string): string {
+export function formatStatus(name: string, record: ShardRecord | undefined, inputs: string): string {
   if (record === undefined) {
     return `${name.padEnd(20)} unknown`;
   }
   const { commit, date, seconds, flaky } = record;
-  const columns = [record.inputs === inputs ? "passed" : "stale ", date, commit, describeDuration(seconds)];
+  const columns = [record.inputs === inputs ? "passed" : "stale ", date, commit, formatDuration(seconds)];
   return `${name.padEnd(20)} ${[...columns, ...flaky.map((file) => `flaky: ${file}`)].join("  ")}`;
 }
 
-function describeDuration(seconds: number): string {
+function formatDuration(seconds: number): string {
   const warning = seconds > SHARD_BUDGET_SECONDS ? " (too long: split this shard)" : "";
   return `${(seconds / 60).toFixed(1).padStart(4)} min${warning}`;
 }
 
-function describeCounts(files: readonly FileResult[]): string {
+function formatCounts(files: readonly FileResult[]): string {
   const tests = files.flatMap((file) => file.tests);
   const passed = tests.filter(({ status }) => status === "passed").length;
   return `${passed} passed, ${tests.length - passed} failed`;
 }
 
-function describeFaults(files: readonly FileResult[]): string[] {
+function formatFaults(files: readonly FileResult[]): string[] {
   const tests = files.flatMap((file) => file.tests);
   const lines = faultTable.flatMap((row) => {
-    const verdict = judgeFault(row, tests);
-    return verdict === "not run" ? [] : [`${verdict.padEnd(5)} ${row.fault.padEnd(58)} ${row.answer}`];
+    const verdict = evaluateFault(row, tests);
+    return verdict === "not run" ? [] : [`${verdict.padEnd(5)} ${row.fault.padEnd(58)} ${row.response}`];
   });
   return lines.length === 0 ? [] : ["\n=== faults", ...lines];
 }
 
-function describeProblems(files: readonly FileResult[]): string[] {
+function formatProblems(files: readonly FileResult[]): string[] {
   const problems = files.flatMap(({ file, tests, flaky = [] }) => [
     ...flaky.map(({ name, message }) => ({ title: `FLAKY ${file}: ${name}`, message })),
     ...tests

@@ -6,7 +6,7 @@ import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import { fillCodeCache } from "../lab/code-cache.ts";
 import { type FileResult, hasPassed, resultOfCheck } from "./jest-results.ts";
-import { killProcesses, listLeft, listLeftovers, runMarker } from "./leftovers.ts";
+import { killProcesses, listCurrentLeftovers, listLeftovers, runMarker } from "./leftovers.ts";
 import { runCommand, type RunCommand, stopCommands } from "./processes.ts";
 import { print, type ShardResult } from "./report.ts";
 import { checkout, listStepFiles, type Shard, type Step } from "./shard.ts";
@@ -21,7 +21,7 @@ export async function runShard({ name, setup, steps, isPure }: Shard): Promise<S
     return { name, seconds: 0, files: [resultOfCheck("set-up", 0, `make ${setup.join(" ")} failed`)] };
   }
   const startedAtMs = performance.now();
-  const leftBefore = listLeft(runId);
+  const leftBefore = listCurrentLeftovers(runId);
   const shared = { ...(await (codeCache ??= createCodeCache())), [runMarker]: runId };
   const run: RunCommand = (command, options) =>
     runCommand(command, { ...options, env: { ...shared, ...options?.env } });

@@ -5,20 +5,20 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { hasPassed } from "./jest-results.ts";
 import { runCommand, type RunCommand } from "./processes.ts";
-import { describeRun } from "./report.ts";
+import { formatRun } from "./report.ts";
 import { runTestFiles } from "./steps.ts";
 
-const folder = mkdtempSync(join(tmpdir(), "twinrun-runner-"));
+const directory = mkdtempSync(join(tmpdir(), "twinrun-runner-"));
 afterAll(() => {
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 const runInFolder: RunCommand = (command) =>
   runCommand(
     command.map((word) =>
       word
-        .replace("config/tools/jest.mjs", JSON.stringify({ rootDir: folder, transform: {}, watchman: false }))
-        .replace(/^\w+[.]test[.]js$/, (name) => join(folder, name)),
+        .replace("config/tools/jest.mjs", JSON.stringify({ rootDir: directory, transform: {}, watchman: false }))
+        .replace(/^\w+[.]test[.]js$/, (name) => join(directory, name)),
     ),
     { capture: true },
   );
@@ -26,14 +26,14 @@ const runInFolder: RunCommand = (command) =>
 async function runSamples(samples: Record<string, string>) {
   const countRun = `const fs = require("fs"); fs.appendFileSync(__filename + ".runs", "x");`;
   for (const [name, code] of Object.entries(samples)) {
-    writeFileSync(join(folder, `${name}.test.js`), `${countRun}\n${code}`);
+    writeFileSync(join(directory, `${name}.test.js`), `${countRun}\n${code}`);
   }
   const names = Object.keys(samples).map((name) => `${name}.test.js`);
   const files = await runTestFiles({ name: "samples", files: [], workers: 1 }, names, runInFolder);
   return {
     passed: files.map(hasPassed),
-    runs: names.map((name) => readFileSync(join(folder, `${name}.runs`)).length),
-    report: describeRun([{ name: "samples", seconds: 1, files }]),
+    runs: names.map((name) => readFileSync(join(directory, `${name}.runs`)).length),
+    report: formatRun([{ name: "samples", seconds: 1, files }]),
   };
 }
 

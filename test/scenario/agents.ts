@@ -10,7 +10,7 @@ import { PLANNED } from "../../src/cluster/core/faults/takeover-track.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
 import { type Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
-import { type QuorumSeat } from "../../src/replication/core/quorum-record.ts";
+import { type QuorumName } from "../../src/replication/core/quorum-record.ts";
 import { isAssigned, nameOf, type SimulatedCluster } from "./cluster.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
@@ -30,7 +30,7 @@ type Record = {
   raisedSeconds: number;
   /** Time spent copying memory for a switchover. */
   movingSeconds: number;
-  seat?: QuorumSeat;
+  seat?: QuorumName;
   override?: OverrideRequest;
 };
 type Side = {
@@ -75,7 +75,7 @@ export class SimulatedAgents {
   /** Nodes whose agent is being replaced. */
   readonly #stopped = new Set<string>();
   /** Quorums that a node cannot reach, as `NODE preferred|alternate`. */
-  readonly blind = new Set<string>();
+  readonly unreachableQuorums = new Set<string>();
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
   readonly vault = new SimulatedVault();
@@ -119,9 +119,9 @@ export class SimulatedAgents {
       const side = this.#sideOf(pair, node);
       const record = this.#records.get(pair.spec.guest);
       if (record?.owner === node && record.isInSync) {
-        this.#cluster.say(node, `hands over to ${record.peer}`);
+        this.#cluster.log(node, `hands over to ${record.peer}`);
         this.#kill(pair, node);
-        this.#change(pair, { record, next: record.peer, cause: undefined });
+        this.#swapRoles(pair, { record, next: record.peer, cause: undefined });
       }
       Object.assign(side, { role: "starting", state: "stopping", wanted: undefined });
       this.#report(pair, node, side);
@@ -132,8 +132,8 @@ export class SimulatedAgents {
     this.#stopped.delete(node);
   }
 
-  #reaches(node: string, seat: QuorumSeat): boolean {
-    return !this.#cluster.isOff(node) && !this.blind.has(`${node} ${seat}`);
+  #reaches(node: string, seat: QuorumName): boolean {
+    return !this.#cluster.isOff(node) && !this.unreachableQuorums.has(`${node} ${seat}`);
   }
 
   /** Any side that reaches both quorums moves the record. */
@@ -147,7 +147,7 @@ export class SimulatedAgents {
     const mover = spec.sides.find(({ node }) => this.#reaches(node, seat) && this.#reaches(node, wanted));
     if (mover !== undefined) {
       record.seat = wanted;
-      this.#cluster.say(mover.node, `moves the record to the ${wanted} quorum`);
+      this.#cluster.log(mover.node, `moves the record to the ${wanted} quorum`);
     }
   }
 
@@ -168,10 +168,10 @@ export class SimulatedAgents {
     if (!this.#cluster.isOff(node)) {
       const peer = spec.sides.find((side) => side.node !== node)?.node ?? "";
       const record =
-        known ?? encodeRecord(pair, { term: Math.max(1, assign(pair, node).wish.latestTerm), owner: node, peer });
+        known ?? encodeRecord(pair, { term: Math.max(1, assign(pair, node).request.latestTerm), owner: node, peer });
       this.#records.set(spec.guest, record);
       Object.assign(record, { term: record.term + 1, owner: node, peer, isInSync: false, syncSeconds: 0, override });
-      this.#cluster.say(node, `owns the guest, because ${override.who} said so`);
+      this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
       this.#kill(pair, node);
     }
   }
@@ -204,7 +204,7 @@ export class SimulatedAgents {
       Object.assign(side, { ended: false, hasGuest: false, role: "starting", state: "starting" });
       Object.assign(this.#records.get(pair.spec.guest) ?? {}, { isInSync: false, syncSeconds: 0 });
       this.#kill(pair, node);
-      this.#cluster.say(node, "does not rest any more");
+      this.#cluster.log(node, "does not rest any more");
     }
   }
 
@@ -243,11 +243,11 @@ export class SimulatedAgents {
       const wanted = this.migrators.wantsTarget(pair, node) ? "standby" : undefined;
       Object.assign(side, { role: "starting", state: "migrating", wanted });
     } else if (record === undefined) {
-      this.#begin(pair, node, side);
+      this.#bootstrap(pair, node, side);
     } else if (record.owner === node) {
-      this.#own(pair, { node, side, record });
+      this.#runPrimary(pair, { node, side, record });
     } else {
-      this.#follow(pair, { node, side, record });
+      this.#runStandby(pair, { node, side, record });
     }
     this.#report(pair, node, side);
   }
@@ -289,14 +289,14 @@ export class SimulatedAgents {
   #hasWaited = (pair: GuestPair, node: string, { state }: Side): boolean =>
     state === "stopping" && this.#findQemu(pair, node)?.shape === "standby";
 
-  #take(pair: GuestPair, node: string): void {
+  #claimQemu(pair: GuestPair, node: string): void {
     const qemu = this.#findQemu(pair, node);
     if (qemu !== undefined) {
       this.#cluster.setStatus("VirtualMachineInstance", nameOf(qemu.vmi), { qemu: "taken" });
     }
   }
 
-  #begin(pair: GuestPair, node: string, side: Side): void {
+  #bootstrap(pair: GuestPair, node: string, side: Side): void {
     const isFirst = assign(pair, node).assignment.firstPrimary === node;
     const shape = isFirst ? "primary" : "standby";
     if (!this.#isFresh(pair, node, shape)) {
@@ -311,20 +311,20 @@ export class SimulatedAgents {
     }
   }
 
-  #start(pair: GuestPair, node: string, side: Side, says = "runs the guest"): void {
+  #start(pair: GuestPair, node: string, side: Side, message = "runs the guest"): void {
     Object.assign(side, { role: "primary", state: "alone", hasGuest: true, wanted: undefined });
-    this.#take(pair, node);
-    this.#cluster.say(node, says);
+    this.#claimQemu(pair, node);
+    this.#cluster.log(node, message);
   }
 
-  #own(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+  #runPrimary(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
     if (side.ended || side.role === "released") {
       side.role = side.ended ? "ended" : "released";
       return;
     }
     if (side.hasGuest && this.#findQemu(pair, node) === undefined) {
       Object.assign(side, { hasGuest: false, role: "starting", state: "starting" });
-      this.#cluster.say(node, "lost its QEMU");
+      this.#cluster.log(node, "lost its QEMU");
     }
     if (side.hasGuest) {
       this.#protect(pair, { node, side, record });
@@ -349,7 +349,7 @@ export class SimulatedAgents {
     this.#followMode(pair, node, record);
     if (!this.#canTakeOver(pair, peer)) {
       if (record.isInSync) {
-        this.#cluster.say(node, "goes on alone");
+        this.#cluster.log(node, "goes on alone");
       }
       Object.assign(record, { isInSync: false, syncSeconds: 0 });
       side.state = "alone";
@@ -360,9 +360,9 @@ export class SimulatedAgents {
     }
     if (pair.spec.intent === "Release") {
       side.role = "released";
-      this.#cluster.say(node, "lets the guest go on without protection");
+      this.#cluster.log(node, "lets the guest go on without protection");
     } else if (record.isInSync) {
-      this.#obey(pair, { node, peer, record }, side);
+      this.#applyRequests(pair, { node, peer, record }, side);
     }
   }
 
@@ -372,33 +372,33 @@ export class SimulatedAgents {
       record.mode = pair.spec.mode;
       record.raisedSeconds = 0;
     } else if (pair.spec.mode === "HighAvailability") {
-      this.#cluster.say(node, "gives the copy of the memory up");
+      this.#cluster.log(node, "gives the copy of the memory up");
       Object.assign(record, { mode: pair.spec.mode, isInSync: false, syncSeconds: 0 });
     } else {
       record.raisedSeconds += 1;
       if (record.raisedSeconds > SYNC_SECONDS) {
-        this.#cluster.say(node, "has copied the guest's memory as well");
+        this.#cluster.log(node, "has copied the guest's memory as well");
         record.mode = pair.spec.mode;
       }
     }
   }
 
-  #obey(pair: GuestPair, { node, peer, record }: { node: string; peer: string; record: Record }, side: Side): void {
+  #applyRequests(pair: GuestPair, { node, peer, record }: { node: string; peer: string; record: Record }, side: Side): void {
     const { roles } = pair.spec;
-    const isAsked = roles.term > record.term && roles.primary === peer && !this.refusals.has(node);
+    const isRequested = roles.term > record.term && roles.primary === peer && !this.refusals.has(node);
     if (pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node) {
       this.#kill(pair, node);
-    } else if ((isAsked || side.state === "handingOver") && record.movingSeconds < this.moveSeconds) {
+    } else if ((isRequested || side.state === "handingOver") && record.movingSeconds < this.moveSeconds) {
       side.state = "handingOver";
       record.movingSeconds += 1;
-    } else if (isAsked || side.state === "handingOver") {
-      this.#cluster.say(node, `hands over to ${peer}`);
-      this.#change(pair, { record, next: peer, cause: undefined });
+    } else if (isRequested || side.state === "handingOver") {
+      this.#cluster.log(node, `hands over to ${peer}`);
+      this.#swapRoles(pair, { record, next: peer, cause: undefined });
       this.#kill(pair, node);
     }
   }
 
-  #change(pair: GuestPair, { record, next, cause }: { record: Record; next: string; cause: string | undefined }): void {
+  #swapRoles(pair: GuestPair, { record, next, cause }: { record: Record; next: string; cause: string | undefined }): void {
     Object.assign(record, { term: record.term + 1, peer: record.owner, owner: next, isInSync: false, syncSeconds: 0 });
     record.movingSeconds = 0;
     const [old, side] = [this.#sideOf(pair, record.peer), this.#sideOf(pair, next)];
@@ -414,18 +414,18 @@ export class SimulatedAgents {
     };
   }
 
-  #follow(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+  #runStandby(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
     if (this.#sideOf(pair, record.owner).ended) {
       Object.assign(side, { role: "ended", wanted: undefined });
       return;
     }
     const isOwnerGone = this.#findQemu(pair, record.owner) === undefined;
     if (record.peer === node && record.isInSync && isOwnerGone && this.#canTakeOver(pair, node)) {
-      this.#change(pair, { record, next: node, cause: `${record.owner} is silent` });
+      this.#swapRoles(pair, { record, next: node, cause: `${record.owner} is silent` });
     } else if (side.role === "standby" && this.#findQemu(pair, node) !== undefined) {
       side.wanted = undefined;
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
-      this.#take(pair, node);
+      this.#claimQemu(pair, node);
       Object.assign(side, { role: "standby", state: "waiting", hasGuest: false, wanted: undefined });
     } else {
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, wanted: "standby" });
@@ -444,7 +444,7 @@ export class SimulatedAgents {
       ...(record === undefined ? {} : { primaryNode: record.owner }),
       ...(side.wanted === undefined ? {} : { wantedShape: side.wanted }),
       ...(this.refusals.has(node) ? { trouble: this.refusals.get(node) } : {}),
-      ...this.#sayOfQuorums(pair, node, record),
+      ...this.#reportQuorums(pair, node, record),
       syncPercent: record?.isInSync === true ? 100 : 50,
       outputMode: outputModeOf(record),
       tracker: "userfaultfd",
@@ -475,8 +475,8 @@ export class SimulatedAgents {
     }
   }
 
-  #isDue(node: string, isNews: boolean): boolean {
-    return !this.mute.has(node) && (isNews || this.#cluster.seconds % 10 === 0);
+  #isDue(node: string, hasChanged: boolean): boolean {
+    return !this.mute.has(node) && (hasChanged || this.#cluster.seconds % 10 === 0);
   }
 
   /** The standby does it while it is in sync, else the side that runs the guest. */
@@ -487,16 +487,16 @@ export class SimulatedAgents {
       return {};
     }
     if (sender !== node) {
-      this.vault.forget(recovery, node);
+      this.vault.removeCourier(recovery, node);
       side.courier = undefined;
       return {};
     }
     const report = this.vault.send(recovery, node, this.#cluster.nowMs);
     const { objectiveSeconds } = recovery;
-    const status = encodeCourierStatus(report, { objectiveSeconds, isLogFull: false, before: side.courier });
-    const news = (of: CourierStatus | undefined): string =>
+    const status = encodeCourierStatus(report, { objectiveSeconds, isLogFull: false, previous: side.courier });
+    const changeKey = (of: CourierStatus | undefined): string =>
       JSON.stringify([of?.fresh, of?.trouble, of?.state, of?.points.length === 0]);
-    if (news(status) !== news(side.courier) || this.#cluster.seconds % 10 === 0) {
+    if (changeKey(status) !== changeKey(side.courier) || this.#cluster.seconds % 10 === 0) {
       side.courier = status;
     }
     return { courier: side.courier };
@@ -506,7 +506,7 @@ export class SimulatedAgents {
     return [...this.traffic].find(([name]) => spec.guest.startsWith(`${name}-`))?.[1];
   }
 
-  #sayOfQuorums({ spec }: GuestPair, node: string, record: Record | undefined): Json {
+  #reportQuorums({ spec }: GuestPair, node: string, record: Record | undefined): Json {
     const quorums = (["preferred", "alternate"] as const).map((seat) => {
       return { seat, reachable: this.#reaches(node, seat), inForce: seat === (record?.seat ?? "preferred") };
     });
@@ -526,17 +526,17 @@ export class SimulatedAgents {
     const status = isInSync ? "True" : "False";
     side.sync = side.sync.status === status ? side.sync : { status, lastTransitionTime: this.#cluster.iso() };
     const inSync = { ...side.sync, reason, message: `this side is ${state}` };
-    const hearsQuorum = (["preferred", "alternate"] as const).some((seat) => this.#reaches(node, seat));
-    const healthy = (type: string, reason: string, isSo = true): Json => ({
+    const reachesQuorum = (["preferred", "alternate"] as const).some((seat) => this.#reaches(node, seat));
+    const healthy = (type: string, reason: string, isHealthy = true): Json => ({
       type,
       reason,
       message: "",
-      status: isSo ? "True" : "False",
+      status: isHealthy ? "True" : "False",
     });
     return [
       { type: "InSync", ...inSync },
 
-      healthy("QuorumReachable", hearsQuorum ? "Reachable" : "Unreachable", hearsQuorum),
+      healthy("QuorumReachable", reachesQuorum ? "Reachable" : "Unreachable", reachesQuorum),
       healthy("LatencyWithinBound", "WithinBound", traffic?.isLate !== true),
       healthy("DisksHealthy", "Healthy"),
       healthy("LinksHealthy", "Healthy"),

@@ -15,7 +15,7 @@ import { type ClusterObject, type ObjectName, type Vmi } from "../../src/cluster
 import { listUsedPorts } from "../../src/cluster/core/objects/engine-ports.ts";
 import { type HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { listIsolatedNodes } from "../../src/cluster/core/faults/component-faults.ts";
-import { guestNameOf, readSideMark } from "../../src/api/guest-names.ts";
+import { guestNameOf, parseSideSuffix } from "../../src/api/guest-names.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/core/plan/dr-policy-status.ts";
 import {
   type Action,
@@ -23,23 +23,23 @@ import {
   type Observed,
   type PlannedEvent,
 } from "../../src/cluster/core/guest/plan-types.ts";
-import { listLinkUses } from "../../src/cluster/core/objects/link-capacity.ts";
-import { summarizePair } from "../../src/cluster/core/objects/pair-brief.ts";
-import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-places.ts";
+import { listLinkUsage } from "../../src/cluster/core/objects/link-capacity.ts";
+import { summarizePair } from "../../src/cluster/core/objects/pair-summary.ts";
+import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-affinity.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import {
-  type Given,
-  keepAffinity,
-  keepClaim,
-  keepDataVolume,
-  keepLauncher,
-  keepMachine,
-  keepNode,
-  keepPod,
-  keepVmi,
+  type RawObject,
+  trimVolume,
+  trimClaim,
+  trimDataVolume,
+  trimLauncher,
+  trimVirtualMachine,
+  trimNode,
+  trimPod,
+  trimVmi,
 } from "../../src/cluster/informers/cache-transforms.ts";
 import { viewRecovered } from "../../src/recovery/core/plan/recovered-view.ts";
-import { describe, type Remembered, type ProtectedVmCluster } from "../../src/operator/protected-vm-reconciler.ts";
+import { describe, type ReconcileMemo, type ProtectedVmCluster } from "../../src/operator/protected-vm-reconciler.ts";
 
 import { parseOnce } from "./parse-once.ts";
 import { SimulatedRecoverySite } from "./recovery-site.ts";
@@ -68,7 +68,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly #poweredOff = new Set<string>();
   readonly recoverySite = new SimulatedRecoverySite(this);
   #counter = 0;
-  readonly #secondMarks = new Set<string>();
+  readonly #secondSuffixes = new Set<string>();
   /** Kinds whose creation is refused, with the server's words. */
   readonly refusals = new Map<string, string>();
   /** An earlier release creates second replicas in the shared namespace. */
@@ -96,7 +96,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly badCredentials = new Map<string, PolicyCredentials>();
   /** KubeVirt's updates of VirtualMachine status: complete, without a generation, or none. */
   machineStatus = "all";
-  lastAct = "";
+  lastAction = "";
 
   get nowMs(): number {
     return START_MS + this.seconds * 1_000;
@@ -106,7 +106,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return new Date(this.nowMs).toISOString();
   }
 
-  say(who: string, what: string): void {
+  log(who: string, what: string): void {
     this.lines.push(`${String(this.seconds).padStart(5)}s  ${who.padEnd(9)} ${what}`);
   }
 
@@ -165,7 +165,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     } else {
       this.#poweredOff.add(name);
     }
-    this.say("person", `powers ${name} ${isOn ? "on" : "off"}`);
+    this.log("person", `powers ${name} ${isOn ? "on" : "off"}`);
   }
 
   /** KubeVirt sets this label as soon as its version differs from that of a VMI's pod. */
@@ -173,21 +173,21 @@ export class SimulatedCluster implements ProtectedVmCluster {
     for (const vmi of this.listKind("VirtualMachineInstance")) {
       vmi.metadata = { ...vmi.metadata, labels: { ...vmi.metadata.labels, [OUTDATED_LABEL]: "" } };
     }
-    this.say("kubevirt", "has a new launcher");
+    this.log("kubevirt", "has a new launcher");
   }
 
   isOff = (name: string): boolean => this.#poweredOff.has(name);
 
   setAgentReady(node: string, isReady: boolean): void {
     this.#setReady("Pod", SYSTEM, `agent-${node}`, isReady ? "True" : "False");
-    this.say("cluster", `the agent of ${node} ${isReady ? "is there again" : "is replaced"}`);
+    this.log("cluster", `the agent of ${node} ${isReady ? "is there again" : "is replaced"}`);
   }
 
   /** The control plane notices a dead node only after a while. */
-  markAway(name: string): void {
+  markNotReady(name: string): void {
     if (this.#setReady("Node", "", name, "Unknown")) {
       this.#setReady("Pod", SYSTEM, `agent-${name}`, "False");
-      this.say("cluster", `${name} is not Ready`);
+      this.log("cluster", `${name} is not Ready`);
     }
   }
 
@@ -267,7 +267,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   isOfSecondReplica({ metadata }: ClusterObject): boolean {
-    return this.#secondMarks.has(readSideMark(metadata.name) ?? "none");
+    return this.#secondSuffixes.has(parseSideSuffix(metadata.name) ?? "none");
   }
 
   names(): readonly string[] {
@@ -276,7 +276,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   // The operator's interface.
 
-  observe(key: string, remembered: Remembered, nowMs: number): Observed | undefined {
+  observe(key: string, remembered: ReconcileMemo, nowMs: number): Observed | undefined {
     const [namespace = "", name = ""] = key.split("/");
     const object = this.get("ProtectedVM", { namespace, name });
     if (object === undefined) {
@@ -286,23 +286,23 @@ export class SimulatedCluster implements ProtectedVmCluster {
     const protectedVm = viewRecovered(given);
     const pairs = this.listPairs();
     const previous = remembered.previous ?? protectedVm.status;
-    const claims = this.#listKept("PersistentVolumeClaim", keepClaim);
-    const dataVolumes = this.#listKept("DataVolume", keepDataVolume);
+    const claims = this.#listTrimmed("PersistentVolumeClaim", trimClaim);
+    const dataVolumes = this.#listTrimmed("DataVolume", trimDataVolume);
     const isNamesake = (each: Pick<ClusterObject, "metadata">): boolean => isCreatedFor(each, protectedVm.metadata);
     const namesakes = { pairs: pairs.filter(isNamesake), volumes: [...dataVolumes, ...claims].filter(isNamesake) };
-    const guest = chooseGuestName({ protectedVm, previous, namesakes }, (each) =>
+    const guest = chooseGuestName({ protectedVm, previous, sameName: namesakes }, (each) =>
       pairs.find(({ metadata }) => metadata.name === each),
     );
     const vmName = { namespace, name: protectedVm.spec.virtualMachineRef?.name ?? "" };
     const isOfGuest = ({ metadata }: Pick<ClusterObject, "metadata">): boolean =>
       metadata.labels?.[GUEST_LABEL] === guest;
-    const vmis = this.#listKept("VirtualMachineInstance", keepVmi);
-    const findVmi = (each: ObjectName): Vmi | undefined => this.#keep("VirtualMachineInstance", each, keepVmi);
+    const vmis = this.#listTrimmed("VirtualMachineInstance", trimVmi);
+    const findVmi = (each: ObjectName): Vmi | undefined => this.#trim("VirtualMachineInstance", each, trimVmi);
     return {
       protectedVm,
       previous,
       guest,
-      namesakes,
+      sameName: namesakes,
       settings: {
         namespace: SYSTEM,
         guestsNamespace: GUESTS,
@@ -315,25 +315,25 @@ export class SimulatedCluster implements ProtectedVmCluster {
         allowedSidecarImages: this.allowedSidecarImages,
         hardwarePolicy: this.hardwarePolicy,
       },
-      virtualMachine: this.#keep("VirtualMachine", vmName, keepMachine),
-      rivals: this.#listRivals(protectedVm),
+      virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),
+      conflictingVms: this.#listRivals(protectedVm),
       splitSitePair: this.#findSites(protectedVm),
       drPolicy: this.#listPolicies().find(
         ({ metadata }) => metadata.name === protectedVm.spec.disasterRecovery?.policyRef.name,
       ),
-      nodes: this.#listKept("Node", keepNode),
-      agents: this.#listKept("Pod", keepPod).filter(({ metadata }) => metadata.name.startsWith("agent-")),
+      nodes: this.#listTrimmed("Node", trimNode),
+      agents: this.#listTrimmed("Pod", trimPod).filter(({ metadata }) => metadata.name.startsWith("agent-")),
       pair: pairs.find(({ metadata }) => metadata.name === guest),
       vmis: vmis.filter(
         (vmi) => isOfGuest(vmi) || (vmi.metadata.name === vmName.name && vmi.metadata.namespace === namespace),
       ),
       findVmi,
-      launchers: this.#listKept("Pod", keepLauncher).filter(isOfGuest),
+      launchers: this.#listTrimmed("Pod", trimLauncher).filter(isOfGuest),
       claims: claims.filter(isOfGuest),
       dataVolumes: dataVolumes.filter(isOfGuest),
-      findClaim: (each) => this.#keep("PersistentVolumeClaim", each, keepClaim),
-      findVolume: (each) => this.#keep("PersistentVolume", { name: each }, keepAffinity),
-      findDataVolume: (each) => this.#keep("DataVolume", each, keepDataVolume),
+      findClaim: (each) => this.#trim("PersistentVolumeClaim", each, trimClaim),
+      findVolume: (each) => this.#trim("PersistentVolume", { name: each }, trimVolume),
+      findDataVolume: (each) => this.#trim("DataVolume", each, trimDataVolume),
       findAttachment: this.findAttachment,
       hasDataVolumes: this.hasDataVolumes,
       usedPorts: listUsedPorts(pairs.filter(({ metadata }) => metadata.name !== guest)),
@@ -344,7 +344,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
           .flatMap((each) => (each.status as ProtectedVmStatus | undefined)?.faults ?? []),
       ),
       others: pairs.filter(({ metadata }) => metadata.name !== guest).map((pair) => summarizePair(pair, findVmi)),
-      linkUses: listLinkUses(pairs.filter(({ metadata }) => metadata.name !== guest)),
+      linkUsage: listLinkUsage(pairs.filter(({ metadata }) => metadata.name !== guest)),
       neighbours: this.#listNeighbours(protectedVm),
       recovery: this.recoverySite.observe(given),
       refusal: remembered.refusal,
@@ -353,17 +353,17 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   /** Trims objects as the operator's caches do. */
-  #listKept<Kept>(kind: string, keep: (object: Given) => Kept): readonly Kept[] {
-    return this.listKind(kind).map((object) => keep(object));
+  #listTrimmed<Trimmed>(kind: string, trim: (object: RawObject) => Trimmed): readonly Trimmed[] {
+    return this.listKind(kind).map((object) => trim(object));
   }
 
-  #keep<Kept>(
+  #trim<Trimmed>(
     kind: string,
     name: { namespace?: string | undefined; name: string },
-    keep: (object: Given) => Kept,
-  ): Kept | undefined {
+    trim: (object: RawObject) => Trimmed,
+  ): Trimmed | undefined {
     const object = this.get(kind, name);
-    return object === undefined ? undefined : keep(object);
+    return object === undefined ? undefined : trim(object);
   }
 
   listPairs(): readonly GuestPair[] {
@@ -398,20 +398,20 @@ export class SimulatedCluster implements ProtectedVmCluster {
         previous: drPolicy.status,
         credentials: this.badCredentials.get(name) ?? usable,
         guests,
-        nodes: this.#listKept("Node", keepNode),
-        agents: this.#listKept("Pod", keepPod).filter(({ metadata }) => metadata.namespace === SYSTEM),
+        nodes: this.#listTrimmed("Node", trimNode),
+        agents: this.#listTrimmed("Pod", trimPod).filter(({ metadata }) => metadata.namespace === SYSTEM),
         nowMs: this.nowMs,
       });
-      this.#sayPolicy(name, drPolicy.status, status);
+      this.#logPolicy(name, drPolicy.status, status);
       this.setStatus("DRPolicy", { name }, status);
     }
   }
 
-  #sayPolicy(name: string, before: DrPolicyStatus | undefined, now: DrPolicyStatus): void {
+  #logPolicy(name: string, before: DrPolicyStatus | undefined, now: DrPolicyStatus): void {
     for (const { type, status, reason, message } of now.conditions ?? []) {
       const old = before?.conditions?.find((condition) => condition.type === type);
       if (type !== "Reconciling" && (old?.reason !== reason || old.message !== message)) {
-        this.say(name, `${type} ${status} ${reason}: ${message}`);
+        this.log(name, `${type} ${status} ${reason}: ${message}`);
       }
     }
   }
@@ -450,21 +450,21 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
     const before = object.status;
     object.status = status;
-    this.#sayStatus(before, status);
-    this.#sayMigration(readObject(before, "liveProtection"), status.liveProtection ?? {});
+    this.#logStatus(before, status);
+    this.#logMigration(readObject(before, "liveProtection"), status.liveProtection ?? {});
   }
 
-  #sayMigration(before: Json, now: Json): void {
-    const shown = ["phase", "attempt", "reason", "percent", "secondsLeft", "pauseMs", "neededPauseMs"];
-    const [old, news] = [before, now].map((each) =>
-      shown.flatMap((field) => (each[field] === undefined ? [] : [`${field}=${each[field] as string}`])).join(" "),
+  #logMigration(before: Json, now: Json): void {
+    const fields = ["phase", "attempt", "reason", "percent", "secondsLeft", "pauseMs", "neededPauseMs"];
+    const [old, current] = [before, now].map((each) =>
+      fields.flatMap((field) => (each[field] === undefined ? [] : [`${field}=${each[field] as string}`])).join(" "),
     );
-    if (old !== news) {
-      this.say("status", `liveProtection ${news === "" ? "is gone" : (news ?? "")}`);
+    if (old !== current) {
+      this.log("status", `liveProtection ${current === "" ? "is gone" : (current ?? "")}`);
     }
   }
 
-  #sayStatus(before: Json | undefined, status: ProtectedVmStatus): void {
+  #logStatus(before: Json | undefined, status: ProtectedVmStatus): void {
     const types = [
       ["Ready"],
       ["Stalled", "True"],
@@ -475,15 +475,15 @@ export class SimulatedCluster implements ProtectedVmCluster {
     for (const [type, bad] of types) {
       const now = status.conditions?.find((condition) => condition.type === type);
       const old = readObjects(before, "conditions").find((condition) => condition["type"] === type);
-      const isNews = bad === undefined || now?.status === bad || old?.["status"] === bad;
-      if (now !== undefined && isNews && (old?.["reason"] !== now.reason || old["message"] !== now.message)) {
-        this.say("status", `${type} ${now.status} ${now.reason}: ${now.message}`);
+      const isRelevant = bad === undefined || now?.status === bad || old?.["status"] === bad;
+      if (now !== undefined && isRelevant && (old?.["reason"] !== now.reason || old["message"] !== now.message)) {
+        this.log("status", `${type} ${now.status} ${now.reason}: ${now.message}`);
       }
     }
   }
 
   record(_: ProtectedVm, { type, reason, message }: PlannedEvent): void {
-    this.say("event", `${type} ${reason}: ${message}`);
+    this.log("event", `${type} ${reason}: ${message}`);
   }
 
   explainRefusal(error: unknown): string | undefined {
@@ -491,12 +491,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   async perform(action: Action, { protectedVm, guest }: Observed): Promise<void> {
-    const told = describe(action);
-    this.lastAct = [told.action, told.object ?? "", this.#detail(action)].join(" ").trim();
+    const description = describe(action);
+    this.lastAction = [description.action, description.object ?? "", this.#detail(action)].join(" ").trim();
     if (this.#changesOnlyLaunchers(action)) {
-      this.lastAct += " with new launcher pods";
-    } else if (told.action !== "readFilledBytes") {
-      this.say("operator", this.lastAct);
+      this.lastAction += " with new launcher pods";
+    } else if (description.action !== "readFilledBytes") {
+      this.log("operator", this.lastAction);
     }
     switch (action.tag) {
       case "applyFinalizer":
@@ -506,11 +506,11 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "removeFinalizer":
         this.erase("ProtectedVM", protectedVm.metadata);
-        this.say("cluster", `ProtectedVM ${protectedVm.metadata.name} is gone`);
+        this.log("cluster", `ProtectedVM ${protectedVm.metadata.name} is gone`);
         return;
       case "applyPair":
         this.put(this.release === "earlier" ? shareSecondReplica(action.pair) : action.pair);
-        this.#secondMarks.add(readSideMark(action.pair.spec.sides[1]?.vmi.name ?? "") ?? "");
+        this.#secondSuffixes.add(parseSideSuffix(action.pair.spec.sides[1]?.vmi.name ?? "") ?? "");
         return;
       case "createObject":
         this.#create(action.object);
@@ -568,7 +568,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         mib === undefined ? [] : [`${node}:${mib}`],
       );
       const carries = declared.length === 0 ? "" : ` carries ${declared.join(",")}`;
-      return `${places} roles ${roles.term}:${roles.primary}${intent === "Release" ? " Release" : ""}${links}${carries}${sayOrder(action.pair.spec)}`;
+      return `${places} roles ${roles.term}:${roles.primary}${intent === "Release" ? " Release" : ""}${links}${carries}${formatMigrationSpec(action.pair.spec)}`;
     }
     if (action.tag === "createObject") {
       const shape = action.object.metadata.annotations?.["twinrun.dev/started-as"];
@@ -670,7 +670,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     });
   }
 
-  /** One that waits for its first pod is bound with it; see `vm` in story.ts. */
+  /** One that waits for its first pod is bound with it; see `vm` in scenario.ts. */
   #bind(claim: Stored): void {
     const waits = claim.metadata.annotations?.[LOCAL_ANNOTATION] !== undefined;
     if (readText(claim.status, "phase") === undefined && !waits) {
@@ -682,7 +682,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #startMachine(machine: Stored): void {
     const strategy = readText(machine.spec, "runStrategy");
     if (["Once", "Always"].includes(strategy ?? "")) {
-      this.#makeInstance(machine, machine.spec);
+      this.#createInstance(machine, machine.spec);
     }
     if (this.machineStatus !== "stale") {
       const desiredGeneration = this.machineStatus === "all" ? machine.metadata.generation : null;
@@ -690,7 +690,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  #makeInstance({ metadata: machine }: ClusterObject, machineSpec: Json | undefined): void {
+  #createInstance({ metadata: machine }: ClusterObject, machineSpec: Json | undefined): void {
     const name = { namespace: machine.namespace ?? "", name: machine.name };
     if (this.get("VirtualMachineInstance", name) === undefined) {
       const { metadata, spec } = readObject(machineSpec, "template");
@@ -700,7 +700,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         metadata: { ...(isJson(metadata) ? metadata : {}), ...name },
         spec: isJson(spec) ? spec : {},
       });
-      this.say("kubevirt", `starts VirtualMachine ${machine.name}`);
+      this.log("kubevirt", `starts VirtualMachine ${machine.name}`);
     }
   }
 
@@ -708,7 +708,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   startLate(name: string, earlier: Json, node: string | undefined): void {
     const machine = this.listKind("VirtualMachine").find(({ metadata }) => metadata.name === name);
     if (machine !== undefined) {
-      this.#makeInstance(machine, earlier);
+      this.#createInstance(machine, earlier);
       const vmi = this.get("VirtualMachineInstance", nameOf(machine));
       if (vmi !== undefined && node !== undefined) {
         this.#setStatus(vmi, {
@@ -735,7 +735,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       metadata: { name: volumeName },
       spec: { nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } } },
     });
-    this.say("cluster", `volume ${claim.metadata.name} is on ${node}`);
+    this.log("cluster", `volume ${claim.metadata.name} is on ${node}`);
   }
 
   /** Undefined while no node has what it needs. */
@@ -744,7 +744,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   #chooseNode(vmi: Stored): string | undefined {
-    const asked = readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname");
+    const selected = readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname");
     const namespace = vmi.metadata.namespace ?? "";
     const locals = readObjects(vmi.spec, "volumes").flatMap((volume) => {
       const name = readText(volume, "persistentVolumeClaim", "claimName") ?? "";
@@ -753,7 +753,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       return claim === undefined || chosen === undefined ? [] : [{ claim, chosen }];
     });
     const bound = locals.map(({ claim }) => claim.metadata.annotations?.[SELECTED_NODE_ANNOTATION]);
-    const node = asked ?? bound.find((each) => each !== undefined) ?? locals[0]?.chosen ?? "node-a";
+    const node = selected ?? bound.find((each) => each !== undefined) ?? locals[0]?.chosen ?? "node-a";
     if (bound.some((each) => each !== undefined && each !== node)) {
       return undefined;
     }
@@ -764,9 +764,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   hasQemu({ metadata: { deletionTimestamp }, status }: Pick<Stored, "metadata" | "status">): boolean {
-    const goingForMs = deletionTimestamp === undefined ? -Infinity : this.nowMs - Date.parse(deletionTimestamp);
+    const terminatingForMs = deletionTimestamp === undefined ? -Infinity : this.nowMs - Date.parse(deletionTimestamp);
     const isAlive = readText(status, "phase") === "Running" && readText(status, "qemu") !== "dead";
-    return isAlive && goingForMs < this.graceSeconds * 1_000;
+    return isAlive && terminatingForMs < this.graceSeconds * 1_000;
   }
 
   #runInstance(vmi: Stored): void {
@@ -779,17 +779,17 @@ export class SimulatedCluster implements ProtectedVmCluster {
     const name = `${vmi.metadata.namespace ?? ""}/${vmi.metadata.name}`;
     if (vmi.metadata.deletionTimestamp !== undefined && !this.hasQemu(vmi)) {
       this.erase("VirtualMachineInstance", vmi.metadata);
-      this.say("kubevirt", `${name} is gone`);
+      this.log("kubevirt", `${name} is gone`);
     } else if (phase === undefined) {
       this.#createPod(vmi, name);
     } else if (phase === "Scheduling" && this.startFailure !== undefined) {
       this.#failStart(vmi, this.startFailure);
     } else if (phase === "Scheduling") {
       this.#setStatus(vmi, { phase: "Running", nodeName: node, activePods: { [podUidOf(vmi)]: node }, qemu: "fresh" });
-      this.say("kubevirt", `${name} runs on ${node}`);
+      this.log("kubevirt", `${name} runs on ${node}`);
     } else if (phase === "Running" && readText(vmi.status, "qemu") === "dead") {
       this.#setStatus(vmi, { phase: "Failed" });
-      this.say("kubevirt", `${name} failed`);
+      this.log("kubevirt", `${name} failed`);
     }
   }
 
@@ -810,7 +810,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       status: { initContainerStatuses: [{ name: "container-disk-binary", state: { terminated } }] },
     });
     this.#setStatus(vmi, { phase: "Failed" });
-    this.say("kubevirt", `${namespace ?? ""}/${name} cannot start`);
+    this.log("kubevirt", `${namespace ?? ""}/${name} cannot start`);
   }
 }
 
@@ -834,7 +834,7 @@ function shareSecondReplica(pair: DesiredPair): DesiredPair {
   return { ...pair, spec: { ...pair.spec, sides } };
 }
 
-function sayOrder({ liveProtection: order, recovery }: GuestPair["spec"]): string {
+function formatMigrationSpec({ liveProtection: order, recovery }: GuestPair["spec"]): string {
   if (order === undefined) {
     return "";
   }

@@ -12,19 +12,19 @@ import { type ObjectName } from "../../src/cluster/core/objects/cluster-objects.
 import { isAssigned, type SimulatedCluster } from "./cluster.ts";
 
 type Report = Omit<SideLiveProtection, "attempt">;
-type Place = { readonly node: string; readonly vmi: ObjectName };
+type Endpoint = { readonly node: string; readonly vmi: ObjectName };
 
 type Attempt = {
   readonly attempt: string;
-  readonly source: Place;
-  readonly target: Place;
+  readonly source: Endpoint;
+  readonly target: Endpoint;
   readonly instanceUid: string | undefined;
   /** An index into STEPS. */
   step: number;
   /** Time for which the target has held the guest without its source. */
   heldSeconds: number;
-  ofSource: Report;
-  ofTarget: Report;
+  sourceReport: Report;
+  targetReport: Report;
 };
 
 const STEPS = ["Waiting", "Disks", "Disks", "Memory", "Memory", "Switch"] as const;
@@ -39,7 +39,7 @@ const MACHINE = JSON.stringify({
   devices: [{ interface: [{ alias: [{ "@name": "ua-lan" }], mac: [{ "@address": "52:54:00:12:34:56" }] }] }],
 });
 
-const TROUBLES: Readonly<Record<string, Report>> = {
+const FAILURES: Readonly<Record<string, Report>> = {
   busy: { phase: "Stayed", reason: "MemoryTooBusy", message: "it changes its memory too fast", neededPauseMs: 900 },
   differs: { phase: "Stayed", reason: "MachineDiffers", message: "device ua-lan has another address" },
   owned: { phase: "Stayed", reason: "OwnedElsewhere", message: "the quorum's record gives the VM to node-b" },
@@ -50,10 +50,10 @@ const isOver = ({ phase }: Report): boolean => phase === "Moved" || phase === "S
 
 export class SimulatedMigrators {
   /**
-   * A key of `TROUBLES`, which occurs in the phase Memory; `garbled` for an invalid description; `undeclared` for a target that
+   * A key of `FAILURES`, which occurs in the phase Memory; `garbled` for an invalid description; `undeclared` for a target that
    * holds the guest when its source dies; or `unheard` for a source that does not learn that its guest has moved.
    */
-  trouble: string | undefined;
+  injectedFailure: string | undefined;
   /** Migrations stay in this phase. */
   heldIn: string | undefined;
   /** Nodes whose agents know no migrations. */
@@ -70,13 +70,13 @@ export class SimulatedMigrators {
     const known = this.#attempts.get(spec.guest);
     return known === undefined || spec.liveProtection === undefined || this.outdated.has(node)
       ? undefined
-      : { attempt: known.attempt, ...(node === known.source.node ? known.ofSource : known.ofTarget) };
+      : { attempt: known.attempt, ...(node === known.source.node ? known.sourceReport : known.targetReport) };
   }
 
   /** Whether the target of a migration waits for a QEMU. */
   wantsTarget({ spec }: GuestPair, node: string): boolean {
     const known = this.#attempts.get(spec.guest);
-    return known?.target.node === node && known.ofTarget.phase === "Waiting";
+    return known?.target.node === node && known.targetReport.phase === "Waiting";
   }
 
   /** One second passes. Returns whether the guest has come to run on the target in it. */
@@ -84,7 +84,7 @@ export class SimulatedMigrators {
     const { guest, liveProtection: order } = pair.spec;
     const before = this.#attempts.get(guest);
     if (before?.attempt !== order?.attempt) {
-      const isFrozen = before?.ofSource.phase === "Switch" && !isOver(before.ofTarget);
+      const isFrozen = before?.sourceReport.phase === "Switch" && !isOver(before.targetReport);
       assert(!isFrozen, "a frozen guest keeps its migrators");
     }
     if (order === undefined) {
@@ -92,15 +92,15 @@ export class SimulatedMigrators {
       return false;
     }
     if (before?.attempt !== order.attempt) {
-      this.#attempts.set(guest, this.#begin(pair, order));
+      this.#attempts.set(guest, this.#startAttempt(pair, order));
       return false;
     }
-    const hadArrived = before.ofTarget.phase === "Moved";
+    const hadArrived = before.targetReport.phase === "Moved";
     this.#step(pair, before);
-    return !hadArrived && before.ofTarget.phase === "Moved";
+    return !hadArrived && before.targetReport.phase === "Moved";
   }
 
-  #begin(pair: GuestPair, { attempt, sourceNode }: { attempt: string; sourceNode: string }): Attempt {
+  #startAttempt(pair: GuestPair, { attempt, sourceNode }: { attempt: string; sourceNode: string }): Attempt {
     const [source, target] = [true, false].map((isSource) =>
       pair.spec.sides.find(({ node }) => (node === sourceNode) === isSource),
     );
@@ -113,24 +113,24 @@ export class SimulatedMigrators {
       instanceUid: qemu !== undefined && isAssigned(pair, sourceNode, qemu) ? qemu.metadata.uid : undefined,
       step: 0,
       heldSeconds: 0,
-      ofSource: { phase: "Waiting", machine: this.trouble === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE },
-      ofTarget: { phase: "Waiting" },
+      sourceReport: { phase: "Waiting", machine: this.injectedFailure === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE },
+      targetReport: { phase: "Waiting" },
     };
   }
 
-  #findQemu({ node, vmi: name }: Place): ReturnType<SimulatedCluster["get"]> {
+  #findQemu({ node, vmi: name }: Endpoint): ReturnType<SimulatedCluster["get"]> {
     const vmi = this.#cluster.get("VirtualMachineInstance", name);
     return vmi !== undefined && !this.#cluster.isOff(node) && this.#cluster.hasQemu(vmi) ? vmi : undefined;
   }
 
   #step(pair: GuestPair, known: Attempt): void {
-    this.#obeyCallOff(pair, known);
-    if (isOver(known.ofSource)) {
+    this.#applyCancellation(pair, known);
+    if (isOver(known.sourceReport)) {
       return;
     }
     const hasSource =
       known.instanceUid !== undefined && this.#findQemu(known.source)?.metadata.uid === known.instanceUid;
-    if (this.trouble === "undeclared" && !hasSource) {
+    if (this.injectedFailure === "undeclared" && !hasSource) {
       this.#hold(pair, known);
       return;
     }
@@ -138,41 +138,41 @@ export class SimulatedMigrators {
       this.#switch(pair, known, hasSource);
       return;
     }
-    const stay = hasSource ? this.#findStay(pair, known) : ({ phase: "Stayed", reason: "SourceNotFound" } as const);
-    if (stay === undefined) {
+    const failure = hasSource ? this.#findFailure(pair, known) : ({ phase: "Stayed", reason: "SourceNotFound" } as const);
+    if (failure === undefined) {
       this.#copy(pair, known);
     } else {
-      this.#stay(known, stay);
+      this.#failure(known, failure);
     }
   }
 
-  #obeyCallOff({ spec }: GuestPair, known: Attempt): void {
+  #applyCancellation({ spec }: GuestPair, known: Attempt): void {
     const isAlone = known.step === 0 || known.heldSeconds >= HOLD_SECONDS;
-    const isAsked = spec.liveProtection?.calledOff === true && !this.#cluster.isOff(known.target.node);
-    if (isAsked && isAlone && !isOver(known.ofTarget)) {
-      known.ofTarget = { phase: "Stayed", reason: "CalledOff" };
+    const isCancelled = spec.liveProtection?.calledOff === true && !this.#cluster.isOff(known.target.node);
+    if (isCancelled && isAlone && !isOver(known.targetReport)) {
+      known.targetReport = { phase: "Stayed", reason: "CalledOff" };
     }
   }
 
   /** The source has died before the record said that the target has everything. In the phase Disks the target has not noticed it. */
   #hold({ metadata }: GuestPair, known: Attempt): void {
-    if (isOver(known.ofTarget) || STEPS[known.step] !== "Memory") {
+    if (isOver(known.targetReport) || STEPS[known.step] !== "Memory") {
       return;
     }
     const forced = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
     known.heldSeconds += 1;
-    known.ofTarget = { phase: forced?.node === known.target.node ? "Moved" : "Switch" };
+    known.targetReport = { phase: forced?.node === known.target.node ? "Moved" : "Switch" };
   }
 
-  #findStay({ spec }: GuestPair, { step, target }: Attempt): Report | undefined {
+  #findFailure({ spec }: GuestPair, { step, target }: Attempt): Report | undefined {
     if (spec.liveProtection?.calledOff === true) {
       return { phase: "Stayed", reason: "CalledOff" };
     }
     if (step > 0 && this.#findQemu(target) === undefined) {
       return { phase: "Stayed", reason: "TargetLost", message: `the QEMU on ${target.node} has ended` };
     }
-    const isMild = this.trouble === "busy" && (spec.liveProtection?.maxPauseMs ?? 0) >= 900;
-    return STEPS[step] === "Memory" && !isMild ? TROUBLES[this.trouble ?? ""] : undefined;
+    const fitsPause = this.injectedFailure === "busy" && (spec.liveProtection?.maxPauseMs ?? 0) >= 900;
+    return STEPS[step] === "Memory" && !fitsPause ? FAILURES[this.injectedFailure ?? ""] : undefined;
   }
 
   #copy(pair: GuestPair, known: Attempt): void {
@@ -191,22 +191,22 @@ export class SimulatedMigrators {
     known.step += 1;
     const phase = present(STEPS[known.step], "a step before the switch has a next one");
     const secondsLeft = STEPS.length - 1 - known.step;
-    known.ofSource = { phase, percent: known.step * 20, leftBytes: secondsLeft * 2 ** 30, secondsLeft };
-    known.ofTarget = { phase };
+    known.sourceReport = { phase, percent: known.step * 20, leftBytes: secondsLeft * 2 ** 30, secondsLeft };
+    known.targetReport = { phase };
   }
 
   /** The record says InSync from the beginning of this phase. If the target is lost in it, only a person can decide. */
   #switch({ metadata }: GuestPair, known: Attempt, hasSource: boolean): void {
     const { source, target } = known;
-    const isUnheard = this.trouble === "unheard";
-    if ((isUnheard || known.ofTarget.phase !== "Moved") && this.#findQemu(target) === undefined) {
+    const isUnreported = this.injectedFailure === "unheard";
+    if ((isUnreported || known.targetReport.phase !== "Moved") && this.#findQemu(target) === undefined) {
       const forced = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
-      known.ofSource = { ...known.ofSource, message: `${target.node} does not answer; a person has to decide` };
+      known.sourceReport = { ...known.sourceReport, message: `${target.node} does not answer; a person has to decide` };
       if (forced?.node === source.node) {
-        this.#stay(known, { phase: "Stayed", reason: "TargetLost", message: `${target.node} was lost in the switch` });
+        this.#failure(known, { phase: "Stayed", reason: "TargetLost", message: `${target.node} was lost in the switch` });
       }
-    } else if (isUnheard) {
-      known.ofTarget = { phase: "Moved" };
+    } else if (isUnreported) {
+      known.targetReport = { phase: "Moved" };
     } else if (this.heldIn !== "Switch" || !hasSource) {
       this.#move(known, hasSource);
     }
@@ -214,26 +214,26 @@ export class SimulatedMigrators {
 
   #move(known: Attempt, hasSource: boolean): void {
     const { node, vmi } = known.source;
-    known.ofTarget = { phase: "Moved" };
+    known.targetReport = { phase: "Moved" };
     if (hasSource) {
       const strategy = readText(this.#cluster.get("VirtualMachine", vmi)?.status, "runStrategy");
       assert(strategy === "Manual", "KubeVirt does not boot the old disks when the source ends");
       this.#cluster.setStatus("VirtualMachineInstance", vmi, { qemu: "dead" });
     }
     if (!this.#cluster.isOff(node)) {
-      known.ofSource = { phase: "Moved", ...(hasSource ? { pauseMs: 210 } : {}) };
+      known.sourceReport = { phase: "Moved", ...(hasSource ? { pauseMs: 210 } : {}) };
     }
   }
 
-  #stay(known: Attempt, stay: Report): void {
+  #failure(known: Attempt, failure: Report): void {
     // A target that the source never reached keeps waiting until the attempt is cancelled.
     if (known.step > 0) {
-      known.ofTarget = { phase: "Stayed", reason: stay.reason };
+      known.targetReport = { phase: "Stayed", reason: failure.reason };
       this.#cluster.setStatus("VirtualMachineInstance", known.target.vmi, { qemu: "dead" });
     }
     if (!this.#cluster.isOff(known.source.node)) {
-      known.ofSource = stay;
-      this.#cluster.say(known.source.node, `keeps the guest in its ordinary instance: ${stay.reason ?? ""}`);
+      known.sourceReport = failure;
+      this.#cluster.log(known.source.node, `keeps the guest in its ordinary instance: ${failure.reason ?? ""}`);
     }
   }
 }

@@ -1,42 +1,42 @@
 /** The local vault of a simulated cluster, from which guests are recovered, and the pods that fill volumes from it. */
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import {
-  type RecoveryFacts,
+  type ObservedRecovery,
   type RecoveryStep,
-  type ReturnAnswer,
-  type ReturnStep,
-  type VaultAnswer,
-  type VaultQuestion,
-} from "../../src/cluster/core/guest/recovery-facts.ts";
+  type FailbackStepResult,
+  type FailbackStep,
+  type VaultQueryResult,
+  type VaultQueryStep,
+} from "../../src/cluster/core/guest/recovery-types.ts";
 import { TEST_LABEL } from "../../src/recovery/core/plan/recovery-names.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isJson, type Json, readText } from "../../src/lib/json-merge.ts";
 import { type SimulatedCluster } from "./cluster.ts";
-import { type KeptGuest, type ReturnProgress } from "../../src/replication/core/journal/recovery-order.ts";
-import { mayAskVault } from "../../src/recovery/core/plan/recovery-consent.ts";
+import { type StoredGuest, type FailbackProgress } from "../../src/replication/core/journal/recovery-spec.ts";
+import { mayQueryVault } from "../../src/recovery/core/plan/recovery-consent.ts";
 
 const FILL_SECONDS = 3;
 const BOOT_SECONDS = 4;
-const RETURN_PHASES = ["Sending", "Copying", "Stopping", "Finishing", "Returned"] as const;
+const FAILBACK_PHASES = ["Sending", "Copying", "Stopping", "Finishing", "Returned"] as const;
 const PHASE_SECONDS = 4;
 const GIB = 2 ** 30;
 
-type Known = {
-  answer?: VaultAnswer;
-  returnAnswer?: ReturnAnswer;
+type RecoveryState = {
+  respond?: VaultQueryResult;
+  returnAnswer?: FailbackStepResult;
   started?: { uid: string; generation: number };
-  pinned?: RecoveryFacts["pinned"];
-  toldTest?: RecoveryFacts["toldTest"];
-  isolation?: RecoveryFacts["isolation"];
+  pinned?: ObservedRecovery["pinned"];
+  toldTest?: ObservedRecovery["reportedTest"];
+  isolation?: ObservedRecovery["isolation"];
 };
 
 export class SimulatedRecoverySite {
   readonly #cluster: SimulatedCluster;
-  readonly #guests: KeptGuest[] = [];
-  readonly #known = new Map<string, Known>();
+  readonly #guests: StoredGuest[] = [];
+  readonly #known = new Map<string, RecoveryState>();
   readonly #startedAt = new Map<string, number>();
   /** Start time of each failback, by ID. */
-  readonly #returns = new Map<string, number | "CalledOff">();
+  readonly #failbacks = new Map<string, number | "CalledOff">();
   readonly #overtaken = new Set<string>();
   /** The uids of the VMs that were stopped at their sites. */
   readonly superseded: string[] = [];
@@ -52,7 +52,7 @@ export class SimulatedRecoverySite {
     this.#cluster = cluster;
   }
 
-  keep(name: string, count: number, site = "far"): void {
+  addGuest(name: string, count: number, site = "far"): void {
     const manifest = {
       spec: {
         template: {
@@ -86,103 +86,103 @@ export class SimulatedRecoverySite {
     };
     const guest = { uid: `uid-of-${name}-${site}`, name, machine, manifest: JSON.stringify(manifest) };
     this.#guests.push({ guest, site, disks: [{ id: "ua-system", bytes: 10 * GIB }], generation: 0, points });
-    this.#cluster.say("vault", `has ${count} points of ${name}`);
+    this.#cluster.log("vault", `has ${count} points of ${name}`);
   }
 
   /** The guest's disk has grown by a GiB at its site, and the vault has a point of that. */
   enlarge(name: string): void {
     const index = this.#guests.findIndex(({ guest }) => guest.name === name);
-    const kept = present(this.#guests[index], `a guest ${name} at the vault`);
-    const newest = present(kept.points[0], "a point");
+    const stored = present(this.#guests[index], `a guest ${name} at the vault`);
+    const newest = present(stored.points[0], "a point");
     const point = { ...newest, number: newest.number + 1, at: this.#cluster.iso() };
     this.#guests[index] = {
-      ...kept,
-      disks: kept.disks.map(({ id, bytes }) => ({ id, bytes: bytes + GIB })),
-      points: [point, ...kept.points],
-      earlier: [{ untilPoint: newest.number, disks: kept.disks, machine: kept.guest.machine }, ...(kept.earlier ?? [])],
+      ...stored,
+      disks: stored.disks.map(({ id, bytes }) => ({ id, bytes: bytes + GIB })),
+      points: [point, ...stored.points],
+      earlier: [{ untilPoint: newest.number, disks: stored.disks, machine: stored.guest.machine }, ...(stored.earlier ?? [])],
     };
-    this.#cluster.say("vault", `has point ${point.number} of ${name}, with a larger disk`);
+    this.#cluster.log("vault", `has point ${point.number} of ${name}, with a larger disk`);
   }
 
-  observe({ metadata, spec }: ProtectedVm): RecoveryFacts | undefined {
+  observe({ metadata, spec }: ProtectedVm): ObservedRecovery | undefined {
     const template: unknown = spec.virtualMachineTemplate;
-    const { answer, returnAnswer, pinned, toldTest, isolation } = this.#recall(metadata.uid);
+    const { respond, returnAnswer: failbackResult, pinned, toldTest: reportedTest, isolation } = this.#getState(metadata.uid);
     const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
-    const facts: RecoveryFacts = {
+    const facts: ObservedRecovery = {
       template: isJson(template) ? template : undefined,
       site,
-      answer,
-      returnAnswer,
+      response: respond,
+      failbackResult,
       pinned,
-      toldTest,
+      reportedTest,
       isolation,
-      filledBytes: new Map(),
+      restoredBytes: new Map(),
     };
     return spec.recoverFrom === undefined ? undefined : facts;
   }
 
-  #recall(uid = ""): Known {
+  #getState(uid = ""): RecoveryState {
     const known = this.#known.get(uid) ?? {};
     this.#known.set(uid, known);
     return known;
   }
 
   perform(step: RecoveryStep, { metadata }: ProtectedVm): void {
-    const known = this.#recall(metadata.uid);
+    const known = this.#getState(metadata.uid);
     if (step.tag === "followReturn" || step.tag === "callOffReturn") {
-      known.returnAnswer = this.#answerReturn(step);
+      known.returnAnswer = this.#respondToFailback(step);
     } else {
       this.#recover(step, known);
     }
   }
 
-  #answerReturn(step: ReturnStep): ReturnAnswer {
+  #respondToFailback(step: FailbackStep): FailbackStepResult {
     const { tag: asked, id } = step;
     const { nowMs: atMs, seconds } = this.#cluster;
     if (!this.isOn) {
-      return { tag: "failed", id, asked, atMs, message: "the vault does not answer" };
+      return { tag: "failed", id, step: asked, atMs, message: "the vault does not answer" };
     }
-    const told = { tag: "told", id, asked, atMs, vault: { host: "vault", port: 7443 } } as const;
+    const response = { tag: "told", id, step: asked, atMs, vault: { host: "vault", port: 7443 } } as const;
     if (this.#overtaken.has(id) && step.tag === "callOffReturn" && step.unlessOvertaken === true) {
-      return { ...told, progress: { phase: "Overtaken", readBytes: 0 } };
+      return { ...response, progress: { phase: "Overtaken", readBytes: 0 } };
     }
-    this.#returns.set(id, this.#returns.get(id) ?? seconds);
+    this.#failbacks.set(id, this.#failbacks.get(id) ?? seconds);
     if (asked === "callOffReturn" && this.#findPhase(id) !== "Returned") {
-      this.#returns.set(id, "CalledOff");
+      this.#failbacks.set(id, "CalledOff");
     }
-    return { ...told, progress: { phase: this.#findPhase(id), readBytes: 0 } };
+    return { ...response, progress: { phase: this.#findPhase(id), readBytes: 0 } };
   }
 
   /** Starts the guests elsewhere whose failback is in progress. */
   overtake(): void {
-    this.#returns.forEach((_, id) => this.#overtaken.add(id));
-    this.#cluster.say("vault", "starts the guests that return anew");
+    this.#failbacks.forEach((_, id) => this.#overtaken.add(id));
+    this.#cluster.log("vault", "starts the guests that return anew");
   }
 
   /** Each phase of a failback takes the same time, not counting vault downtime. */
-  #findPhase(id: string): ReturnProgress["phase"] {
-    const since = this.#returns.get(id) ?? "CalledOff";
+  #findPhase(id: string): FailbackProgress["phase"] {
+    const since = this.#failbacks.get(id) ?? "CalledOff";
     return since === "CalledOff"
       ? since
-      : (RETURN_PHASES[Math.floor((this.#cluster.seconds - since) / PHASE_SECONDS)] ?? "Returned");
+      : (FAILBACK_PHASES[Math.floor((this.#cluster.seconds - since) / PHASE_SECONDS)] ?? "Returned");
   }
 
-  #recover(step: Exclude<RecoveryStep, ReturnStep>, known: Known): void {
+  #recover(step: Exclude<RecoveryStep, FailbackStep>, known: RecoveryState): void {
     const { nowMs } = this.#cluster;
     switch (step.tag) {
       case "askVault":
       case "supersedeSource":
-        known.answer = this.isOn
-          ? this.#answer(step, known)
+        known.respond = this.isOn
+          ? this.#respond(step, known)
           : { tag: "failed", atMs: nowMs, message: "the vault does not answer" };
         return;
       case "pinPoint":
         known.pinned = { point: step.point, atMs: nowMs };
-        this.#cluster.say("vault", `pins point ${step.point}`);
+        this.#cluster.log("vault", `pins point ${step.point}`);
         return;
       case "tellTest":
-        known.toldTest = { at: step.test.at, atMs: nowMs, isKept: true };
-        this.#cluster.say("vault", `notes the test of point ${step.test.point}: ${step.test.result}`);
+        known.toldTest = { at: step.test.at, atMs: nowMs, isStored: true };
+        this.#cluster.log("vault", `notes the test of point ${step.test.point}: ${step.test.result}`);
         return;
       case "removePod":
         this.#cluster.remove("Pod", { namespace: "twinrun", name: step.name });
@@ -200,38 +200,38 @@ export class SimulatedRecoverySite {
     }
   }
 
-  #answer(step: VaultQuestion, known: Known): VaultAnswer {
+  #respond(step: VaultQueryStep, known: RecoveryState): VaultQueryResult {
     const { sources, newestManifest } = this;
     const { uid, point } = step;
-    const isAllowed = mayAskVault(sources, step);
+    const isAllowed = mayQueryVault(sources, step);
     if (isAllowed && step.tag === "supersedeSource") {
       known.started ??= this.#supersede(step);
     }
     const later = point === undefined && newestManifest !== undefined ? { manifest: newestManifest } : {};
     const guests = this.#guests
       .filter(({ guest }) => isAllowed && guest.name === step.guest && (uid ?? guest.uid) === guest.uid)
-      .map((kept) => ({ ...kept, guest: { ...kept.guest, ...later } }));
+      .map((stored) => ({ ...stored, guest: { ...stored.guest, ...later } }));
     return { tag: "listed", atMs: this.#cluster.nowMs, guests, sources, uid, point, started: known.started };
   }
 
   /** In a planned move the source sends its last point before the vault agrees. */
   #supersede(step: Extract<RecoveryStep, { readonly tag: "supersedeSource" }>): { uid: string; generation: number } {
     const index = this.#guests.findIndex(({ guest }) => guest.uid === step.uid);
-    const kept = this.#guests[index];
-    const [newest] = kept?.points ?? [];
-    if (step.isPlanned && kept !== undefined && newest !== undefined && kept.generation === 0) {
+    const stored = this.#guests[index];
+    const [newest] = stored?.points ?? [];
+    if (step.isPlanned && stored !== undefined && newest !== undefined && stored.generation === 0) {
       const last = { ...newest, number: newest.number + 1, at: this.#cluster.iso() };
-      this.#guests[index] = { ...kept, generation: 1, points: [last, ...kept.points] };
-      this.#cluster.say("vault", `${kept.site} stops ${step.guest}, and sends point ${last.number}`);
+      this.#guests[index] = { ...stored, generation: 1, points: [last, ...stored.points] };
+      this.#cluster.log("vault", `${stored.site} stops ${step.guest}, and sends point ${last.number}`);
     }
-    this.#cluster.say("vault", `${step.guest} runs here from now on: ${step.reason}`);
+    this.#cluster.log("vault", `${step.guest} runs here from now on: ${step.reason}`);
     this.superseded.push(step.uid);
     return { uid: step.uid, generation: 1 };
   }
 
   /** Once a second. */
   run(): void {
-    this.#holdReturns();
+    this.#delayFailbacks();
     for (const pod of this.#cluster.listKind("Pod")) {
       if (pod.metadata.labels?.["app.kubernetes.io/component"] === "recovery" && pod.status === undefined) {
         this.#fill(pod);
@@ -248,9 +248,9 @@ export class SimulatedRecoverySite {
     }
   }
 
-  #holdReturns(): void {
-    for (const [id, since] of this.#returns) {
-      this.#returns.set(id, this.isOn || since === "CalledOff" ? since : since + 1);
+  #delayFailbacks(): void {
+    for (const [id, since] of this.#failbacks) {
+      this.#failbacks.set(id, this.isOn || since === "CalledOff" ? since : since + 1);
     }
   }
 
@@ -268,7 +268,7 @@ export class SimulatedRecoverySite {
       const terminated = { exitCode: message === undefined ? 0 : 1, message, finishedAt: this.#cluster.iso() };
       pod.status = { containerStatuses: [{ name: "volume", state: { terminated } }] };
       const bytes = Number(/"--bytes","([0-9]+)"/.exec(JSON.stringify(pod))?.[1]);
-      this.#cluster.say(
+      this.#cluster.log(
         "pod",
         message === undefined ? `has filled ${name} with ${bytes / GIB} GiB` : `${name} fails: ${message}`,
       );

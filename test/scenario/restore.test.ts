@@ -7,7 +7,7 @@ import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
 import { asRestored, RESTORE_ORDER } from "../fixtures/cluster/restored-object.ts";
 import { nameOf } from "./cluster.ts";
-import { Story } from "./story.ts";
+import { OperatorScenario } from "./scenario.ts";
 
 const VMS = {
   template: "apply web nodes=node-a,node-b policy=far; wait 11",
@@ -20,60 +20,60 @@ const RUN_ALONE_ON_B = "power node-a off; wait 3";
 const CONFIRM = "wait 1; force web node-b certain; wait 14";
 const DISCARD = "annotate web twinrun.dev/discard-disks true; wait 9";
 
-const run = (story: Story, commands: string): Promise<void> => story.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
 
-async function start(commands = "", operatorDies = false): Promise<Story> {
-  const story = new Story(operatorDies);
-  await run(story, `node node-a; node node-b; policy far objective=60; ${commands}`);
-  return story;
+async function start(commands = "", operatorDies = false): Promise<OperatorScenario> {
+  const scenario = new OperatorScenario(operatorDies);
+  await run(scenario, `node node-a; node node-b; policy far objective=60; ${commands}`);
+  return scenario;
 }
 
-const backUp = ({ cluster }: Story): readonly ClusterObject[] =>
+const backUp = ({ cluster }: OperatorScenario): readonly ClusterObject[] =>
   RESTORE_ORDER.flatMap((kind) => cluster.listKind(kind));
 
-const originals = new Map<VmKind, Story>();
+const originals = new Map<VmKind, OperatorScenario>();
 
-async function provideOriginal(kind: VmKind): Promise<Story> {
-  const story = originals.get(kind) ?? (await start(`${VMS[kind]}; ${RUN_ALONE_ON_B}`));
-  originals.set(kind, story);
-  return story;
+async function provideOriginal(kind: VmKind): Promise<OperatorScenario> {
+  const scenario = originals.get(kind) ?? (await start(`${VMS[kind]}; ${RUN_ALONE_ON_B}`));
+  originals.set(kind, scenario);
+  return scenario;
 }
 
 const edit = (object: ClusterObject, metadata: Json): ClusterObject => mergeJson(object, { metadata }) as ClusterObject;
 
-function restore({ cluster }: Story, objects: readonly ClusterObject[]): void {
+function restore({ cluster }: OperatorScenario, objects: readonly ClusterObject[]): void {
   for (const object of objects) {
     cluster.put(edit(asRestored(object), { uid: uuidOf(JSON.stringify(object.metadata)) }));
   }
 }
 
-const find = ({ cluster }: Story, kind = "ProtectedVM"): ClusterObject =>
+const find = ({ cluster }: OperatorScenario, kind = "ProtectedVM"): ClusterObject =>
   present(cluster.listKind(kind).at(-1), `a ${kind}`);
-const readCondition = (story: Story, type: string): Json | undefined =>
-  readObjects(find(story), "status", "conditions").find((condition) => condition["type"] === type);
-const readStalled = (story: Story): string | undefined => readText(readCondition(story, "Stalled"), "reason");
-const listClaims = (story: Story): readonly string[] =>
-  story.names().filter((name) => name.startsWith("PersistentVolumeClaim"));
-const listChanges = ({ lines }: Story): readonly string[] =>
+const readCondition = (scenario: OperatorScenario, type: string): Json | undefined =>
+  readObjects(find(scenario), "status", "conditions").find((condition) => condition["type"] === type);
+const readStalled = (scenario: OperatorScenario): string | undefined => readText(readCondition(scenario, "Stalled"), "reason");
+const listClaims = (scenario: OperatorScenario): readonly string[] =>
+  scenario.names().filter((name) => name.startsWith("PersistentVolumeClaim"));
+const listChanges = ({ lines }: OperatorScenario): readonly string[] =>
   lines.filter((line) => /operator +(create|delete|patch|supersede)/.test(line));
 
 /** The instance's spec has the VM's volumes, MAC addresses and firmware UUID. */
-const describeVm = (story: Story): Json => ({
-  primary: readPath(find(story), "status", "primary"),
-  instance: story.cluster.listKind("VirtualMachineInstance").find(({ status }) => status?.["nodeName"] === "node-b")
+const describeVm = (scenario: OperatorScenario): Json => ({
+  primary: readPath(find(scenario), "status", "primary"),
+  instance: scenario.cluster.listKind("VirtualMachineInstance").find(({ status }) => status?.["nodeName"] === "node-b")
     ?.spec,
-  series: present(readText(find(story, "GuestPair"), "spec", "recovery", "guest", "uid"), "a series"),
-  claims: listClaims(story),
+  series: present(readText(find(scenario, "GuestPair"), "spec", "recovery", "guest", "uid"), "a series"),
+  claims: listClaims(scenario),
 });
 
-function expectSameVm(story: Story, original: Story): void {
-  expect(readCondition(story, "Ready")).toMatchObject({ reason: "Protected" });
-  expect(describeVm(story)).toEqual(describeVm(original));
-  expect(listChanges(story).filter((line) => /DataVolume|Claim|supersede/.test(line))).toEqual([]);
+function expectSameVm(scenario: OperatorScenario, original: OperatorScenario): void {
+  expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  expect(describeVm(scenario)).toEqual(describeVm(original));
+  expect(listChanges(scenario).filter((line) => /DataVolume|Claim|supersede/.test(line))).toEqual([]);
 }
 
 /** As 377fd027 stored them. */
-async function backUpWithoutId(commands: string): Promise<Story> {
+async function backUpWithoutId(commands: string): Promise<OperatorScenario> {
   return await start(`${commands}; ${RUN_ALONE_ON_B}; forget web id owner recovered; annotate web ${ID_ANNOTATION}`);
 }
 
@@ -82,54 +82,54 @@ describe.each(KINDS)("a restored %s VM that ran alone on its second node", (kind
     ["Velero's order", RESTORE_ORDER, false],
     ["reverse order, with an operator that dies after every action", RESTORE_ORDER.toReversed(), true],
   ])("waits for a confirmation, then is the same VM: %s", async (_, order, operatorDies) => {
-    const [original, story] = [await provideOriginal(kind), await start("", operatorDies)];
+    const [original, scenario] = [await provideOriginal(kind), await start("", operatorDies)];
     for (const each of order) {
-      restore(story, original.cluster.listKind(each));
-      await run(story, "wait 2");
+      restore(scenario, original.cluster.listKind(each));
+      await run(scenario, "wait 2");
     }
-    expect(readCondition(story, "Stalled")).toMatchObject({
+    expect(readCondition(scenario, "Stalled")).toMatchObject({
       reason: "RestoreUnconfirmed",
       message: expect.stringContaining("--force-owner node-b"),
     });
-    expect(listChanges(story)).toEqual([]);
-    await run(story, CONFIRM);
-    expectSameVm(story, original);
-    expect(readPath(find(story), "status", "recovery")).toEqual(readPath(find(original), "status", "recovery"));
+    expect(listChanges(scenario)).toEqual([]);
+    await run(scenario, CONFIRM);
+    expectSameVm(scenario, original);
+    expect(readPath(find(scenario), "status", "recovery")).toEqual(readPath(find(original), "status", "recovery"));
   });
 
   test("stalls without its GuestPair, and its deletion leaves the volumes", async () => {
-    const [original, story] = [await provideOriginal(kind), await start()];
+    const [original, scenario] = [await provideOriginal(kind), await start()];
     restore(
-      story,
+      scenario,
       backUp(original).filter((object) => object.kind !== "GuestPair"),
     );
-    await run(story, "wait 3");
-    expect(readStalled(story)).toBe("RestoreIncomplete");
-    await run(story, "delete web; wait 2");
-    expect([story.ends(), listChanges(story)]).toEqual([[], []]);
+    await run(scenario, "wait 3");
+    expect(readStalled(scenario)).toBe("RestoreIncomplete");
+    await run(scenario, "delete web; wait 2");
+    expect([scenario.finalStates(), listChanges(scenario)]).toEqual([[], []]);
   });
 
   test("is the same VM from an earlier release's backup, and can be deleted afterwards", async () => {
-    const [original, story] = [await backUpWithoutId(VMS[kind]), await start()];
-    restore(story, [find(original)]);
-    await run(story, "wait 2");
-    expect(readStalled(story)).toBe("RestoreIncomplete");
-    restore(story, backUp(original));
-    await run(story, CONFIRM);
-    expectSameVm(story, original);
-    await run(story, "delete web; wait 14");
-    expect(story.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
+    const [original, scenario] = [await backUpWithoutId(VMS[kind]), await start()];
+    restore(scenario, [find(original)]);
+    await run(scenario, "wait 2");
+    expect(readStalled(scenario)).toBe("RestoreIncomplete");
+    restore(scenario, backUp(original));
+    await run(scenario, CONFIRM);
+    expectSameVm(scenario, original);
+    await run(scenario, "delete web; wait 14");
+    expect(scenario.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
   });
 });
 
 describe("a restore", () => {
   test("asks for an id that the backup lacks, and rejects another VM's", async () => {
-    const [original, story] = [await backUpWithoutId("apply web nodes=node-a,node-b; wait 11"), await start()];
-    restore(story, backUp(original));
-    await run(story, `annotate web ${ID_ANNOTATION} shop/web/00000000-0000-4000-8000-999999999999; wait 1`);
-    expect(readStalled(story)).toBe("RestoreIncomplete");
-    await run(story, `annotate web ${ID_ANNOTATION} shop/web/${find(original).metadata.uid ?? ""}; wait 1`);
-    expect(readStalled(story)).toBe("RestoreUnconfirmed");
+    const [original, scenario] = [await backUpWithoutId("apply web nodes=node-a,node-b; wait 11"), await start()];
+    restore(scenario, backUp(original));
+    await run(scenario, `annotate web ${ID_ANNOTATION} shop/web/00000000-0000-4000-8000-999999999999; wait 1`);
+    expect(readStalled(scenario)).toBe("RestoreIncomplete");
+    await run(scenario, `annotate web ${ID_ANNOTATION} shop/web/${find(original).metadata.uid ?? ""}; wait 1`);
+    expect(readStalled(scenario)).toBe("RestoreUnconfirmed");
   });
 
   test("of a restored VM, with its status, keeps the first identity", async () => {
@@ -147,64 +147,64 @@ describe("a restore", () => {
   });
 
   test("does not boot a replica whose claim is missing, and can be given up", async () => {
-    const story = await start();
+    const scenario = await start();
     restore(
-      story,
+      scenario,
       backUp(await provideOriginal("adopted")).filter(({ metadata }) => !metadata.name.startsWith("system-")),
     );
-    await run(story, CONFIRM);
-    expect([readStalled(story), listChanges(story)]).toEqual(["RestoreIncomplete", []]);
-    await run(story, `delete web; ${DISCARD}`);
-    expect(story.names()).toEqual(["DRPolicy /far", "PersistentVolumeClaim shop/web-disk", "VirtualMachine shop/web"]);
-    expect(find(story, "VirtualMachine").spec).toMatchObject({ runStrategy: "Halted" });
+    await run(scenario, CONFIRM);
+    expect([readStalled(scenario), listChanges(scenario)]).toEqual(["RestoreIncomplete", []]);
+    await run(scenario, `delete web; ${DISCARD}`);
+    expect(scenario.names()).toEqual(["DRPolicy /far", "PersistentVolumeClaim shop/web-disk", "VirtualMachine shop/web"]);
+    expect(find(scenario, "VirtualMachine").spec).toMatchObject({ runStrategy: "Halted" });
   });
 
   test("after GitOps has created a blank VM is a conflict, which a new ProtectedVM resolves", async () => {
-    const [original, story] = [await provideOriginal("template"), await start()];
+    const [original, scenario] = [await provideOriginal("template"), await start()];
     const fromGit = (uid: string): ClusterObject => edit(find(original), { uid, annotations: null, finalizers: null });
-    restore(story, [fromGit("first")]);
-    await run(story, "wait 11");
+    restore(scenario, [fromGit("first")]);
+    await run(scenario, "wait 11");
     restore(
-      story,
+      scenario,
       backUp(original).filter(({ kind }) => kind !== "ProtectedVM"),
     );
-    await run(story, "wait 1");
-    expect([readStalled(story), readCondition(story, "Ready")?.["status"]]).toEqual(["IdentityConflict", "False"]);
-    await run(story, "delete web; wait 10");
-    restore(story, [fromGit("second")]);
-    await run(story, CONFIRM);
-    expect(describeVm(story)).toEqual(describeVm(original));
+    await run(scenario, "wait 1");
+    expect([readStalled(scenario), readCondition(scenario, "Ready")?.["status"]]).toEqual(["IdentityConflict", "False"]);
+    await run(scenario, "delete web; wait 10");
+    restore(scenario, [fromGit("second")]);
+    await run(scenario, CONFIRM);
+    expect(describeVm(scenario)).toEqual(describeVm(original));
   });
 
   test("of the ProtectedVM alone resumes the running VM without a confirmation", async () => {
-    const story = await start(VMS.adopted);
-    const [vm, changes] = [find(story), listChanges(story)];
-    story.cluster.erase(vm.kind, vm.metadata);
-    restore(story, [vm]);
-    await run(story, "wait 3");
-    expect([readCondition(story, "Ready")?.["reason"], listChanges(story)]).toEqual(["Protected", changes]);
+    const scenario = await start(VMS.adopted);
+    const [vm, changes] = [find(scenario), listChanges(scenario)];
+    scenario.cluster.erase(vm.kind, vm.metadata);
+    restore(scenario, [vm]);
+    await run(scenario, "wait 3");
+    expect([readCondition(scenario, "Ready")?.["reason"], listChanges(scenario)]).toEqual(["Protected", changes]);
   });
 });
 
 describe("a copied manifest with the same id", () => {
   test("is a new VM under another name, and does not get the GuestPair in another namespace", async () => {
-    const story = await start(VMS.template);
-    const vm = find(story);
-    restore(story, [edit(vm, { name: "copy" })]);
-    await run(story, "wait 11");
-    expect(new Set(story.cluster.listPairs().map(({ spec }) => spec.recovery?.guest.uid)).size).toBe(2);
-    expect(listClaims(story)).toHaveLength(4);
-    story.cluster.put(edit(vm, { namespace: "test", uid: uuidOf("test") }));
-    const observed = story.cluster.observe("test/web", { previous: undefined, refusal: undefined }, 0);
+    const scenario = await start(VMS.template);
+    const vm = find(scenario);
+    restore(scenario, [edit(vm, { name: "copy" })]);
+    await run(scenario, "wait 11");
+    expect(new Set(scenario.cluster.listPairs().map(({ spec }) => spec.recovery?.guest.uid)).size).toBe(2);
+    expect(listClaims(scenario)).toHaveLength(4);
+    scenario.cluster.put(edit(vm, { namespace: "test", uid: uuidOf("test") }));
+    const observed = scenario.cluster.observe("test/web", { previous: undefined, refusal: undefined }, 0);
     expect(observed).toMatchObject({ pair: undefined, dataVolumes: [] });
   });
 
   test("does not release the original's VirtualMachine when it is deleted", async () => {
-    const story = await start(VMS.adopted);
-    const before = story.lines.length;
-    restore(story, [edit(find(story), { name: "copy" })]);
-    await run(story, "wait 1; delete copy; wait 2");
-    expect(story.lines.slice(before).filter((line) => line.includes("patch VirtualMachine"))).toEqual([]);
+    const scenario = await start(VMS.adopted);
+    const before = scenario.lines.length;
+    restore(scenario, [edit(find(scenario), { name: "copy" })]);
+    await run(scenario, "wait 1; delete copy; wait 2");
+    expect(scenario.lines.slice(before).filter((line) => line.includes("patch VirtualMachine"))).toEqual([]);
   });
 });
 
@@ -220,11 +220,11 @@ describe("the last copy of a disk", () => {
     ],
     ["the GuestPair is deleted at the same time", `${RUN_ALONE_ON_B}; delete-pair web; delete web`, "PairLost"],
   ])("is deleted only with consent if %s", async (_, commands, reason) => {
-    const story = await start(`${VMS.adopted}; ${commands}; wait 6`);
-    expect(readStalled(story)).toBe(reason);
-    expect(listClaims(story).join()).toContain("shop/system-");
-    await run(story, DISCARD);
-    expect(story.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
+    const scenario = await start(`${VMS.adopted}; ${commands}; wait 6`);
+    expect(readStalled(scenario)).toBe(reason);
+    expect(listClaims(scenario).join()).toContain("shop/system-");
+    await run(scenario, DISCARD);
+    expect(scenario.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
   });
 
   const conflict = {
@@ -239,37 +239,37 @@ describe("the last copy of a disk", () => {
     ["a restored quorum names the stale replica as the owner", { term: 2, primaryNode: "node-a", conditions: [] }],
     ["the replicas report a conflict of generations", { conditions: [conflict] }],
   ])("stays if %s", async (_, report) => {
-    const story = await start(`${VMS.adopted}; ${RUN_ALONE_ON_B}; mute node-b`);
-    const pair = find(story, "GuestPair");
+    const scenario = await start(`${VMS.adopted}; ${RUN_ALONE_ON_B}; mute node-b`);
+    const pair = find(scenario, "GuestPair");
     const sides = readObjects(pair, "status", "sides").map((side) => ({ ...side, ...report }));
-    story.cluster.setStatus(pair.kind, pair.metadata, { sides });
-    await run(story, "wait 1; delete web; wait 1");
-    expect(readStalled(story)).toBe("LastCopy");
+    scenario.cluster.setStatus(pair.kind, pair.metadata, { sides });
+    await run(scenario, "wait 1; delete web; wait 1");
+    expect(readStalled(scenario)).toBe("LastCopy");
   });
 
   test("moves into a new VirtualMachine while the deletion waits", async () => {
-    const story = await start(`${VMS.adopted}; delete-vm web; wait 3; delete web; wait 2`);
-    await run(story, "vm web stopped lan; overwrite web; wait 20");
-    expect(story.lines.join()).toContain("hands over to node-a");
-    expect(story.ends()).toEqual([]);
+    const scenario = await start(`${VMS.adopted}; delete-vm web; wait 3; delete web; wait 2`);
+    await run(scenario, "vm web stopped lan; overwrite web; wait 20");
+    expect(scenario.lines.join()).toContain("hands over to node-a");
+    expect(scenario.finalStates()).toEqual([]);
   });
 
   test("stays if it is a clone with the VM's label", async () => {
-    const story = await start(VMS.template);
-    const volume = find(story, "DataVolume");
-    restore(story, [edit(volume, { namespace: "test" }), edit(volume, { name: "saved" })]);
-    await run(story, "wait 3; delete web; wait 10");
-    expect([story.ends().length, listClaims(story).length]).toEqual([0, 2]);
+    const scenario = await start(VMS.template);
+    const volume = find(scenario, "DataVolume");
+    restore(scenario, [edit(volume, { namespace: "test" }), edit(volume, { name: "saved" })]);
+    await run(scenario, "wait 3; delete web; wait 10");
+    expect([scenario.finalStates().length, listClaims(scenario).length]).toEqual([0, 2]);
   });
 
   test("is not left to the garbage collector, even if an earlier release created the volume", async () => {
-    const story = await start(VMS.template);
+    const scenario = await start(VMS.template);
     const listOwners = (): readonly unknown[] =>
-      story.cluster.listKind("DataVolume").flatMap(({ metadata }) => metadata.ownerReferences ?? []);
+      scenario.cluster.listKind("DataVolume").flatMap(({ metadata }) => metadata.ownerReferences ?? []);
     expect(listOwners()).toEqual([]);
     const ownerReferences = [{ kind: "ProtectedVM", name: "web" }];
-    story.cluster.patch("DataVolume", nameOf(find(story, "DataVolume")), { metadata: { ownerReferences } });
-    await run(story, "wait 1");
+    scenario.cluster.patch("DataVolume", nameOf(find(scenario, "DataVolume")), { metadata: { ownerReferences } });
+    await run(scenario, "wait 1");
     expect(listOwners()).toEqual([]);
   });
 });

@@ -7,26 +7,26 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "@jest/globals";
-import { Story } from "./story.ts";
+import { OperatorScenario } from "./scenario.ts";
 
 const directory = import.meta.dirname;
 const names = readdirSync(directory).filter((name) => existsSync(join(directory, name, "commands")));
 
-async function tell(story: Story, commands: string): Promise<Story> {
-  await story.run(commands);
-  return story;
+async function runScenario(scenario: OperatorScenario, commands: string): Promise<OperatorScenario> {
+  await scenario.run(commands);
+  return scenario;
 }
 
 describe.each(names)("%s", (name) => {
   const commands = readFileSync(join(directory, name, "commands"), "utf8");
   const expectedPath = join(directory, name, "timeline.txt");
-  let told: Promise<Story> | undefined;
+  let baseline: Promise<OperatorScenario> | undefined;
   /** Both tests share one run without crashes. */
-  const tellCalmly = (): Promise<Story> => (told ??= tell(new Story(), commands));
+  const runWithoutCrashes = (): Promise<OperatorScenario> => (baseline ??= runScenario(new OperatorScenario(), commands));
 
   test("matches its timeline", async () => {
-    const story = await tellCalmly();
-    const timeline = `${story.lines.join("\n")}\n`;
+    const scenario = await runWithoutCrashes();
+    const timeline = `${scenario.lines.join("\n")}\n`;
     if (process.env["UPDATE"] === "1") {
       writeFileSync(expectedPath, timeline);
     }
@@ -34,9 +34,9 @@ describe.each(names)("%s", (name) => {
   });
 
   test("ends the same with an operator that dies after every action", async () => {
-    const calm = await tellCalmly();
-    const deadly = await tell(new Story(true), commands);
+    const calm = await runWithoutCrashes();
+    const deadly = await runScenario(new OperatorScenario(true), commands);
     expect(deadly.names()).toEqual(calm.names());
-    expect(deadly.ends()).toEqual(calm.ends());
+    expect(deadly.finalStates()).toEqual(calm.finalStates());
   });
 });

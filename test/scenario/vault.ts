@@ -3,7 +3,7 @@
  * passed. Only the operator's reaction matters here; the real components have their own tests.
  */
 import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { type CourierReport, type PointSummary } from "../../src/replication/core/journal/recovery-order.ts";
+import { type CourierReport, type PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
 
 type Order = NonNullable<GuestPair["spec"]["recovery"]>;
 type Guest = { readonly points: PointSummary[]; copiedSeconds: number };
@@ -17,38 +17,38 @@ export class SimulatedVault {
   state: VaultState = "on";
   readonly #guests = new Map<string, Guest>();
   /** The points that each courier last received, by guest and node. */
-  readonly #heard = new Map<string, readonly PointSummary[]>();
+  readonly #receivedPoints = new Map<string, readonly PointSummary[]>();
 
   /** Advances this node's courier by one second. */
   send({ guest: { uid }, objectiveSeconds }: Order, node: string, nowMs: number): CourierReport {
     const guest = this.#guests.get(uid) ?? { points: [], copiedSeconds: 0 };
     this.#guests.set(uid, guest);
     if (this.state === "on") {
-      this.#keep(guest, objectiveSeconds, nowMs);
+      this.#storePoint(guest, objectiveSeconds, nowMs);
     }
     const key = `${uid} ${node}`;
     if (this.state !== "off") {
-      this.#heard.set(key, [...guest.points]);
+      this.#receivedPoints.set(key, [...guest.points]);
     }
-    const points = this.#heard.get(key) ?? [];
-    const trouble = this.#findTrouble();
+    const points = this.#receivedPoints.get(key) ?? [];
+    const error = this.#findError();
     return {
-      state: this.#nameState(points),
+      state: this.#stateOf(points),
       points,
       ageSeconds: points[0] === undefined ? null : (nowMs - Date.parse(points[0].at)) / 1_000,
       backlogBytes: 0,
       sentBytes: 0,
       clockSkewMs: 0,
-      ...(trouble === undefined ? {} : { trouble }),
+      ...(error === undefined ? {} : { trouble: error }),
     };
   }
 
   /** Removes this node's courier and its state. */
-  forget({ guest: { uid } }: Order, node: string): void {
-    this.#heard.delete(`${uid} ${node}`);
+  removeCourier({ guest: { uid } }: Order, node: string): void {
+    this.#receivedPoints.delete(`${uid} ${node}`);
   }
 
-  #keep(guest: Guest, objectiveSeconds: number, nowMs: number): void {
+  #storePoint(guest: Guest, objectiveSeconds: number, nowMs: number): void {
     guest.copiedSeconds += 1;
     const [newest] = guest.points;
     const isDue = newest === undefined || nowMs - Date.parse(newest.at) >= 500 * objectiveSeconds;
@@ -58,14 +58,14 @@ export class SimulatedVault {
     }
   }
 
-  #nameState(points: readonly PointSummary[]): CourierReport["state"] {
+  #stateOf(points: readonly PointSummary[]): CourierReport["state"] {
     if (this.state === "superseded") {
       return "standsStill";
     }
     return this.state === "off" ? "connecting" : points.length === 0 ? "copying" : "current";
   }
 
-  #findTrouble(): CourierReport["trouble"] {
+  #findError(): CourierReport["trouble"] {
     switch (this.state) {
       case "on":
         return undefined;

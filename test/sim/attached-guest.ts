@@ -38,7 +38,7 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
     return undefined;
   }
 
-  tellSizes(): void {
+  notifyDiskSizes(): void {
     return undefined;
   }
 
@@ -48,7 +48,7 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
 
   completeDisks(isDurable: boolean): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#host.settle(() => {
+      this.#host.afterWrites(() => {
         this.#process.enter(() => {
           if (isDurable) {
             this.#host.disk.sync();
@@ -70,13 +70,13 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
     }
     guest.setMode("held");
     guest.term = term;
-    checks.noteActivation(this.#host, { session, epoch, term, ram: isBootOnly ? [] : guest.ram });
+    checks.checkActivation(this.#host, { session, epoch, term, ram: isBootOnly ? [] : guest.ram });
     if (isBootOnly) {
       guest.bootHere();
-      checks.noteStart(this.#host, guest, "bootOfStandby");
+      checks.checkStart(this.#host, guest, "bootOfStandby");
     } else {
       guest.load(device);
-      checks.noteStart(this.#host, guest, "takeover");
+      checks.checkStart(this.#host, guest, "takeover");
     }
     guest.resume();
     await pause(this.#process.time, 5 * random.fraction());

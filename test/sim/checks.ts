@@ -13,7 +13,7 @@ import { type SyncBasis } from "../../src/replication/core/messages.ts";
 import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
 import { type Side, type SideEvent } from "../../src/replication/core/side-state.ts";
 import { type Packet, type SimGuest } from "./guest.ts";
-import { type Cell, hasLived, type History, isDiskWhole, isSame } from "./history.ts";
+import { type Cell, hasInHistory, type History, isDiskConsistent, isSame } from "./history.ts";
 import { type SimHost } from "./host.ts";
 import { type NodeName, peerOf } from "./network.ts";
 import { type World } from "./world.ts";
@@ -54,7 +54,7 @@ export const zeroCounts: Readonly<Counts> = {
 };
 
 /** A standby that was frozen may be that many epochs behind. */
-const CAPTURES_KEPT = 1_000;
+const CAPTURES_RETAINED = 1_000;
 
 export class Checks {
   readonly counts: Counts = { ...zeroCounts };
@@ -65,25 +65,25 @@ export class Checks {
   /** The latest externally visible entry. */
   #seen: History | undefined;
   /** The latest request whose reply is externally visible. */
-  #answered: History | undefined;
+  #lastReplied: History | undefined;
   readonly #captured = new Map<string, Snapshot>();
   readonly #committed = new Map<string, Snapshot>();
   readonly #released = new Map<string, number>();
   readonly #activated = new Set<number>();
   readonly #owners = new Map<number, string>();
   readonly #torn = new Set<NodeName>();
-  readonly #forgiven = new Set<History>();
+  readonly #toleratedLosses = new Set<History>();
   #record: QuorumRecord | undefined;
-  #broken: unknown;
+  #firstError: unknown;
 
   constructor(world: World) {
     this.#world = world;
   }
 
   /** Ends the run after the current event, even if the code under test catches the error. */
-  fail(says: string): never {
-    const violation = new SimViolation(says);
-    this.#broken ??= violation;
+  fail(message: string): never {
+    const violation = new SimViolation(message);
+    this.#firstError ??= violation;
     throw violation;
   }
 
@@ -92,21 +92,21 @@ export class Checks {
     try {
       work();
     } catch (error) {
-      this.#broken ??= error;
+      this.#firstError ??= error;
     }
   }
 
-  expect(holds: boolean, says: string): void {
+  expect(holds: boolean, message: string): void {
     if (!holds) {
-      this.fail(says);
+      this.fail(message);
     }
   }
 
-  isForgiven(entry: History): boolean {
-    return this.#forgiven.has(entry);
+  isToleratedLoss(entry: History): boolean {
+    return this.#toleratedLosses.has(entry);
   }
 
-  noteStoreLoss(staleNode: NodeName): void {
+  recordStoreLoss(staleNode: NodeName): void {
     this.staleNode = staleNode;
     this.#wasStoreLost = true;
   }
@@ -123,22 +123,22 @@ export class Checks {
     }
   }
 
-  noteStep(node: NodeName, before: Side, after: Side, event: SideEvent): void {
-    const who = `${node} (${event.tag})`;
+  checkStep(node: NodeName, before: Side, after: Side, event: SideEvent): void {
+    const context = `${node} (${event.tag})`;
     this.#checkGeneration(after, event);
-    this.expect(after.epoch >= before.epoch, `the epoch went back from ${before.epoch} to ${after.epoch} at ${who}`);
+    this.expect(after.epoch >= before.epoch, `the epoch went back from ${before.epoch} to ${after.epoch} at ${context}`);
     if (before.record !== null) {
       const newer = after.record;
-      this.expect(newer !== null && newer.version >= before.record.version, `the record went back at ${who}`);
-      this.expect(newer !== null && newer.term >= before.record.term, `the term went back at ${who}`);
+      this.expect(newer !== null && newer.version >= before.record.version, `the record went back at ${context}`);
+      this.expect(newer !== null && newer.term >= before.record.term, `the term went back at ${context}`);
     }
     this.expect(
       !("ask" in after) || after.state.tag !== "ended" || after.timers.length === 0,
-      `an engine that has ended has timers at ${who}`,
+      `an engine that has ended has timers at ${context}`,
     );
   }
 
-  noteRecord(record: QuorumRecord): void {
+  checkRecord(record: QuorumRecord): void {
     if (this.#wasStoreLost && record.override === undefined) {
       return;
     }
@@ -157,8 +157,8 @@ export class Checks {
 
   /** Runs after every event and its consequences. */
   afterEvent(): void {
-    if (this.#broken !== undefined) {
-      throw this.#broken as Error;
+    if (this.#firstError !== undefined) {
+      throw this.#firstError as Error;
     }
     if (this.staleNode !== undefined) {
       return;
@@ -166,7 +166,7 @@ export class Checks {
     const { a, b } = this.#world.hosts;
     this.#checkGate(a);
     this.#checkGate(b);
-    this.expect(a.guest?.isSeen !== true || b.guest?.isSeen !== true, "two guests are seen");
+    this.expect(a.guest?.isVisible !== true || b.guest?.isVisible !== true, "two guests are seen");
   }
 
   #checkGate(host: SimHost): void {
@@ -176,32 +176,32 @@ export class Checks {
     }
     const record = this.#record;
     if (record?.owner !== host.node || record.peerState !== "Stale") {
-      const says = record === undefined ? "there is no record" : `the record says ${record.owner}, ${record.peerState}`;
-      this.fail(`output passes freely at ${host.node} while ${says}`);
+      const message = record === undefined ? "there is no record" : `the record says ${record.owner}, ${record.peerState}`;
+      this.fail(`output passes freely at ${host.node} while ${message}`);
     }
     const other = this.#world.hosts[peerOf(host.node)].guest;
     this.expect(other?.isAlive !== true || other.mode !== "open", "output passes freely at both hosts");
   }
 
   /** Checks a packet that becomes externally visible. */
-  noteExposed(host: SimHost, { entry, reply }: Packet): void {
+  checkExposed(host: SimHost, { entry, reply }: Packet): void {
     const seen = this.#seen;
-    if (reply && entry.index >= (this.#answered?.index ?? 0)) {
-      this.#answered = entry;
+    if (reply && entry.index >= (this.#lastReplied?.index ?? 0)) {
+      this.#lastReplied = entry;
     }
     if (seen === undefined || entry.index > seen.index) {
       this.expect(
-        seen === undefined || hasLived(entry, seen),
+        seen === undefined || hasInHistory(entry, seen),
         `${host.node} shows a past that lacks what was seen outside before`,
       );
       this.#seen = entry;
     } else {
-      this.expect(hasLived(seen, entry), `${host.node} shows what is not part of the past that was seen outside`);
+      this.expect(hasInHistory(seen, entry), `${host.node} shows what is not part of the past that was seen outside`);
     }
     const other = this.#world.hosts[peerOf(host.node)].guest;
     if (other?.isAlive === true && !other.isIncoming && other.term > (host.guest?.term ?? 0)) {
       this.expect(
-        hasLived(other.head, entry),
+        hasInHistory(other.head, entry),
         `${host.node} exposes output that is not in the history of the newer term's guest`,
       );
     }
@@ -209,7 +209,7 @@ export class Checks {
   }
 
   /** Checks a guest that starts running. */
-  noteStart(host: SimHost, guest: SimGuest, how: "boot" | "takeover" | "bootOfStandby"): void {
+  checkStart(host: SimHost, guest: SimGuest, how: "boot" | "takeover" | "bootOfStandby"): void {
     if (host.node === this.staleNode) {
       return;
     }
@@ -222,25 +222,25 @@ export class Checks {
       this.counts.takeovers += 1;
       const seen = this.#seen;
       this.expect(
-        seen === undefined || hasLived(guest.head, seen),
+        seen === undefined || hasInHistory(guest.head, seen),
         `the takeover by ${host.node} takes back what was seen outside`,
       );
       return;
     }
     if (how === "bootOfStandby") {
       this.counts.takeovers += 1;
-      this.#noteBootOfStandby(host, guest);
+      this.#checkStandbyBoot(host, guest);
       return;
     }
-    this.#noteBoot(host, guest);
+    this.#checkBoot(host, guest);
   }
 
   /** HighAvailability: the guest loses its memory, but no completed write. */
-  #noteBootOfStandby(host: SimHost, guest: SimGuest): void {
-    const answered = this.#answered;
-    this.expect(isDiskWhole(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
+  #checkStandbyBoot(host: SimHost, guest: SimGuest): void {
+    const lastReplied = this.#lastReplied;
+    this.expect(isDiskConsistent(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
     this.expect(
-      answered === undefined || hasLived(guest.head, answered),
+      lastReplied === undefined || hasInHistory(guest.head, lastReplied),
       `${host.node} boots from a disk that lacks answered requests`,
     );
     this.#seen = guest.head?.before;
@@ -254,29 +254,29 @@ export class Checks {
 
   /** In FaultTolerant all output implies replicated writes; in HighAvailability only a reply does. */
   get #lastOnDisk(): History | undefined {
-    return this.#world.mayLoseMemory ? this.#answered : this.#seen?.lastRequest;
+    return this.#world.mayLoseMemory ? this.#lastReplied : this.#seen?.lastRequest;
   }
 
-  #noteBoot(host: SimHost, guest: SimGuest): void {
-    const answered = this.#lastOnDisk;
+  #checkBoot(host: SimHost, guest: SimGuest): void {
+    const lastReplied = this.#lastOnDisk;
     this.#expectMemoryLost(host);
     const isTorn = this.#torn.has(host.node);
-    this.expect(isTorn || isDiskWhole(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
+    this.expect(isTorn || isDiskConsistent(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
     this.expect(this.#record?.peerState === "Stale", `${host.node} boots although the other side may take over`);
-    this.counts.coldBoots += answered === undefined ? 0 : 1;
-    const keepsAll = answered === undefined || hasLived(guest.head, answered);
-    if (!keepsAll) {
+    this.counts.coldBoots += lastReplied === undefined ? 0 : 1;
+    const isLossless = lastReplied === undefined || hasInHistory(guest.head, lastReplied);
+    if (!isLossless) {
       this.expect(isTorn, `${host.node} boots from a disk that lacks answered requests`);
       this.counts.lossyBoots += 1;
       for (
-        let at: History | undefined = answered;
-        at !== undefined && !hasLived(guest.head, at);
+        let at: History | undefined = lastReplied;
+        at !== undefined && !hasInHistory(guest.head, at);
         at = at.before?.lastRequest
       ) {
-        this.#forgiven.add(at);
+        this.#toleratedLosses.add(at);
       }
       this.#world.client.forgetAfter(guest.head?.request ?? 0);
-      this.#answered = guest.head?.lastRequest;
+      this.#lastReplied = guest.head?.lastRequest;
     }
     if (isTorn) {
       this.#torn.delete(host.node);
@@ -286,17 +286,17 @@ export class Checks {
   }
 
   /** Records that power or the engine was lost while this disk had pending writes. */
-  noteTornDisk(node: NodeName): void {
+  recordTornDisk(node: NodeName): void {
     this.#torn.add(node);
   }
 
-  noteCapture({ session, epoch, ram, disk }: Snapshot): void {
+  recordCapture({ session, epoch, ram, disk }: Snapshot): void {
     this.counts.epochs += 1;
     this.#captured.set(`${session}/${epoch}`, { session, epoch, ram: [...ram], disk: [...disk] });
-    this.#captured.delete(`${session}/${epoch - CAPTURES_KEPT}`);
+    this.#captured.delete(`${session}/${epoch - CAPTURES_RETAINED}`);
   }
 
-  noteCommit(held: Snapshot): void {
+  checkCommit(held: Snapshot): void {
     const captured = this.#captured.get(`${held.session}/${held.epoch}`);
     const which = `epoch ${held.epoch} of ${held.session}`;
     if (captured === undefined) {
@@ -307,12 +307,12 @@ export class Checks {
     this.#committed.set(held.session, captured);
   }
 
-  noteRelease(session: string, throughEpoch: number): void {
+  recordRelease(session: string, throughEpoch: number): void {
     this.#released.set(session, Math.max(throughEpoch, this.#released.get(session) ?? 0));
   }
 
-  noteActivation(host: SimHost, taken: { session: string; epoch: number; term: number; ram: readonly Cell[] }): void {
-    const { session, epoch, term, ram } = taken;
+  checkActivation(host: SimHost, activation: { session: string; epoch: number; term: number; ram: readonly Cell[] }): void {
+    const { session, epoch, term, ram } = activation;
     this.expect(!this.#activated.has(term), `term ${term} is activated twice`);
     this.#activated.add(term);
     const released = this.#released.get(session) ?? 0;
@@ -330,7 +330,7 @@ export class Checks {
     this.#torn.delete(host.node);
   }
 
-  noteSync(ram: SyncBasis["tag"]): void {
+  recordSync(ram: SyncBasis["tag"]): void {
     if (ram === "delta") {
       this.counts.deltas += 1;
     } else {

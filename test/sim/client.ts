@@ -14,7 +14,7 @@ const OUTAGE_MS_MAX = 6_000;
 
 export class SimClient {
   /** The number of distinct replies accepted in order. */
-  taken = 0;
+  repliesCount = 0;
   /** The longest gap between replies around a single fault in a protected pair. */
   outageMs = 0;
   #progressMs = 0;
@@ -28,13 +28,13 @@ export class SimClient {
 
   start(): void {
     this.#send();
-    this.#watch(0, RETRANSMIT_MS);
+    this.#scheduleRetransmit(0, RETRANSMIT_MS);
   }
 
   #send(): void {
     const { clock, random } = this.#world;
     clock.after(15 + random.below(80), () => {
-      if (this.#sent < this.taken + WINDOW) {
+      if (this.#sent < this.repliesCount + WINDOW) {
         this.#sent += 1;
         this.#transmit(this.#sent);
       }
@@ -43,15 +43,15 @@ export class SimClient {
   }
 
   /** Retransmits all pending requests after a period without progress, as TCP does. */
-  #watch(takenBefore: number, waitMs: number): void {
+  #scheduleRetransmit(repliesBefore: number, waitMs: number): void {
     this.#world.clock.after(waitMs, () => {
-      if (this.taken === takenBefore) {
-        for (let request = this.taken + 1; request <= this.#sent; request += 1) {
+      if (this.repliesCount === repliesBefore) {
+        for (let request = this.repliesCount + 1; request <= this.#sent; request += 1) {
           this.#transmit(request);
         }
       }
-      const nextMs = this.taken === takenBefore ? Math.min(1_500, waitMs * 1.5) : RETRANSMIT_MS;
-      this.#watch(this.taken, nextMs);
+      const nextMs = this.repliesCount === repliesBefore ? Math.min(1_500, waitMs * 1.5) : RETRANSMIT_MS;
+      this.#scheduleRetransmit(this.repliesCount, nextMs);
     });
   }
 
@@ -67,7 +67,7 @@ export class SimClient {
   }
 
   /** A packet left a host for the outside. */
-  carry(from: NodeName, packet: Packet): void {
+  deliver(from: NodeName, packet: Packet): void {
     const { hosts, random, clock } = this.#world;
     if (!packet.reply || !hosts[from].clientPath.from || random.chance(0.01)) {
       return;
@@ -84,25 +84,25 @@ export class SimClient {
     const known = this.#replies.get(entry.request);
     const { checks } = this.#world;
     checks.expect(
-      known === undefined || known === entry || checks.isForgiven(known),
+      known === undefined || known === entry || checks.isToleratedLoss(known),
       `the client got two different replies to request ${entry.request}`,
     );
     this.#replies.set(entry.request, entry);
-    const before = this.taken;
-    while (this.#replies.has(this.taken + 1)) {
-      this.taken += 1;
+    const before = this.repliesCount;
+    while (this.#replies.has(this.repliesCount + 1)) {
+      this.repliesCount += 1;
     }
-    if (this.taken > before) {
-      this.#noteProgress();
+    if (this.repliesCount > before) {
+      this.#recordProgress();
     }
   }
 
-  #noteProgress(): void {
+  #recordProgress(): void {
     const { clock, faults } = this.#world;
     const sinceMs = this.#progressMs;
     const ms = clock.nowMs - sinceMs;
     this.#progressMs = clock.nowMs;
-    if (faults.hasStruckAloneSince(sinceMs) && ms > this.outageMs) {
+    if (faults.hadSingleFaultSince(sinceMs) && ms > this.outageMs) {
       this.outageMs = ms;
       this.#world.checks.expect(ms <= OUTAGE_MS_MAX, `one fault kept a client waiting for ${ms.toFixed(0)} ms`);
       this.#world.log(() => `the client waited ${ms.toFixed(0)} ms`);
@@ -116,6 +116,6 @@ export class SimClient {
         this.#replies.delete(known);
       }
     }
-    this.taken = Math.min(this.taken, request);
+    this.repliesCount = Math.min(this.repliesCount, request);
   }
 }

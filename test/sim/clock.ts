@@ -1,21 +1,21 @@
 /** Virtual clock: an event queue ordered by time, and then by order of scheduling. */
 
-export type Planned = { readonly atMs: number; readonly order: number; readonly run: () => void; isCancelled: boolean };
+export type ScheduledTask = { readonly atMs: number; readonly order: number; readonly run: () => void; isCancelled: boolean };
 
 export class Clock {
   #nowMs = 0;
   #order = 0;
-  readonly #heap: Planned[] = [];
+  readonly #heap: ScheduledTask[] = [];
 
   get nowMs(): number {
     return this.#nowMs;
   }
 
-  after(delayMs: number, run: () => void): Planned {
+  after(delayMs: number, run: () => void): ScheduledTask {
     this.#order += 1;
-    const planned = { atMs: this.#nowMs + Math.max(0, delayMs), order: this.#order, run, isCancelled: false };
-    this.#push(planned);
-    return planned;
+    const task = { atMs: this.#nowMs + Math.max(0, delayMs), order: this.#order, run, isCancelled: false };
+    this.#push(task);
+    return task;
   }
 
   /** Runs the next task; returns false if there is none. */
@@ -30,23 +30,23 @@ export class Clock {
     return false;
   }
 
-  #push(planned: Planned): void {
+  #push(task: ScheduledTask): void {
     const heap = this.#heap;
     let index = heap.length;
-    heap.push(planned);
+    heap.push(task);
     while (index > 0) {
-      const above = (index - 1) >> 1;
-      const parent = heap[above] as Planned;
-      if (isBefore(parent, planned)) {
+      const parentIndex = (index - 1) >> 1;
+      const parent = heap[parentIndex] as ScheduledTask;
+      if (isBefore(parent, task)) {
         break;
       }
       heap[index] = parent;
-      index = above;
+      index = parentIndex;
     }
-    heap[index] = planned;
+    heap[index] = task;
   }
 
-  #pop(): Planned | undefined {
+  #pop(): ScheduledTask | undefined {
     const heap = this.#heap;
     const first = heap[0];
     const last = heap.pop();
@@ -55,25 +55,25 @@ export class Clock {
     }
     let index = 0;
     for (;;) {
-      let below = 2 * index + 1;
-      if (below >= heap.length) {
+      let childIndex = 2 * index + 1;
+      if (childIndex >= heap.length) {
         break;
       }
-      if (below + 1 < heap.length && isBefore(heap[below + 1] as Planned, heap[below] as Planned)) {
-        below += 1;
+      if (childIndex + 1 < heap.length && isBefore(heap[childIndex + 1] as ScheduledTask, heap[childIndex] as ScheduledTask)) {
+        childIndex += 1;
       }
-      const child = heap[below] as Planned;
+      const child = heap[childIndex] as ScheduledTask;
       if (isBefore(last, child)) {
         break;
       }
       heap[index] = child;
-      index = below;
+      index = childIndex;
     }
     heap[index] = last;
     return first;
   }
 }
 
-function isBefore(one: Planned, other: Planned): boolean {
+function isBefore(one: ScheduledTask, other: ScheduledTask): boolean {
   return one.atMs < other.atMs || (one.atMs === other.atMs && one.order < other.order);
 }

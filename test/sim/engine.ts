@@ -10,15 +10,15 @@ import { QuorumRequests } from "../../src/replication/engine/quorum-requests.ts"
 import { limitsOf } from "../../src/replication/engine/session/heartbeats.ts";
 import { ResyncWatch } from "../../src/replication/engine/session/resync-progress.ts";
 import { Sessions } from "../../src/replication/engine/session/sessions.ts";
-import { SideMachine, type Taken } from "../../src/replication/engine/side-machine.ts";
+import { SideMachine, type AppliedStep } from "../../src/replication/engine/side-machine.ts";
 import { GuestTakeover } from "../../src/replication/engine/takeover.ts";
-import { type Holding, type MachineLayout } from "../../src/replication/core/messages.ts";
+import { type StandbyPosition, type MachineLayout } from "../../src/replication/core/messages.ts";
 import {
   type Effect,
   type ExitReason,
   type FoundGuestState,
-  perform,
-  type Performers,
+  runEffect,
+  type EffectHandlers,
   type Side,
   type SideEvent,
 } from "../../src/replication/core/side-state.ts";
@@ -33,14 +33,14 @@ import { type SimReception, type SimReplication } from "./replication.ts";
 import { SimSessionEnds } from "./session-ends.ts";
 import { GUEST, type World } from "./world.ts";
 
-const SHAPE: MachineLayout = {
+const LAYOUT: MachineLayout = {
   qemuVersion: "10.0.0",
   machine: "q35",
   ramBlocks: [{ name: "pc.ram", bytes: 28_672 }],
   disks: [{ id: "root", bytes: 20_480 }],
   devices: [],
 };
-const LAST_WORDS_MS = 50;
+const EXIT_FLUSH_MS = 50;
 
 export class SimEngine {
   readonly nonce: string;
@@ -56,7 +56,7 @@ export class SimEngine {
   readonly #takeover: GuestTakeover<SimReception>;
   readonly #timers: MachineTimers;
   readonly #machine: SideMachine;
-  #isWantedAs: "primary" | "standby" | undefined;
+  #requestedRole: "primary" | "standby" | undefined;
 
   constructor(world: World, host: SimHost) {
     this.#world = world;
@@ -66,7 +66,7 @@ export class SimEngine {
     const process = new SimProcess(world.clock, host.clockRate);
     this.#process = process;
     this.#attached = new SimAttachedGuest(world, host, process);
-    this.#links = this.#planLinks();
+    this.#links = this.#createLinks();
     this.#output = new GuestOutput(
       () => this.#attached.guest,
       () => world.timing.leaseMs,
@@ -75,22 +75,22 @@ export class SimEngine {
     this.#sessions = new Sessions({
       ...common,
       resync: new ResyncWatch(undefined),
-      ends: new SimSessionEnds({ world, host, process }, this.#attached, this.#links),
+      endpoints: new SimSessionEnds({ world, host, process }, this.#attached, this.#links),
     });
-    const seats = world.quorum.openSeats(host, process);
+    const quorumClient = world.quorum.openClient(host, process);
     this.#quorum = new QuorumRequests({
       ...common,
       guest: GUEST,
       peerNode: peerOf(host.node),
-      seats,
+      quorums: quorumClient,
       storeGeneration: (generation) => {
         host.generation = generation;
         return Promise.resolve();
       },
     });
-    this.#takeover = this.#planTakeover(common.log);
-    this.#timers = this.#planTimers();
-    this.#machine = this.#planMachine();
+    this.#takeover = this.#createTakeover(common.log);
+    this.#timers = this.#createTimers();
+    this.#machine = this.#createMachine();
   }
 
   readonly #readSide = (): Side => this.#machine.side;
@@ -112,11 +112,11 @@ export class SimEngine {
     return this.side.state.tag;
   }
 
-  get takesLinks(): boolean {
+  get acceptsLinks(): boolean {
     return !this.#process.isDead && this.#links.isListening;
   }
 
-  #planLinks(): SimLinks {
+  #createLinks(): SimLinks {
     return new SimLinks({
       world: this.#world,
       node: this.#host.node,
@@ -125,7 +125,7 @@ export class SimEngine {
         this.post({ tag: "linkUp", link });
       },
       onDown: (link, by) => {
-        this.#timers.noteLinkLost(by);
+        this.#timers.recordLinkLost(by);
         this.post({ tag: "linkDown", link, by });
       },
       onEchoed: (sinceMs) => {
@@ -143,14 +143,14 @@ export class SimEngine {
     });
   }
 
-  #planTakeover(log: Log): GuestTakeover<SimReception> {
+  #createTakeover(log: Log): GuestTakeover<SimReception> {
     return new GuestTakeover({
       attached: this.#attached,
       quorum: this.#quorum,
       log,
       time: this.#process.time,
       post: this.post,
-      disks: { obstacle: undefined, restMs: 0, heal: ignore, takeAsTheyAre: ignore, noteStandbyDisks: ignore },
+      disks: { blocker: undefined, backoffMs: 0, markRepaired: ignore, acceptDataLoss: ignore, recordStandbyFaults: ignore },
       watch: { stopForDisks: () => Promise.resolve() },
       received: () => this.#sessions.lastReception,
       flushGeneration: () => Promise.resolve(),
@@ -158,39 +158,39 @@ export class SimEngine {
         this.#sessions.endReception();
       },
       isOver: () => this.#machine.isOver,
-      leaveToNext: (message) => {
+      restartEngine: (message) => {
         this.#exit("restart", message);
       },
     });
   }
 
-  #planTimers(): MachineTimers {
+  #createTimers(): MachineTimers {
     return new MachineTimers({
       time: this.#process.time,
       side: this.#readSide,
       post: this.post,
       timing: () => this.#world.timing,
       countAttempt: () => this.#quorum.countAttempt(),
-      heardForMs: () => this.#links.heardForMs,
+      peerSilentMs: () => this.#links.sinceLastSeenMs,
       isLeased: () => this.#sessions.lastReception?.isBootOnly ?? false,
       waitsSinceMs: () => this.#sessions.replication?.waitsSinceMs,
     });
   }
 
-  #planMachine(): SideMachine {
+  #createMachine(): SideMachine {
     const { node, trace } = this.#host;
     const { rules, clock, mode } = this.#world;
-    const performers = this.#listPerformers();
+    const handlers = this.#createHandlers();
     return new SideMachine({
       start: { guest: GUEST, node, peer: peerOf(node), createsRecord: node === "a", mode, nonce: this.nonce },
       step: rules.step,
       perform: (effect) => {
         if (!this.#process.isDead) {
-          this.#performWithFaults(performers, effect);
+          this.#runWithFaults(handlers, effect);
         }
       },
-      onDecided: (taken) => {
-        this.#whenDecided(taken);
+      onDecided: (transition) => {
+        this.#onDecided(transition);
       },
       onPerformed: ({ before, side }) => {
         if (before.state.tag !== side.state.tag) {
@@ -201,27 +201,27 @@ export class SimEngine {
     });
   }
 
-  #whenDecided({ before, side, event }: Taken): void {
+  #onDecided({ before, side, event }: AppliedStep): void {
     const { node } = this.#host;
     if (side.generation !== before.generation) {
       this.#host.generation = side.generation;
     }
     if (before.state.tag !== side.state.tag) {
-      this.#world.log(() => `${node}: ${before.state.tag} -> ${side.state.tag} (${describe(event)})`);
+      this.#world.log(() => `${node}: ${before.state.tag} -> ${side.state.tag} (${formatEvent(event)})`);
     }
-    this.#world.checks.noteStep(node, before, side, event);
+    this.#world.checks.checkStep(node, before, side, event);
   }
 
   /** Before or after any effect the process may die. */
-  #performWithFaults(performers: Performers, effect: Effect): void {
-    this.#world.faults.meet(this.#host, effect, "before");
+  #runWithFaults(handlers: EffectHandlers, effect: Effect): void {
+    this.#world.faults.onEffect(this.#host, effect, "before");
     if (!this.#process.isDead) {
-      perform(performers, effect);
-      this.#world.faults.meet(this.#host, effect, "after");
+      runEffect(handlers, effect);
+      this.#world.faults.onEffect(this.#host, effect, "after");
     }
   }
 
-  #listPerformers(): Performers {
+  #createHandlers(): EffectHandlers {
     return {
       ...this.#timers.performers,
       ...this.#quorum.performers,
@@ -279,7 +279,7 @@ export class SimEngine {
       if (guest.mode === "open" && found === "running") {
         this.#world.log(() => `${this.#host.node}: found its guest with open output`);
       }
-      this.post({ tag: "started", found, shape: SHAPE, generation });
+      this.post({ tag: "started", found, shape: LAYOUT, generation });
     });
   }
 
@@ -310,19 +310,19 @@ export class SimEngine {
 
   /** kill -9: the kernel closes its connections. */
   kill(): void {
-    this.#leave(true);
+    this.#terminate(true);
   }
 
-  vanish(): void {
-    this.#leave(false);
+  losePower(): void {
+    this.#terminate(false);
   }
 
-  #leave(hasPower: boolean): void {
+  #terminate(hasPower: boolean): void {
     this.#process.kill();
     const waitMs = Math.ceil(this.#world.timing.leaseMs / 1_000) * 1_000;
-    this.#attached.guest?.loseWatcher(this.#sessions.replication?.takeAnswers() ?? [], waitMs);
+    this.#attached.guest?.loseWatcher(this.#sessions.replication?.takePendingWrites() ?? [], waitMs);
     this.#host.dropWrites();
-    this.#links.leave(hasPower);
+    this.#links.terminate(hasPower);
   }
 
   #exit(reason: ExitReason, message: string): void {
@@ -334,23 +334,23 @@ export class SimEngine {
     }
     this.#sessions.replication?.end(0);
     this.#links.close();
-    this.#process.time.after(LAST_WORDS_MS, () => {
+    this.#process.time.after(EXIT_FLUSH_MS, () => {
       this.kill();
-      this.#host.whenEngineEnded(this, reason);
+      this.#host.onEngineExit(this, reason);
     });
   }
 
   #openLog(): Log {
-    const say = (_: object, message: string): void => {
+    const write = (_: object, message: string): void => {
       this.#world.log(() => `${this.#host.node}: ${message}`);
     };
-    return { ...silentLog, info: say, warn: say, error: say };
+    return { ...silentLog, info: write, warn: write, error: write };
   }
 
   // Events from the agent, the host and the network.
 
   /** The assignment has changed. */
-  followMode(): void {
+  reconcileMode(): void {
     const { mode } = this.#world;
     if (mode !== this.side.mode) {
       this.post({ tag: "modeAsked", mode });
@@ -361,33 +361,33 @@ export class SimEngine {
   #startGuest(as: "primary" | "standby"): void {
     const { guest, isWaiting } = this.#attached;
     if (as === "standby" && isWaiting && guest !== undefined) {
-      const holds = this.#host.takeHolding(guest);
+      const holds = this.#host.takeSavedPosition(guest);
       this.#process.time.after(1 + this.#world.random.below(20), () => {
-        this.#tellGuestReady(guest, holds);
+        this.#notifyGuestReady(guest, holds);
       });
       return;
     }
-    this.#isWantedAs = as;
+    this.#requestedRole = as;
     this.#releaseGuest();
     this.#host.provideGuest(this, as);
   }
 
-  #tellGuestReady(guest: SimGuest, holds: Holding | null): void {
+  #notifyGuestReady(guest: SimGuest, holds: StandbyPosition | null): void {
     guest.setMode("held");
-    this.post({ tag: "guestReady", shape: SHAPE, holds });
+    this.post({ tag: "guestReady", shape: LAYOUT, holds });
   }
 
   /** Attaches the requested QEMU. */
-  takeGuest(guest: SimGuest): void {
-    if (this.#isWantedAs === undefined) {
+  attachGuest(guest: SimGuest): void {
+    if (this.#requestedRole === undefined) {
       return;
     }
-    this.#isWantedAs = undefined;
+    this.#requestedRole = undefined;
     this.#attached.guest = guest;
-    this.#tellGuestReady(guest, null);
+    this.#notifyGuestReady(guest, null);
   }
 
-  noteGuestDeath(guest: SimGuest): void {
+  onGuestDeath(guest: SimGuest): void {
     if (this.#attached.guest === guest) {
       this.post({ tag: "guestDied" });
     }
@@ -402,8 +402,8 @@ export class SimEngine {
   }
 
   /** Accepts an incoming connection. */
-  takeLink(link: LinkName, endpoint: Endpoint): void {
-    this.#links.take(link, endpoint);
+  acceptLink(link: LinkName, endpoint: Endpoint): void {
+    this.#links.accept(link, endpoint);
   }
 
   /** A connection breaks, and both ends see it. */
@@ -419,7 +419,7 @@ export class SimEngine {
 
 const ignore = (): void => undefined;
 
-function describe(event: SideEvent): string {
+function formatEvent(event: SideEvent): string {
   switch (event.tag) {
     case "quorumAnswered":
       return `quorum: ${event.outcome.tag}`;

@@ -5,7 +5,7 @@
  */
 import { type Effect } from "../../src/replication/core/side-state.ts";
 import { type SimHost } from "./host.ts";
-import { type LinkName, LINKS, type NodeName, type Way } from "./network.ts";
+import { type LinkName, LINKS, type NodeName, type LinkPath } from "./network.ts";
 import { type World } from "./world.ts";
 
 export type FaultName =
@@ -93,7 +93,7 @@ const STEPS = [
 
 /** Faults that count as two: nothing here can help a client that is cut off from a host. */
 const NOT_TOLERATED: ReadonlySet<FaultName> = new Set(["bothPowerLost", "guestShutDown", "clientCut"]);
-const CALM_MS = 1_000;
+const QUIET_PERIOD_MS = 1_000;
 
 /** A fault at a step of the protocol; `there` is the side that does not take the step. */
 export type Trigger = {
@@ -110,7 +110,7 @@ export class Faults {
   /** Faults since the pair was last protected with everything healthy; undefined until it has been. */
   sinceProtected: number | undefined;
   readonly #world: World;
-  readonly #healings = new Set<() => void>();
+  readonly #pendingRepairs = new Set<() => void>();
   #triggers: Trigger[] = [];
   #isOver = false;
   #lastMs = -Infinity;
@@ -121,11 +121,11 @@ export class Faults {
   }
 
   /** Plans single or double faults that each hit a protected pair. */
-  planPatiently(left: number): void {
+  planWhenProtected(remaining: number): void {
     const { random, clock } = this.#world;
     clock.after(30 + random.below(400), () => {
       if (!this.#world.isProtected()) {
-        this.planPatiently(left);
+        this.planWhenProtected(remaining);
         return;
       }
       this.apply(this.#draw(), random.chance(0.5) ? "a" : "b");
@@ -134,8 +134,8 @@ export class Faults {
           this.apply(this.#draw(), random.chance(0.5) ? "a" : "b");
         });
       }
-      if (left > 1) {
-        this.planPatiently(left - 1);
+      if (remaining > 1) {
+        this.planWhenProtected(remaining - 1);
       }
     });
   }
@@ -191,7 +191,7 @@ export class Faults {
   }
 
   /** A side is about to perform an effect, or just has. */
-  meet(host: SimHost, effect: Effect, when: "before" | "after"): void {
+  onEffect(host: SimHost, effect: Effect, when: "before" | "after"): void {
     if (this.#triggers.length === 0 || this.#isOver) {
       return;
     }
@@ -221,24 +221,24 @@ export class Faults {
       return;
     }
     this.count += 1;
-    this.#noteFault(NOT_TOLERATED.has(fault) ? 2 : 1);
+    this.#recordFault(NOT_TOLERATED.has(fault) ? 2 : 1);
     const { random } = this.#world;
     const drawnMs = random.chance(0.5) ? 50 + random.below(900) : 500 + random.below(6_000);
-    const lastsMs = givenMs ?? drawnMs;
-    this.#world.log(() => `FAULT ${fault} ${node}, for ${lastsMs} ms if it lasts`);
-    this.#strike(fault, this.#world.hosts[node], lastsMs);
+    const durationMs = givenMs ?? drawnMs;
+    this.#world.log(() => `FAULT ${fault} ${node}, for ${durationMs} ms if it lasts`);
+    this.#inject(fault, this.#world.hosts[node], durationMs);
   }
 
   /** Returns true if exactly one fault has hit a protected pair since that time, with none in the second before. */
-  hasStruckAloneSince(sinceMs: number): boolean {
+  hadSingleFaultSince(sinceMs: number): boolean {
     const { sinceProtected } = this;
-    return sinceProtected === 1 && this.#lastMs >= sinceMs && this.#beforeLastMs < sinceMs - CALM_MS;
+    return sinceProtected === 1 && this.#lastMs >= sinceMs && this.#beforeLastMs < sinceMs - QUIET_PERIOD_MS;
   }
 
-  #noteFault(weight: number): void {
+  #recordFault(weight: number): void {
     this.#beforeLastMs = this.#lastMs;
     this.#lastMs = this.#world.clock.nowMs;
-    if (this.#healings.size === 0 && this.#world.isProtected()) {
+    if (this.#pendingRepairs.size === 0 && this.#world.isProtected()) {
       this.sinceProtected = 0;
     }
     if (this.sinceProtected !== undefined) {
@@ -246,7 +246,7 @@ export class Faults {
     }
   }
 
-  #strike(fault: FaultName, host: SimHost, lastsMs: number): void {
+  #inject(fault: FaultName, host: SimHost, durationMs: number): void {
     const { random, quorum, hosts } = this.#world;
     const { engine, node } = host;
     switch (fault) {
@@ -258,20 +258,20 @@ export class Faults {
         return;
       case "agentKilled":
         host.killAgent();
-        this.#heal(lastsMs, () => {
+        this.#heal(durationMs, () => {
           host.startAgent();
         });
         return;
       case "powerLost":
-        this.#losePower(host, lastsMs);
+        this.#losePower(host, durationMs);
         return;
       case "bothPowerLost":
-        this.#losePower(hosts.a, lastsMs);
+        this.#losePower(hosts.a, durationMs);
         this.#losePower(hosts.b, random.below(5_000));
         return;
       case "engineFrozen":
         engine?.freeze();
-        this.#heal(lastsMs, () => {
+        this.#heal(durationMs, () => {
           engine?.thaw();
         });
         return;
@@ -281,37 +281,37 @@ export class Faults {
         });
         return;
       case "switchover":
-        this.#tell(host, "switchoverAsked");
+        this.#notify(host, "switchoverAsked");
         return;
       case "drained":
-        host.drain(lastsMs);
+        host.drain(durationMs);
         return;
       case "impaired":
-        this.#tellHealth(host, true);
-        this.#heal(lastsMs, () => {
-          this.#tellHealth(host, false);
+        this.#notifyHealth(host, true);
+        this.#heal(durationMs, () => {
+          this.#notifyHealth(host, false);
         });
         return;
       case "guestShutDown":
         this.#shutDown(host);
         return;
       case "linkCut":
-        this.#set(this.#listWays([this.#drawLink()], ["a", "b"]), { isCut: true }, lastsMs);
+        this.#set(this.#listPaths([this.#drawLink()], ["a", "b"]), { isCut: true }, durationMs);
         return;
       case "linkCutOneWay":
-        this.#set(this.#listWays([this.#drawLink()], [node]), { isCut: true }, lastsMs);
+        this.#set(this.#listPaths([this.#drawLink()], [node]), { isCut: true }, durationMs);
         return;
       case "allLinksCut":
-        this.#set(this.#listWays(LINKS, ["a", "b"]), { isCut: true }, lastsMs);
+        this.#set(this.#listPaths(LINKS, ["a", "b"]), { isCut: true }, durationMs);
         return;
       case "allLinksCutOneWay":
-        this.#set(this.#listWays(LINKS, [node]), { isCut: true }, lastsMs);
+        this.#set(this.#listPaths(LINKS, [node]), { isCut: true }, durationMs);
         return;
       case "linkSlow":
-        this.#set(this.#listWays([this.#drawLink()], ["a", "b"]), { slowMs: 20 + random.below(300) }, lastsMs);
+        this.#set(this.#listPaths([this.#drawLink()], ["a", "b"]), { slowMs: 20 + random.below(300) }, durationMs);
         return;
       case "linkLossy":
-        this.#set(this.#listWays([this.#drawLink()], ["a", "b"]), { loss: 0.3 * random.fraction() }, lastsMs);
+        this.#set(this.#listPaths([this.#drawLink()], ["a", "b"]), { loss: 0.3 * random.fraction() }, durationMs);
         return;
       case "connectionBroken":
         engine?.breakConnection(this.#drawLink());
@@ -320,22 +320,22 @@ export class Faults {
         quorum.move();
         return;
       case "quorumDown":
-        this.#set([quorum], { isUp: false }, lastsMs);
+        this.#set([quorum], { isUp: false }, durationMs);
         return;
       case "quorumSlow":
-        this.#set([quorum], { slowMs: 50 + random.below(2_500), duplicateChance: 0.5 }, lastsMs);
+        this.#set([quorum], { slowMs: 50 + random.below(2_500), duplicateChance: 0.5 }, durationMs);
         return;
       case "quorumCut":
-        this.#set([host.quorumPath], { to: false, from: false }, lastsMs);
+        this.#set([host.quorumPath], { to: false, from: false }, durationMs);
         return;
       case "quorumCutOneWay":
-        this.#set([host.quorumPath], random.chance(0.3) ? { to: false } : { from: false }, lastsMs);
+        this.#set([host.quorumPath], random.chance(0.3) ? { to: false } : { from: false }, durationMs);
         return;
       case "clientCut":
-        this.#set([host.clientPath], random.chance(0.5) ? { to: false } : { from: false }, lastsMs);
+        this.#set([host.clientPath], random.chance(0.5) ? { to: false } : { from: false }, durationMs);
         return;
       case "diskSlow":
-        this.#set([host], { slowDiskMs: 5 + random.below(150) }, lastsMs);
+        this.#set([host], { slowDiskMs: 5 + random.below(150) }, durationMs);
         return;
     }
   }
@@ -345,14 +345,14 @@ export class Faults {
   }
 
   /** Lists link directions by sender. */
-  #listWays(links: readonly LinkName[], from: readonly NodeName[]): readonly Way[] {
-    return links.flatMap((link) => from.map((node) => this.#world.way(link, node)));
+  #listPaths(links: readonly LinkName[], from: readonly NodeName[]): readonly LinkPath[] {
+    return links.flatMap((link) => from.map((node) => this.#world.path(link, node)));
   }
 
-  #losePower(host: SimHost, lastsMs: number): void {
+  #losePower(host: SimHost, durationMs: number): void {
     if (host.isOn) {
       host.powerOff();
-      this.#heal(300 + lastsMs, () => {
+      this.#heal(300 + durationMs, () => {
         host.powerOn();
       });
     }
@@ -362,38 +362,38 @@ export class Faults {
     const { engine, guest } = host;
     if (guest?.isRunning === true && engine !== undefined) {
       guest.stop();
-      this.#tell(host, "guestShutDown");
+      this.#notify(host, "guestShutDown");
     }
   }
 
-  #tell(host: SimHost, tag: "switchoverAsked" | "guestShutDown"): void {
+  #notify(host: SimHost, tag: "switchoverAsked" | "guestShutDown"): void {
     const { engine } = host;
     engine?.enter(() => {
       engine.post({ tag });
     });
   }
 
-  #tellHealth({ engine }: SimHost, isImpaired: boolean): void {
+  #notifyHealth({ engine }: SimHost, isImpaired: boolean): void {
     engine?.enter(() => {
       engine.post({ tag: "healthChanged", isImpaired });
     });
   }
 
-  #set<Thing extends object>(things: readonly Thing[], change: Partial<Thing>, lastsMs: number): void {
-    for (const thing of things) {
-      Object.assign(thing, change);
+  #set<Target extends object>(targets: readonly Target[], change: Partial<Target>, durationMs: number): void {
+    for (const target of targets) {
+      Object.assign(target, change);
     }
-    this.#heal(lastsMs, () => {
-      for (const thing of things) {
-        Object.assign(thing, planHealthy(change));
+    this.#heal(durationMs, () => {
+      for (const target of targets) {
+        Object.assign(target, healthyValuesOf(change));
       }
     });
   }
 
   #heal(afterMs: number, heal: () => void): void {
-    this.#healings.add(heal);
+    this.#pendingRepairs.add(heal);
     this.#world.clock.after(afterMs, () => {
-      if (this.#healings.delete(heal)) {
+      if (this.#pendingRepairs.delete(heal)) {
         heal();
       }
     });
@@ -403,10 +403,10 @@ export class Faults {
   end(): void {
     this.#isOver = true;
     this.#triggers = [];
-    for (const heal of this.#healings) {
+    for (const heal of this.#pendingRepairs) {
       heal();
     }
-    this.#healings.clear();
+    this.#pendingRepairs.clear();
   }
 }
 
@@ -421,6 +421,6 @@ const HEALTHY: Readonly<Record<string, unknown>> = {
   slowDiskMs: 0,
 };
 
-function planHealthy(change: object): object {
+function healthyValuesOf(change: object): object {
   return Object.fromEntries(Object.keys(change).map((key) => [key, HEALTHY[key]]));
 }

@@ -15,12 +15,12 @@ import {
   DISK_BLOCKS,
   findRequest,
   type History,
-  isDiskWhole,
-  isRamWhole,
+  isDiskConsistent,
+  isRamConsistent,
   pageOf,
   RAM_PAGES,
 } from "./history.ts";
-import { type Planned } from "./clock.ts";
+import { type ScheduledTask } from "./clock.ts";
 
 export type Packet = { readonly entry: History; readonly reply: boolean };
 /** The mirror of the guest's writes; it disappears with its engine. */
@@ -28,7 +28,7 @@ export type GuestWatcher = {
   readonly onWrite: (block: number) => void;
   readonly onOutput: () => void;
   /** HighAvailability: calls back when the standby has what was written so far. */
-  readonly whenAcknowledged?: (then: () => void) => void;
+  readonly onAcknowledged?: (callback: () => void) => void;
 };
 
 /** An image file: its current content, and the content that would survive a power loss. */
@@ -62,9 +62,9 @@ export class SimDisk {
     }
   }
 
-  losePower(keeps: () => boolean): void {
+  losePower(survives: () => boolean): void {
     this.cells.forEach((cell, index) => {
-      const left = keeps() ? cell : this.durable[index];
+      const left = survives() ? cell : this.durable[index];
       this.cells[index] = left;
       this.durable[index] = left;
     });
@@ -86,7 +86,7 @@ export class SimGuest implements Gate {
   /** Until then QEMU tries to reconnect to a mirror that disappeared with its engine. */
   #writesWaitUntilMs = 0;
   /** Write completions that arrived while the guest was paused. */
-  #late: (() => void)[] = [];
+  #deferredCompletions: (() => void)[] = [];
   /** The term in which it booted or took over. */
   term = 0;
   watcher: GuestWatcher | undefined;
@@ -97,8 +97,8 @@ export class SimGuest implements Gate {
   readonly #world: World;
   readonly #host: SimHost;
   readonly #inputs: number[] = [];
-  #working: Planned | undefined;
-  #ticking: Planned | undefined;
+  #working: ScheduledTask | undefined;
+  #ticking: ScheduledTask | undefined;
 
   constructor(world: World, host: SimHost, startedAs: "primary" | "standby") {
     this.#world = world;
@@ -112,7 +112,7 @@ export class SimGuest implements Gate {
   }
 
   /** True if its output currently reaches clients. */
-  get isSeen(): boolean {
+  get isVisible(): boolean {
     return this.isAlive && this.isRunning && (this.#mode === "open" || this.#isLeased);
   }
 
@@ -142,21 +142,21 @@ export class SimGuest implements Gate {
       return;
     }
     this.isRunning = true;
-    this.#late.splice(0).forEach((then) => {
-      then();
+    this.#deferredCompletions.splice(0).forEach((callback) => {
+      callback();
     });
     this.#work();
     this.#tick();
   }
 
-  /** Detaches from a dead engine; `answers` belong to the writes that were in flight. */
-  loseWatcher(answers: readonly (() => void)[], waitMs: number): void {
+  /** Detaches from a dead engine; `completions` belong to the writes that were in flight. */
+  loseWatcher(completions: readonly (() => void)[], waitMs: number): void {
     this.watcher = undefined;
     if (this.#mode === "leased") {
       this.#writesWaitUntilMs = this.#world.clock.nowMs + waitMs;
     }
-    answers.forEach((answer) => {
-      this.#afterReconnect(answer);
+    completions.forEach((serve) => {
+      this.#afterReconnect(serve);
     });
   }
 
@@ -166,29 +166,29 @@ export class SimGuest implements Gate {
     this.#boot();
   }
 
-  #afterReconnect(then: () => void): void {
+  #afterReconnect(callback: () => void): void {
     this.#world.clock.after(Math.max(0, this.#writesWaitUntilMs - this.#world.clock.nowMs), () => {
-      this.#answered(then);
+      this.#completeWrite(callback);
     });
   }
 
-  #answered(then: () => void): void {
+  #completeWrite(callback: () => void): void {
     if (this.isRunning) {
-      then();
+      callback();
     } else if (this.isAlive) {
-      this.#late.push(then);
+      this.#deferredCompletions.push(callback);
     }
   }
 
-  #whenWritten(then: () => void): void {
-    if (this.watcher?.whenAcknowledged !== undefined) {
-      this.watcher.whenAcknowledged(() => {
-        this.#answered(then);
+  #afterWrite(callback: () => void): void {
+    if (this.watcher?.onAcknowledged !== undefined) {
+      this.watcher.onAcknowledged(() => {
+        this.#completeWrite(callback);
       });
     } else if (this.watcher === undefined && this.#world.clock.nowMs < this.#writesWaitUntilMs) {
-      this.#afterReconnect(then);
+      this.#afterReconnect(callback);
     } else {
-      then();
+      callback();
     }
   }
 
@@ -204,8 +204,8 @@ export class SimGuest implements Gate {
     this.isIncoming = false;
     const { disk } = this.#host;
     this.#world.checks.expect(device === this.head, "the device state and the memory of a takeover are of two epochs");
-    this.#world.checks.expect(isRamWhole(this.ram), "a takeover starts from memory that was never consistent");
-    this.#world.checks.expect(isDiskWhole(disk.cells), "a takeover starts from a disk that was never consistent");
+    this.#world.checks.expect(isRamConsistent(this.ram), "a takeover starts from memory that was never consistent");
+    this.#world.checks.expect(isDiskConsistent(disk.cells), "a takeover starts from a disk that was never consistent");
     this.#world.checks.expect(
       disk.cells[0] === this.head?.lastRequest,
       "the disk and the memory of a takeover are of two epochs",
@@ -228,29 +228,29 @@ export class SimGuest implements Gate {
       this.#working = undefined;
       const request = this.#inputs.shift();
       if (request !== undefined) {
-        this.#answer(request);
+        this.#serve(request);
       }
       this.#work();
     });
   }
 
-  #answer(request: number): void {
+  #serve(request: number): void {
     const known = this.head?.request ?? 0;
     if (request <= known) {
       const entry = findRequest(this.head, request);
       if (entry !== undefined) {
         // The repeated reply must wait too, because its write may still be in flight.
-        this.#whenWritten(() => {
+        this.#afterWrite(() => {
           this.#emit({ entry, reply: true });
         });
       }
       return;
     }
     if (request === known + 1) {
-      const entry = this.#live("request");
+      const entry = this.#appendHistory("request");
       this.#write(0, entry);
       this.#write(blockOf(entry), entry);
-      this.#whenWritten(() => {
+      this.#afterWrite(() => {
         this.#emit({ entry, reply: true });
       });
     }
@@ -258,7 +258,7 @@ export class SimGuest implements Gate {
 
   #tick(): void {
     this.#ticking = this.#world.clock.after(20 + this.#world.random.below(130), () => {
-      const entry = this.#live("tick");
+      const entry = this.#appendHistory("tick");
       if (this.#world.random.chance(0.3)) {
         this.#emit({ entry, reply: false });
       }
@@ -266,7 +266,7 @@ export class SimGuest implements Gate {
     });
   }
 
-  #live(kind: "request" | "tick"): History {
+  #appendHistory(kind: "request" | "tick"): History {
     const entry = addHistory(this.head, kind);
     this.ram[0] = entry;
     this.ram[pageOf(entry)] = entry;
@@ -340,9 +340,9 @@ export class SimGuest implements Gate {
   }
 
   #cancel(): void {
-    for (const planned of [this.#working, this.#ticking]) {
-      if (planned !== undefined) {
-        planned.isCancelled = true;
+    for (const task of [this.#working, this.#ticking]) {
+      if (task !== undefined) {
+        task.isCancelled = true;
       }
     }
     this.#working = undefined;

@@ -35,7 +35,7 @@ export function addHistory(before: History | undefined, kind: History["kind"]): 
 }
 
 /** Returns true if `entry` is `head` or one of its ancestors. */
-export function hasLived(head: History | undefined, entry: History): boolean {
+export function hasInHistory(head: History | undefined, entry: History): boolean {
   let at = head;
   while (at !== undefined && at.index > entry.index) {
     at = at.before;
@@ -60,7 +60,7 @@ export function blockOf(entry: History): number {
 }
 
 /** Returns true if the disk matches its latest request, with no lost or torn writes. */
-export function isDiskWhole(disk: readonly Cell[]): boolean {
+export function isDiskConsistent(disk: readonly Cell[]): boolean {
   let at = disk[0];
   for (let count = 1; count < DISK_BLOCKS && at !== undefined; count += 1) {
     if (disk[blockOf(at)] !== at) {
@@ -71,7 +71,7 @@ export function isDiskWhole(disk: readonly Cell[]): boolean {
   return true;
 }
 
-export function isRamWhole(ram: readonly Cell[]): boolean {
+export function isRamConsistent(ram: readonly Cell[]): boolean {
   let at = ram[0];
   for (let count = 1; count < RAM_PAGES && at !== undefined && at.kind !== "boot"; count += 1) {
     if (ram[pageOf(at)] !== at) {

@@ -3,7 +3,7 @@
  */
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
 import { type Generation } from "../../src/replication/core/generation.ts";
-import { type Holding } from "../../src/replication/core/messages.ts";
+import { type StandbyPosition } from "../../src/replication/core/messages.ts";
 import { type ExitReason } from "../../src/replication/core/side-state.ts";
 import { type Cell } from "./history.ts";
 import { SimEngine } from "./engine.ts";
@@ -28,24 +28,24 @@ export class SimHost {
   engine: SimEngine | undefined;
   guest: SimGuest | undefined;
   /** The position that an engine saved for its successor, valid only for the same QEMU. */
-  kept: { readonly guest: SimGuest | undefined; readonly holding: Holding } | undefined;
+  savedPosition: { readonly guest: SimGuest | undefined; readonly holding: StandbyPosition } | undefined;
   /** The guest shut itself down, so nothing is restarted. */
-  isAtRest = false;
+  isShutDown = false;
   readonly #world: World;
   #isDraining = false;
   #history: RestartHistory = freshHistory;
   /** Incremented when the agent starts or stops, which invalidates its scheduled work. */
-  #agentLife = 0;
+  #agentIncarnation = 0;
   #writes: (readonly [number, Cell])[] = [];
   #isWriting = false;
-  readonly #whenSettled: (() => void)[] = [];
+  readonly #drainCallbacks: (() => void)[] = [];
   #writeRound = 0;
 
   constructor(world: World, node: NodeName) {
     this.#world = world;
     this.node = node;
     this.clockRate = 0.95 + 0.1 * world.random.fraction();
-    this.trace = world.keepsTraces ? [] : undefined;
+    this.trace = world.recordsTraces ? [] : undefined;
   }
 
   // Agent and engine.
@@ -53,15 +53,15 @@ export class SimHost {
   startAgent(): void {
     if (this.isOn && !this.isAgentUp) {
       this.isAgentUp = true;
-      this.#agentLife += 1;
+      this.#agentIncarnation += 1;
       this.#startEngine(0);
     }
   }
 
   #startEngine(afterMs: number): void {
-    const life = this.#agentLife;
+    const incarnation = this.#agentIncarnation;
     this.#world.clock.after(afterMs + 20 + this.#world.random.below(80), () => {
-      if (this.isAgentUp && life === this.#agentLife && this.engine === undefined && !this.isAtRest) {
+      if (this.isAgentUp && incarnation === this.#agentIncarnation && this.engine === undefined && !this.isShutDown) {
         this.engine = new SimEngine(this.#world, this);
         this.engine.start();
       }
@@ -72,11 +72,11 @@ export class SimHost {
     const { engine } = this;
     if (engine !== undefined) {
       engine.kill();
-      this.whenEngineEnded(engine, undefined);
+      this.onEngineExit(engine, undefined);
     }
   }
 
-  whenEngineEnded(engine: SimEngine, reason: ExitReason | undefined): void {
+  onEngineExit(engine: SimEngine, reason: ExitReason | undefined): void {
     if (this.engine !== engine) {
       return;
     }
@@ -91,10 +91,10 @@ export class SimHost {
       this.killAgent();
       return;
     }
-    const livedMs = this.#world.clock.nowMs - engine.startedMs;
-    const decision = decideRestart({ reason, livedMs }, this.#history);
+    const uptimeMs = this.#world.clock.nowMs - engine.startedMs;
+    const decision = decideRestart({ reason, uptimeMs }, this.#history);
     if (decision.tag === "rest") {
-      this.isAtRest = true;
+      this.isShutDown = true;
       return;
     }
     this.#history = decision.history;
@@ -108,19 +108,19 @@ export class SimHost {
       return;
     }
     this.#isDraining = true;
-    const life = this.#agentLife;
+    const incarnation = this.#agentIncarnation;
     engine.enter(() => {
       engine.post({ tag: "stopAsked" });
     });
     this.#world.clock.after(this.#world.random.below(3_000), () => {
-      if (life === this.#agentLife) {
+      if (incarnation === this.#agentIncarnation) {
         engine.enter(() => {
           engine.post({ tag: "stayAsked" });
         });
       }
     });
     this.#world.clock.after(3_000, () => {
-      if (life === this.#agentLife) {
+      if (incarnation === this.#agentIncarnation) {
         this.killAgent();
       }
     });
@@ -133,7 +133,7 @@ export class SimHost {
   killAgent(): void {
     this.isAgentUp = false;
     this.#isDraining = false;
-    this.#agentLife += 1;
+    this.#agentIncarnation += 1;
     this.killEngine();
   }
 
@@ -141,8 +141,8 @@ export class SimHost {
     this.isOn = false;
     this.#isDraining = false;
     this.isAgentUp = false;
-    this.#agentLife += 1;
-    this.engine?.vanish();
+    this.#agentIncarnation += 1;
+    this.engine?.losePower();
     this.engine = undefined;
     this.guest?.kill();
     this.guest = undefined;
@@ -150,7 +150,7 @@ export class SimHost {
     const isTorn = !this.disk.isSynced;
     this.disk.losePower(() => this.#world.random.chance(0.5));
     if (isTorn) {
-      this.#world.checks.noteTornDisk(this.node);
+      this.#world.checks.recordTornDisk(this.node);
     }
   }
 
@@ -172,20 +172,20 @@ export class SimHost {
       this.guest = new SimGuest(this.#world, this, as);
       if (as === "primary") {
         this.guest.term = this.#world.quorum.record?.term ?? 0;
-        this.#world.checks.noteStart(this, this.guest, "boot");
+        this.#world.checks.checkStart(this, this.guest, "boot");
       }
       const { guest } = this;
       engine.enter(() => {
-        engine.takeGuest(guest);
+        engine.attachGuest(guest);
       });
     });
   }
 
   /** Returns the saved position only once. */
-  takeHolding(guest: SimGuest): Holding | null {
-    const { kept } = this;
-    this.kept = undefined;
-    return kept?.guest === guest ? kept.holding : null;
+  takeSavedPosition(guest: SimGuest): StandbyPosition | null {
+    const { savedPosition } = this;
+    this.savedPosition = undefined;
+    return savedPosition?.guest === guest ? savedPosition.holding : null;
   }
 
   killGuest(): void {
@@ -196,7 +196,7 @@ export class SimHost {
       // pidfd: the engine sees it within a moment.
       this.#world.clock.after(this.#world.random.fraction() * 3, () => {
         this.engine?.enter(() => {
-          this.engine?.noteGuestDeath(guest);
+          this.engine?.onGuestDeath(guest);
         });
       });
     }
@@ -231,7 +231,7 @@ export class SimHost {
       if (this.#writes.length > 0) {
         this.#writeNext();
       } else {
-        this.#whenSettled.splice(0).forEach((run) => {
+        this.#drainCallbacks.splice(0).forEach((run) => {
           run();
         });
       }
@@ -239,7 +239,7 @@ export class SimHost {
   }
 
   /** Returns the disk's content after all queued writes. */
-  diskToBe(): readonly Cell[] {
+  diskAfterWrites(): readonly Cell[] {
     const cells = [...this.disk.cells];
     this.#writes.forEach(([block, cell]) => {
       cells[block] = cell;
@@ -247,23 +247,23 @@ export class SimHost {
     return cells;
   }
 
-  settle(run: () => void): void {
+  afterWrites(run: () => void): void {
     if (this.#writes.length === 0) {
       run();
     } else {
-      this.#whenSettled.push(run);
+      this.#drainCallbacks.push(run);
     }
   }
 
   /** Drops the queued writes of a dead engine. */
   dropWrites(): void {
     if (this.#writes.length > 0) {
-      this.#world.checks.noteTornDisk(this.node);
+      this.#world.checks.recordTornDisk(this.node);
     }
     this.#writes = [];
     this.#isWriting = false;
     this.#writeRound += 1;
-    this.#whenSettled.splice(0).forEach((run) => {
+    this.#drainCallbacks.splice(0).forEach((run) => {
       run();
     });
   }

@@ -39,7 +39,7 @@ export class SimLinks {
         this.find(link)?.abandon("silent");
       },
       onEchoed: options.onEchoed,
-      onHeard: () => undefined,
+      onPeerAlive: () => undefined,
     });
   }
 
@@ -47,8 +47,8 @@ export class SimLinks {
     return this.#openAs === "listen";
   }
 
-  get heardForMs(): number {
-    return this.#heartbeats.heardForMs;
+  get sinceLastSeenMs(): number {
+    return this.#heartbeats.peerSilentMs;
   }
 
   setLimits(limits: HeartbeatLimits): void {
@@ -95,17 +95,17 @@ export class SimLinks {
   }
 
   /** The process is dead: the kernel closes its connections, unless the host has lost power. */
-  leave(hasPower: boolean): void {
+  terminate(hasPower: boolean): void {
     for (const endpoint of this.#endpoints.values()) {
       if (hasPower) {
         endpoint.destroy();
       } else {
-        endpoint.vanish();
+        endpoint.losePower();
       }
     }
   }
 
-  #dial(link: LinkName, round: number, pauseMs: number): void {
+  #dial(link: LinkName, round: number, backoffMs: number): void {
     const { world, node, process } = this.#options;
     if (process.isDead || round !== this.#round) {
       return;
@@ -115,28 +115,28 @@ export class SimLinks {
         if (round !== this.#round) {
           endpoint?.destroy();
         } else if (endpoint === undefined) {
-          this.#redial(link, round, planPauseMs(pauseMs, 0, DIAL_TIMING));
+          this.#redial(link, round, planPauseMs(backoffMs, 0, DIAL_TIMING));
         } else {
           const sinceMs = world.clock.nowMs;
-          this.take(link, endpoint, () => {
-            this.#redial(link, round, planPauseMs(pauseMs, world.clock.nowMs - sinceMs, DIAL_TIMING));
+          this.accept(link, endpoint, () => {
+            this.#redial(link, round, planPauseMs(backoffMs, world.clock.nowMs - sinceMs, DIAL_TIMING));
           });
         }
       });
     });
   }
 
-  #redial(link: LinkName, round: number, pauseMs: number): void {
-    this.#options.process.time.after(pauseMs, () => {
-      this.#dial(link, round, pauseMs);
+  #redial(link: LinkName, round: number, backoffMs: number): void {
+    this.#options.process.time.after(backoffMs, () => {
+      this.#dial(link, round, backoffMs);
     });
   }
 
-  take(link: LinkName, endpoint: Endpoint, whenOver: () => void = () => undefined): void {
+  accept(link: LinkName, endpoint: Endpoint, onClosed: () => void = () => undefined): void {
     const { process, onUp } = this.#options;
     const before = this.#endpoints.get(link);
     if (before !== undefined) {
-      this.#forget(link, before, "closed");
+      this.#remove(link, before, "closed");
       before.destroy();
     }
     this.#endpoints.set(link, endpoint);
@@ -150,8 +150,8 @@ export class SimLinks {
       },
       (by) => {
         process.enter(() => {
-          this.#forget(link, endpoint, by);
-          whenOver();
+          this.#remove(link, endpoint, by);
+          onClosed();
         });
       },
     );
@@ -162,10 +162,10 @@ export class SimLinks {
       return;
     }
     if (frame.tag === "message" && frame.message.tag === "heartbeat") {
-      this.#heartbeats.take(link, frame.message);
+      this.#heartbeats.receive(link, frame.message);
       return;
     }
-    this.#heartbeats.noteHeard(link);
+    this.#heartbeats.recordReceived(link);
     if (frame.tag === "message") {
       this.#options.onMessage(link, frame.message);
     } else {
@@ -173,7 +173,7 @@ export class SimLinks {
     }
   }
 
-  #forget(link: LinkName, endpoint: Endpoint, by: LostBy): void {
+  #remove(link: LinkName, endpoint: Endpoint, by: LostBy): void {
     if (this.#endpoints.get(link) === endpoint) {
       this.#endpoints.delete(link);
       this.#heartbeats.remove(link);

@@ -1,6 +1,6 @@
 /**
  * Runs simulations. Each seed simulates a pair (world.ts), its recovery points (point-world.ts), and the
- * cutover of a live protection (switch-life.ts).
+ * cutover of a live protection (switch-run.ts).
  *
  * usage: node test/sim/main.ts --seed N                              one run, with a log to read
  *        node test/sim/main.ts --seeds N [--from M] [--workers W]    many; prints the first failing seeds and how to replay
@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 import { type Counts, zeroCounts } from "./checks.ts";
 import { PointWorld } from "./point-world.ts";
 import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
-import { simulateSwitch, type SwitchLife } from "./switch-life.ts";
+import { simulateSwitch, type SwitchRun } from "./switch-run.ts";
 import { type Outcome, World, type WorldOptions } from "./world.ts";
 
 type Totals = Counts & { seeds: number; events: number; faults: number; replies: number; virtualMs: number };
@@ -20,7 +20,7 @@ type Failed = { readonly seed: number; readonly violation: string };
 type Batch = {
   readonly totals: Totals;
   readonly points: readonly PointWorld["counts"][];
-  readonly switches: readonly SwitchLife[];
+  readonly switches: readonly SwitchRun[];
   readonly failed: readonly Failed[];
   readonly slowestMs: number;
   readonly outageMs: number;
@@ -41,7 +41,7 @@ function worldOf(seed: number, options: WorldOptions = {}): World {
   return new World(seed, { ...options, mode, changesMode: isHighlyAvailable && seed % 2 === 0 });
 }
 
-const FAILURES_SHOWN = 10;
+const PRINTED_FAILURES_MAX = 10;
 const BATCH_SEEDS = 50;
 
 const print = (line: string): void => {
@@ -52,7 +52,7 @@ async function runSeeds({ from, count }: Range): Promise<Batch> {
   const totals = zeroTotals();
   const failed: Failed[] = [];
   const points: PointWorld["counts"][] = [];
-  const switches: SwitchLife[] = [];
+  const switches: SwitchRun[] = [];
   let slowestMs = 0;
   let outageMs = 0;
   for (let seed = from; seed < from + count; seed += 1) {
@@ -61,9 +61,9 @@ async function runSeeds({ from, count }: Range): Promise<Batch> {
     slowestMs = Math.max(slowestMs, outcome.recoveredMs ?? 0);
     outageMs = Math.max(outageMs, outcome.outageMs);
     const pointWorld = new PointWorld(seed);
-    const switchLife = simulateSwitch(seed);
-    const violation = outcome.violation ?? pointWorld.run() ?? switchLife.violation;
-    switches.push(switchLife);
+    const switchRun = simulateSwitch(seed);
+    const violation = outcome.violation ?? pointWorld.run() ?? switchRun.violation;
+    switches.push(switchRun);
     points.push(pointWorld.counts);
     if (violation !== undefined) {
       failed.push({ seed, violation });
@@ -127,7 +127,7 @@ function report(batches: readonly Batch[], seconds: number): number {
     }
   }
   const failed = batches.flatMap((batch) => batch.failed).sort((one, other) => one.seed - other.seed);
-  for (const { seed, violation } of failed.slice(0, FAILURES_SHOWN)) {
+  for (const { seed, violation } of failed.slice(0, PRINTED_FAILURES_MAX)) {
     print(`seed ${seed}: ${violation.split("\n")[0] ?? ""}\n  replay: node test/sim/main.ts --seed ${seed}`);
   }
   const slowestMs = Math.max(0, ...batches.map((batch) => batch.slowestMs));
@@ -147,15 +147,15 @@ function report(batches: readonly Batch[], seconds: number): number {
   const sum = (key: keyof PointWorld["counts"]): number => points.reduce((all, counts) => all + counts[key], 0);
   print(`  ${sum("points")} recovery points through ${sum("faults")} faults of pair, WAN link and vault;`);
   print(`  ${sum("Refused")} couriers refused for their term, ${sum("Superseded")} told that the guest runs elsewhere`);
-  print(`  ${describeSwitches(batches.flatMap((batch) => batch.switches))}`);
+  print(`  ${formatSwitches(batches.flatMap((batch) => batch.switches))}`);
   print(failed.length === 0 ? "all hold" : `${failed.length} seeds FAILED`);
   return failed.length === 0 ? 0 : 1;
 }
 
-function describeSwitches(lives: readonly SwitchLife[]): string {
-  const faults = lives.reduce((all, life) => all + life.faults, 0);
-  const fates = [...Map.groupBy(lives, ({ fate }) => fate)].map(([fate, { length }]) => `${fate} in ${length}`);
-  return `${lives.length} switches of live protection through ${faults} faults; the guest\n  ${fates.sort().join(", ")}`;
+function formatSwitches(runs: readonly SwitchRun[]): string {
+  const faults = runs.reduce((all, run) => all + run.faults, 0);
+  const outcomes = [...Map.groupBy(runs, ({ outcome }) => outcome)].map(([fate, { length }]) => `${fate} in ${length}`);
+  return `${runs.length} switches of live protection through ${faults} faults; the guest\n  ${outcomes.sort().join(", ")}`;
 }
 
 function inSeconds(ms: number): string {
@@ -163,11 +163,11 @@ function inSeconds(ms: number): string {
 }
 
 async function runOne(seed: number): Promise<number> {
-  const { violation: ofPair, ...figures } = await worldOf(seed, { log: print }).run();
+  const { violation: pairViolation, ...stats } = await worldOf(seed, { log: print }).run();
   const pointWorld = new PointWorld(seed);
-  const switchLife = simulateSwitch(seed, { log: print });
-  const violation = ofPair ?? pointWorld.run() ?? switchLife.violation;
-  print(JSON.stringify({ ...figures, traces: undefined, recovery: pointWorld.counts, switch: switchLife }));
+  const switchRun = simulateSwitch(seed, { log: print });
+  const violation = pairViolation ?? pointWorld.run() ?? switchRun.violation;
+  print(JSON.stringify({ ...stats, traces: undefined, recovery: pointWorld.counts, switch: switchRun }));
   if (violation !== undefined) {
     print(`seed ${seed} FAILED: ${violation}`);
     return 1;

@@ -16,8 +16,8 @@ const openOutput: Effect = { tag: "openOutput" };
 /** The outcome of a request as if the quorum had granted it. */
 function pretendGranted(side: Side, event: SideEvent, change: "takeOver" | "runAlone"): SideEvent {
   const { ask, record } = side;
-  const isHopeless = event.tag === "quorumAnswered" && ["unknown", "unreachable"].includes(event.outcome.tag);
-  if (!isHopeless || ask?.request.change.tag !== change || ask.request.requestId !== event.requestId) {
+  const isUndecided = event.tag === "quorumAnswered" && ["unknown", "unreachable"].includes(event.outcome.tag);
+  if (!isUndecided || ask?.request.change.tag !== change || ask.request.requestId !== event.requestId) {
     return event;
   }
   const decision = decideQuorumRequest(record ?? undefined, ask.request);
@@ -59,7 +59,7 @@ export const mutants: Readonly<Record<string, Rules>> = {
     const { state } = side;
     const isLost = event.tag === "linkDown" && "link" in state && state.link === event.link;
     return state.tag === "declaring" && isLost
-      ? step({ ...side, state: { ...state, asked: false } }, event)
+      ? step({ ...side, state: { ...state, requested: false } }, event)
       : step(side, event);
   }),
   "a new engine believes a record that says Stale": withStep((side, event) => {
@@ -141,7 +141,7 @@ export const plans: Readonly<Record<string, (world: World) => void>> = {
     faults.arm({ step: "declareInSync", when: "after", fault: "engineKilled", at: "here", delayMs: 5, skips: 0 });
   },
   "no response counts as permission to take over": (world) => {
-    whenProtected(world, () => {
+    onceProtected(world, () => {
       cutFromQuorum(world, "a", "to");
       world.faults.arm({ step: "takeOver", when: "before", fault: "quorumCut", at: "here", delayMs: 0, skips: 0 });
       world.faults.apply("allLinksCut", "a");
@@ -149,7 +149,7 @@ export const plans: Readonly<Record<string, (world: World) => void>> = {
   },
   "a standby keeps its claim while a new copy overwrites it": (world) => {
     const { hosts, faults, random } = world;
-    whenProtected(world, () => {
+    onceProtected(world, () => {
       const { engine } = hosts.a;
       const state = engine?.side.state;
       if (state === undefined || !("session" in state)) {
@@ -170,7 +170,7 @@ export const plans: Readonly<Record<string, (world: World) => void>> = {
 /** Fault plans for a HighAvailability pair. */
 export const highAvailabilityPlans: typeof plans = {
   "a standby accepts guestDied from any session": (world) => {
-    whenProtected(world, () => {
+    onceProtected(world, () => {
       const { engine } = world.hosts.a;
       const { state } = engine?.side ?? {};
       if (state !== undefined && "session" in state) {
@@ -195,27 +195,27 @@ function killWhileSyncing(world: World): void {
     });
     return;
   }
-  const way = world.way(state.link as LinkName, "a");
-  way.isCut = true;
+  const path = world.path(state.link as LinkName, "a");
+  path.isCut = true;
   world.hosts.a.killGuest();
-  whenProtected(world, () => {
-    way.isCut = false;
+  onceProtected(world, () => {
+    path.isCut = false;
   });
 }
 
-function cutFromQuorum({ hosts, clock }: World, node: NodeName, way: "to" | "from"): void {
-  hosts[node].quorumPath[way] = false;
+function cutFromQuorum({ hosts, clock }: World, node: NodeName, direction: "to" | "from"): void {
+  hosts[node].quorumPath[direction] = false;
   clock.after(4_000, () => {
-    hosts[node].quorumPath[way] = true;
+    hosts[node].quorumPath[direction] = true;
   });
 }
 
-function whenProtected(world: World, strike: () => void): void {
+function onceProtected(world: World, inject: () => void): void {
   world.clock.after(20, () => {
     if (world.isProtected()) {
-      strike();
+      inject();
     } else {
-      whenProtected(world, strike);
+      onceProtected(world, inject);
     }
   });
 }

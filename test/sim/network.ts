@@ -7,7 +7,7 @@
 import { type Message } from "../../src/replication/core/messages.ts";
 import { type LostBy } from "../../src/replication/core/side-state.ts";
 import { type Cell, type History } from "./history.ts";
-import { type Planned } from "./clock.ts";
+import { type ScheduledTask } from "./clock.ts";
 import { type World } from "./world.ts";
 
 /** Bulk data; `epoch` 0 is applied as it comes. */
@@ -34,16 +34,16 @@ export function peerOf(node: NodeName): NodeName {
 }
 
 /** One direction of a link. */
-export class Way {
+export class LinkPath {
   isCut = false;
   slowMs = 0;
   /** One-way delay due to the distance between the sites. */
-  readonly distanceMs: number;
+  readonly propagationMs: number;
   /** Chance that a frame is lost on the way and sent again by TCP. */
   loss = 0.002;
 
-  constructor(distanceMs: number) {
-    this.distanceMs = distanceMs;
+  constructor(propagationMs: number) {
+    this.propagationMs = propagationMs;
   }
 }
 
@@ -57,8 +57,8 @@ export class Endpoint {
   readonly connection: Connection;
   isOpen = true;
   #isClosing = false;
-  #take: ((frame: Frame) => void) | undefined;
-  #whenClosed: (by: LostBy) => void = () => undefined;
+  #onFrame: ((frame: Frame) => void) | undefined;
+  #onClosed: (by: LostBy) => void = () => undefined;
   #early: Frame[] = [];
 
   constructor(connection: Connection, node: NodeName, link: LinkName) {
@@ -68,29 +68,29 @@ export class Endpoint {
   }
 
   /** Attaches the receiver and delivers the frames that arrived earlier. */
-  attach(take: (frame: Frame) => void, whenClosed: (by: LostBy) => void): void {
-    this.#take = take;
-    this.#whenClosed = whenClosed;
+  attach(onFrame: (frame: Frame) => void, onClosed: (by: LostBy) => void): void {
+    this.#onFrame = onFrame;
+    this.#onClosed = onClosed;
     for (const frame of this.#early.splice(0)) {
-      take(frame);
+      onFrame(frame);
     }
     if (!this.isOpen) {
       this.connection.later(0, () => {
-        whenClosed("closed");
+        onClosed("closed");
       });
     }
   }
 
   send(frame: Frame, isUrgent: boolean): void {
     if (this.isOpen && !this.#isClosing) {
-      this.connection.carry(this.node, frame, isUrgent);
+      this.connection.transmit(this.node, frame, isUrgent);
     }
   }
 
   close(finishMs: number): void {
     if (this.isOpen && !this.#isClosing) {
       this.#isClosing = true;
-      this.connection.carryEnd(this.node);
+      this.connection.transmitClose(this.node);
       this.connection.later(finishMs, () => {
         this.end("closed");
       });
@@ -102,7 +102,7 @@ export class Endpoint {
     if (this.isOpen) {
       this.isOpen = false;
       if (!this.#isClosing) {
-        this.connection.carryEnd(this.node);
+        this.connection.transmitClose(this.node);
       }
     }
   }
@@ -111,20 +111,20 @@ export class Endpoint {
   abandon(by: LostBy): void {
     if (this.isOpen) {
       this.destroy();
-      this.#whenClosed(by);
+      this.#onClosed(by);
     }
   }
 
   /** Closes without notifying either end. */
-  vanish(): void {
+  losePower(): void {
     this.isOpen = false;
   }
 
   receive(frame: Frame): void {
-    if (this.#take === undefined) {
+    if (this.#onFrame === undefined) {
       this.#early.push(frame);
     } else {
-      this.#take(frame);
+      this.#onFrame(frame);
     }
   }
 
@@ -132,7 +132,7 @@ export class Endpoint {
   end(by: LostBy): void {
     if (this.isOpen) {
       this.isOpen = false;
-      this.#whenClosed(by);
+      this.#onClosed(by);
     }
   }
 }
@@ -154,27 +154,27 @@ export class Connection {
     this.#lanes = { a: lanes(), b: lanes() };
   }
 
-  carry(from: NodeName, frame: Frame, isUrgent: boolean): void {
+  transmit(from: NodeName, frame: Frame, isUrgent: boolean): void {
     const lanes = this.#lanes[from];
     const arriveMs = this.#arrivalMs(from, isUrgent ? lanes.urgent : lanes.plain);
     if (!isUrgent) {
       // Urgent frames may overtake; plain ones never do.
       lanes.plain.lastMs = Math.max(arriveMs, lanes.urgent.lastMs);
     }
-    this.#plan(from, isUrgent ? arriveMs : lanes.plain.lastMs, () => {
+    this.#scheduleArrival(from, isUrgent ? arriveMs : lanes.plain.lastMs, () => {
       const to = this.ends[peerOf(from)];
       if (to.isOpen) {
         to.receive(frame);
       } else if (this.ends[from].isOpen && this.#world.hosts[to.node].isOn) {
-        this.carryEnd(peerOf(from)); // A closed end responds with a reset.
+        this.transmitClose(peerOf(from)); // A closed end responds with a reset.
       }
     });
   }
 
-  carryEnd(from: NodeName): void {
+  transmitClose(from: NodeName): void {
     const lanes = this.#lanes[from];
     const arriveMs = Math.max(this.#arrivalMs(from, lanes.plain), lanes.urgent.lastMs);
-    this.#plan(from, arriveMs, () => {
+    this.#scheduleArrival(from, arriveMs, () => {
       this.ends[peerOf(from)].end("closed");
     });
   }
@@ -185,20 +185,20 @@ export class Connection {
 
   #arrivalMs(from: NodeName, lane: Lane): number {
     const { random, clock } = this.#world;
-    const way = this.#world.way(this.#link, from);
-    let ms = way.distanceMs + 0.1 + 0.4 * random.fraction() + (way.slowMs > 0 ? random.below(way.slowMs) : 0);
-    while (random.chance(way.loss)) {
+    const path = this.#world.path(this.#link, from);
+    let ms = path.propagationMs + 0.1 + 0.4 * random.fraction() + (path.slowMs > 0 ? random.below(path.slowMs) : 0);
+    while (random.chance(path.loss)) {
       ms += 200;
     }
     lane.lastMs = Math.max(lane.lastMs, clock.nowMs + ms);
     return lane.lastMs;
   }
 
-  #plan(from: NodeName, atMs: number, arrive: () => void): Planned {
+  #scheduleArrival(from: NodeName, atMs: number, arrive: () => void): ScheduledTask {
     const { clock } = this.#world;
     return clock.after(atMs - clock.nowMs, () => {
       const stalled = this.#stalled[from];
-      if (this.#world.way(this.#link, from).isCut || stalled.length > 0) {
+      if (this.#world.path(this.#link, from).isCut || stalled.length > 0) {
         stalled.push(arrive);
         if (stalled.length === 1) {
           this.#awaitHealing(from);
@@ -212,7 +212,7 @@ export class Connection {
   /** TCP retransmits with backoff; after the cut, everything arrives at once, in order. */
   #awaitHealing(from: NodeName): void {
     this.#world.clock.after(50 + this.#world.random.below(400), () => {
-      if (this.#world.way(this.#link, from).isCut) {
+      if (this.#world.path(this.#link, from).isCut) {
         if (this.ends.a.isOpen || this.ends.b.isOpen) {
           this.#awaitHealing(from);
         }
@@ -231,32 +231,32 @@ export function connect(
   world: World,
   from: NodeName,
   link: LinkName,
-  whenOver: (endpoint: Endpoint | undefined) => void,
+  onDone: (endpoint: Endpoint | undefined) => void,
 ): void {
   const { clock, random } = world;
   const to = peerOf(from);
-  const ways = [world.way(link, from), world.way(link, to)];
+  const paths = [world.path(link, from), world.path(link, to)];
   const roundMs =
-    1 + random.fraction() * 4 + ways.reduce((sum, { slowMs, distanceMs }) => sum + slowMs + distanceMs, 0);
+    1 + random.fraction() * 4 + paths.reduce((sum, { slowMs, propagationMs }) => sum + slowMs + propagationMs, 0);
   const timeOut = (): void => {
     clock.after(1_000, () => {
-      whenOver(undefined);
+      onDone(undefined);
     });
   };
   clock.after(roundMs, () => {
-    const isCut = world.way(link, from).isCut || world.way(link, to).isCut;
+    const isCut = world.path(link, from).isCut || world.path(link, to).isCut;
     const { engine, isOn } = world.hosts[to];
     if (isCut || !isOn || !world.hosts[from].isOn) {
       timeOut();
-    } else if (engine?.takesLinks !== true) {
-      whenOver(undefined);
+    } else if (engine?.acceptsLinks !== true) {
+      onDone(undefined);
     } else {
       const connection = new Connection(world, link);
       engine.enter(() => {
-        engine.takeLink(link, connection.ends[to]);
+        engine.acceptLink(link, connection.ends[to]);
       });
       clock.after(random.fraction() * 2, () => {
-        whenOver(connection.ends[from]);
+        onDone(connection.ends[from]);
       });
     }
   });

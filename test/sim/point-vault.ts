@@ -2,7 +2,7 @@
  * Simulated vault for point-world.ts: a model of courier-session.ts, courier registration in vault-guest.ts, and point rules.
  */
 import { assert } from "../../src/lib/assert.ts";
-import { type Hello, nameSender } from "../../src/recovery/vault/guests/point-sink.ts";
+import { type Hello, formatSenderId } from "../../src/recovery/vault/guests/point-sink.ts";
 
 /** Vault mutants, each with its expected violation message. */
 export const vaultMutants = {
@@ -19,7 +19,7 @@ export class SimulatedVault {
   open: number[];
   isSuperseded = false;
   readonly #mutant: string | undefined;
-  #kept: readonly number[];
+  #committed: readonly number[];
   #sender = "";
   /** The term of the registered courier. As in the real vault, it is lost on restart. */
   #term = 0;
@@ -28,33 +28,33 @@ export class SimulatedVault {
 
   constructor(granulesCount: number, mutant: string | undefined) {
     this.#mutant = mutant;
-    this.#kept = Array.from({ length: granulesCount }, () => 0);
-    this.open = [...this.#kept];
+    this.#committed = Array.from({ length: granulesCount }, () => 0);
+    this.open = [...this.#committed];
   }
 
   /** After a welcome, the vault accepts no other courier. */
-  greet(hello: Hello): "welcome" | "Refused" | "Superseded" {
+  acceptHello(hello: Hello): "welcome" | "Refused" | "Superseded" {
     if (this.isSuperseded && this.#mutant !== "welcomesSupersededSource") {
       return "Superseded";
     }
     if (hello.term < this.#term && this.#mutant !== "listensToOlderTerm") {
       return "Refused";
     }
-    if (this.#sender !== nameSender(hello) && this.newest !== "" && this.#mutant !== "keepsBlocksOfOtherSender") {
-      this.open = [...this.#kept];
+    if (this.#sender !== formatSenderId(hello) && this.newest !== "" && this.#mutant !== "keepsBlocksOfOtherSender") {
+      this.open = [...this.#committed];
     }
-    this.#sender = nameSender(hello);
+    this.#sender = formatSenderId(hello);
     this.#term = hello.term;
     this.#highestTerm = Math.max(this.#highestTerm, hello.term);
     return "welcome";
   }
 
-  /** `held` is the sender's disk at the cut. Returns the point's id. */
-  keep(held: string): string {
+  /** `diskAtCut` is the sender's disk at the cut. Returns the point's id. */
+  commit(diskAtCut: string): string {
     this.pointsCount += 1;
     this.newest = `point ${this.pointsCount}`;
-    this.#kept = [...this.open];
-    assert(this.#kept.join() === held, `${this.newest} is torn: it has ${this.#kept.join()}, the disk had ${held}`);
+    this.#committed = [...this.open];
+    assert(this.#committed.join() === diskAtCut, `${this.newest} is torn: it has ${this.#committed.join()}, the disk had ${diskAtCut}`);
     assert(this.#term >= this.#highestTerm, `${this.newest} goes back to term ${this.#term} from ${this.#highestTerm}`);
     assert(!this.isSuperseded, `${this.newest} is of a guest that runs elsewhere`);
     return this.newest;
@@ -62,7 +62,7 @@ export class SimulatedVault {
 
   /** `survives` decides for each granule whether what arrived since the newest point has reached the disk. */
   losePower(survives: () => boolean): void {
-    this.open = this.open.map((value, granule) => (survives() ? value : (this.#kept[granule] ?? 0)));
+    this.open = this.open.map((value, granule) => (survives() ? value : (this.#committed[granule] ?? 0)));
     this.#term = 0;
     this.#highestTerm = 0;
   }

@@ -11,9 +11,9 @@
  * elsewhere is paused.
  */
 import { GRANULE_BYTES } from "../../src/replication/engine/disks/dirty-map.ts";
-import { beginDuty, type Duty, followDuty } from "../../src/replication/engine/journal/sender-role.ts";
+import { initialSenderRole, type SenderRole, stepSenderRole } from "../../src/replication/engine/journal/sender-role.ts";
 import { GranuleMap } from "../../src/replication/engine/journal/granule-map.ts";
-import { type Stretch, ChangedBlocks } from "../../src/replication/engine/journal/changed-blocks.ts";
+import { type WriteInterval, ChangedBlocks } from "../../src/replication/engine/journal/changed-blocks.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
 import { decideRetryMs } from "../../src/recovery/courier/courier-failure.ts";
@@ -33,33 +33,33 @@ export type PointMutant = keyof typeof pointMutants;
 
 type Write = readonly [granule: number, value: number];
 type PeerPoint = { readonly epoch: number; readonly id: string };
-type Piece = {
+type Segment = {
   readonly log: Write[];
   readonly marks: number[];
   readonly isPoint: boolean;
   readonly epoch: number;
   /** Each session has a term of its own here, and counts its epochs from 1. */
   readonly term: number;
-  readonly next: Stretch;
+  readonly next: WriteInterval;
   /** The disk at the cut. */
-  readonly held: string;
+  readonly diskAtCut: string;
   /** Set while the vault's response is in flight. */
-  keptAs?: string;
+  committedAs?: string;
 };
-type Courier = { log: Write[]; marks: number[]; isLogFull: boolean; piece: Piece | undefined };
+type Courier = { log: Write[]; marks: number[]; isLogFull: boolean; segment: Segment | undefined };
 
 const granules = Array.from({ length: 16 }, (_, granule) => granule);
-const beginLack = (): ChangedBlocks => new ChangedBlocks(new GranuleMap([granules.length * GRANULE_BYTES]));
+const createChangedBlocks = (): ChangedBlocks => new ChangedBlocks(new GranuleMap([granules.length * GRANULE_BYTES]));
 const STEPS_WITH_FAULTS = 3_000;
-const CALM_STEPS_MAX = 20_000;
+const FAULT_FREE_STEPS_MAX = 20_000;
 const STEP_MS = 100;
 const FAULTS = ["line", "vaultPower", "fullLog", "link", "standbyPower", "takeover", "split", "start"] as const;
 
 class Side {
   readonly name: string;
   readonly disk = granules.map(() => 0);
-  lack = beginLack();
-  duty: Duty;
+  changedBlocks = createChangedBlocks();
+  senderRole: SenderRole;
   /** The epoch that writes belong to; 0 without a session. */
   epoch = 0;
   hasWritten = false;
@@ -71,9 +71,9 @@ class Side {
   /** Consecutive refusals of its courier, and the step of the next attempt. */
   retry = { count: 0, atStep: 0 };
 
-  constructor(name: string, as: Duty["as"]) {
+  constructor(name: string, as: SenderRole["as"]) {
     this.name = name;
-    this.duty = beginDuty(as);
+    this.senderRole = initialSenderRole(as);
   }
 
   get afterEpoch(): number {
@@ -83,27 +83,27 @@ class Side {
   write([granule, value]: Write): void {
     this.disk[granule] = value;
     this.hasWritten = true;
-    this.lack.note(0, granule * GRANULE_BYTES, 1);
+    this.changedBlocks.mark(0, granule * GRANULE_BYTES, 1);
     this.courier?.log.push([granule, value]);
   }
 
-  beginEpoch(): void {
+  startEpoch(): void {
     this.epoch += 1;
     this.hasWritten = false;
-    if (this.courier === undefined && !this.lack.hasEpochs(2)) {
-      this.lack.begin(this.epoch - 1);
+    if (this.courier === undefined && !this.changedBlocks.hasEpochs(2)) {
+      this.changedBlocks.begin(this.epoch - 1);
     }
   }
 
-  endSession(as: Duty["as"]): void {
-    this.duty = beginDuty(as);
+  endSession(as: SenderRole["as"]): void {
+    this.senderRole = initialSenderRole(as);
     this.epoch = 0;
     this.inbox = [];
-    this.lack.forgetEpochs();
+    this.changedBlocks.forgetEpochs();
   }
 
-  listLacking(): number[] {
-    const bits = this.lack.sum().encode();
+  listChanged(): number[] {
+    const bits = this.changedBlocks.sum().encode();
     return granules.filter((granule) => ((bits[granule >> 3] ?? 0) & (1 << (granule & 7))) !== 0);
   }
 }
@@ -119,7 +119,7 @@ export class PointWorld {
   #lastValue = 0;
   #stepsCount = 0;
   /** The pair has learned that its guest runs elsewhere. */
-  #standsStill = false;
+  #isPaused = false;
   readonly #vault: SimulatedVault;
 
   constructor(seed: number, mutant?: PointMutant) {
@@ -134,23 +134,23 @@ export class PointWorld {
       for (let step = 0; step < STEPS_WITH_FAULTS; step += 1) {
         this.#step();
         if (this.#random.chance(0.01)) {
-          this.#strike();
+          this.#injectFault();
         }
       }
       this.#vault.isSuperseded = false;
-      const wanted = this.counts.byStandby + 2;
-      this.#stepUntil(() => this.counts.byStandby >= wanted, "the standby sends no points after the last fault");
+      const target = this.counts.byStandby + 2;
+      this.#stepUntil(() => this.counts.byStandby >= target, "the standby sends no points after the last fault");
       this.#startElsewhere();
-      this.#stepUntil(() => this.#standsStill, "the guest runs elsewhere, and is not paused here");
+      this.#stepUntil(() => this.#isPaused, "the guest runs elsewhere, and is not paused here");
       return undefined;
     } catch (error) {
       return String(error);
     }
   }
 
-  #stepUntil(isDone: () => boolean, otherwise: string): void {
+  #stepUntil(isDone: () => boolean, timeoutMessage: string): void {
     for (let step = 0; !isDone(); step += 1) {
-      assert(step < CALM_STEPS_MAX, otherwise);
+      assert(step < FAULT_FREE_STEPS_MAX, timeoutMessage);
       this.#step();
     }
   }
@@ -169,9 +169,9 @@ export class PointWorld {
     } else if (drawn < 40) {
       this.#receive(this.#pickSide());
     } else if (drawn < 41) {
-      this.#primary.duty = followDuty(this.#primary.duty, { tag: "timedOut" });
+      this.#primary.senderRole = stepSenderRole(this.#primary.senderRole, { tag: "timedOut" });
     } else {
-      this.#moveCourier(this.#pickSide());
+      this.#stepCourier(this.#pickSide());
     }
   }
 
@@ -181,7 +181,7 @@ export class PointWorld {
     const write = [this.#random.below(granules.length), this.#lastValue] as const;
     if (this.#isSplit && this.#random.chance(0.5)) {
       this.#standby.write(write);
-    } else if (!this.#standsStill) {
+    } else if (!this.#isPaused) {
       this.#primary.write(write);
       this.#staged.push(write);
     }
@@ -191,7 +191,7 @@ export class PointWorld {
     return this.#standby.term < this.#term;
   }
 
-  #strike(): void {
+  #injectFault(): void {
     this.counts.faults += 1;
     const side = this.#pickSide();
     const fault = present(FAULTS[this.#random.below(FAULTS.length)], "a fault");
@@ -227,7 +227,7 @@ export class PointWorld {
       [this.#primary, this.#standby] = [this.#standby, this.#primary];
       this.#primary.courier = undefined;
     } else if (fault === "standbyPower") {
-      this.#standby.lack = beginLack();
+      this.#standby.changedBlocks = createChangedBlocks();
       this.#standby.courier = undefined;
     }
     this.#term += 1;
@@ -258,21 +258,21 @@ export class PointWorld {
       for (const write of [...primary.disk.entries()].filter(([granule, value]) => standby.disk[granule] !== value)) {
         standby.write(write);
       }
-      standby.beginEpoch();
+      standby.startEpoch();
     } else {
       standby.inbox.push(this.#staged);
     }
     this.#staged = [];
-    primary.beginEpoch();
+    primary.startEpoch();
   }
 
   #receive(side: Side): void {
     const message = side.inbox.shift();
     if (Array.isArray(message)) {
       message.forEach((write) => side.write(write));
-      side.beginEpoch();
-    } else if (message !== undefined && side.epoch > message.epoch && side.lack.keepEpoch(message.epoch, message.id)) {
-      side.duty = followDuty(side.duty, { tag: "peerPointApplied" });
+      side.startEpoch();
+    } else if (message !== undefined && side.epoch > message.epoch && side.changedBlocks.commitEpoch(message.epoch, message.id)) {
+      side.senderRole = stepSenderRole(side.senderRole, { tag: "peerPointApplied" });
       if (side === this.#standby) {
         this.#primary.inbox.push(message);
       }
@@ -285,11 +285,11 @@ export class PointWorld {
   }
 
   /** A courier whose side is no longer the sender may still finish its segment. */
-  #moveCourier(side: Side): void {
+  #stepCourier(side: Side): void {
     const { courier } = side;
-    if (courier?.piece !== undefined) {
-      this.#send(side, courier, courier.piece);
-    } else if (side.duty.tag !== "sending") {
+    if (courier?.segment !== undefined) {
+      this.#send(side, courier, courier.segment);
+    } else if (side.senderRole.tag !== "sending") {
       side.courier = undefined;
     } else if (courier === undefined) {
       this.#connect(side);
@@ -302,25 +302,25 @@ export class PointWorld {
     if (this.#stepsCount < side.retry.atStep) {
       return;
     }
-    const answer = this.#vault.greet(helloOf("guest", 0, { node: side.name, term: side.term, nowMs: 0 }));
-    if (answer !== "welcome") {
-      this.counts[answer] += 1;
-      this.#standsStill ||= answer === "Superseded";
-      this.#turnAway(side, answer);
+    const response = this.#vault.acceptHello(helloOf("guest", 0, { node: side.name, term: side.term, nowMs: 0 }));
+    if (response !== "welcome") {
+      this.counts[response] += 1;
+      this.#isPaused ||= response === "Superseded";
+      this.#refuse(side, response);
       return;
     }
     const other = side === this.#primary ? this.#standby : this.#primary;
     if (other.courier !== undefined) {
-      this.#turnAway(other, "Refused");
+      this.#refuse(other, "Refused");
     }
     side.retry = { count: 0, atStep: 0 };
-    this.#standsStill = false;
-    const isKnown = side.lack.points.includes(this.#vault.newest) || this.#mutant === "trustsUnknownPoint";
-    side.courier = { log: [], marks: isKnown ? side.listLacking() : [...granules], isLogFull: false, piece: undefined };
-    side.lack.begin(side.afterEpoch);
+    this.#isPaused = false;
+    const isKnown = side.changedBlocks.points.includes(this.#vault.newest) || this.#mutant === "trustsUnknownPoint";
+    side.courier = { log: [], marks: isKnown ? side.listChanged() : [...granules], isLogFull: false, segment: undefined };
+    side.changedBlocks.begin(side.afterEpoch);
   }
 
-  #turnAway(side: Side, why: "Refused" | "Superseded"): void {
+  #refuse(side: Side, why: "Refused" | "Superseded"): void {
     const waitMs = decideRetryMs(why, side.retry.count, this.#random.below(100) / 100);
     side.retry = { count: side.retry.count + 1, atStep: this.#stepsCount + waitMs / STEP_MS };
     side.courier = undefined;
@@ -328,48 +328,48 @@ export class PointWorld {
 
   #cut(side: Side, { log, marks, isLogFull }: Courier): void {
     const unlogged = isLogFull && this.#mutant !== "ignoresFullLog" ? log.map(([granule]) => granule) : [];
-    const piece: Piece = {
+    const segment: Segment = {
       log: isLogFull ? [] : [...new Map(log)],
       marks: [...marks, ...unlogged],
       isPoint: marks.length + unlogged.length === 0 || this.#mutant === "endsPointAfterCopy",
       epoch: Math.max(0, side.epoch - 1),
       term: this.#term,
-      next: side.lack.begin(side.afterEpoch),
-      held: side.disk.join(),
+      next: side.changedBlocks.begin(side.afterEpoch),
+      diskAtCut: side.disk.join(),
     };
-    side.courier = { log: [], marks: [], isLogFull: false, piece };
+    side.courier = { log: [], marks: [], isLogFull: false, segment };
   }
 
   /** Sends one block or message of the segment. */
-  #send(side: Side, courier: Courier, piece: Piece): void {
-    const marked = piece.log.length === 0 ? piece.marks.shift() : undefined;
-    const write = marked === undefined ? piece.log.shift() : ([marked, side.disk[marked] ?? 0] as const);
+  #send(side: Side, courier: Courier, segment: Segment): void {
+    const marked = segment.log.length === 0 ? segment.marks.shift() : undefined;
+    const write = marked === undefined ? segment.log.shift() : ([marked, side.disk[marked] ?? 0] as const);
     if (write !== undefined) {
       this.#vault.open[write[0]] = write[1];
-    } else if (piece.isPoint && piece.keptAs === undefined) {
-      piece.keptAs = this.#keep(side, piece);
+    } else if (segment.isPoint && segment.committedAs === undefined) {
+      segment.committedAs = this.#commit(side, segment);
     } else {
-      courier.piece = undefined;
-      this.#tellKept(side, piece);
+      courier.segment = undefined;
+      this.#notifyCommitted(side, segment);
     }
   }
 
-  #keep(side: Side, { held }: Piece): string {
+  #commit(side: Side, { diskAtCut }: Segment): string {
     this.counts.points += 1;
-    this.counts.byStandby += Number(side.duty.as === "standby");
-    return this.#vault.keep(held);
+    this.counts.byStandby += Number(side.senderRole.as === "standby");
+    return this.#vault.commit(diskAtCut);
   }
 
-  #tellKept(side: Side, { keptAs: id, next, epoch, term }: Piece): void {
+  #notifyCommitted(side: Side, { committedAs: id, next, epoch, term }: Segment): void {
     if (id === undefined) {
       return;
     }
-    side.lack.keep(next, id);
-    const isTold =
+    side.changedBlocks.commit(next, id);
+    const isPeerNotified =
       epoch > 0 && side.epoch > 0 && (term === this.#term || this.#mutant === "tellsEpochOfEarlierSession");
-    if (isTold) {
+    if (isPeerNotified) {
       (side === this.#primary ? this.#standby : this.#primary).inbox.push({ epoch, id });
     }
-    side.duty = followDuty(side.duty, { tag: "stored", isTold });
+    side.senderRole = stepSenderRole(side.senderRole, { tag: "stored", isAnnounced: isPeerNotified });
   }
 }

@@ -18,22 +18,22 @@ export class SimProcess {
 
   /** `rate`: the real duration of one second on its host. */
   constructor(clock: Clock, rate: number) {
-    const plan =
+    const schedule =
       (isLate: boolean): ProcessTime["after"] =>
       (delayMs, run) => {
-        const planned = clock.after(delayMs * rate, () => {
+        const task = clock.after(delayMs * rate, () => {
           this.#enter(() => {
-            if (!planned.isCancelled) {
+            if (!task.isCancelled) {
               run();
             }
           }, isLate);
         });
         return () => {
-          planned.isCancelled = true;
+          task.isCancelled = true;
         };
       };
     this.#clock = clock;
-    this.time = { nowMs: () => clock.nowMs / rate, after: plan(false), afterReading: plan(true) };
+    this.time = { nowMs: () => clock.nowMs / rate, after: schedule(false), afterReading: schedule(true) };
   }
 
   get isDead(): boolean {

@@ -36,8 +36,8 @@ async function runQuorumLoss(world: World, { store, moment }: QuorumLoss): Promi
   const newer = hosts[peerOf(stale.node)];
   stale.powerOff();
   await until("the standby has taken over", () => newer.engine?.state === "alone");
-  const { taken } = client;
-  await until("it has acknowledged writes", () => client.taken > taken + 5);
+  const { repliesCount } = client;
+  await until("it has acknowledged writes", () => client.repliesCount > repliesCount + 5);
   if (moment === "protected") {
     stale.powerOn();
     await until("the VM is protected again", () => world.isProtected());
@@ -46,7 +46,7 @@ async function runQuorumLoss(world: World, { store, moment }: QuorumLoss): Promi
   }
 
   world.log(() => `FAULT the quorum's store is ${store} (${moment})`);
-  checks.noteStoreLoss(stale.node);
+  checks.recordStoreLoss(stale.node);
   quorum.replaceStore(store === "lost" ? undefined : backup);
   stale.powerOn();
   await pass(moment === "newerReturnsLate" ? 8_000 : 0);

@@ -17,7 +17,7 @@ import { type SimHost } from "./host.ts";
 import { type SimProcess } from "./process.ts";
 import { type World } from "./world.ts";
 
-const ANSWER_TIMEOUT_MS = 2_000;
+const RESPONSE_TIMEOUT_MS = 2_000;
 const NO_LINK_MS = 300;
 
 export class SimQuorum {
@@ -35,9 +35,9 @@ export class SimQuorum {
   }
 
   /** Creates the quorum client of an engine on that host. */
-  openSeats(host: SimHost, process: SimProcess): QuorumRequestsOptions["seats"] {
+  openClient(host: SimHost, process: SimProcess): QuorumRequestsOptions["quorums"] {
     const failure = new QuorumFailure({ code: "QuorumClosed" }, "the quorum cannot be reached");
-    const later = <Answer>(start: (answer: (result: Answer) => void) => void): Promise<Answer> =>
+    const later = <Result>(start: (respond: (result: Result) => void) => void): Promise<Result> =>
       new Promise((resolve) => {
         if (!process.isDead) {
           start((result) => {
@@ -48,10 +48,10 @@ export class SimQuorum {
         }
       });
     return {
-      ask: async (request) => {
+      submit: async (request) => {
         this.#world.log(() => `${host.node}: requests ${request.requestId}`);
-        const outcome = await later<QuorumOutcome>((answer) => {
-          this.#ask(host, request, answer);
+        const outcome = await later<QuorumOutcome>((respond) => {
+          this.#request(host, request, respond);
         });
         if (outcome.tag === "unreachable") {
           return { tag: "unreachable", failure };
@@ -59,8 +59,8 @@ export class SimQuorum {
         return outcome.tag === "unknown" ? { tag: "unknown", why: "no answer" } : outcome;
       },
       read: async () => {
-        const record = await later<QuorumRecord | null | undefined>((answer) => {
-          this.#read(host, answer);
+        const record = await later<QuorumRecord | null | undefined>((respond) => {
+          this.#read(host, respond);
         });
         return record === undefined ? { tag: "unreachable", failure } : { tag: "read", record: record ?? undefined };
       },
@@ -79,14 +79,14 @@ export class SimQuorum {
     this.#storesCount += 1;
   }
 
-  #ask(host: SimHost, request: QuorumRequest, answer: (outcome: QuorumOutcome) => void): void {
+  #request(host: SimHost, request: QuorumRequest, respond: (outcome: QuorumOutcome) => void): void {
     if (!this.#isReachable(host) && this.#world.random.chance(0.6)) {
       this.#world.clock.after(NO_LINK_MS * this.#world.random.fraction(), () => {
-        answer({ tag: "unreachable" });
+        respond({ tag: "unreachable" });
       });
       return;
     }
-    this.#deliver(host, request, answer);
+    this.#deliver(host, request, respond);
     if (this.#world.random.chance(this.duplicateChance)) {
       const store = this.#storesCount;
       this.#world.clock.after(this.#world.random.below(8_000), () => {
@@ -98,30 +98,30 @@ export class SimQuorum {
   }
 
   /** Sends the request, which ends with its response or a timeout. */
-  #deliver(host: SimHost, request: QuorumRequest, answer: (outcome: QuorumOutcome) => void): void {
-    const once = answerOnce(answer);
-    this.#world.clock.after(ANSWER_TIMEOUT_MS, () => {
+  #deliver(host: SimHost, request: QuorumRequest, respond: (outcome: QuorumOutcome) => void): void {
+    const once = respondOnce(respond);
+    this.#world.clock.after(RESPONSE_TIMEOUT_MS, () => {
       once({ tag: "unknown" });
     });
-    this.#travel(host, "to", () => {
+    this.#transmit(host, "to", () => {
       this.#store(() => {
         const decision = this.#decide(request);
-        this.#travel(host, "from", () => {
+        this.#transmit(host, "from", () => {
           once(decision);
         });
       });
     });
   }
 
-  #read(host: SimHost, answer: (record: QuorumRecord | null | undefined) => void): void {
-    const once = answerOnce(answer);
-    this.#world.clock.after(this.#isReachable(host) ? ANSWER_TIMEOUT_MS : NO_LINK_MS, () => {
+  #read(host: SimHost, respond: (record: QuorumRecord | null | undefined) => void): void {
+    const once = respondOnce(respond);
+    this.#world.clock.after(this.#isReachable(host) ? RESPONSE_TIMEOUT_MS : NO_LINK_MS, () => {
       once(undefined);
     });
-    this.#travel(host, "to", () => {
+    this.#transmit(host, "to", () => {
       this.#store(() => {
         const record = this.record ?? null;
-        this.#travel(host, "from", () => {
+        this.#transmit(host, "from", () => {
           once(record);
         });
       });
@@ -140,7 +140,7 @@ export class SimQuorum {
         expectedVersion: record.version,
       };
       this.record = { ...record, version, lastRequestId: request.requestId };
-      this.#world.whenRecordChanges(this.record, { ...request, change: { tag: "moveAway", to: "alternate" } });
+      this.#world.onRecordChange(this.record, { ...request, change: { tag: "moveAway", to: "alternate" } });
     }
   }
 
@@ -148,7 +148,7 @@ export class SimQuorum {
     const decision = this.#world.rules.decide(this.record, request);
     if (decision.tag === "granted" && decision.changed) {
       this.record = decision.record;
-      this.#world.whenRecordChanges(decision.record, request);
+      this.#world.onRecordChange(decision.record, request);
     }
     return decision;
   }
@@ -169,15 +169,15 @@ export class SimQuorum {
   }
 
   /** Sends a message between a node and the service. During a cut it is lost or delayed. */
-  #travel(host: SimHost, way: "to" | "from", arrive: () => void): void {
+  #transmit(host: SimHost, direction: "to" | "from", arrive: () => void): void {
     const { random, clock } = this.#world;
     const ms = 0.3 + random.fraction() * (random.chance(0.03) ? 400 : 1.5);
     clock.after(ms, () => {
-      if (this.isUp && host.quorumPath[way]) {
+      if (this.isUp && host.quorumPath[direction]) {
         arrive();
       } else if (random.chance(0.5)) {
         clock.after(200 + random.below(3_000), () => {
-          if (this.isUp && host.quorumPath[way]) {
+          if (this.isUp && host.quorumPath[direction]) {
             arrive();
           }
         });
@@ -188,12 +188,12 @@ export class SimQuorum {
 
 export const productionRules = { decide: decideQuorumRequest };
 
-function answerOnce<Value>(answer: (value: Value) => void): (value: Value) => void {
-  let isAnswered = false;
+function respondOnce<Value>(respond: (value: Value) => void): (value: Value) => void {
+  let hasResponded = false;
   return (value) => {
-    if (!isAnswered) {
-      isAnswered = true;
-      answer(value);
+    if (!hasResponded) {
+      hasResponded = true;
+      respond(value);
     }
   };
 }

@@ -3,9 +3,9 @@
  * (replication/engine/session/reception.ts). Dirty, missing and staged data follow the same rules as there.
  */
 import {
-  type PrimaryEnd,
+  type PrimaryEndpoint,
   type PrimaryEvents,
-  type StandbyEnd,
+  type StandbyEndpoint,
   type StandbyEvents,
 } from "../../src/replication/engine/session/sessions.ts";
 import { type SyncBasis } from "../../src/replication/core/messages.ts";
@@ -36,13 +36,13 @@ export type ReplicationOptions = {
   readonly session: string;
   readonly endpoint: Endpoint;
   /** Pages and blocks that the standby is missing; they outlive the session. */
-  readonly lackingPages: Set<number>;
-  readonly lackingBlocks: Set<number>;
+  readonly missingPages: Set<number>;
+  readonly missingBlocks: Set<number>;
   readonly process: SimProcess;
   readonly events: PrimaryEvents;
 };
 
-export class SimReplication implements PrimaryEnd {
+export class SimReplication implements PrimaryEndpoint {
   readonly session: string;
   readonly #options: ReplicationOptions;
   readonly #inFlight: Captured[] = [];
@@ -55,15 +55,15 @@ export class SimReplication implements PrimaryEnd {
   #isRunningEpochs = false;
   #isCapturing = false;
   #isEnded = false;
-  #finalWanted = false;
-  #isStoppedForGood = false;
+  #isFinalRequested = false;
+  #isFinalCaptured = false;
   #writes = 0;
   #capturedAtMs = 0;
   #hasOutput = false;
   #stopTimer = (): void => undefined;
   /** HighAvailability: the guest's writes wait for the standby. */
   #isSynchronous = false;
-  readonly #answers: { readonly epoch: number; readonly answer: () => void }[] = [];
+  readonly #pendingWrites: { readonly epoch: number; readonly complete: () => void }[] = [];
 
   constructor(options: ReplicationOptions) {
     this.#options = options;
@@ -89,11 +89,11 @@ export class SimReplication implements PrimaryEnd {
   }
 
   #copy(ram: SyncBasis, disks: SyncBasis): void {
-    const { guest, lackingBlocks, lackingPages, world } = this.#options;
-    world.checks.noteSync(ram.tag);
+    const { guest, missingBlocks, missingPages, world } = this.#options;
+    world.checks.recordSync(ram.tag);
     guest.watcher = {
       onWrite: (block) => {
-        this.#whenWritten(block);
+        this.#onWrite(block);
       },
       onOutput: () => {
         this.#hasOutput = true;
@@ -102,42 +102,42 @@ export class SimReplication implements PrimaryEnd {
     };
     if (ram.tag === "full" || ram.tag === "hashes") {
       guest.dirty.clear();
-      fill(lackingPages, RAM_PAGES);
+      fill(missingPages, RAM_PAGES);
     }
     if (disks.tag !== "delta") {
-      fill(lackingBlocks, DISK_BLOCKS);
+      fill(missingBlocks, DISK_BLOCKS);
     }
     this.#sendRound(1 + this.#options.world.random.below(3), ram.tag !== "firmware");
   }
 
   /** HighAvailability: also copies the memory, while write replication continues. */
   #copyMemory(): void {
-    const { guest, lackingPages, world } = this.#options;
+    const { guest, missingPages, world } = this.#options;
     guest.dirty.clear();
-    fill(lackingPages, RAM_PAGES);
+    fill(missingPages, RAM_PAGES);
     this.#sendRound(1 + world.random.below(3), true);
   }
 
   /** Sends part of the missing data while the guest runs; the last round leaves the rest to the first epoch. */
-  #sendRound(left: number, withMemory: boolean): void {
-    const { world, host, guest, lackingBlocks, lackingPages } = this.#options;
+  #sendRound(roundsLeft: number, withMemory: boolean): void {
+    const { world, host, guest, missingBlocks, missingPages } = this.#options;
     this.#later(2 + world.random.below(60), () => {
       if (this.#isEnded) {
         return;
       }
       if (withMemory) {
         this.#scan();
-        const pages = [...lackingPages].slice(0, 4);
-        pages.forEach((page) => lackingPages.delete(page));
+        const pages = [...missingPages].slice(0, 4);
+        pages.forEach((page) => missingPages.delete(page));
         this.#send({ tag: "pages", epoch: 0, cells: pages.map((page) => [page, guest.ram[page]] as const) });
       }
-      for (const block of [...lackingBlocks].slice(0, left === 1 ? DISK_BLOCKS : 2)) {
-        lackingBlocks.delete(block);
-        this.#note(0, block);
+      for (const block of [...missingBlocks].slice(0, roundsLeft === 1 ? DISK_BLOCKS : 2)) {
+        missingBlocks.delete(block);
+        this.#recordWrite(0, block);
         this.#send({ tag: "diskWrite", epoch: 0, block, cell: host.disk.cells[block] });
       }
-      if (left > 1) {
-        this.#sendRound(left - 1, withMemory);
+      if (roundsLeft > 1) {
+        this.#sendRound(roundsLeft - 1, withMemory);
       } else {
         this.#options.events.onCopied();
       }
@@ -151,15 +151,15 @@ export class SimReplication implements PrimaryEnd {
     this.#isSynchronous = true;
     guest.watcher = {
       onWrite: (block) => {
-        this.#whenWritten(block);
+        this.#onWrite(block);
       },
       onOutput: () => {
         this.#hasOutput = true;
         this.#schedule();
       },
-      whenAcknowledged: (then) => {
+      onAcknowledged: (then) => {
         if (this.#isSynchronous && !this.#isEnded) {
-          this.#answers.push({ epoch: this.#epoch, answer: then });
+          this.#pendingWrites.push({ epoch: this.#epoch, complete: then });
           this.#endBatch();
         } else {
           then();
@@ -175,28 +175,28 @@ export class SimReplication implements PrimaryEnd {
     const writes = this.#writes;
     this.#epoch += 1;
     this.#writes = 0;
-    world.checks.noteCapture({ session: this.session, epoch, ram: [], disk: host.disk.cells });
+    world.checks.recordCapture({ session: this.session, epoch, ram: [], disk: host.disk.cells });
     this.#send({ tag: "epochEnd", epoch, device: undefined, pages: 0, writes });
     this.#options.events.onCaptured(epoch, false);
   }
 
-  #answerWrites(throughEpoch: number): void {
-    for (let [first] = this.#answers; first !== undefined && first.epoch <= throughEpoch; [first] = this.#answers) {
-      this.#answers.shift();
-      first.answer();
+  #completeWrites(throughEpoch: number): void {
+    for (let [first] = this.#pendingWrites; first !== undefined && first.epoch <= throughEpoch; [first] = this.#pendingWrites) {
+      this.#pendingWrites.shift();
+      first.complete();
     }
   }
 
   /** Removes the completions of pending writes when the process dies. */
-  takeAnswers(): readonly (() => void)[] {
-    return this.#answers.splice(0).map(({ answer }) => answer);
+  takePendingWrites(): readonly (() => void)[] {
+    return this.#pendingWrites.splice(0).map(({ complete }) => complete);
   }
 
   startEpochs(first: number): void {
     if (this.#isSynchronous) {
       this.#options.guest.setMode("held");
       this.#isSynchronous = false;
-      this.#answerWrites(Infinity);
+      this.#completeWrites(Infinity);
     }
     this.#epoch = first;
     this.#isRunningEpochs = true;
@@ -204,40 +204,40 @@ export class SimReplication implements PrimaryEnd {
   }
 
   captureFinal(): void {
-    this.#finalWanted = true;
+    this.#isFinalRequested = true;
     this.#schedule();
   }
 
-  #whenWritten(block: number): void {
+  #onWrite(block: number): void {
     if (!this.#isEnded) {
-      this.#note(this.#epoch, block);
+      this.#recordWrite(this.#epoch, block);
       this.#writes += this.#epoch > 0 ? 1 : 0;
       const cell = this.#options.host.disk.cells[block];
       this.#send({ tag: "diskWrite", epoch: this.#epoch, block, cell });
     }
   }
 
-  #note(epoch: number, block: number): void {
+  #recordWrite(epoch: number, block: number): void {
     const blocks = this.#written.get(epoch) ?? new Set<number>();
     this.#written.set(epoch, blocks.add(block));
   }
 
   #scan(): void {
-    const { guest, lackingPages } = this.#options;
-    guest.dirty.forEach((page) => lackingPages.add(page));
+    const { guest, missingPages } = this.#options;
+    guest.dirty.forEach((page) => missingPages.add(page));
     guest.dirty.clear();
   }
 
   #schedule(): void {
-    if (this.#isEnded || !this.#isRunningEpochs || this.#isCapturing || this.#isStoppedForGood) {
+    if (this.#isEnded || !this.#isRunningEpochs || this.#isCapturing || this.#isFinalCaptured) {
       return;
     }
-    if (this.#inFlight.length >= EPOCHS_IN_FLIGHT && !this.#finalWanted) {
+    if (this.#inFlight.length >= EPOCHS_IN_FLIGHT && !this.#isFinalRequested) {
       return;
     }
     const { world } = this.#options;
     const sinceMs = world.clock.nowMs - this.#capturedAtMs;
-    const intervalMs = this.#finalWanted ? 0 : this.#hasOutput ? MIN_INTERVAL_MS : MAX_INTERVAL_MS;
+    const intervalMs = this.#isFinalRequested ? 0 : this.#hasOutput ? MIN_INTERVAL_MS : MAX_INTERVAL_MS;
     this.#stopTimer();
     this.#stopTimer = this.#later(Math.max(0, intervalMs - sinceMs), () => {
       this.#capture();
@@ -251,8 +251,8 @@ export class SimReplication implements PrimaryEnd {
       return;
     }
     this.#isCapturing = true;
-    const final = this.#finalWanted;
-    this.#isStoppedForGood ||= final;
+    const final = this.#isFinalRequested;
+    this.#isFinalCaptured ||= final;
     guest.stop();
     this.#later(0.3 + world.random.fraction() * 2, () => {
       const captured = this.#copyOut();
@@ -262,7 +262,7 @@ export class SimReplication implements PrimaryEnd {
           guest.resume();
         }
         if (this.#isEnded) {
-          captured.pages.forEach((page) => this.#options.lackingPages.add(page));
+          captured.pages.forEach((page) => this.#options.missingPages.add(page));
           return;
         }
         this.#ship(captured);
@@ -273,20 +273,20 @@ export class SimReplication implements PrimaryEnd {
   }
 
   #copyOut(): Captured {
-    const { guest, lackingPages, world, host } = this.#options;
+    const { guest, missingPages, world, host } = this.#options;
     if (guest.mode !== "held" && !this.#isEnded) {
       guest.setMode("held");
     }
     this.#scan();
-    const pages = [...lackingPages];
-    lackingPages.clear();
+    const pages = [...missingPages];
+    missingPages.clear();
     const epoch = this.#epoch;
     this.#epoch += 1;
     this.#capturedAtMs = world.clock.nowMs;
     this.#hasOutput = false;
     const writes = this.#writes;
     this.#writes = 0;
-    world.checks.noteCapture({ session: this.session, epoch, ram: guest.ram, disk: host.disk.cells });
+    world.checks.recordCapture({ session: this.session, epoch, ram: guest.ram, disk: host.disk.cells });
     const cells = pages.map((page) => [page, guest.ram[page]] as const);
     return { epoch, position: guest.ringHead, pages, cells, device: guest.head, writes };
   }
@@ -300,14 +300,14 @@ export class SimReplication implements PrimaryEnd {
 
   release(throughEpoch: number): void {
     const { guest, world } = this.#options;
-    world.checks.noteRelease(this.session, throughEpoch);
+    world.checks.recordRelease(this.session, throughEpoch);
     while ((this.#inFlight[0]?.epoch ?? Infinity) <= throughEpoch) {
       const last = this.#inFlight.shift();
       guest.releaseThrough(last?.position ?? 0);
     }
     this.#unacknowledged = this.#unacknowledged.filter(({ data }) => data.epoch > throughEpoch);
     this.#acknowledge(throughEpoch);
-    this.#answerWrites(throughEpoch);
+    this.#completeWrites(throughEpoch);
     this.#schedule();
   }
 
@@ -325,18 +325,18 @@ export class SimReplication implements PrimaryEnd {
       return;
     }
     this.#isEnded = true;
-    const { guest, lackingPages, lackingBlocks } = this.#options;
+    const { guest, missingPages, missingBlocks } = this.#options;
     for (const { epoch, pages } of this.#inFlight) {
       if (epoch > acked) {
-        pages.forEach((page) => lackingPages.add(page));
+        pages.forEach((page) => missingPages.add(page));
       }
     }
     this.#acknowledge(acked);
     for (const blocks of this.#written.values()) {
-      blocks.forEach((block) => lackingBlocks.add(block));
+      blocks.forEach((block) => missingBlocks.add(block));
     }
-    guest.watcher = { onWrite: (block) => lackingBlocks.add(block), onOutput: () => undefined };
-    this.#answerWrites(Infinity);
+    guest.watcher = { onWrite: (block) => missingBlocks.add(block), onOutput: () => undefined };
+    this.#completeWrites(Infinity);
   }
 
   #send(data: Data): void {
@@ -388,7 +388,7 @@ export type ReceptionOptions = {
   readonly events: StandbyEvents;
 };
 
-export class SimReception implements StandbyEnd {
+export class SimReception implements StandbyEndpoint {
   /** A simulated epoch is applied in one step. */
   readonly isTorn = false;
   readonly session: string;
@@ -430,8 +430,8 @@ export class SimReception implements StandbyEnd {
       case "epochEnd": {
         const staged = this.#stageOf(data.epoch);
         staged.device = data.device;
-        const isWhole = staged.pages.length === data.pages && staged.writes.length === data.writes;
-        if (!isWhole || (this.#committed > 0 && data.epoch !== this.#committed + 1)) {
+        const isComplete = staged.pages.length === data.pages && staged.writes.length === data.writes;
+        if (!isComplete || (this.#committed > 0 && data.epoch !== this.#committed + 1)) {
           this.#options.world.checks.fail(`epoch ${data.epoch} of ${this.session} arrived in part`);
         }
         this.#options.events.onEpochReceived(data.epoch);
@@ -460,7 +460,7 @@ export class SimReception implements StandbyEnd {
     this.device = staged.device ?? this.device;
     this.#committed = epoch;
     const ram = this.isBootOnly ? [] : guest.ram;
-    world.checks.noteCommit({ session: this.session, epoch, ram, disk: host.diskToBe() });
+    world.checks.checkCommit({ session: this.session, epoch, ram, disk: host.diskAfterWrites() });
   }
 
   discardStaged(): void {

@@ -1,11 +1,11 @@
-/** Factory for a simulated engine's session ends (replication/engine/session/session-ends.ts). */
+/** Factory for a simulated engine's session ends (replication/engine/session/session-endpoints.ts). */
 import {
   type PrimaryEvents,
-  type SessionEnds,
+  type SessionEndpoints,
   type SessionStart,
   type StandbyEvents,
 } from "../../src/replication/engine/session/sessions.ts";
-import { type Holding, type SyncBasis } from "../../src/replication/core/messages.ts";
+import { type StandbyPosition, type SyncBasis } from "../../src/replication/core/messages.ts";
 import { type SimAttachedGuest } from "./attached-guest.ts";
 import { type SimHost } from "./host.ts";
 import { type SimLinks } from "./links.ts";
@@ -13,12 +13,12 @@ import { type SimProcess } from "./process.ts";
 import { SimReception, SimReplication } from "./replication.ts";
 import { type World } from "./world.ts";
 
-export class SimSessionEnds implements SessionEnds<SimReplication, SimReception> {
+export class SimSessionEnds implements SessionEndpoints<SimReplication, SimReception> {
   readonly #parts: { readonly world: World; readonly host: SimHost; readonly process: SimProcess };
   readonly #attached: SimAttachedGuest;
   readonly #links: SimLinks;
   /** The data that the standby is missing; it outlives a session. */
-  readonly #lacking = { lackingPages: new Set<number>(), lackingBlocks: new Set<number>() };
+  readonly #missing = { missingPages: new Set<number>(), missingBlocks: new Set<number>() };
 
   constructor(
     parts: { readonly world: World; readonly host: SimHost; readonly process: SimProcess },
@@ -36,15 +36,15 @@ export class SimSessionEnds implements SessionEnds<SimReplication, SimReception>
     if (guest === undefined || endpoint === undefined) {
       return undefined;
     }
-    return () => new SimReplication({ ...this.#parts, ...this.#lacking, guest, session, endpoint, events });
+    return () => new SimReplication({ ...this.#parts, ...this.#missing, guest, session, endpoint, events });
   }
 
   /** Waits until the disks are durable after a takeover. Mirrors are ready immediately. */
-  whenReady(): Promise<void> {
+  waitUntilReady(): Promise<void> {
     return this.#attached.durable;
   }
 
-  whenCopyFailed(): Promise<void> {
+  onCopyFailed(): Promise<void> {
     return Promise.resolve();
   }
 
@@ -67,13 +67,13 @@ export class SimSessionEnds implements SessionEnds<SimReplication, SimReception>
   }
 
   /** Saves the position only if all writes reach the disk before the process exits. */
-  keepHolding(holding: Holding): Promise<void> {
+  saveHolding(holding: StandbyPosition): Promise<void> {
     const { host, process } = this.#parts;
     const { guest } = this.#attached;
     return new Promise((resolve) => {
-      host.settle(() => {
+      host.afterWrites(() => {
         process.enter(() => {
-          host.kept = { guest, holding };
+          host.savedPosition = { guest, holding };
           resolve();
         });
       });

@@ -43,7 +43,7 @@ describe("the simulated pair", () => {
   test("a seed gives the same run every time", async () => {
     const run = async (): Promise<readonly string[]> => {
       const lines: string[] = [];
-      const outcome = await new World(7, { log: (line) => lines.push(line), keepsTraces: true }).run();
+      const outcome = await new World(7, { log: (line) => lines.push(line), recordsTraces: true }).run();
       return [...lines, JSON.stringify(outcome)];
     };
     expect(await run()).toEqual(await run());

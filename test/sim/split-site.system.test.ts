@@ -8,10 +8,10 @@ import { type FaultName } from "./faults.ts";
 import { type NodeName } from "./network.ts";
 import { World } from "./world.ts";
 
-type Happening = readonly [FaultName, NodeName];
+type NodeFault = readonly [FaultName, NodeName];
 type Row = {
   readonly when: string;
-  readonly faults: readonly Happening[];
+  readonly faults: readonly NodeFault[];
   readonly servedBy: NodeName | "nobody";
   /** Both could continue and the healthier one should, but a slow quorum response may let the other win. */
   readonly isLikely?: boolean;
@@ -25,10 +25,10 @@ const HEALED_MS = 25_000;
 const SAMPLE_MS = 3_000;
 const FOREVER_MS = 1_000_000;
 
-const north: Happening = ["powerLost", "a"];
-const south: Happening = ["powerLost", "b"];
-const cut: Happening = ["allLinksCut", "a"];
-const quorum: Happening = ["quorumDown", "a"];
+const north: NodeFault = ["powerLost", "a"];
+const south: NodeFault = ["powerLost", "b"];
+const cut: NodeFault = ["allLinksCut", "a"];
+const quorum: NodeFault = ["quorumDown", "a"];
 
 /** The guest runs in the north, node a. */
 const rows: readonly Row[] = [
@@ -69,16 +69,16 @@ const rows: readonly Row[] = [
   },
 ];
 
-type Seen = {
+type Observation = {
   readonly servedBy: NodeName | "nobody";
   readonly violation: string | undefined;
   readonly recoveredMs: number;
 };
 
-async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promise<Seen> {
-  let servedBy: Seen["servedBy"] = "nobody";
+async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promise<Observation> {
+  let servedBy: Observation["servedBy"] = "nobody";
   const plan = (world: World): void => {
-    whenProtected(world, () => {
+    onceProtected(world, () => {
       faults.forEach(([fault, node], index) => {
         world.clock.after(index * BETWEEN_MS, () => {
           world.faults.apply(fault, node, FOREVER_MS);
@@ -86,9 +86,9 @@ async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promi
       });
     });
     world.clock.after(HEALED_MS - SAMPLE_MS, () => {
-      const { taken } = world.client;
+      const { repliesCount } = world.client;
       world.clock.after(SAMPLE_MS - 10, () => {
-        servedBy = world.client.taken > taken ? (world.quorum.record?.owner === "b" ? "b" : "a") : "nobody";
+        servedBy = world.client.repliesCount > repliesCount ? (world.quorum.record?.owner === "b" ? "b" : "a") : "nobody";
       });
     });
   };
@@ -96,12 +96,12 @@ async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promi
   return { servedBy, violation, recoveredMs };
 }
 
-function whenProtected(world: World, then: () => void): void {
+function onceProtected(world: World, then: () => void): void {
   world.clock.after(200, () => {
     if (world.isProtected() && world.quorum.record?.peerState === "InSync") {
       world.clock.after(500, then);
     } else {
-      whenProtected(world, then);
+      onceProtected(world, then);
     }
   });
 }

@@ -14,7 +14,7 @@ import { Clock } from "./clock.ts";
 import { Faults } from "./faults.ts";
 import { type Packet } from "./guest.ts";
 import { SimHost } from "./host.ts";
-import { type LinkName, type NodeName, Way } from "./network.ts";
+import { type LinkName, type NodeName, LinkPath } from "./network.ts";
 import { productionRules, SimQuorum } from "./quorum.ts";
 
 export const GUEST = "web";
@@ -30,7 +30,7 @@ export type WorldOptions = {
   readonly rules?: Rules;
   /** Receives human-readable log lines. */
   readonly log?: (line: string) => void;
-  readonly keepsTraces?: boolean;
+  readonly recordsTraces?: boolean;
   readonly mode?: AvailabilityMode;
   /** Changes the mode at random intervals. */
   readonly changesMode?: boolean;
@@ -62,7 +62,7 @@ export class World {
   readonly clock = new Clock();
   readonly random: Random;
   readonly timing: Timing;
-  readonly keepsTraces: boolean;
+  readonly recordsTraces: boolean;
   readonly checks: Checks;
   readonly quorum: SimQuorum;
   readonly hosts: Readonly<Record<NodeName, SimHost>>;
@@ -73,7 +73,7 @@ export class World {
   /** True if one fault may cost the guest its memory. */
   readonly mayLoseMemory: boolean;
   readonly #changesMode: boolean;
-  readonly #ways: Readonly<Record<string, Way>>;
+  readonly #paths: Readonly<Record<string, LinkPath>>;
   readonly #plan: ((world: World) => void) | undefined;
   readonly #script: WorldOptions["script"];
   readonly #log: ((line: string) => void) | undefined;
@@ -82,7 +82,7 @@ export class World {
   #events = 0;
 
   constructor(seed: number, options: WorldOptions = {}) {
-    const { rules = PRODUCTION, log, keepsTraces = false, plan, mode = "FaultTolerant", changesMode = false } = options;
+    const { rules = PRODUCTION, log, recordsTraces = false, plan, mode = "FaultTolerant", changesMode = false } = options;
     this.mode = mode;
     this.#changesMode = changesMode;
     this.mayLoseMemory = changesMode || mode === "HighAvailability";
@@ -90,7 +90,7 @@ export class World {
     this.rules = rules;
     this.random = new Random(seed);
     this.timing = planTiming(this.random.chance(0.7) ? undefined : 200 + this.random.below(2_000));
-    this.keepsTraces = keepsTraces;
+    this.recordsTraces = recordsTraces;
     this.#log = log;
     this.#script = options.script;
     this.#plan = options.script === undefined ? plan : () => undefined;
@@ -101,9 +101,9 @@ export class World {
     this.faults = new Faults(this);
     this.#healedMs = options.healedMs;
     const drawnMs = this.random.chance(0.7) ? 0 : 5 * this.random.fraction();
-    const distanceMs = options.roundTripMs === undefined ? drawnMs : options.roundTripMs / 2;
-    const way = (): Way => new Way(distanceMs);
-    this.#ways = { "one.a": way(), "one.b": way(), "two.a": way(), "two.b": way() };
+    const propagationMs = options.roundTripMs === undefined ? drawnMs : options.roundTripMs / 2;
+    const path = (): LinkPath => new LinkPath(propagationMs);
+    this.#paths = { "one.a": path(), "one.b": path(), "two.a": path(), "two.b": path() };
   }
 
   nextId(): number {
@@ -112,18 +112,18 @@ export class World {
   }
 
   /** One direction of a link, by the node that sends. */
-  way(link: LinkName, from: NodeName): Way {
-    return this.#ways[`${link}.${from}`] ?? this.checks.fail(`no link ${link}`);
+  path(link: LinkName, from: NodeName): LinkPath {
+    return this.#paths[`${link}.${from}`] ?? this.checks.fail(`no link ${link}`);
   }
 
   log(line: () => string): void {
     this.#log?.(`${(this.clock.nowMs / 1000).toFixed(4)} ${line()}`);
   }
 
-  whenRecordChanges(record: QuorumRecord, request: QuorumRequest): void {
+  onRecordChange(record: QuorumRecord, request: QuorumRequest): void {
     const { version, term, owner, peerState } = record;
     this.log(() => `quorum: ${request.requestId} granted: version ${version}, term ${term}, ${owner}, ${peerState}`);
-    this.checks.noteRecord(record);
+    this.checks.checkRecord(record);
     if (request.change.tag === "handOver") {
       this.checks.counts.switchovers += 1;
     }
@@ -133,8 +133,8 @@ export class World {
     if (host.node === this.checks.staleNode) {
       return;
     }
-    this.checks.noteExposed(host, packet);
-    this.client.carry(host.node, packet);
+    this.checks.checkExposed(host, packet);
+    this.client.deliver(host.node, packet);
   }
 
   async run(): Promise<Outcome> {
@@ -157,7 +157,7 @@ export class World {
     if (this.#plan !== undefined) {
       this.#plan(this);
     } else if (random.chance(0.4)) {
-      this.faults.planPatiently(12);
+      this.faults.planWhenProtected(12);
     } else {
       this.faults.plan(startMs, endMs);
     }
@@ -177,7 +177,7 @@ export class World {
       virtualMs: clock.nowMs,
       events: this.#events,
       faults: this.faults.count,
-      replies: this.client.taken,
+      replies: this.client.repliesCount,
       outageMs: this.client.outageMs,
       recoveredMs,
       violation,
@@ -192,7 +192,7 @@ export class World {
       this.log(() => `the mode becomes ${this.mode}`);
       for (const host of [this.hosts.a, this.hosts.b]) {
         this.clock.after(this.random.below(300), () => {
-          host.engine?.enter(() => host.engine?.followMode());
+          host.engine?.enter(() => host.engine?.reconcileMode());
         });
       }
       this.#changeModeLater();
@@ -203,7 +203,7 @@ export class World {
     let protectedMs: number | undefined;
     let repliesBefore = 0;
     await this.runUntil(healedMs + LIVENESS_MS, () => {
-      if (this.#isAtRest()) {
+      if (this.#isShutDown()) {
         return true;
       }
       if (!this.isProtected()) {
@@ -212,17 +212,17 @@ export class World {
       }
       if (protectedMs === undefined) {
         protectedMs = this.clock.nowMs;
-        repliesBefore = this.client.taken;
+        repliesBefore = this.client.repliesCount;
       }
-      return this.clock.nowMs - protectedMs >= SETTLED_MS && this.client.taken > repliesBefore;
+      return this.clock.nowMs - protectedMs >= SETTLED_MS && this.client.repliesCount > repliesBefore;
     });
-    if (this.#isAtRest()) {
+    if (this.#isShutDown()) {
       return undefined;
     }
     if (protectedMs === undefined || this.clock.nowMs >= healedMs + LIVENESS_MS) {
       const { a, b } = this.hosts;
       const states = `a is ${a.engine?.state ?? "down"}, b is ${b.engine?.state ?? "down"}`;
-      const replies = `${this.client.taken} replies`;
+      const replies = `${this.client.repliesCount} replies`;
       this.checks.fail(`no protection ${LIVENESS_MS} ms after the last fault: ${states}, ${replies}`);
     }
     return protectedMs - healedMs;
@@ -236,9 +236,9 @@ export class World {
   }
 
   /** The guest shut itself down on one side, and the other must not resume it. */
-  #isAtRest(): boolean {
+  #isShutDown(): boolean {
     const { a, b } = this.hosts;
-    return a.isAtRest || b.isAtRest;
+    return a.isShutDown || b.isShutDown;
   }
 
   async runUntil(untilMs: number, isOver: () => boolean): Promise<void> {
@@ -247,14 +247,14 @@ export class World {
         this.checks.fail("nothing is left to happen");
       }
       this.#events += 1;
-      await settled();
+      await flushMicrotasks();
       this.checks.afterEvent();
     }
   }
 }
 
 /** Resolves after all pending microtasks, so that an event's consequences happen at its virtual time. */
-const settled = (): Promise<void> =>
+const flushMicrotasks = (): Promise<void> =>
   new Promise((resolve) => {
     process.nextTick(resolve);
   });

@@ -1,10 +1,10 @@
 /** Round selection: every kind occurs, in an order determined by the seed. */
 import { describe, expect, test } from "@jest/globals";
 import { Random } from "../../src/lib/random.ts";
-import { Deck, findRound, roundNames, RoundChoice } from "./catalogue.ts";
+import { Deck, findRound, roundNames, RoundPicker } from "./catalogue.ts";
 
 const drawMany = (seed: number, count: number): string[] => {
-  const choice = new RoundChoice(new Random(seed), undefined);
+  const choice = new RoundPicker(new Random(seed), undefined);
   return Array.from({ length: count }, () => choice.draw().name);
 };
 
@@ -30,7 +30,7 @@ describe("rounds", () => {
   });
 
   test("are only the chosen ones when some are chosen", () => {
-    const choice = new RoundChoice(new Random(1), ["powerOffBoth", "stopQuorum+cutBothLinks"]);
+    const choice = new RoundPicker(new Random(1), ["powerOffBoth", "stopQuorum+cutBothLinks"]);
     const drawn = Array.from({ length: 6 }, () => choice.draw().name);
     expect(new Set(drawn)).toEqual(new Set(["powerOffBoth", "stopQuorum+cutBothLinks"]));
   });

@@ -4,14 +4,14 @@ import { type Random } from "../../src/lib/random.ts";
 import { type SoakFault, type FaultName } from "./fault.ts";
 import { failPointFaults } from "./fail-points.ts";
 import { plainFaults } from "./faults.ts";
-import { type FaultPair, standstillPairs, type StandstillPair, nameOfPair, survivedPairs } from "./pairs.ts";
+import { type FaultPair, pausingPairs, type PausingPair, nameOfPair, survivedPairs } from "./pairs.ts";
 import { quorumLossFaults, quorumLossRestarts } from "./quorum-loss.ts";
 import { restarts, type Restart } from "./restarts.ts";
 
 export type Round =
   | { readonly tag: "single"; readonly name: FaultName; readonly fault: SoakFault }
   | { readonly tag: "pair"; readonly name: FaultName; readonly pair: FaultPair }
-  | { readonly tag: "standstill"; readonly name: FaultName; readonly pair: StandstillPair }
+  | { readonly tag: "standstill"; readonly name: FaultName; readonly pair: PausingPair }
   | { readonly tag: "restart"; readonly name: FaultName; readonly restart: Restart };
 
 type Entry = { readonly weight: number; readonly round: Round };
@@ -26,7 +26,7 @@ const survived = survivedPairs.map((pair): Entry => ({
   weight: 1,
   round: { tag: "pair", name: nameOfPair(pair), pair },
 }));
-const standstill = standstillPairs.map((pair): Entry => ({
+const standstill = pausingPairs.map((pair): Entry => ({
   weight: 1,
   round: { tag: "standstill", name: nameOfPair(pair), pair },
 }));
@@ -34,7 +34,7 @@ const restarting = ([name, restart]: readonly [string, Restart]): Entry => ({
   weight: restart.weight,
   round: { tag: "restart", name, restart },
 });
-const ends = Object.entries(restarts).map(restarting);
+const restartEntries = Object.entries(restarts).map(restarting);
 const quorumLosses = [
   ...Object.entries(quorumLossFaults).map(single),
   ...Object.entries(quorumLossRestarts).map(restarting),
@@ -43,7 +43,7 @@ const quorumLosses = [
 const QUORUM_LOSS_ROUNDS: readonly number[] = [22, 30, 38, 46];
 
 const all = new Map(
-  [...plain, ...failPoints, ...survived, ...standstill, ...ends, ...quorumLosses].map(({ round }) => [
+  [...plain, ...failPoints, ...survived, ...standstill, ...restartEntries, ...quorumLosses].map(({ round }) => [
     round.name,
     round,
   ]),
@@ -83,7 +83,7 @@ const deckOf = (random: Random, entries: readonly Entry[]): Deck<Round> =>
   );
 
 /** Every other round kills at a named step of the protocol; of the others every third is about two faults at once. */
-export class RoundChoice {
+export class RoundPicker {
   readonly #tables: Deck<Deck<Round>>;
   readonly #failPoints: Deck<Round>;
   readonly #quorumLosses: Deck<Round>;
@@ -105,7 +105,7 @@ export class RoundChoice {
       [deckOf(random, plain), 36],
       [deckOf(random, survived), 16],
       [deckOf(random, standstill), 6],
-      [deckOf(random, ends), 3],
+      [deckOf(random, restartEntries), 3],
     ]);
   }
 

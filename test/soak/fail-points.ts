@@ -1,20 +1,20 @@
 /**
- * Crashes at a named protocol step (fail-point.ts). `occasion` provokes steps that do not occur in steady state. It is
+ * Crashes at a named protocol step (fail-point.ts). `trigger` provokes steps that do not occur in steady state. It is
  * chosen so that the pair must survive: the primary's QEMU is never killed while the standby is unavailable.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cluster, type GuestView } from "../lab/cluster.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { type SoakFault, label, type Situation } from "./fault.ts";
+import { type SoakFault, label, type FaultContext } from "./fault.ts";
 
 type FailPoint = {
   readonly side: "primary" | "standby";
   readonly steps: readonly string[];
   readonly victims: readonly ("engine" | "guest" | "both")[];
-  readonly occasion: Occasion;
+  readonly trigger: Trigger;
 };
 
-type Occasion =
+type Trigger =
   "none" | "standbyLost" | "standbyStarts" | "standbyReturns" | "linksCut" | "switchOver" | "primaryEngineLost";
 
 const failPoints: readonly FailPoint[] = [
@@ -22,61 +22,61 @@ const failPoints: readonly FailPoint[] = [
     side: "primary",
     steps: ["captured", "releaseOutput", "received"],
     victims: ["engine", "guest", "both"],
-    occasion: "none",
+    trigger: "none",
   },
   {
     side: "standby",
     steps: ["epochHeld", "commitEpoch", "send"],
     victims: ["engine", "guest", "both"],
-    occasion: "none",
+    trigger: "none",
   },
   {
     side: "primary",
     steps: ["linkDown", "askQuorum", "quorumAnswered", "openOutput", "beginSync", "copied", "startEpochs"],
     victims: ["engine"],
-    occasion: "standbyLost",
+    trigger: "standbyLost",
   },
   // Every checkpoint passes this step. Arming it before the standby is killed could cause a double fault that is not
   // survivable.
-  { side: "primary", steps: ["captured"], victims: ["engine"], occasion: "standbyReturns" },
+  { side: "primary", steps: ["captured"], victims: ["engine"], trigger: "standbyReturns" },
   {
     side: "standby",
     steps: ["startGuest", "guestReady", "linkUp", "beginReceiving", "epochHeld", "commitEpoch"],
     victims: ["engine", "both"],
-    occasion: "standbyStarts",
+    trigger: "standbyStarts",
   },
-  { side: "primary", steps: ["linkDown", "askQuorum", "quorumAnswered"], victims: ["engine"], occasion: "linksCut" },
+  { side: "primary", steps: ["linkDown", "askQuorum", "quorumAnswered"], victims: ["engine"], trigger: "linksCut" },
   {
     side: "primary",
     steps: ["switchoverAsked", "captureFinal", "captured", "askQuorum", "quorumAnswered"],
     victims: ["engine", "guest", "both"],
-    occasion: "switchOver",
+    trigger: "switchOver",
   },
-  { side: "standby", steps: ["linkDown", "askQuorum"], victims: ["engine", "both"], occasion: "primaryEngineLost" },
+  { side: "standby", steps: ["linkDown", "askQuorum"], victims: ["engine", "both"], trigger: "primaryEngineLost" },
 ];
 
-const strikeTimeoutMs = 20_000;
+const triggerTimeoutMs = 20_000;
 
 function planFailPoint(point: FailPoint, step: string, victim: string): SoakFault {
   return {
     weight: 1,
     duringCopy: false,
-    says: (primary) => {
+    describe: (primary) => {
       const host = point.side === "primary" ? primary : otherHost(primary);
-      const occasion = point.occasion === "none" ? "" : ` (${occasionSays[point.occasion]})`;
-      return `${victim === "both" ? "engine and guest die" : `${victim} dies`} at ${step} of the ${point.side} on ${label(host)}${occasion}`;
+      const trigger = point.trigger === "none" ? "" : ` (${triggerDescriptions[point.trigger]})`;
+      return `${victim === "both" ? "engine and guest die" : `${victim} dies`} at ${step} of the ${point.side} on ${label(host)}${trigger}`;
     },
-    strike: async (situation) => {
-      const { cluster, guest, primary, random } = situation;
+    inject: async (context) => {
+      const { cluster, guest, primary, random } = context;
       const host = point.side === "primary" ? primary : otherHost(primary);
-      const before = await readLife(cluster, host, guest);
-      const skip = point.occasion === "none" ? random.below(5) : 0;
+      const before = await readProcessState(cluster, host, guest);
+      const skip = point.trigger === "none" ? random.below(5) : 0;
       const arm = (): Promise<void> => cluster.armFailPoint(host, guest, `${step} ${victim} ${skip}`);
-      const atMs = await occasions[point.occasion](situation, arm);
+      const atMs = await triggers[point.trigger](context, arm);
       // An engine that was killed to let the victim start counts as well.
-      const deathsCount = point.occasion === "standbyStarts" ? 2 : 1;
-      const expected = { host, guest, before, victim, deathsCount };
-      await waitForDeath(cluster, expected, `${step} of the ${point.side} never came`);
+      const crashesCount = point.trigger === "standbyStarts" ? 2 : 1;
+      const expected = { host, guest, before, victim, crashesCount };
+      await waitForCrash(cluster, expected, `${step} of the ${point.side} never came`);
       for (const network of ["replication1", "replication2"] as const) {
         cluster.lab.restoreLink(network);
       }
@@ -85,7 +85,7 @@ function planFailPoint(point: FailPoint, step: string, victim: string): SoakFaul
   };
 }
 
-const occasionSays: Readonly<Record<Occasion, string>> = {
+const triggerDescriptions: Readonly<Record<Trigger, string>> = {
   none: "",
   standbyLost: "after its standby was killed",
   standbyStarts: "while it restarts",
@@ -96,7 +96,7 @@ const occasionSays: Readonly<Record<Occasion, string>> = {
 };
 
 /** Arms the fail point and provokes it, in reverse order if the victim has yet to start. Returns the time of the fault. */
-const occasions: Readonly<Record<Occasion, (situation: Situation, arm: () => Promise<void>) => Promise<number>>> = {
+const triggers: Readonly<Record<Trigger, (context: FaultContext, arm: () => Promise<void>) => Promise<number>>> = {
   none: async (_, arm) => {
     await arm();
     return Date.now();
@@ -114,7 +114,7 @@ const occasions: Readonly<Record<Occasion, (situation: Situation, arm: () => Pro
     const atMs = await cluster.killEngine(otherHost(primary), guest);
     const isAlone = (views: readonly GuestView[]): boolean =>
       views.some(({ name, isProtected }) => name === guest && !isProtected);
-    await cluster.waitFor(`${guest} without its standby`, isAlone, strikeTimeoutMs);
+    await cluster.waitFor(`${guest} without its standby`, isAlone, triggerTimeoutMs);
     await arm();
     return atMs;
   },
@@ -128,7 +128,7 @@ const occasions: Readonly<Record<Occasion, (situation: Situation, arm: () => Pro
   switchOver: async ({ cluster, guest, primary }, arm) => {
     await arm();
     const atMs = Date.now();
-    void askForSwitchover(cluster, primary, guest);
+    void requestSwitchover(cluster, primary, guest);
     return atMs;
   },
   primaryEngineLost: async ({ cluster, guest, primary }, arm) => {
@@ -138,12 +138,12 @@ const occasions: Readonly<Record<Occasion, (situation: Situation, arm: () => Pro
 };
 
 /** Retries while the quorum is unreachable: it may still be restarting after the previous fault. */
-async function askForSwitchover(cluster: Cluster, host: PairHost, guest: string): Promise<void> {
-  const deadlineMs = Date.now() + strikeTimeoutMs;
+async function requestSwitchover(cluster: Cluster, host: PairHost, guest: string): Promise<void> {
+  const deadlineMs = Date.now() + triggerTimeoutMs;
   const isTooEarly = async (): Promise<boolean> => {
     // The engine may crash before it responds.
-    const answer = await cluster.switchOver(host, guest).catch(() => undefined);
-    return answer?.accepted === false && answer.message.includes("needs the quorum");
+    const respond = await cluster.switchOver(host, guest).catch(() => undefined);
+    return respond?.accepted === false && respond.message.includes("needs the quorum");
   };
   while ((await isTooEarly()) && Date.now() < deadlineMs) {
     await sleep(100);
@@ -151,34 +151,34 @@ async function askForSwitchover(cluster: Cluster, host: PairHost, guest: string)
 }
 
 /** Values that change when a process crashes. */
-type Life = { readonly engineRestarts: number; readonly qemu: number | null };
+type ProcessState = { readonly engineRestarts: number; readonly qemu: number | null };
 
-async function readLife(cluster: Cluster, host: PairHost, guest: string): Promise<Life> {
+async function readProcessState(cluster: Cluster, host: PairHost, guest: string): Promise<ProcessState> {
   const side = (await cluster.readGuest(guest)).sides[host];
   return { engineRestarts: side?.engineRestartsCount ?? 0, qemu: side?.qemu?.pid ?? null };
 }
 
-type ExpectedDeath = {
+type ExpectedCrash = {
   readonly host: PairHost;
   readonly guest: string;
-  readonly before: Life;
+  readonly before: ProcessState;
   readonly victim: string;
-  readonly deathsCount: number;
+  readonly crashesCount: number;
 };
 
 /** A fail point that never fires would look like a pair that survives it. */
-async function waitForDeath(cluster: Cluster, expected: ExpectedDeath, otherwise: string): Promise<void> {
-  const { host, guest, before, victim, deathsCount } = expected;
-  const deadlineMs = Date.now() + strikeTimeoutMs;
+async function waitForCrash(cluster: Cluster, expected: ExpectedCrash, message: string): Promise<void> {
+  const { host, guest, before, victim, crashesCount } = expected;
+  const deadlineMs = Date.now() + triggerTimeoutMs;
   for (;;) {
-    const now = await readLife(cluster, host, guest);
-    const hasStruck =
-      victim === "guest" ? now.qemu !== before.qemu : now.engineRestarts >= before.engineRestarts + deathsCount;
-    if (hasStruck && !cluster.isFailPointArmed(host, guest)) {
+    const now = await readProcessState(cluster, host, guest);
+    const hasFired =
+      victim === "guest" ? now.qemu !== before.qemu : now.engineRestarts >= before.engineRestarts + crashesCount;
+    if (hasFired && !cluster.isFailPointArmed(host, guest)) {
       return;
     }
     if (Date.now() > deadlineMs) {
-      throw new Error(`fail point not reached: ${otherwise}`);
+      throw new Error(`fail point not reached: ${message}`);
     }
     await sleep(50);
   }
@@ -188,7 +188,7 @@ export const failPointFaults: Readonly<Record<string, SoakFault>> = Object.fromE
   failPoints.flatMap((point) =>
     point.steps.flatMap((step) =>
       point.victims.map((victim) => [
-        ["at", point.side, step, victim, ...(point.occasion === "none" ? [] : [point.occasion])].join("-"),
+        ["at", point.side, step, victim, ...(point.trigger === "none" ? [] : [point.trigger])].join("-"),
         planFailPoint(point, step, victim),
       ]),
     ),

@@ -8,7 +8,7 @@ import { type FaultyDisks } from "./faulty-disks.ts";
 /** A key of one of the fault tables in this directory. */
 export type FaultName = string;
 
-export type Situation = {
+export type FaultContext = {
   readonly cluster: Cluster;
   readonly disks: FaultyDisks;
   readonly guest: string;
@@ -17,7 +17,7 @@ export type Situation = {
   readonly random: Random;
 };
 
-export type Struck = {
+export type InjectedFault = {
   readonly atMs: number;
   /** Undoes a fault that does not heal by itself. */
   readonly heal?: () => Promise<void> | void;
@@ -33,21 +33,21 @@ export type SoakFault = {
   /** The host that it powers off, which kills the QEMU of every VM there. */
   readonly powersOff?: (primary: PairHost) => PairHost;
   /** Range of its duration before it is healed. */
-  readonly lastsMs?: readonly [number, number];
-  readonly says: (primary: PairHost) => string;
+  readonly durationMs?: readonly [number, number];
+  readonly describe: (primary: PairHost) => string;
   /** Injects the fault. If it could go unnoticed, resolves only once it has taken effect. */
-  readonly strike: (situation: Situation) => Promise<Struck>;
+  readonly inject: (context: FaultContext) => Promise<InjectedFault>;
 };
 
 export const label = (host: PairHost): string => host.toUpperCase();
 
 /** Ranges from below every detection timeout to far above. */
-const USUAL_MS = [50, 3000] as const;
+const DEFAULT_DURATION_MS = [50, 3000] as const;
 
 /** Sleeps for a log-uniformly distributed time. */
-export function lastSome(random: Random, [leastMs, mostMs]: readonly [number, number] = USUAL_MS): Promise<void> {
-  return sleep(leastMs * (mostMs / leastMs) ** random.fraction());
+export function sleepRandom(random: Random, [minMs, maxMs]: readonly [number, number] = DEFAULT_DURATION_MS): Promise<void> {
+  return sleep(minMs * (maxMs / minMs) ** random.fraction());
 }
 
 /** The target of a fault no longer exists, because of a concurrent fault. */
-export class NobodyThere extends Error {}
+export class TargetGoneError extends Error {}

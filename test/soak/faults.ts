@@ -12,7 +12,7 @@ import { type Cluster, type GuestView, hasProblem } from "../lab/cluster.ts";
 import { type DiskErrno } from "../lab/faulty-disk.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
-import { type SoakFault, label, NobodyThere, type Situation, type Struck } from "./fault.ts";
+import { type SoakFault, label, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
 import { type PlacedDisk } from "./faulty-disks.ts";
 
 export type PlainFaultName =
@@ -51,13 +51,13 @@ export type PlainFaultName =
   | "askFullResync"
   | "lowerLevel";
 
-const NOTICE_MS = 30_000;
+const DETECTION_TIMEOUT_MS = 30_000;
 const MODE_MS = 60_000;
 const READ_MS = 90_000;
 
 type Cut = readonly [network: "replication1" | "replication2" | "management", host?: PairHost];
 
-function cutLinks({ cluster }: Situation, cuts: readonly Cut[]): Promise<Struck> {
+function cutLinks({ cluster }: FaultContext, cuts: readonly Cut[]): Promise<InjectedFault> {
   const atMs = Date.now();
   for (const [network, host] of cuts) {
     cluster.lab.cutLink(network, host);
@@ -70,64 +70,64 @@ function cutLinks({ cluster }: Situation, cuts: readonly Cut[]): Promise<Struck>
   return Promise.resolve({ atMs, heal });
 }
 
-const isolate = (situation: Situation, host: PairHost): Promise<Struck> =>
-  cutLinks(situation, [
+const isolate = (context: FaultContext, host: PairHost): Promise<InjectedFault> =>
+  cutLinks(context, [
     ["replication1", host],
     ["replication2", host],
     ["management", host],
   ]);
 
-async function powerOff({ cluster, disks }: Situation, host: PairHost): Promise<Struck> {
+async function powerOff({ cluster, disks }: FaultContext, host: PairHost): Promise<InjectedFault> {
   const atMs = await cluster.powerOff(host);
   return { atMs, heal: () => disks.powerOn(cluster, host) };
 }
 
 /** Kills a process, which a concurrent fault may already have ended. */
-async function kill(strike: () => Promise<number>): Promise<Struck> {
+async function kill(inject: () => Promise<number>): Promise<InjectedFault> {
   try {
-    return { atMs: await strike() };
+    return { atMs: await inject() };
   } catch (cause) {
-    throw new NobodyThere(cause instanceof Error ? cause.message : String(cause), { cause });
+    throw new TargetGoneError(cause instanceof Error ? cause.message : String(cause), { cause });
   }
 }
 
 /** Waits until a replica reacts to a disk fault or reports it. */
-async function waitForNotice(cluster: Cluster, guest: string, sinceMs: number): Promise<void> {
-  const saysSo = ({ name, sides }: GuestView): boolean =>
+async function waitForDetection(cluster: Cluster, guest: string, sinceMs: number): Promise<void> {
+  const reportsFault = ({ name, sides }: GuestView): boolean =>
     name === guest &&
     pairHosts.some((host) =>
       ["DiskFailed", "VolumeFull"].some((reason) => hasProblem(sides[host], { type: "DisksHealthy", reason })),
     );
   await cluster.waitFor(
     `a disk fault of ${guest} is detected`,
-    (views) => views.some(saysSo) || cluster.listTransitions(guest, sinceMs).length > 0,
-    NOTICE_MS,
+    (views) => views.some(reportsFault) || cluster.listTransitions(guest, sinceMs).length > 0,
+    DETECTION_TIMEOUT_MS,
   );
 }
 
-type Failing = { readonly operation: "read" | "write"; readonly errno: DiskErrno; readonly on: PairHost };
+type DiskFault = { readonly operation: "read" | "write"; readonly errno: DiskErrno; readonly on: PairHost };
 
 /** The guest's clients write all the time. */
-async function failWrites(situation: Situation, on: PairHost, errno: DiskErrno): Promise<Struck> {
-  const { cluster, disks, guest, random } = situation;
-  const struck = await failDisk(disks.choose(guest, random), { operation: "write", errno, on });
-  await waitForNotice(cluster, guest, struck.atMs);
-  return struck;
+async function failWrites(context: FaultContext, on: PairHost, errno: DiskErrno): Promise<InjectedFault> {
+  const { cluster, disks, guest, random } = context;
+  const injected = await failDisk(disks.choose(guest, random), { operation: "write", errno, on });
+  await waitForDetection(cluster, guest, injected.atMs);
+  return injected;
 }
 
-async function failDisk({ faulty }: PlacedDisk, { operation, errno, on }: Failing): Promise<Struck> {
+async function failDisk({ faulty }: PlacedDisk, { operation, errno, on }: DiskFault): Promise<InjectedFault> {
   const atMs = Date.now();
   await faulty[on].fail(operation, errno);
   return { atMs, heal: () => faulty[on].repair() };
 }
 
 /** A direct read in the guest during the fault must eventually succeed: the guest never sees the error. */
-async function failPrimaryReads(situation: Situation): Promise<Struck> {
-  const { cluster, disks, guest, primary, random } = situation;
+async function failPrimaryReads(context: FaultContext): Promise<InjectedFault> {
+  const { cluster, disks, guest, primary, random } = context;
   const disk = disks.choose(guest, random);
   const { atMs, heal } = await failDisk(disk, { operation: "read", errno: "EIO", on: primary });
-  const reading = readSectors(situation, disk.device);
-  await waitForNotice(cluster, guest, atMs);
+  const reading = readSectors(context, disk.device);
+  await waitForDetection(cluster, guest, atMs);
   const healAndRead = async (): Promise<void> => {
     await heal?.();
     const bytes = await Promise.race([reading, sleep(READ_MS, "nothing", { ref: false })]);
@@ -138,7 +138,7 @@ async function failPrimaryReads(situation: Situation): Promise<Struck> {
   return { atMs, heal: healAndRead };
 }
 
-async function readSectors({ cluster, guest }: Situation, device: string): Promise<string> {
+async function readSectors({ cluster, guest }: FaultContext, device: string): Promise<string> {
   const { address } = present(
     cluster.guests.find(({ name }) => name === guest),
     guest,
@@ -148,16 +148,16 @@ async function readSectors({ cluster, guest }: Situation, device: string): Promi
 }
 
 /** Requests per second: slow, but far from a timeout. */
-const SLOW = 5;
+const SLOW_IOPS = 5;
 
-async function slowDown({ disks, guest, random }: Situation, on: PairHost): Promise<Struck> {
+async function slowDown({ disks, guest, random }: FaultContext, on: PairHost): Promise<InjectedFault> {
   const { faulty } = disks.choose(guest, random);
   const atMs = Date.now();
-  await faulty[on].slowDown(SLOW);
-  return { atMs, heal: () => faulty[on].slowDown(0) };
+  await faulty[on].limitIops(SLOW_IOPS);
+  return { atMs, heal: () => faulty[on].limitIops(0) };
 }
 
-function hang({ disks, guest, random }: Situation, on: PairHost): Promise<Struck> {
+function hang({ disks, guest, random }: FaultContext, on: PairHost): Promise<InjectedFault> {
   const { faulty } = disks.choose(guest, random);
   const atMs = Date.now();
   faulty[on].freeze();
@@ -167,7 +167,7 @@ function hang({ disks, guest, random }: Situation, on: PairHost): Promise<Struck
   return Promise.resolve({ atMs, heal });
 }
 
-function pullUplink({ cluster }: Situation, host: PairHost): Promise<Struck> {
+function pullUplink({ cluster }: FaultContext, host: PairHost): Promise<InjectedFault> {
   const atMs = Date.now();
   cluster.lab.pullCable("guest", host);
   const heal = (): void => {
@@ -176,7 +176,7 @@ function pullUplink({ cluster }: Situation, host: PairHost): Promise<Struck> {
   return Promise.resolve({ atMs, heal });
 }
 
-async function stopQuorum({ cluster }: Situation): Promise<Struck> {
+async function stopQuorum({ cluster }: FaultContext): Promise<InjectedFault> {
   const atMs = Date.now();
   await cluster.quorum.stop("SIGKILL");
   const heal = (): void => {
@@ -185,8 +185,8 @@ async function stopQuorum({ cluster }: Situation): Promise<Struck> {
   return { atMs, heal };
 }
 
-async function powerOffQuorum({ cluster }: Situation): Promise<Struck> {
-  cluster.quorum.abandon();
+async function powerOffQuorum({ cluster }: FaultContext): Promise<InjectedFault> {
+  cluster.quorum.disableRestart();
   const atMs = Date.now();
   await cluster.lab.powerOff("q");
   const heal = (): void => {
@@ -200,7 +200,7 @@ export const quorumVolumeBytes = 256 * 1024;
 export const quorumVolumeOf = (cluster: Pick<Cluster, "lab">): string => join(cluster.lab.diskDirectory("q"), "quorum");
 
 /** Leaves the quorum's records readable but not writable. */
-function fillQuorumVolume({ cluster }: Situation): Promise<Struck> {
+function fillQuorumVolume({ cluster }: FaultContext): Promise<InjectedFault> {
   const volume = quorumVolumeOf(cluster);
   const isFiller = (name: string): boolean => name.startsWith("filler-");
   const atMs = Date.now();
@@ -219,11 +219,11 @@ function fillQuorumVolume({ cluster }: Situation): Promise<Struck> {
   return Promise.resolve({ atMs, heal });
 }
 
-async function switchOver({ cluster, guest, primary }: Situation): Promise<Struck> {
+async function switchOver({ cluster, guest, primary }: FaultContext): Promise<InjectedFault> {
   const atMs = Date.now();
-  const answer = await cluster.switchOver(primary, guest);
-  if (!answer.accepted) {
-    throw new NobodyThere(`switchover of ${guest} refused: ${answer.message}`);
+  const respond = await cluster.switchOver(primary, guest);
+  if (!respond.accepted) {
+    throw new TargetGoneError(`switchover of ${guest} refused: ${respond.message}`);
   }
   return { atMs };
 }
@@ -231,20 +231,20 @@ async function switchOver({ cluster, guest, primary }: Situation): Promise<Struc
 let fullResyncsCount = 0;
 
 /** Resolves once the resync has started. */
-async function askFullResync({ cluster, guest }: Situation): Promise<Struck> {
+async function requestFullResync({ cluster, guest }: FaultContext): Promise<InjectedFault> {
   fullResyncsCount += 1;
   const atMs = Date.now();
   cluster.reassign(guest, { checkpoint: {}, fullResync: `soak-${fullResyncsCount}` });
   await cluster.waitFor(
     `a full resync of ${guest} has started`,
     () => cluster.listTransitions(guest, atMs).some(({ to }) => to === "syncing"),
-    NOTICE_MS,
+    DETECTION_TIMEOUT_MS,
   );
   return { atMs };
 }
 
 /** Switches to HighAvailability mode until healed. */
-async function lowerLevel({ cluster, guest }: Situation): Promise<Struck> {
+async function lowerLevel({ cluster, guest }: FaultContext): Promise<InjectedFault> {
   const setMode = async (mode: "FaultTolerant" | "HighAvailability", outputMode: string): Promise<void> => {
     cluster.setMode(mode, guest);
     await cluster.waitFor(
@@ -265,213 +265,213 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
   killPrimaryQemu: {
     weight: 6,
     duringCopy: false,
-    says: (primary) => `kill -9 of the primary's QEMU on ${label(primary)}`,
-    strike: ({ cluster, guest, primary }) => kill(() => cluster.killQemu(primary, guest)),
+    describe: (primary) => `kill -9 of the primary's QEMU on ${label(primary)}`,
+    inject: ({ cluster, guest, primary }) => kill(() => cluster.killQemu(primary, guest)),
   },
   killStandbyQemu: {
     weight: 3,
     duringCopy: true,
-    says: (primary) => `kill -9 of the standby's QEMU on ${label(otherHost(primary))}`,
-    strike: ({ cluster, guest, primary }) => kill(() => cluster.killQemu(otherHost(primary), guest)),
+    describe: (primary) => `kill -9 of the standby's QEMU on ${label(otherHost(primary))}`,
+    inject: ({ cluster, guest, primary }) => kill(() => cluster.killQemu(otherHost(primary), guest)),
   },
   killPrimaryEngine: {
     weight: 5,
     duringCopy: true,
-    says: (primary) => `kill -9 of the primary's engine on ${label(primary)}`,
-    strike: ({ cluster, guest, primary }) => kill(() => cluster.killEngine(primary, guest)),
+    describe: (primary) => `kill -9 of the primary's engine on ${label(primary)}`,
+    inject: ({ cluster, guest, primary }) => kill(() => cluster.killEngine(primary, guest)),
   },
   killStandbyEngine: {
     weight: 3,
     duringCopy: true,
-    says: (primary) => `kill -9 of the standby's engine on ${label(otherHost(primary))}`,
-    strike: ({ cluster, guest, primary }) => kill(() => cluster.killEngine(otherHost(primary), guest)),
+    describe: (primary) => `kill -9 of the standby's engine on ${label(otherHost(primary))}`,
+    inject: ({ cluster, guest, primary }) => kill(() => cluster.killEngine(otherHost(primary), guest)),
   },
   killPrimaryAgent: {
     weight: 4,
     duringCopy: true,
-    says: (primary) => `kill -9 of the agent on ${label(primary)}, the primary's`,
-    strike: ({ cluster, primary }) => Promise.resolve({ atMs: cluster.killAgent(primary) }),
+    describe: (primary) => `kill -9 of the agent on ${label(primary)}, the primary's`,
+    inject: ({ cluster, primary }) => Promise.resolve({ atMs: cluster.killAgent(primary) }),
   },
   killStandbyAgent: {
     weight: 2,
     duringCopy: true,
-    says: (primary) => `kill -9 of the agent on ${label(otherHost(primary))}, the standby's`,
-    strike: ({ cluster, primary }) => Promise.resolve({ atMs: cluster.killAgent(otherHost(primary)) }),
+    describe: (primary) => `kill -9 of the agent on ${label(otherHost(primary))}, the standby's`,
+    inject: ({ cluster, primary }) => Promise.resolve({ atMs: cluster.killAgent(otherHost(primary)) }),
   },
   powerOffPrimary: {
     weight: 5,
     duringCopy: false,
     powersOff: (primary) => primary,
-    says: (primary) => `power off of ${label(primary)}, the primary's host`,
-    strike: (situation) => powerOff(situation, situation.primary),
+    describe: (primary) => `power off of ${label(primary)}, the primary's host`,
+    inject: (context) => powerOff(context, context.primary),
   },
   powerOffStandby: {
     weight: 3,
     duringCopy: true,
     powersOff: otherHost,
-    says: (primary) => `power off of ${label(otherHost(primary))}, the standby's host`,
-    strike: (situation) => powerOff(situation, otherHost(situation.primary)),
+    describe: (primary) => `power off of ${label(otherHost(primary))}, the standby's host`,
+    inject: (context) => powerOff(context, otherHost(context.primary)),
   },
   cutOneLink: {
     weight: 2,
     duringCopy: true,
-    says: () => "one replication link cut",
-    strike: (situation) => cutLinks(situation, [[situation.random.chance(0.5) ? "replication1" : "replication2"]]),
+    describe: () => "one replication link cut",
+    inject: (context) => cutLinks(context, [[context.random.chance(0.5) ? "replication1" : "replication2"]]),
   },
   cutBothLinks: {
     weight: 4,
     duringCopy: true,
-    says: () => "both replication links cut",
-    strike: (situation) => cutLinks(situation, [["replication1"], ["replication2"]]),
+    describe: () => "both replication links cut",
+    inject: (context) => cutLinks(context, [["replication1"], ["replication2"]]),
   },
   cutBothLinksShortly: {
     weight: 2,
     duringCopy: true,
-    lastsMs: [20, 600],
-    says: () => "both replication links cut for a moment",
-    strike: (situation) => cutLinks(situation, [["replication1"], ["replication2"]]),
+    durationMs: [20, 600],
+    describe: () => "both replication links cut for a moment",
+    inject: (context) => cutLinks(context, [["replication1"], ["replication2"]]),
   },
   isolatePrimary: {
     weight: 4,
     duringCopy: true,
-    says: (primary) => `${label(primary)}, the primary's host, cut off from its peer and the quorum`,
-    strike: (situation) => isolate(situation, situation.primary),
+    describe: (primary) => `${label(primary)}, the primary's host, cut off from its peer and the quorum`,
+    inject: (context) => isolate(context, context.primary),
   },
   isolateStandby: {
     weight: 2,
     duringCopy: true,
-    says: (primary) => `${label(otherHost(primary))}, the standby's host, cut off from its peer and the quorum`,
-    strike: (situation) => isolate(situation, otherHost(situation.primary)),
+    describe: (primary) => `${label(otherHost(primary))}, the standby's host, cut off from its peer and the quorum`,
+    inject: (context) => isolate(context, otherHost(context.primary)),
   },
   killQuorum: {
     weight: 1,
     duringCopy: true,
-    says: () => "kill -9 of the quorum",
-    strike: ({ cluster }) => Promise.resolve({ atMs: cluster.killQuorum() }),
+    describe: () => "kill -9 of the quorum",
+    inject: ({ cluster }) => Promise.resolve({ atMs: cluster.killQuorum() }),
   },
   stopQuorum: {
     weight: 1,
     duringCopy: true,
-    says: () => "the quorum is down temporarily",
-    strike: stopQuorum,
+    describe: () => "the quorum is down temporarily",
+    inject: stopQuorum,
   },
   powerOffQuorum: {
     weight: 1,
     duringCopy: true,
-    says: () => "power off of the quorum's host",
-    strike: powerOffQuorum,
+    describe: () => "power off of the quorum's host",
+    inject: powerOffQuorum,
   },
   fillQuorumVolume: {
     weight: 1,
     duringCopy: true,
-    says: () => "the quorum's volume is full",
-    strike: fillQuorumVolume,
+    describe: () => "the quorum's volume is full",
+    inject: fillQuorumVolume,
   },
   cutQuorumFromPrimary: {
     weight: 1,
     duringCopy: true,
-    says: (primary) => `${label(primary)}, the primary's host, cut off from the quorum`,
-    strike: (situation) => cutLinks(situation, [["management", situation.primary]]),
+    describe: (primary) => `${label(primary)}, the primary's host, cut off from the quorum`,
+    inject: (context) => cutLinks(context, [["management", context.primary]]),
   },
   cutQuorumFromStandby: {
     weight: 1,
     duringCopy: true,
-    says: (primary) => `${label(otherHost(primary))}, the standby's host, cut off from the quorum`,
-    strike: (situation) => cutLinks(situation, [["management", otherHost(situation.primary)]]),
+    describe: (primary) => `${label(otherHost(primary))}, the standby's host, cut off from the quorum`,
+    inject: (context) => cutLinks(context, [["management", otherHost(context.primary)]]),
   },
   switchOver: {
     weight: 3,
     duringCopy: false,
-    says: (primary) => `planned switchover away from ${label(primary)}`,
-    strike: switchOver,
+    describe: (primary) => `planned switchover away from ${label(primary)}`,
+    inject: switchOver,
   },
   failPrimaryWrites: {
     weight: 3,
     duringCopy: false,
-    says: (primary) => `a disk of the primary on ${label(primary)} fails writes`,
-    strike: (situation) => failWrites(situation, situation.primary, "EIO"),
+    describe: (primary) => `a disk of the primary on ${label(primary)} fails writes`,
+    inject: (context) => failWrites(context, context.primary, "EIO"),
   },
   failPrimaryReads: {
     weight: 2,
     duringCopy: false,
-    says: (primary) => `a disk of the primary on ${label(primary)} fails reads`,
-    strike: failPrimaryReads,
+    describe: (primary) => `a disk of the primary on ${label(primary)} fails reads`,
+    inject: failPrimaryReads,
   },
   fillPrimaryVolume: {
     weight: 1,
     duringCopy: false,
-    says: (primary) => `a volume of the primary on ${label(primary)} is full`,
-    strike: (situation) => failWrites(situation, situation.primary, "ENOSPC"),
+    describe: (primary) => `a volume of the primary on ${label(primary)} is full`,
+    inject: (context) => failWrites(context, context.primary, "ENOSPC"),
   },
   slowPrimaryDisk: {
     weight: 2,
     duringCopy: true,
-    says: (primary) => `a disk of the primary on ${label(primary)} is slow`,
-    strike: (situation) => slowDown(situation, situation.primary),
+    describe: (primary) => `a disk of the primary on ${label(primary)} is slow`,
+    inject: (context) => slowDown(context, context.primary),
   },
   hangPrimaryDisk: {
     weight: 1,
     duringCopy: true,
-    lastsMs: [1000, 10_000],
-    says: (primary) => `a disk of the primary on ${label(primary)} hangs`,
-    strike: (situation) => hang(situation, situation.primary),
+    durationMs: [1000, 10_000],
+    describe: (primary) => `a disk of the primary on ${label(primary)} hangs`,
+    inject: (context) => hang(context, context.primary),
   },
   failStandbyWrites: {
     weight: 3,
     duringCopy: true,
-    says: (primary) => `a disk of the standby on ${label(otherHost(primary))} fails writes`,
-    strike: (situation) => failWrites(situation, otherHost(situation.primary), "EIO"),
+    describe: (primary) => `a disk of the standby on ${label(otherHost(primary))} fails writes`,
+    inject: (context) => failWrites(context, otherHost(context.primary), "EIO"),
   },
   failStandbyReads: {
     weight: 1,
     duringCopy: true,
     // Seen only while hashes are compared.
-    says: (primary) => `a disk of the standby on ${label(otherHost(primary))} fails reads`,
-    strike: ({ disks, guest, primary, random }) =>
+    describe: (primary) => `a disk of the standby on ${label(otherHost(primary))} fails reads`,
+    inject: ({ disks, guest, primary, random }) =>
       failDisk(disks.choose(guest, random), { operation: "read", errno: "EIO", on: otherHost(primary) }),
   },
   fillStandbyVolume: {
     weight: 2,
     duringCopy: true,
-    says: (primary) => `a volume of the standby on ${label(otherHost(primary))} is full`,
-    strike: (situation) => failWrites(situation, otherHost(situation.primary), "ENOSPC"),
+    describe: (primary) => `a volume of the standby on ${label(otherHost(primary))} is full`,
+    inject: (context) => failWrites(context, otherHost(context.primary), "ENOSPC"),
   },
   slowStandbyDisk: {
     weight: 2,
     duringCopy: true,
-    says: (primary) => `a disk of the standby on ${label(otherHost(primary))} is slow`,
-    strike: (situation) => slowDown(situation, otherHost(situation.primary)),
+    describe: (primary) => `a disk of the standby on ${label(otherHost(primary))} is slow`,
+    inject: (context) => slowDown(context, otherHost(context.primary)),
   },
   hangStandbyDisk: {
     weight: 1,
     duringCopy: true,
-    lastsMs: [1000, 10_000],
-    says: (primary) => `a disk of the standby on ${label(otherHost(primary))} hangs`,
-    strike: (situation) => hang(situation, otherHost(situation.primary)),
+    durationMs: [1000, 10_000],
+    describe: (primary) => `a disk of the standby on ${label(otherHost(primary))} hangs`,
+    inject: (context) => hang(context, otherHost(context.primary)),
   },
   pullPrimaryUplink: {
     weight: 2,
     duringCopy: true,
-    lastsMs: [500, 8000],
-    says: (primary) => `uplink unplugged on ${label(primary)}, the primary's host`,
-    strike: (situation) => pullUplink(situation, situation.primary),
+    durationMs: [500, 8000],
+    describe: (primary) => `uplink unplugged on ${label(primary)}, the primary's host`,
+    inject: (context) => pullUplink(context, context.primary),
   },
   pullStandbyUplink: {
     weight: 1,
     duringCopy: true,
-    says: (primary) => `uplink unplugged on ${label(otherHost(primary))}, the standby's host`,
-    strike: (situation) => pullUplink(situation, otherHost(situation.primary)),
+    describe: (primary) => `uplink unplugged on ${label(otherHost(primary))}, the standby's host`,
+    inject: (context) => pullUplink(context, otherHost(context.primary)),
   },
   askFullResync: {
     weight: 2,
     duringCopy: false,
-    says: () => "full resync requested",
-    strike: askFullResync,
+    describe: () => "full resync requested",
+    inject: requestFullResync,
   },
   lowerLevel: {
     weight: 2,
     duringCopy: false,
-    says: () => "mode changed to HighAvailability and back",
-    strike: lowerLevel,
+    describe: () => "mode changed to HighAvailability and back",
+    inject: lowerLevel,
   },
 };

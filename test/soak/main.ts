@@ -48,7 +48,7 @@ assert(Number.isInteger(seed) && Number.isInteger(killsMax), "--kills and --seed
 const directory = resolve(flags.directory);
 const startedAtMs = Date.now();
 
-const say = (line: string): void => {
+const log = (line: string): void => {
   process.stdout.write(`[${((Date.now() - startedAtMs) / 1000).toFixed(1).padStart(7)} s] ${line}\n`);
 };
 
@@ -57,7 +57,7 @@ const environment = { TWINRUN_FAIL_POINTS: "1" };
 
 /** A plain guest, which reads its disk all the time, and one with more of everything: vCPUs, disks, NICs and a display. */
 async function placeGuests(lab: Lab): Promise<PlacedGuest[]> {
-  const image = await provideImage("busybox", say);
+  const image = await provideImage("busybox", log);
   // A QEMU that goes through the page cache never gets past a flush that failed (src/replication/engine/disks/disk-stop.ts).
   const options = { directDisk: true, secondMonitor: true };
   const rich = { disksCount: 2, nicsCount: 2, options: { ...options, vcpuCount: 2, display: true } };
@@ -80,20 +80,20 @@ async function runSoak(lab: Lab, signal: AbortSignal): Promise<boolean> {
     return await soakCluster(cluster, disks, signal);
   } finally {
     cluster.saveLogs(join(directory, "logs"));
-    say(`logs and traces are in ${directory}`);
+    log(`logs and traces are in ${directory}`);
   }
 }
 
 async function soakCluster(cluster: Cluster, disks: FaultyDisks, signal: AbortSignal): Promise<boolean> {
-  say(`seed ${seed}, ${each?.length ?? killsMax} faults; starting ${cluster.guests.length} guests`);
+  log(`seed ${seed}, ${each?.length ?? killsMax} faults; starting ${cluster.guests.length} guests`);
   cluster.start();
   await Promise.all(cluster.guests.map((guest) => waitForGuest(guest, 300_000)));
   await cluster.waitUntilProtected(300_000);
-  const vault = flags.vault ? await SoakVault.start(cluster, seed, say) : undefined;
+  const vault = flags.vault ? await SoakVault.start(cluster, seed, log) : undefined;
   const clients = new SoakClients(cluster);
   clients.start();
-  const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, say, signal, faults, each }).run();
-  say("stopping the clients and verifying all acknowledged writes");
+  const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, log, signal, faults, each }).run();
+  log("stopping the clients and verifying all acknowledged writes");
   const missingOnDisk = await clients.stop();
   const isComplete = outcome.violation === undefined && !signal.aborted;
   const wrongPoints = vault !== undefined && isComplete ? await vault.finish() : [];
@@ -109,21 +109,21 @@ async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk:
   mkdirSync(dirname(resolve(path)), { recursive: true });
   writeFileSync(path, JSON.stringify(summary, null, 2));
   const { passed, clients: verdicts, clientFaults } = summary;
-  listLines(summary, clients.results).forEach(say);
-  traces.lines.forEach(say);
+  listLines(summary, clients.results).forEach(log);
+  traces.lines.forEach(log);
   clientFaults.slice(0, 10).forEach((fault) => {
-    say(JSON.stringify(fault));
+    log(JSON.stringify(fault));
   });
-  missingOnDisk.slice(0, 10).forEach(say);
-  say(
+  missingOnDisk.slice(0, 10).forEach(log);
+  log(
     `${passed ? "passed" : "FAILED"}: ${summary.faultsInjected} faults, ${verdicts.replies} replies, lost ${verdicts.lost}, ` +
       `duplicated ${verdicts.duplicated}, reordered ${verdicts.reordered}, broken ${verdicts.broken}, ` +
       `${verdicts.survived} of ${verdicts.connections} connections survived, ${summary.disksCompared} disk and ` +
       `${summary.memoriesCompared} memory comparisons (median ${summary.memoryComparisonMs.p50Ms} ms); ` +
-      `${clients.doomedReplies} replies before expected reboots, all on disk`,
+      `${clients.repliesBeforeReboot} replies before expected reboots, all on disk`,
   );
   if (!passed) {
-    say(
+    log(
       each === undefined
         ? `again: make soak KILLS=${killsMax} SEED=${seed}`
         : `again: node test/soak/main.ts --each ${each.join(",")} --seed ${seed}`,
@@ -132,5 +132,5 @@ async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk:
   return passed;
 }
 
-const isGood = await withLab({ say }, runSoak);
+const isGood = await withLab({ log }, runSoak);
 process.exitCode = isGood ? 0 : 1;

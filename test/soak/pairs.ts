@@ -1,7 +1,7 @@
 /**
  * Double faults.
  *
- * `survivedPairs` must not stall clients for long. `standstillPairs` must pause the VM safely: neither side may
+ * `survivedPairs` must not stall clients for long. `pausingPairs` must pause the VM safely: neither side may
  * continue, the reason is reported, and the VM resumes with its connections intact when one of the faults is healed.
  */
 import { type Problem } from "../lab/cluster.ts";
@@ -17,9 +17,9 @@ export type FaultPair = {
   readonly onOther?: true;
 };
 
-export type StandstillPair = FaultPair & {
+export type PausingPair = FaultPair & {
   /** The host that reports the problem, given the primary. */
-  readonly toldBy: (primary: PairHost) => PairHost;
+  readonly reportedBy: (primary: PairHost) => PairHost;
   readonly problem: Problem;
 };
 
@@ -83,19 +83,19 @@ export const survivedPairs: readonly FaultPair[] = [
 const noQuorum: Problem = { type: "QuorumReachable", reason: "Unreachable" };
 const self = (primary: PairHost): PairHost => primary;
 
-export const standstillPairs: readonly StandstillPair[] = [
+export const pausingPairs: readonly PausingPair[] = [
   ...(["killPrimaryQemu", "powerOffPrimary", "failPrimaryWrites"] as const).map((second) => ({
     ...pairOf("stopQuorum")(second),
-    toldBy: otherHost,
+    reportedBy: otherHost,
     problem: noQuorum,
   })),
   ...(["cutBothLinks", "powerOffStandby", "failStandbyWrites"] as const).map((second) => ({
     ...pairOf("stopQuorum")(second),
-    toldBy: self,
+    reportedBy: self,
     problem: noQuorum,
   })),
-  { ...pairOf("powerOffQuorum")("cutBothLinks"), toldBy: self, problem: noQuorum },
-  { ...pairOf("fillQuorumVolume")("powerOffStandby"), toldBy: self, problem: { ...noQuorum, names: ["ENOSPC"] } },
+  { ...pairOf("powerOffQuorum")("cutBothLinks"), reportedBy: self, problem: noQuorum },
+  { ...pairOf("fillQuorumVolume")("powerOffStandby"), reportedBy: self, problem: { ...noQuorum, names: ["ENOSPC"] } },
   ...(
     [
       ["failPrimaryWrites", "Input/output error"],
@@ -104,7 +104,7 @@ export const standstillPairs: readonly StandstillPair[] = [
   ).map(([second, strerror]) => ({
     ...pairOf("failStandbyWrites")(second),
     whenAlone: true as const,
-    toldBy: self,
+    reportedBy: self,
     problem: { type: "InSync" as const, reason: "Unprotected", names: [strerror] },
   })),
 ];

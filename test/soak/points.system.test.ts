@@ -7,10 +7,10 @@ import { PointSoak } from "./points/point-soak.ts";
 
 test("[points-soak] committed recovery points match the disks, whichever process is killed", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-points-"));
-  const said: string[] = [];
+  const output: string[] = [];
   const options = { directory, pointsMin: 50, guestsCount: 4, seed: 19, signal: new AbortController().signal };
-  const outcome = await PointSoak.run({ ...options, say: (line) => said.push(line) });
-  expect({ said, violations: outcome.violations }).toEqual({ said, violations: [] });
+  const outcome = await PointSoak.run({ ...options, log: (line) => output.push(line) });
+  expect({ said: output, violations: outcome.violations }).toEqual({ said: output, violations: [] });
   expect(outcome.comparedCount).toBeGreaterThanOrEqual(50);
   expect(outcome.comparedAgainCount).toBeGreaterThan(50);
   expect(Object.keys(outcome.faults).length).toBeGreaterThan(5);

@@ -9,7 +9,7 @@ import {
   recordLost,
   replaceQuorumStore,
 } from "../lab/quorum-store.ts";
-import { type Situation, type SoakFault, type Struck } from "./fault.ts";
+import { type FaultContext, type SoakFault, type InjectedFault } from "./fault.ts";
 import { plainFaults } from "./faults.ts";
 import { type Restart } from "./restarts.ts";
 
@@ -18,13 +18,13 @@ type Loss = "lost" | "restored";
 const TIMEOUT_MS = 120_000;
 
 /** A switchover of each VM follows the backup, so that it names the wrong owners. */
-async function takeOutdatedBackup(situation: Situation): Promise<QuorumBackup> {
-  const { cluster } = situation;
+async function takeOutdatedBackup(context: FaultContext): Promise<QuorumBackup> {
+  const { cluster } = context;
   const backup = backUpQuorum(cluster);
   for (const { name: guest } of cluster.guests) {
     const before = await cluster.waitUntilProtected(TIMEOUT_MS);
     const primary = present(before.find(({ name }) => name === guest)?.primary, "a primary");
-    await plainFaults.switchOver.strike({ ...situation, guest, primary });
+    await plainFaults.switchOver.inject({ ...context, guest, primary });
     await cluster.waitFor(
       `${guest} has switched over`,
       (views) => views.some((view) => view.name === guest && view.primary === otherHost(primary)),
@@ -42,9 +42,9 @@ async function forceOwners(cluster: Cluster, views: readonly GuestView[]): Promi
   }
 }
 
-async function strike(situation: Situation, loss: Loss, losesPower: boolean): Promise<Struck> {
-  const { cluster, disks } = situation;
-  const backup = loss === "restored" ? await takeOutdatedBackup(situation) : undefined;
+async function inject(context: FaultContext, loss: Loss, losesPower: boolean): Promise<InjectedFault> {
+  const { cluster, disks } = context;
+  const backup = loss === "restored" ? await takeOutdatedBackup(context) : undefined;
   const views = await cluster.waitUntilProtected(TIMEOUT_MS);
   const atMs = Date.now();
   const hosts = losesPower ? pairHosts : [];
@@ -57,22 +57,22 @@ async function strike(situation: Situation, loss: Loss, losesPower: boolean): Pr
 const whileRunning = (loss: Loss): SoakFault => ({
   weight: 1,
   duringCopy: false,
-  says: () => `the quorum's store is ${loss}`,
-  strike: (situation) => strike(situation, loss, false),
+  describe: () => `the quorum's store is ${loss}`,
+  inject: (context) => inject(context, loss, false),
 });
 
 const withPowerLoss = (loss: Loss): Restart => ({
   weight: 1,
-  level: "FaultTolerant",
+  mode: "FaultTolerant",
   faults: [loss === "lost" ? "loseQuorumStore" : "restoreQuorumStore", "powerOffPrimary", "powerOffStandby"],
-  says: () => `the quorum's store is ${loss}, and both hosts lose power`,
-  strike: async (situation) => {
-    const { atMs, heal } = await strike(situation, loss, true);
+  describe: () => `the quorum's store is ${loss}, and both hosts lose power`,
+  inject: async (context) => {
+    const { atMs, heal } = await inject(context, loss, true);
     // No replica is the owner before the override, and a round waits for the owner before it heals.
     await heal?.();
     return { atMs };
   },
-  returnsTo: (primary) => (loss === "lost" ? primary : otherHost(primary)),
+  bootsOn: (primary) => (loss === "lost" ? primary : otherHost(primary)),
 });
 
 export const quorumLossFaults = { loseQuorumStore: whileRunning("lost"), restoreQuorumStore: whileRunning("restored") };

@@ -1,12 +1,12 @@
 /** Pass criteria of a soak, and its summary per kind of fault. */
 import { describe, expect, test } from "@jest/globals";
-import { summarizeLatencies } from "../lab/clients/figures.ts";
-import { type ConversationResult } from "../lab/clients/conversation.ts";
+import { summarizeLatencies } from "../lab/clients/latency-stats.ts";
+import { type ClientResult } from "../lab/clients/client-session.ts";
 import { type WitnessResult } from "../lab/load.ts";
 import { listLines, summarizeSoak, type SoakReport } from "./report.ts";
-import { type Kill, type SoakOutcome } from "./soak.ts";
+import { type RoundResult, type SoakOutcome } from "./soak.ts";
 
-const kill = (change: Partial<Kill>): Kill => ({
+const kill = (change: Partial<RoundResult>): RoundResult => ({
   number: 1,
   round: "killPrimaryQemu",
   faults: ["killPrimaryQemu"],
@@ -38,7 +38,7 @@ const served: WitnessResult = {
     faults: [],
     faultsCount: noFaults,
     gaps: [{ connection: 0, startedAtMs: 10_100, ms: 1_234 }],
-  } as unknown as ConversationResult,
+  } as unknown as ClientResult,
 };
 const rest = { seed: 1, seconds: 9, missingOnDisk: [], traces: { accepted: true, lines: [] } } as const;
 
@@ -61,7 +61,7 @@ describe("a soak", () => {
 });
 
 describe("the table", () => {
-  const linesOf = (kills: readonly Kill[]): readonly string[] =>
+  const linesOf = (kills: readonly RoundResult[]): readonly string[] =>
     listLines(summarizeSoak({ ...good, kills }, [served], rest), [served]);
 
   test("shows each kind's count, outcome and longest wait", () => {

@@ -1,10 +1,10 @@
 /** Soak results: a summary table and a complete JSON report. */
 import { type TraceVerdict } from "../lab/cluster.ts";
-import { summarizeLatencies, type LatencyFigures } from "../lab/clients/figures.ts";
+import { summarizeLatencies, type LatencyStats } from "../lab/clients/latency-stats.ts";
 import { findLongestWait, sumVerdicts, type Verdicts, type WitnessResult } from "../lab/load.ts";
 import { failPointNames, roundNames } from "./catalogue.ts";
 import { GAP_MS } from "./clients.ts";
-import { type Kill, type SoakOutcome, type Violation } from "./soak.ts";
+import { type RoundResult, type SoakOutcome, type Violation } from "./soak.ts";
 import { type Survival, survivals } from "./survival.ts";
 
 export type SoakReport = {
@@ -19,10 +19,10 @@ export type SoakReport = {
   readonly clients: Verdicts;
   readonly disksCompared: number;
   readonly memoriesCompared: number;
-  readonly memoryComparisonMs: LatencyFigures;
+  readonly memoryComparisonMs: LatencyStats;
   readonly kinds: readonly KindSummary[];
   readonly clientFaults: readonly unknown[];
-  readonly each: readonly Kill[];
+  readonly each: readonly RoundResult[];
 };
 
 export type KindSummary = {
@@ -30,8 +30,8 @@ export type KindSummary = {
   /** Rounds of this kind. */
   readonly count: number;
   readonly survived: Readonly<Partial<Record<Survival, number>>>;
-  readonly takeoverMs: LatencyFigures;
-  readonly protectedAfterMs: LatencyFigures;
+  readonly takeoverMs: LatencyStats;
+  readonly protectedAfterMs: LatencyStats;
   /** Longest client wait for one reply, excluding rounds in which the VM rebooted. */
   readonly longestWaitMs: number;
 };
@@ -65,22 +65,22 @@ export function summarizeSoak(
   };
 }
 
-function listKinds(kills: readonly Kill[], results: readonly WitnessResult[]): readonly KindSummary[] {
+function listKinds(kills: readonly RoundResult[], results: readonly WitnessResult[]): readonly KindSummary[] {
   return roundNames.flatMap((kind) => {
     const own = kills.filter(({ round }) => round === kind);
     return own.length === 0 ? [] : [summarizeKind(kind, own, { kills, results })];
   });
 }
 
-type Run = { readonly kills: readonly Kill[]; readonly results: readonly WitnessResult[] };
+type Run = { readonly kills: readonly RoundResult[]; readonly results: readonly WitnessResult[] };
 
-function findWait({ guest, atMs, protectedAfterMs, checkedAtMs }: Kill, { kills, results }: Run): number {
+function findWait({ guest, atMs, protectedAfterMs, checkedAtMs }: RoundResult, { kills, results }: Run): number {
   const nextAtMs = Math.min(...kills.filter((other) => other.atMs > atMs).map((other) => other.atMs));
   const untilMs = Math.min(atMs + protectedAfterMs + TAIL_MS, checkedAtMs, nextAtMs - BEFORE_NEXT_MS);
   return findLongestWait(results, guest, atMs, untilMs);
 }
 
-function summarizeKind(kind: string, own: readonly Kill[], run: Run): KindSummary {
+function summarizeKind(kind: string, own: readonly RoundResult[], run: Run): KindSummary {
   const waits = own.filter(({ survival }) => survival !== "booted").map((kill) => findWait(kill, run));
   return {
     kind,
@@ -101,15 +101,15 @@ function summarizeKind(kind: string, own: readonly Kill[], run: Run): KindSummar
 export function listLines(report: SoakReport, results: readonly WitnessResult[]): readonly string[] {
   const steps = report.each.filter(({ round }) => failPointNames.has(round));
   const kindsOfSteps = new Set(steps.map(({ round }) => round)).size;
-  const together =
+  const grouped =
     steps.length === 0
       ? []
       : [summarizeKind(`${kindsOfSteps} steps of the protocol`, steps, { kills: report.each, results })];
-  const shown = [...report.kinds.filter(({ kind }) => !failPointNames.has(kind)), ...together];
-  return shown.map(({ kind, count, survived, longestWaitMs }) => {
-    const how = Object.entries(survived).map(([survival, times]) => `${survival} ${times}`);
+  const rows = [...report.kinds.filter(({ kind }) => !failPointNames.has(kind)), ...grouped];
+  return rows.map(({ kind, count, survived, longestWaitMs }) => {
+    const outcomes = Object.entries(survived).map(([survival, times]) => `${survival} ${times}`);
     const wait = longestWaitMs < GAP_MS ? `below ${GAP_MS} ms` : `${(longestWaitMs / 1000).toFixed(1)} s`;
     const waited = survived.booted === count ? "clients restarted" : `longest wait ${wait}`;
-    return `${kind.padEnd(38)} ${String(count).padStart(4)} x  ${how.join(", ").padEnd(44)} ${waited}`;
+    return `${kind.padEnd(38)} ${String(count).padStart(4)} x  ${outcomes.join(", ").padEnd(44)} ${waited}`;
   });
 }

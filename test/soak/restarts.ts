@@ -5,20 +5,20 @@
 import { type Problem } from "../lab/cluster.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { type FaultName, label, type Situation, type Struck } from "./fault.ts";
+import { type FaultName, label, type FaultContext, type InjectedFault } from "./fault.ts";
 import { plainFaults, type PlainFaultName } from "./faults.ts";
 
 export type Restart = {
   readonly weight: number;
-  readonly level: "FaultTolerant" | "HighAvailability";
+  readonly mode: "FaultTolerant" | "HighAvailability";
   /** The constituent faults, in order. */
   readonly faults: readonly FaultName[];
-  readonly says: (primary: PairHost) => string;
-  readonly strike: (situation: Situation) => Promise<Struck>;
+  readonly describe: (primary: PairHost) => string;
+  readonly inject: (context: FaultContext) => Promise<InjectedFault>;
   /** The problem that must be reported before the fault is healed. */
-  readonly told?: { readonly by: (primary: PairHost) => PairHost; readonly problem: (primary: PairHost) => Problem };
+  readonly reported?: { readonly by: (primary: PairHost) => PairHost; readonly problem: (primary: PairHost) => Problem };
   /** The host that runs the VM afterwards. Omitted if the quorum decides, in which case the VM may not reboot at all. */
-  readonly returnsTo?: (primary: PairHost) => PairHost;
+  readonly bootsOn?: (primary: PairHost) => PairHost;
 };
 
 export type RestartName =
@@ -37,9 +37,9 @@ export type RestartName =
 const COPY_MS = 60_000;
 const self = (primary: PairHost): PairHost => primary;
 /** The problem that the side with an incomplete copy reports. */
-const ownerIsAway = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
+const ownerIsDown = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
 
-async function powerOffBoth({ cluster, disks }: Situation, isPeerFirst: boolean, primary: PairHost): Promise<Struck> {
+async function powerOffBoth({ cluster, disks }: FaultContext, isPeerFirst: boolean, primary: PairHost): Promise<InjectedFault> {
   const peer = otherHost(primary);
   const atMs = Date.now();
   // One host fails slightly before the other, which must not become the owner in between.
@@ -57,19 +57,19 @@ async function powerOffBoth({ cluster, disks }: Situation, isPeerFirst: boolean,
 }
 
 /** Takes the standby out of sync, waits for `state`, and then fails the primary. */
-async function strikeTwice(
-  situation: Situation,
+async function injectTwice(
+  context: FaultContext,
   state: "syncing" | "alone",
   [first, second]: readonly [PlainFaultName, PlainFaultName],
-): Promise<Struck> {
-  const { cluster, guest, primary } = situation;
-  const before = await plainFaults[first].strike(situation);
+): Promise<InjectedFault> {
+  const { cluster, guest, primary } = context;
+  const before = await plainFaults[first].inject(context);
   await cluster.waitFor(
     `${guest} is ${state} on ${primary}`,
     (views) => views.some(({ name, sides }) => name === guest && sides[primary]?.report?.state === state),
     COPY_MS,
   );
-  const then = await plainFaults[second].strike(situation);
+  const then = await plainFaults[second].inject(context);
   const heal = async (): Promise<void> => {
     await before.heal?.();
     await then.heal?.();
@@ -77,61 +77,61 @@ async function strikeTwice(
   return { atMs: then.atMs, heal };
 }
 
-function leased(fault: PlainFaultName, returnsTo?: (primary: PairHost) => PairHost): Restart {
+function leased(fault: PlainFaultName, bootsOn?: (primary: PairHost) => PairHost): Restart {
   return {
     weight: 1,
-    level: "HighAvailability",
+    mode: "HighAvailability",
     faults: [fault],
-    says: (primary) => `in HighAvailability mode: ${plainFaults[fault].says(primary)}`,
-    strike: plainFaults[fault].strike,
-    ...(returnsTo === undefined ? {} : { returnsTo }),
+    describe: (primary) => `in HighAvailability mode: ${plainFaults[fault].describe(primary)}`,
+    inject: plainFaults[fault].inject,
+    ...(bootsOn === undefined ? {} : { bootsOn }),
   };
 }
 
 export const restarts: Readonly<Record<RestartName, Restart>> = {
   powerOffBoth: {
     weight: 2,
-    level: "FaultTolerant",
+    mode: "FaultTolerant",
     faults: ["powerOffPrimary", "powerOffStandby"],
-    says: () => "power off of both hosts",
-    strike: (situation) => powerOffBoth(situation, false, situation.primary),
-    returnsTo: self,
+    describe: () => "power off of both hosts",
+    inject: (context) => powerOffBoth(context, false, context.primary),
+    bootsOn: self,
   },
   powerOffBothPeerFirst: {
     weight: 1,
-    level: "FaultTolerant",
+    mode: "FaultTolerant",
     faults: ["powerOffPrimary", "powerOffStandby"],
-    says: (primary) => `power off of both hosts, ${label(otherHost(primary))} comes back first`,
-    strike: (situation) => powerOffBoth(situation, true, situation.primary),
-    told: { by: otherHost, problem: ownerIsAway },
-    returnsTo: self,
+    describe: (primary) => `power off of both hosts, ${label(otherHost(primary))} comes back first`,
+    inject: (context) => powerOffBoth(context, true, context.primary),
+    reported: { by: otherHost, problem: ownerIsDown },
+    bootsOn: self,
   },
   powerOffPrimaryDuringCopy: {
     weight: 1,
-    level: "FaultTolerant",
+    mode: "FaultTolerant",
     faults: ["killStandbyEngine", "powerOffPrimary"],
-    says: (primary) => `power off of ${label(primary)} during a resync`,
-    strike: (situation) => strikeTwice(situation, "syncing", ["killStandbyEngine", "powerOffPrimary"]),
-    told: { by: otherHost, problem: ownerIsAway },
-    returnsTo: self,
+    describe: (primary) => `power off of ${label(primary)} during a resync`,
+    inject: (context) => injectTwice(context, "syncing", ["killStandbyEngine", "powerOffPrimary"]),
+    reported: { by: otherHost, problem: ownerIsDown },
+    bootsOn: self,
   },
   powerOffPrimaryAlone: {
     weight: 1,
-    level: "FaultTolerant",
+    mode: "FaultTolerant",
     faults: ["cutBothLinks", "powerOffPrimary"],
-    says: (primary) =>
+    describe: (primary) =>
       `both replication links cut, then power off of ${label(primary)}, which had continued unprotected`,
-    strike: (situation) => strikeTwice(situation, "alone", ["cutBothLinks", "powerOffPrimary"]),
-    told: { by: otherHost, problem: ownerIsAway },
-    returnsTo: self,
+    inject: (context) => injectTwice(context, "alone", ["cutBothLinks", "powerOffPrimary"]),
+    reported: { by: otherHost, problem: ownerIsDown },
+    bootsOn: self,
   },
   killPrimaryQemuDuringCopy: {
     weight: 1,
-    level: "FaultTolerant",
+    mode: "FaultTolerant",
     faults: ["killStandbyQemu", "killPrimaryQemu"],
-    says: (primary) => `kill -9 of the primary's QEMU on ${label(primary)} during a resync`,
-    strike: (situation) => strikeTwice(situation, "syncing", ["killStandbyQemu", "killPrimaryQemu"]),
-    returnsTo: self,
+    describe: (primary) => `kill -9 of the primary's QEMU on ${label(primary)} during a resync`,
+    inject: (context) => injectTwice(context, "syncing", ["killStandbyQemu", "killPrimaryQemu"]),
+    bootsOn: self,
   },
   leasedKillPrimaryQemu: leased("killPrimaryQemu", otherHost),
   leasedKillPrimaryEngine: leased("killPrimaryEngine", otherHost),

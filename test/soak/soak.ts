@@ -15,19 +15,19 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
 import { type Cluster, type GuestView, type Takeover } from "../lab/cluster.ts";
-import { type LatencyFigures, summarizeLatencies } from "../lab/clients/figures.ts";
+import { type LatencyStats, summarizeLatencies } from "../lab/clients/latency-stats.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
-import { duringCopy, findRound, type Round, RoundChoice } from "./catalogue.ts";
+import { duringCopy, findRound, type Round, RoundPicker } from "./catalogue.ts";
 import { type SoakClients } from "./clients.ts";
-import { type FaultName, lastSome, NobodyThere, type Situation, type Struck } from "./fault.ts";
+import { type FaultName, sleepRandom, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
 import { type FaultyDisks } from "./faulty-disks.ts";
 import { plainFaults } from "./faults.ts";
 import { type FaultPair } from "./pairs.ts";
 import { findSurvival, type Survival } from "./survival.ts";
 
-export type Kill = {
+export type RoundResult = {
   /** Sequence number of the round's last fault. */
   readonly number: number;
   readonly round: FaultName;
@@ -55,40 +55,40 @@ export type SoakOptions = {
   readonly faults?: readonly FaultName[] | undefined;
   /** Exactly these rounds, in this order, instead of `killsMax` random faults. */
   readonly each?: readonly FaultName[] | undefined;
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
   readonly signal: AbortSignal;
 };
 
 export type SoakOutcome = {
-  readonly kills: readonly Kill[];
+  readonly kills: readonly RoundResult[];
   readonly faultsCount: number;
   readonly violation: Violation | undefined;
   readonly disksComparedCount: number;
   readonly memoriesComparedCount: number;
   /** Duration of the pauses for memory comparisons. */
-  readonly memoryComparisonMs: LatencyFigures;
+  readonly memoryComparisonMs: LatencyStats;
 };
 
 /** The faults of a round, before their outcome is known. */
-type Done = Pick<Kill, "faults" | "says" | "atMs"> & Partial<Pick<Kill, "survival">>;
+type Injection = Pick<RoundResult, "faults" | "says" | "atMs"> & Partial<Pick<RoundResult, "survival">>;
 
 /** Longer than the detection of a silent peer, and than the report of any change takes. */
 const settleMs = 1000;
 const protectTimeoutMs = 120_000;
-const toldTimeoutMs = 60_000;
+const reportTimeoutMs = 60_000;
 const bootTimeoutMs = 180_000;
 const orphanTimeoutMs = 5_000;
 const compareTimeoutMs = 10_000;
 const compareAttemptsMax = 5;
-const goOnTimeoutMs = 30_000;
+const progressTimeoutMs = 30_000;
 /** Rounds between memory comparisons when there is no takeover. */
 const COMPARE_MEMORY_EVERY = 4;
 
 export class Soak {
   readonly #options: SoakOptions;
   readonly #random: Random;
-  readonly #choice: RoundChoice;
-  readonly #kills: Kill[] = [];
+  readonly #picker: RoundPicker;
+  readonly #kills: RoundResult[] = [];
   #faultsCount = 0;
   #disksComparedCount = 0;
   readonly #memoryComparisonsMs: number[] = [];
@@ -97,17 +97,17 @@ export class Soak {
   constructor(options: SoakOptions) {
     this.#options = options;
     this.#random = new Random(options.seed);
-    this.#choice = new RoundChoice(this.#random, options.faults);
+    this.#picker = new RoundPicker(this.#random, options.faults);
   }
 
   async run(): Promise<SoakOutcome> {
-    const { signal, say } = this.#options;
+    const { signal, log } = this.#options;
     let violation = await this.#check();
     while (violation === undefined && this.#progress.done < this.#progress.total && !signal.aborted) {
-      violation = await this.#strike();
+      violation = await this.#runAndCheckRound();
     }
     if (violation !== undefined && !signal.aborted) {
-      say(`VIOLATION after fault ${violation.afterKill}: ${violation.what}`);
+      log(`VIOLATION after fault ${violation.afterKill}: ${violation.what}`);
     }
     return {
       kills: this.#kills,
@@ -127,33 +127,33 @@ export class Soak {
       : { done: this.#kills.length, total: each.length };
   }
 
-  async #strike(): Promise<Violation | undefined> {
+  async #runAndCheckRound(): Promise<Violation | undefined> {
     await sleep(this.#random.between(0, 300));
     try {
-      const kill = await this.#kill();
-      this.#kills.push(kill);
-      this.#tell(kill);
-      return await this.#check(kill);
+      const runRound = await this.#runRound();
+      this.#kills.push(runRound);
+      this.#logRound(runRound);
+      return await this.#check(runRound);
     } catch (cause) {
-      return this.#violate(`${this.#current}: ${cause instanceof Error ? cause.message : String(cause)}`);
+      return this.#buildViolation(`${this.#current}: ${cause instanceof Error ? cause.message : String(cause)}`);
     }
   }
 
-  #violate(what: string): Violation {
+  #buildViolation(what: string): Violation {
     return { afterKill: this.#faultsCount, what };
   }
 
-  async #kill(): Promise<Kill> {
+  async #runRound(): Promise<RoundResult> {
     const { cluster, disks } = this.#options;
     const random = this.#random;
     const guest = present(cluster.guests[random.below(cluster.guests.length)], "a guest").name;
     const named = this.#options.each?.[this.#kills.length];
-    const round = named === undefined ? this.#choice.draw() : findRound(named);
+    const round = named === undefined ? this.#picker.draw() : findRound(named);
     this.#current = `${round.name} (${guest})`;
     // A slow machine may have lost its protection by itself while we slept.
     const views = await cluster.waitUntilProtected(protectTimeoutMs);
     const primary = present(views.find(({ name }) => name === guest)?.primary, `a primary of ${guest}`);
-    const done = await this.#play(round, { cluster, disks, guest, primary, random });
+    const done = await this.#inject(round, { cluster, disks, guest, primary, random });
     this.#faultsCount += done.faults.length;
     // An agent's status is stale right after a fault.
     await sleep(settleMs);
@@ -175,108 +175,108 @@ export class Soak {
     };
   }
 
-  #play(round: Round, situation: Situation): Promise<Done> {
+  #inject(round: Round, context: FaultContext): Promise<Injection> {
     switch (round.tag) {
       case "single":
-        return this.#playSingle(round, situation);
+        return this.#runSingle(round, context);
       case "pair":
-        return this.#playPair(round, situation);
+        return this.#runPair(round, context);
       case "standstill":
-        return this.#playStandstill(round, situation);
+        return this.#runPausingPair(round, context);
       case "restart":
-        return this.#playRestart(round, situation);
+        return this.#runRestart(round, context);
     }
   }
 
-  async #playSingle({ name, fault }: Extract<Round, { readonly tag: "single" }>, situation: Situation): Promise<Done> {
+  async #runSingle({ name, fault }: Extract<Round, { readonly tag: "single" }>, context: FaultContext): Promise<Injection> {
     const alsoDuringCopy = this.#options.each === undefined && this.#random.chance(0.2);
-    const { atMs, heal } = await fault.strike(situation);
+    const { atMs, heal } = await fault.inject(context);
     if (heal !== undefined) {
-      await lastSome(this.#random, fault.lastsMs);
+      await sleepRandom(this.#random, fault.durationMs);
       await heal();
     }
-    const more = alsoDuringCopy ? await this.#strikeDuringCopy(situation.guest) : [];
-    return { faults: [name, ...more], says: fault.says(situation.primary), atMs };
+    const more = alsoDuringCopy ? await this.#injectDuringCopy(context.guest) : [];
+    return { faults: [name, ...more], says: fault.describe(context.primary), atMs };
   }
 
-  async #playPair({ pair }: Extract<Round, { readonly tag: "pair" }>, situation: Situation): Promise<Done> {
-    const { struck, ...done } = await this.#strikeBoth(pair, situation);
-    await lastSome(this.#random);
-    await this.#healInAnyOrder(struck);
+  async #runPair({ pair }: Extract<Round, { readonly tag: "pair" }>, context: FaultContext): Promise<Injection> {
+    const { struck: injected, ...done } = await this.#injectBoth(pair, context);
+    await sleepRandom(this.#random);
+    await this.#healInAnyOrder(injected);
     return done;
   }
 
   /** The VM must stay paused, with a reported problem, until one of the two faults is healed. */
-  async #playStandstill({ pair }: Extract<Round, { readonly tag: "standstill" }>, situation: Situation): Promise<Done> {
+  async #runPausingPair({ pair }: Extract<Round, { readonly tag: "standstill" }>, context: FaultContext): Promise<Injection> {
     const { cluster, clients } = this.#options;
-    const { guest, primary } = situation;
-    const { struck, ...done } = await this.#strikeBoth(pair, situation);
-    await cluster.waitForProblem(pair.toldBy(primary), guest, pair.problem, toldTimeoutMs);
-    await clients.waitUntilStill(guest, toldTimeoutMs);
-    await this.#healInAnyOrder(struck);
+    const { guest, primary } = context;
+    const { struck: injected, ...done } = await this.#injectBoth(pair, context);
+    await cluster.waitForProblem(pair.reportedBy(primary), guest, pair.problem, reportTimeoutMs);
+    await clients.waitUntilStalled(guest, reportTimeoutMs);
+    await this.#healInAnyOrder(injected);
     return { ...done, survival: "standstill" };
   }
 
-  async #strikeBoth(
+  async #injectBoth(
     { first, second, whenAlone, onOther }: FaultPair,
-    situation: Situation,
-  ): Promise<Done & { readonly struck: readonly Struck[] }> {
-    const { guest, primary } = situation;
-    const where = onOther === true ? await this.#findOther(situation) : situation;
-    const before = await plainFaults[first].strike(situation);
+    context: FaultContext,
+  ): Promise<Injection & { readonly struck: readonly InjectedFault[] }> {
+    const { guest, primary } = context;
+    const where = onOther === true ? await this.#findOther(context) : context;
+    const before = await plainFaults[first].inject(context);
     if (whenAlone === true) {
       await this.#options.cluster.waitFor(
         `${guest} runs without a standby`,
         (views) => views.some(({ name, report }) => name === guest && /alone|syncing/.test(report?.state ?? "")),
-        toldTimeoutMs,
+        reportTimeoutMs,
       );
     }
     await sleep(this.#random.between(0, 300));
-    const then = await strikeIfThere(() => plainFaults[second].strike(where));
+    const then = await injectIfPresent(() => plainFaults[second].inject(where));
     const ofOther = onOther === true ? ` (${where.guest})` : "";
-    const says = `${plainFaults[first].says(primary)}, and ${plainFaults[second].says(where.primary)}${ofOther}`;
+    const says = `${plainFaults[first].describe(primary)}, and ${plainFaults[second].describe(where.primary)}${ofOther}`;
     return then === undefined
       ? { faults: [first], says: `${says}, too late`, atMs: before.atMs, struck: [before] }
       : { faults: [first, second], says, atMs: before.atMs, struck: [before, then] };
   }
 
   /** Returns the context of another protected VM. */
-  async #findOther(situation: Situation): Promise<Situation> {
+  async #findOther(context: FaultContext): Promise<FaultContext> {
     const views = await this.#options.cluster.waitUntilProtected(protectTimeoutMs);
     const { name, primary } = present(
-      views.find((view) => view.name !== situation.guest),
+      views.find((view) => view.name !== context.guest),
       "another guest",
     );
-    return { ...situation, guest: name, primary: present(primary, `a primary of ${name}`) };
+    return { ...context, guest: name, primary: present(primary, `a primary of ${name}`) };
   }
 
-  async #healInAnyOrder(struck: readonly Struck[]): Promise<void> {
-    const left = struck.filter(({ isHealedLast }) => isHealedLast !== true);
+  async #healInAnyOrder(injected: readonly InjectedFault[]): Promise<void> {
+    const left = injected.filter(({ isHealedLast }) => isHealedLast !== true);
     while (left.length > 0) {
       const [next] = left.splice(this.#random.below(left.length), 1);
       if (next?.heal !== undefined) {
         await next.heal();
-        await lastSome(this.#random);
+        await sleepRandom(this.#random);
       }
     }
-    for (const { heal } of struck.filter(({ isHealedLast }) => isHealedLast === true)) {
+    for (const { heal } of injected.filter(({ isHealedLast }) => isHealedLast === true)) {
       await heal?.();
     }
   }
 
-  async #playRestart({ restart }: Extract<Round, { readonly tag: "restart" }>, situation: Situation): Promise<Done> {
+  async #runRestart({ restart }: Extract<Round, { readonly tag: "restart" }>, context: FaultContext): Promise<Injection> {
     const { clients, cluster } = this.#options;
-    const { guest, primary } = situation;
-    const level = restart.level === "HighAvailability" ? await plainFaults.lowerLevel.strike(situation) : undefined;
+    const { guest, primary } = context;
+    const level = restart.mode === "HighAvailability" ? await plainFaults.lowerLevel.inject(context) : undefined;
     const lost = await clients.stop();
     let atMs = 0;
-    const missing = await clients.endWith(async () => {
-      const to = restart.returnsTo?.(primary);
+    const missing = await clients.runThroughReboot(async () => {
+      const to = restart.bootsOn?.(primary);
       const bootsBefore = to === undefined ? 0 : this.#countBoots(guest, to);
-      const struck = await restart.strike(situation);
-      ({ atMs } = struck);
-      await this.#waitForItsEnd(restart, situation);
-      await struck.heal?.();
+      const injected = await restart.inject(context);
+      ({ atMs } = injected);
+      await this.#waitForOutage(restart, context);
+      await injected.heal?.();
       if (to !== undefined) {
         await this.#waitForBoot(guest, to, bootsBefore);
       }
@@ -287,29 +287,29 @@ export class Soak {
     }
     await level?.heal?.();
     clients.start();
-    await clients.goOn(bootTimeoutMs);
+    await clients.waitForProgress(bootTimeoutMs);
     const faults = level === undefined ? restart.faults : ["lowerLevel", ...restart.faults];
-    const done = { faults, says: restart.says(primary), atMs };
-    return restart.returnsTo === undefined ? done : { ...done, survival: "booted" };
+    const done = { faults, says: restart.describe(primary), atMs };
+    return restart.bootsOn === undefined ? done : { ...done, survival: "booted" };
   }
 
   /** Waits until the fault has taken effect, so that healing cannot prevent the reboot. */
-  async #waitForItsEnd(
-    { told, returnsTo, level }: Extract<Round, { readonly tag: "restart" }>["restart"],
-    { guest, primary }: Situation,
+  async #waitForOutage(
+    { reported, bootsOn, mode }: Extract<Round, { readonly tag: "restart" }>["restart"],
+    { guest, primary }: FaultContext,
   ): Promise<void> {
     const { cluster } = this.#options;
-    if (told !== undefined) {
-      await cluster.waitForProblem(told.by(primary), guest, told.problem(primary), toldTimeoutMs);
+    if (reported !== undefined) {
+      await cluster.waitForProblem(reported.by(primary), guest, reported.problem(primary), reportTimeoutMs);
     }
-    if (returnsTo?.(primary) === otherHost(primary)) {
+    if (bootsOn?.(primary) === otherHost(primary)) {
       await cluster.waitFor(
         `${guest} belongs to ${otherHost(primary)}`,
         (views) => views.some((view) => view.name === guest && view.primary === otherHost(primary)),
-        toldTimeoutMs,
+        reportTimeoutMs,
       );
-    } else if (level === "HighAvailability") {
-      await lastSome(this.#random);
+    } else if (mode === "HighAvailability") {
+      await sleepRandom(this.#random);
     }
   }
 
@@ -319,8 +319,8 @@ export class Soak {
       this.#options.cluster.guests.find(({ name }) => name === guest),
       guest,
     );
-    const said = readFileSync(specs[host].serialLog, { encoding: "latin1", flag: "a+" });
-    return said.split("twinrun: guest ready").length - 1;
+    const output = readFileSync(specs[host].serialLog, { encoding: "latin1", flag: "a+" });
+    return output.split("twinrun: guest ready").length - 1;
   }
 
   async #waitForBoot(guest: string, host: PairHost, before: number): Promise<void> {
@@ -332,7 +332,7 @@ export class Soak {
   }
 
   /** Injects a survivable fault once the resync has started. */
-  async #strikeDuringCopy(guest: string): Promise<readonly FaultName[]> {
+  async #injectDuringCopy(guest: string): Promise<readonly FaultName[]> {
     const { cluster, disks, faults } = this.#options;
     const seen: GuestView[] = await cluster.waitFor(
       `${guest} is being copied, or protected again`,
@@ -355,33 +355,33 @@ export class Soak {
       return [];
     }
     const { name, fault } = present(allowed[this.#random.below(allowed.length)], "a fault");
-    this.#options.say(`     and during the copy: ${fault.says(primary)}`);
-    const struck = await strikeIfThere(() => fault.strike({ cluster, disks, guest, primary, random: this.#random }));
-    if (struck?.heal !== undefined) {
-      await lastSome(this.#random, fault.lastsMs);
-      await struck.heal();
+    this.#options.log(`     and during the copy: ${fault.describe(primary)}`);
+    const injected = await injectIfPresent(() => fault.inject({ cluster, disks, guest, primary, random: this.#random }));
+    if (injected?.heal !== undefined) {
+      await sleepRandom(this.#random, fault.durationMs);
+      await injected.heal();
     }
-    return struck === undefined ? [] : [name];
+    return injected === undefined ? [] : [name];
   }
 
   /** Checks the invariants of protected VMs, at the start and after each round. */
-  async #check(kill?: Kill): Promise<Violation | undefined> {
+  async #check(runRound?: RoundResult): Promise<Violation | undefined> {
     const { clients } = this.#options;
     if (clients.faultsCount > 0) {
-      return this.#violate("a client saw a fault (its result says which)");
+      return this.#buildViolation("a client saw a fault (its result says which)");
     }
-    const mustCompareMemory = kill?.takeover !== undefined || this.#kills.length % COMPARE_MEMORY_EVERY === 0;
+    const mustCompareMemory = runRound?.takeover !== undefined || this.#kills.length % COMPARE_MEMORY_EVERY === 0;
     const [unequalDisk, unequalMemory, orphans] = await Promise.all([
       this.#compareDisks(),
       mustCompareMemory ? this.#compareMemories() : undefined,
       this.#findOrphans(),
     ]);
-    await clients.goOn(goOnTimeoutMs);
+    await clients.waitForProgress(progressTimeoutMs);
     const unequal = unequalDisk ?? unequalMemory;
     if (unequal !== undefined) {
-      return this.#violate(unequal);
+      return this.#buildViolation(unequal);
     }
-    return orphans.length > 0 ? this.#violate(`orphan processes: ${orphans.join("; ")}`) : undefined;
+    return orphans.length > 0 ? this.#buildViolation(`orphan processes: ${orphans.join("; ")}`) : undefined;
   }
 
   async #compareMemories(): Promise<string | undefined> {
@@ -441,8 +441,8 @@ export class Soak {
     }
   }
 
-  #tell({ says, survival, takeover, protectedAfterMs }: Kill): void {
-    const { clients, say } = this.#options;
+  #logRound({ says, survival, takeover, protectedAfterMs }: RoundResult): void {
+    const { clients, log } = this.#options;
     const { done, total } = this.#progress;
     const width = String(total).length;
     const moved = takeover === undefined ? survival : `${survival}, takeover ${takeover.totalMs} ms`;
@@ -450,16 +450,16 @@ export class Soak {
       protectedAfterMs === 0
         ? "protected all the time"
         : `protected again after ${(protectedAfterMs / 1000).toFixed(1)} s`;
-    say(`${String(done).padStart(width)}/${total} ${says}: ${moved}, ${again}, ${clients.repliesCount} replies`);
+    log(`${String(done).padStart(width)}/${total} ${says}: ${moved}, ${again}, ${clients.repliesCount} replies`);
   }
 }
 
 /** Returns undefined if the fault's target is already gone. */
-async function strikeIfThere(strike: () => Promise<Struck>): Promise<Struck | undefined> {
+async function injectIfPresent(runAndCheckRound: () => Promise<InjectedFault>): Promise<InjectedFault | undefined> {
   try {
-    return await strike();
+    return await runAndCheckRound();
   } catch (cause) {
-    if (cause instanceof NobodyThere) {
+    if (cause instanceof TargetGoneError) {
       return undefined;
     }
     throw cause;
@@ -467,9 +467,9 @@ async function strikeIfThere(strike: () => Promise<Struck>): Promise<Struck | un
 }
 
 /** False if the fault would power off the host of another VM that has no standby, which could not survive that. */
-function isSpared(seen: readonly GuestView[], view: GuestView, darkened: PairHost | undefined): boolean {
+function isSpared(seen: readonly GuestView[], view: GuestView, poweredOff: PairHost | undefined): boolean {
   return (
-    darkened === undefined || !seen.some((other) => other !== view && other.primary === darkened && !other.isProtected)
+    poweredOff === undefined || !seen.some((other) => other !== view && other.primary === poweredOff && !other.isProtected)
   );
 }
 

@@ -54,15 +54,15 @@ export class CrossCheck {
     this.#ackReceived = new Map();
   }
 
-  take(step: TraceStep): void {
-    this.#noteRecord(step);
-    this.#noteEpochs(step);
+  addStep(step: TraceStep): void {
+    this.#checkRecord(step);
+    this.#checkEpochs(step);
     const { event } = step;
     if (event.tag === "received" && isAcknowledgement(event.message)) {
       this.acks += 1;
       raise(this.#ackReceived, event.message.session, event.message.epoch);
     }
-    this.#noteEffects(step);
+    this.#checkEffects(step);
   }
 
   end(last: Side): void {
@@ -93,7 +93,7 @@ export class CrossCheck {
     this.problems.push(`${this.#where}: ${problem}`);
   }
 
-  #noteRecord({ event }: TraceStep): void {
+  #checkRecord({ event }: TraceStep): void {
     const record = recordIn(event);
     if (record === null || record === undefined) {
       return;
@@ -110,7 +110,7 @@ export class CrossCheck {
     this.#owners.set(record.term, record.owner);
   }
 
-  #noteEpochs({ event, before, side }: TraceStep): void {
+  #checkEpochs({ event, before, side }: TraceStep): void {
     if (side.epoch < before.epoch) {
       this.#report(`the epoch went back from ${before.epoch} to ${side.epoch}`);
     }
@@ -123,21 +123,21 @@ export class CrossCheck {
     }
   }
 
-  #noteEffects(step: TraceStep): void {
+  #checkEffects(step: TraceStep): void {
     const { state } = step.side;
     for (const effect of step.effects) {
       switch (effect.tag) {
         case "releaseOutput":
-          this.#noteRelease(step, effect.throughEpoch);
+          this.#checkRelease(step, effect.throughEpoch);
           break;
         case "openOutput":
-          this.#noteOpening(step);
+          this.#checkOpening(step);
           break;
         case "leaseOutput":
-          this.#noteLease(step);
+          this.#checkLease(step);
           break;
         case "askQuorum":
-          this.#noteAsking(step);
+          this.#checkQuorumRequest(step);
           break;
         case "activate":
           if ("session" in state) {
@@ -156,7 +156,7 @@ export class CrossCheck {
     }
   }
 
-  #noteLease({ before: { state } }: TraceStep): void {
+  #checkLease({ before: { state } }: TraceStep): void {
     this.leases += 1;
     const isAllowed = "mode" in state && state.mode === "HighAvailability" && this.#ackReceived.has(state.session);
     if (!isAllowed) {
@@ -166,11 +166,11 @@ export class CrossCheck {
     }
   }
 
-  #noteAsking({ before: { state }, effects }: TraceStep): void {
-    const mayBeInSync = state.tag === "declaring" ? state.asked : ["protected", "handingOver"].includes(state.tag);
+  #checkQuorumRequest({ before: { state }, effects }: TraceStep): void {
+    const mayBeInSync = state.tag === "declaring" ? state.requested : ["protected", "handingOver"].includes(state.tag);
     const isLeased = "mode" in state && state.mode === "HighAvailability" && mayBeInSync;
-    const asksToRun = effects.some((effect) => effect.tag === "askQuorum" && effect.request.change.tag === "runAlone");
-    if (!isLeased || !asksToRun) {
+    const requestsRunAlone = effects.some((effect) => effect.tag === "askQuorum" && effect.request.change.tag === "runAlone");
+    if (!isLeased || !requestsRunAlone) {
       return;
     }
     const order = effects.map(({ tag }) => tag);
@@ -180,7 +180,7 @@ export class CrossCheck {
     }
   }
 
-  #noteRelease({ before }: TraceStep, throughEpoch: number): void {
+  #checkRelease({ before }: TraceStep, throughEpoch: number): void {
     const session = "session" in before.state ? before.state.session : undefined;
     this.releases += 1;
     if (session === undefined || throughEpoch > (this.#ackReceived.get(session) ?? 0)) {
@@ -190,7 +190,7 @@ export class CrossCheck {
     }
   }
 
-  #noteOpening({ before, event, side }: TraceStep): void {
+  #checkOpening({ before, event, side }: TraceStep): void {
     const { record, node } = side;
     if (event.tag === "activated" && "term" in before.state && (record?.term ?? 0) < before.state.term) {
       // After a hand-over it may have learned the term from the primary before reading the record.

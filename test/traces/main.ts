@@ -10,12 +10,12 @@ import { closeSync, globSync, openSync, readSync } from "node:fs";
 import { join } from "node:path";
 import { TraceCheck } from "./trace-check.ts";
 
-const PIECE_BYTES = 1024 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
 
-function* readPieces(path: string): Generator<string> {
+function* readChunks(path: string): Generator<string> {
   const file = openSync(path, "r");
   const decoder = new TextDecoder();
-  const buffer = Buffer.alloc(PIECE_BYTES);
+  const buffer = Buffer.alloc(CHUNK_BYTES);
   try {
     for (let bytes = readSync(file, buffer); bytes > 0; bytes = readSync(file, buffer)) {
       yield decoder.decode(buffer.subarray(0, bytes), { stream: true });
@@ -33,11 +33,11 @@ function main(directory: string | undefined): number {
   }
   const check = new TraceCheck();
   for (const name of globSync("**/*.jsonl", { cwd: directory }).sort()) {
-    check.takeFile(name, readPieces(join(directory, name)));
+    check.addFile(name, readChunks(join(directory, name)));
   }
-  const { isGood, lines } = check.report();
+  const { isValid, lines } = check.report();
   process.stdout.write(`${lines.join("\n")}\n`);
-  return isGood ? 0 : 1;
+  return isValid ? 0 : 1;
 }
 
 process.exitCode = main(process.argv[2]);

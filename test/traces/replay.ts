@@ -13,40 +13,40 @@ export type TraceStep = { readonly event: SideEvent; readonly before: Side } & S
 export type StepFunction = (side: Side, event: SideEvent) => Step;
 
 /** Observer of each engine process's trace; `where` is the file and line of its header. */
-export type LifeWatcher = {
-  readonly begin: (first: Side, where: string) => void;
-  readonly take: (step: TraceStep, where: string) => void;
-  readonly end: (last: Side, where: string) => void;
+export type ReplayObserver = {
+  readonly onStart: (first: Side, where: string) => void;
+  readonly parseLine: (step: TraceStep, where: string) => void;
+  readonly onEnd: (last: Side, where: string) => void;
   readonly report: (problem: string) => void;
 };
 
-type Life = { readonly where: string; side: Side; events: number; differs: boolean };
+type ProcessReplay = { readonly where: string; side: Side; events: number; differs: boolean };
 
 const HEAD_START = '{"trace":';
 const LINE_STARTS = [HEAD_START, '{"atMs":'];
 
 export class FileReplay {
   readonly #name: string;
-  readonly #watcher: LifeWatcher;
+  readonly #observer: ReplayObserver;
   readonly #step: StepFunction;
-  #life: Life | undefined;
+  #current: ProcessReplay | undefined;
   #line = 0;
 
-  constructor(name: string, watcher: LifeWatcher, stepWith: StepFunction = step) {
+  constructor(name: string, observer: ReplayObserver, stepWith: StepFunction = step) {
     this.#name = name;
-    this.#watcher = watcher;
+    this.#observer = observer;
     this.#step = stepWith;
   }
 
   /** Adds a terminated line. If a killed process left no line feed, the next header is on the same line. */
-  takeLine(row: string): void {
+  addLine(row: string): void {
     this.#line += 1;
     const headAt = row.indexOf(HEAD_START, 1);
-    if (headAt > 0 && !isWholeJson(row)) {
-      this.#take(row.slice(0, headAt), true);
-      this.#take(row.slice(headAt), false);
+    if (headAt > 0 && !isCompleteJson(row)) {
+      this.#parseLine(row.slice(0, headAt), true);
+      this.#parseLine(row.slice(headAt), false);
     } else {
-      this.#take(row, false);
+      this.#parseLine(row, false);
     }
   }
 
@@ -54,63 +54,63 @@ export class FileReplay {
   finish(rest: string): void {
     this.#line += 1;
     if (rest !== "") {
-      this.#take(rest, true);
+      this.#parseLine(rest, true);
     }
-    this.#endLife();
+    this.#endProcess();
   }
 
-  #take(line: string, mayBeCut: boolean): void {
+  #parseLine(line: string, mayBeTruncated: boolean): void {
     try {
       const parsed = parseTraceLine(line);
       if (parsed.tag === "head") {
-        this.#endLife();
-        this.#life = { where: `${this.#name}:${this.#line}`, side: parsed.side, events: 0, differs: false };
-        this.#watcher.begin(parsed.side, this.#life.where);
+        this.#endProcess();
+        this.#current = { where: `${this.#name}:${this.#line}`, side: parsed.side, events: 0, differs: false };
+        this.#observer.onStart(parsed.side, this.#current.where);
       } else {
         this.#replay(parsed);
       }
     } catch (error) {
-      if (!mayBeCut || !isStartOfLine(line)) {
+      if (!mayBeTruncated || !isStartOfLine(line)) {
         this.#report(error instanceof Error ? error.message : String(error));
       }
     }
   }
 
   #replay(recorded: TraceEvent): void {
-    const life = this.#life;
-    if (life === undefined) {
+    const current = this.#current;
+    if (current === undefined) {
       this.#report("an event before the head of its process");
       return;
     }
-    if (life.differs) {
+    if (current.differs) {
       return; // What follows the first difference differs as well.
     }
-    const before = life.side;
+    const before = current.side;
     const { event } = recorded;
     const stepped = this.#step(before, event);
-    life.side = stepped.side;
-    life.events += 1;
+    current.side = stepped.side;
+    current.events += 1;
     const difference = compareStep(recorded, stepped);
     if (difference !== undefined) {
-      life.differs = true;
+      current.differs = true;
       this.#report(`${event.tag} in ${before.state.tag}: ${difference}`);
     }
-    this.#watcher.take({ event, before, ...stepped }, life.where);
+    this.#observer.parseLine({ event, before, ...stepped }, current.where);
   }
 
-  #endLife(): void {
-    if (this.#life !== undefined) {
-      this.#watcher.end(this.#life.side, this.#life.where);
-      this.#life = undefined;
+  #endProcess(): void {
+    if (this.#current !== undefined) {
+      this.#observer.onEnd(this.#current.side, this.#current.where);
+      this.#current = undefined;
     }
   }
 
   #report(problem: string): void {
-    this.#watcher.report(`${this.#name}:${this.#line}: ${problem}`);
+    this.#observer.report(`${this.#name}:${this.#line}: ${problem}`);
   }
 }
 
-function isWholeJson(text: string): boolean {
+function isCompleteJson(text: string): boolean {
   try {
     JSON.parse(text);
     return true;
@@ -121,7 +121,7 @@ function isWholeJson(text: string): boolean {
 
 /** Returns true if an unparsable line may be truncated: it is not JSON, but has a valid prefix. */
 function isStartOfLine(line: string): boolean {
-  return !isWholeJson(line) && LINE_STARTS.some((start) => line.startsWith(start) || start.startsWith(line));
+  return !isCompleteJson(line) && LINE_STARTS.some((start) => line.startsWith(start) || start.startsWith(line));
 }
 
 function compareStep(recorded: TraceEvent, { side, effects }: Step): string | undefined {

@@ -3,9 +3,9 @@ import { type Side } from "../../src/replication/core/side-state.ts";
 import { CrossCheck } from "./cross-check.ts";
 import { FileReplay, type StepFunction, type TraceStep } from "./replay.ts";
 
-const PROBLEMS_SHOWN = 20;
+const PRINTED_PROBLEMS_MAX = 20;
 
-export type TraceReport = { readonly isGood: boolean; readonly lines: readonly string[] };
+export type TraceReport = { readonly isValid: boolean; readonly lines: readonly string[] };
 
 export class TraceCheck {
   readonly #stepWith: StepFunction | undefined;
@@ -19,34 +19,34 @@ export class TraceCheck {
   }
 
   /** Adds one file, in chunks of any size. */
-  takeFile(name: string, pieces: Iterable<string>): void {
+  addFile(name: string, chunks: Iterable<string>): void {
     this.#files += 1;
     let guest: CrossCheck | undefined;
-    const watcher = {
-      begin: (first: Side, where: string): void => {
+    const observer = {
+      onStart: (first: Side, where: string): void => {
         const key = `${name.slice(0, name.lastIndexOf("/") + 1)}${first.guest}`;
         guest = this.#guests.get(key) ?? new CrossCheck();
         this.#guests.set(key, guest);
         guest.begin(where);
       },
-      take: (step: TraceStep): void => {
+      parseLine: (step: TraceStep): void => {
         this.#events += 1;
-        guest?.take(step);
+        guest?.addStep(step);
       },
-      end: (last: Side): void => {
+      onEnd: (last: Side): void => {
         guest?.end(last);
       },
       report: (problem: string): void => {
         this.#problems.push(problem);
       },
     };
-    const replay = new FileReplay(name, watcher, this.#stepWith);
+    const replay = new FileReplay(name, observer, this.#stepWith);
     let rest = "";
-    for (const piece of pieces) {
-      const rows = `${rest}${piece}`.split("\n");
+    for (const chunk of chunks) {
+      const rows = `${rest}${chunk}`.split("\n");
       rest = rows.pop() ?? "";
       rows.forEach((row) => {
-        replay.takeLine(row);
+        replay.addLine(row);
       });
     }
     replay.finish(rest);
@@ -65,10 +65,10 @@ export class TraceCheck {
     if (this.#events === 0) {
       this.#problems.push("there is no trace to check: run the engines with a trace directory");
     }
-    lines.push(...this.#problems.slice(0, PROBLEMS_SHOWN).map((problem) => `VIOLATION ${problem}`));
-    const isGood = this.#problems.length === 0;
-    const verdict = isGood ? "all accepted" : `${this.#problems.length} violations`;
+    lines.push(...this.#problems.slice(0, PRINTED_PROBLEMS_MAX).map((problem) => `VIOLATION ${problem}`));
+    const isValid = this.#problems.length === 0;
+    const verdict = isValid ? "all accepted" : `${this.#problems.length} violations`;
     lines.push(`${this.#files} traces, ${this.#events} events replayed: ${verdict}`);
-    return { isGood, lines };
+    return { isValid, lines };
   }
 }

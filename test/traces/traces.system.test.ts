@@ -15,8 +15,8 @@ type Traces = { readonly a: string; readonly b: string };
 
 function checkTraces({ a, b }: Traces, stepWith?: StepFunction): TraceReport {
   const check = new TraceCheck(stepWith);
-  check.takeFile("web.a.jsonl", [a]);
-  check.takeFile("web.b.jsonl", [b]);
+  check.addFile("web.a.jsonl", [a]);
+  check.addFile("web.b.jsonl", [b]);
   return check.report();
 }
 
@@ -27,7 +27,7 @@ function listProblems(traces: Traces, stepWith?: StepFunction): string {
 /** Simulates an eventful run. */
 async function simulate(): Promise<Traces> {
   for (let seed = 1; seed < 500; seed += 1) {
-    const outcome = await new World(seed, { keepsTraces: true }).run();
+    const outcome = await new World(seed, { recordsTraces: true }).run();
     if (outcome.takeovers >= 2 && outcome.deltas >= 1 && outcome.violation === undefined) {
       return outcome.traces;
     }
@@ -51,7 +51,7 @@ function changeLine(text: string, marks: readonly string[], change: (line: strin
 describe("good traces", () => {
   test("of simulated runs are accepted", async () => {
     for (let seed = 1; seed <= 60; seed += 1) {
-      const { traces } = await new World(seed, { keepsTraces: true }).run();
+      const { traces } = await new World(seed, { recordsTraces: true }).run();
       expect(listProblems(traces)).toMatch(/all accepted$/);
     }
   });
@@ -59,7 +59,7 @@ describe("good traces", () => {
   test("of HighAvailability pairs, and with mode changes, are accepted", async () => {
     let leases = 0;
     for (let seed = 1; seed <= 40; seed += 1) {
-      const options = { keepsTraces: true, mode: "HighAvailability", changesMode: seed % 2 === 0 } as const;
+      const options = { recordsTraces: true, mode: "HighAvailability", changesMode: seed % 2 === 0 } as const;
       const { traces } = await new World(seed, options).run();
       leases += `${traces.a}${traces.b}`.split('"leaseOutput"').length - 1;
       expect(listProblems(traces)).toMatch(/all accepted$/);
@@ -69,8 +69,8 @@ describe("good traces", () => {
 
   test("arrive in chunks of any size", () => {
     const check = new TraceCheck();
-    check.takeFile("web.a.jsonl", good.a.match(/[^]{1,97}/g) ?? []);
-    check.takeFile("web.b.jsonl", [good.b]);
+    check.addFile("web.a.jsonl", good.a.match(/[^]{1,97}/g) ?? []);
+    check.addFile("web.b.jsonl", [good.b]);
     expect(check.report()).toEqual(checkTraces(good));
   });
 
@@ -86,15 +86,15 @@ describe("good traces", () => {
       startSide({ guest: "web", node: "a", peer: "b", createsRecord: true, mode: "FaultTolerant", nonce: "n" }),
       0,
     );
-    const kept = lines.slice(0, 20).join("\n");
-    expect(listProblems({ a: `${kept}\n${lines[20]?.slice(0, 31) ?? ""}${head}`, b: "" })).toMatch(/all accepted$/);
+    const prefix = lines.slice(0, 20).join("\n");
+    expect(listProblems({ a: `${prefix}\n${lines[20]?.slice(0, 31) ?? ""}${head}`, b: "" })).toMatch(/all accepted$/);
   });
 });
 
 describe("traces that are refused", () => {
   test("none at all", () => {
     expect(listProblems({ a: "", b: "" })).toContain("there is no trace to check");
-    expect(new TraceCheck().report().isGood).toBe(false);
+    expect(new TraceCheck().report().isValid).toBe(false);
   });
 
   test("a state that the machine does not reach", () => {
@@ -111,7 +111,7 @@ describe("traces that are refused", () => {
     const lines = good[taker].split("\n");
     const index = lines.findIndex((line) => line.includes('"syncBegin"'));
     lines.splice(index, 1);
-    expect(checkTraces({ ...good, [taker]: lines.join("\n") }).isGood).toBe(false);
+    expect(checkTraces({ ...good, [taker]: lines.join("\n") }).isValid).toBe(false);
   });
 
   test("a line cut in the middle that is not the last of its process", () => {
@@ -137,7 +137,7 @@ describe("traces that are refused", () => {
     };
     for (let seed = 1; seed <= 50; seed += 1) {
       const rules = { ...new World(0).rules, step: hasty };
-      const { traces } = await new World(seed, { keepsTraces: true, rules }).run();
+      const { traces } = await new World(seed, { recordsTraces: true, rules }).run();
       if (traces.a.includes("releaseOutput")) {
         expect(listProblems(traces, hasty)).toContain("was released before its acknowledgement came");
         return;
@@ -161,15 +161,15 @@ describe("traces that are refused", () => {
         effects.filter(({ tag }) => tag !== "pauseGuest"),
       says: "the quorum is asked after a loss in protected while the guest runs",
     },
-  ] as const)("of $when, although each engine replays", async ({ mode, change, says }) => {
+  ] as const)("of $when, although each engine replays", async ({ mode, change, says: message }) => {
     const broken: StepFunction = (side, event) => {
       const stepped = step(side, event);
       return { ...stepped, effects: change({ event }, stepped.effects) };
     };
     const rules = { ...new World(0).rules, step: broken };
     for (let seed = 1; seed <= 50; seed += 1) {
-      const { traces } = await new World(seed, { keepsTraces: true, mode, rules }).run();
-      if (listProblems(traces, broken).includes(says)) {
+      const { traces } = await new World(seed, { recordsTraces: true, mode, rules }).run();
+      if (listProblems(traces, broken).includes(message)) {
         return;
       }
     }
@@ -231,8 +231,8 @@ describe("lines", () => {
     ["an inherited name for an event", event.replace("linkUp", "toString"), /line.event.tag is none of/],
     ["an epoch below zero", event.replace('"epoch":0', '"epoch":-1'), /not an integer/],
     ["a time that is none", event.replace('"atMs":1', '"atMs":"1"'), /not a time/],
-  ])("that have %s are refused", (_, line, says) => {
-    expect(() => parseTraceLine(line)).toThrow(says);
+  ])("that have %s are refused", (_, line, message) => {
+    expect(() => parseTraceLine(line)).toThrow(message);
     expect(() => parseTraceLine(line)).toThrow(TraceFailure);
   });
 });

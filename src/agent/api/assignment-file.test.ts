@@ -48,106 +48,106 @@ test.each([
   expect(parsed?.failover).toEqual({ detectionTimeoutMs: ms });
 });
 
-test.each<{ when: string; guest?: object; file?: unknown; says: Names }>([
+test.each<{ when: string; guest?: object; file?: unknown; message: Names }>([
   {
     when: "a field is missing",
     guest: { port: undefined },
-    says: ["guests[0].port", "1", "65535"],
+    message: ["guests[0].port", "1", "65535"],
   },
-  { when: "a port is too great", guest: { port: 70_000 }, says: ["guests[0].port", "70000"] },
-  { when: "a field is misspelt", guest: { disk: [] }, says: "guests[0].disk" },
+  { when: "a port is too great", guest: { port: 70_000 }, message: ["guests[0].port", "70000"] },
+  { when: "a field is misspelt", guest: { disk: [] }, message: "guests[0].disk" },
   {
     when: "a list is a text",
     guest: { links: "direct" },
-    says: "guests[0].links",
+    message: "guests[0].links",
   },
-  { when: "there is no link", guest: { links: [] }, says: "guests[0].links" },
+  { when: "there is no link", guest: { links: [] }, message: "guests[0].links" },
   {
     when: "a link lacks its host",
     guest: { links: [{ name: "a", localHost: "x" }] },
-    says: "links[0].peerHost",
+    message: "links[0].peerHost",
   },
-  { when: "a name is bad", guest: { guest: "Web/1" }, says: ["guests[0].guest", '"Web/1"'] },
+  { when: "a name is bad", guest: { guest: "Web/1" }, message: ["guests[0].guest", '"Web/1"'] },
   {
     when: "a disk path is relative",
     guest: { disks: [{ id: "a", path: "x.raw" }] },
-    says: "disks[0].path",
+    message: "disks[0].path",
   },
   {
     when: "the args hold -incoming",
     guest: { qemu: { ...calm.qemu, args: ["-incoming", "defer"] } },
-    says: ["qemu.args[0]", "-incoming"],
+    message: ["qemu.args[0]", "-incoming"],
   },
   {
     when: "the args hold --daemonize",
     guest: { qemu: { ...calm.qemu, args: ["-m", "1", "--daemonize"] } },
-    says: /qemu\.args\[2\]: remove --daemonize/,
+    message: /qemu\.args\[2\]: remove --daemonize/,
   },
   {
     when: "a field of the contract is misspelt",
     guest: { checkpoint: { maxLatencyMs: 9 } },
-    says: "checkpoint.maxLatencyMs",
+    message: "checkpoint.maxLatencyMs",
   },
   {
     when: "the intervals cross",
     guest: { checkpoint: { minIntervalMs: 9, maxIntervalMs: 8 } },
-    says: "checkpoint.minIntervalMs",
+    message: "checkpoint.minIntervalMs",
   },
   {
     when: "two disks are one",
     guest: { disks: [1, 2].map((n) => ({ id: `d${n}`, path: "/d" })) },
-    says: ["disks[1].path", "/d"],
+    message: ["disks[1].path", "/d"],
   },
   {
     when: "two guests share a port",
     file: { guests: [calm, { ...calm, guest: "mail" }] },
-    says: ["guests[1].port", "7100"],
+    message: ["guests[1].port", "7100"],
   },
   {
     when: "a guest is named like a socket",
     guest: { guest: "agent.sock" },
-    says: "guests[0].guest",
+    message: "guests[0].guest",
   },
   {
     when: "the mode is unknown",
     guest: { mode: "Fast" },
-    says: ["guests[0].mode", "FaultTolerant", "HighAvailability", '"Fast"'],
+    message: ["guests[0].mode", "FaultTolerant", "HighAvailability", '"Fast"'],
   },
   {
     when: "the vault has no port",
     guest: { recovery: { ...recovery, vault: "vault.example.org" } },
-    says: ["recovery.vault", "HOST:PORT"],
+    message: ["recovery.vault", "HOST:PORT"],
   },
   {
     when: "there is no certificate for the vault",
     guest: { recovery: { ...recovery, tls: undefined } },
-    says: ["recovery.tls", "certPath", "keyPath", "caPath"],
+    message: ["recovery.tls", "certPath", "keyPath", "caPath"],
   },
   {
     when: "the objective is a duration",
     guest: { recovery: { ...recovery, objectiveSeconds: "1m" } },
-    says: ["recovery.objectiveSeconds", "5", "86400", '"1m"'],
+    message: ["recovery.objectiveSeconds", "5", "86400", '"1m"'],
   },
   {
     when: "an hour is none",
     guest: { recovery: { ...recovery, bandwidth: { hours: [{ from: "8:00", to: "24:00", mibPerSecond: 1 }] } } },
-    says: ["bandwidth.hours[0].from", '"08:00"'],
+    message: ["bandwidth.hours[0].from", '"08:00"'],
   },
   {
     when: "there is nothing to recover",
     guest: { disks: [], recovery },
-    says: "recovery",
+    message: "recovery",
   },
   {
     when: "the file is empty",
     file: null,
-    says: ["guests", "null"],
+    message: ["guests", "null"],
   },
-])("$when => a line that names it", ({ guest, file, says }) => {
+])("$when => a line that names it", ({ guest, file, message }) => {
   const parse = (): unknown =>
     parseAssignments(file === undefined ? { guests: [{ ...calm, ...guest }] } : file, "a.yaml");
   expect(parse).toThrow(InputFailure);
-  expect(parse).toThrow(failureWith("InputInvalid", says));
+  expect(parse).toThrow(failureWith("InputInvalid", message));
 });
 
 test("all errors are reported together", () => {

@@ -5,7 +5,7 @@ import { parseInput } from "../../api/checked-input.ts";
 import { checkpointContract, decideDetectionMs, detectionTimeoutMs } from "../../api/fault-tolerance.ts";
 import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
 import { isTimeZone, TIME_ZONE_HINT } from "../../lib/time-zone.ts";
-import { consistency, recoveryMemory, recoveryObjectiveSeconds, whenSuperseded } from "../../api/recovery-schemas.ts";
+import { consistency, recoveryMemory, rpoSecondsSchema, whenSuperseded } from "../../api/recovery-schemas.ts";
 
 const name = (what: string): z.ZodString =>
   z
@@ -17,20 +17,20 @@ const host = (what: string): z.ZodString => z.string(what).min(1, what).max(253,
 const path = (what: string): z.ZodString =>
   z.string(`${what}, an absolute path`).regex(/^\/[^\0]*$/, `${what}, an absolute path`);
 
-const wholeNumber = (what: string, low: number, high: number): z.ZodNumber => {
-  const says = `${what}, a whole number from ${low} to ${high}`;
-  return z.int(says).min(low, says).max(high, says);
+const integer = (what: string, low: number, high: number): z.ZodNumber => {
+  const message = `${what}, a whole number from ${low} to ${high}`;
+  return z.int(message).min(low, message).max(high, message);
 };
 
 const capacity = (what: string): z.ZodNumber => {
-  const says = `${what}, in MiB a second`;
-  return z.number(says).positive(says);
+  const message = `${what}, in MiB a second`;
+  return z.number(message).positive(message);
 };
 
 const object = <Shape extends z.core.$ZodLooseShape>(what: string, shape: Shape): z.ZodObject<Shape, z.core.$strict> =>
-  z.strictObject(shape, { error: (issue) => sayObject(issue, what) });
+  z.strictObject(shape, { error: (issue) => formatObjectIssue(issue, what) });
 
-function sayObject(issue: z.core.$ZodRawIssue, what: string): string | undefined {
+function formatObjectIssue(issue: z.core.$ZodRawIssue, what: string): string | undefined {
   return issue.code === "unrecognized_keys" ? undefined : what;
 }
 
@@ -76,12 +76,12 @@ const qemuArgs = z
 const rate = (): z.ZodNumber => capacity("the bandwidth limit to the vault");
 const timeOfDay = (what: string): z.ZodString =>
   z.string(`${what}, such as "08:00"`).regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, `${what}, such as "08:00"`);
-const vaultPlace = "the vault's HOST:PORT, such as vault.example.org:7443";
+const vaultAddressHint = "the vault's HOST:PORT, such as vault.example.org:7443";
 
 const recovery = object("an object with vault, tls and directory", {
   vault: z
-    .string(vaultPlace)
-    .refine((given) => (parseHostPort(given)?.port ?? 0) > 0, `must be ${vaultPlace}`)
+    .string(vaultAddressHint)
+    .refine((given) => (parseHostPort(given)?.port ?? 0) > 0, `must be ${vaultAddressHint}`)
     .describe("The vault's address, as HOST:PORT."),
   tls: object("an object with certPath, keyPath and caPath", {
     certPath: path("the certificate of this site (PEM)").describe("The certificate file (PEM)."),
@@ -91,7 +91,7 @@ const recovery = object("an object with vault, tls and directory", {
   directory: path("an on-disk directory for unsent writes").describe(
     "An on-disk directory for writes that are not yet sent. It uses up to 1 GiB, or a tenth of the free space.",
   ),
-  objectiveSeconds: recoveryObjectiveSeconds
+  objectiveSeconds: rpoSecondsSchema
     .default(60)
     .describe("The RPO: the maximum age of the latest recovery point."),
   // Accepts more than a DRPolicy does, such as fractions of a MiB and up to 24 periods.
@@ -151,7 +151,7 @@ const anyGuest = object("a VM", {
   firstPrimary: name("the name of the node on which the VM first starts").describe(
     "The node on which the VM first starts.",
   ),
-  port: wholeNumber("the port on which both engines of this VM listen", 1, 65_535).describe(
+  port: integer("the port on which both engines of this VM listen", 1, 65_535).describe(
     "The replication port of this VM on both hosts.",
   ),
   links: z
@@ -209,8 +209,8 @@ const anyGuest = object("a VM", {
     const message = "has nothing to replicate: the VM has no disks; list them, or remove recovery";
     context.addIssue({ code: "custom", path: ["recovery"], message });
   }
-  refuseRepeated(context, "links", assignment.links, ["name", "peerHost"]);
-  refuseRepeated(context, "disks", assignment.disks, ["id", "path"]);
+  rejectDuplicates(context, "links", assignment.links, ["name", "peerHost"]);
+  rejectDuplicates(context, "disks", assignment.disks, ["id", "path"]);
 });
 const guest = anyGuest.transform((given) => ({
   ...given,
@@ -221,7 +221,7 @@ export const assignmentFile = object("an object with the field guests", {
   guests: z
     .array(guest, "the list of VMs, [] for none")
     .superRefine((guests, context) => {
-      refuseRepeated(context, undefined, guests, ["guest", "port"]);
+      rejectDuplicates(context, undefined, guests, ["guest", "port"]);
     })
     .describe("The VMs that have a replica on this host."),
 });
@@ -233,7 +233,7 @@ export function parseAssignments(value: unknown, subject: string): AssignmentFil
   return parseInput(assignmentFile, value, subject).guests;
 }
 
-function refuseRepeated<Item extends object>(
+function rejectDuplicates<Item extends object>(
   context: z.core.$RefinementCtx,
   list: string | undefined,
   items: readonly Item[],

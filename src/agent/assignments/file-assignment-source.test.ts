@@ -25,16 +25,16 @@ test("[assignments-utf16] a file that Windows has saved in UTF-16 is read", () =
 
 test("assignments apply even if they cannot be cached, and stale ones are not left for the next agent", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-assignments-"));
-  const [path, keptPath] = [join(directory, "assignments.yaml"), join(directory, ".assignments.json")];
+  const [path, cachePath] = [join(directory, "assignments.yaml"), join(directory, ".assignments.json")];
   writeFileSync(path, "guests: []");
-  writeFileSync(keptPath, JSON.stringify({ guests: [{ guest: "earlier" }] }));
-  mkdirSync(`${keptPath}.${process.pid}.new`);
+  writeFileSync(cachePath, JSON.stringify({ guests: [{ guest: "earlier" }] }));
+  mkdirSync(`${cachePath}.${process.pid}.new`);
   const source = new FileAssignmentSource({ path, node: "a", runDirectory: directory, log: silentLog });
   const found: unknown[] = [];
   try {
     source.watch({ onAssignments: (assignments) => found.push(assignments), onProblem: () => undefined });
     expect(found).toEqual([[]]);
-    expect(existsSync(keptPath)).toBe(false);
+    expect(existsSync(cachePath)).toBe(false);
   } finally {
     source.close();
     rmSync(directory, { recursive: true });

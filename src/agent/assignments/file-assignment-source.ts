@@ -18,10 +18,10 @@ import { decodeText } from "../../lib/decode-text.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { parseHostPort } from "../../lib/host-port.ts";
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
-import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
-import { keepStateFile, readStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
+import { tryWriteStateFile, readStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
 
 export type FileAssignmentSourceOptions = {
   readonly path: string;
@@ -30,17 +30,17 @@ export type FileAssignmentSourceOptions = {
   readonly log: Log;
 };
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 /** A writer that does not rename atomically causes several events in a row. */
-const SETTLE_MS = 20;
+const DEBOUNCE_MS = 20;
 
 export class FileAssignmentSource implements AssignmentSource {
   readonly #options: FileAssignmentSourceOptions;
   readonly #lastGoodPath: string;
   #listener: AssignmentListener | undefined;
   #watcher: FSWatcher | undefined;
-  #lookTimer: NodeJS.Timeout | undefined;
-  #settleTimer: NodeJS.Timeout | undefined;
+  #pollTimer: NodeJS.Timeout | undefined;
+  #debounceTimer: NodeJS.Timeout | undefined;
   /** The last content or read error, so that nothing is parsed or reported twice. */
   #lastSeen: string | undefined;
 
@@ -52,24 +52,24 @@ export class FileAssignmentSource implements AssignmentSource {
   watch(listener: AssignmentListener): void {
     this.#listener = listener;
     this.#openWatcher();
-    this.#lookTimer = setInterval(() => {
+    this.#pollTimer = setInterval(() => {
       this.#openWatcher();
-      this.#look();
-    }, LOOK_MS);
-    if (!this.#look()) {
+      this.#reload();
+    }, POLL_MS);
+    if (!this.#reload()) {
       this.#useLastGood(listener);
     }
   }
 
   close(): void {
     this.#watcher?.close();
-    clearInterval(this.#lookTimer);
-    clearTimeout(this.#settleTimer);
+    clearInterval(this.#pollTimer);
+    clearTimeout(this.#debounceTimer);
     this.#listener = undefined;
   }
 
   /** Returns false if the file is unusable. */
-  #look(): boolean {
+  #reload(): boolean {
     const text = this.#readText();
     const seen = text instanceof Error ? `error ${text.message}` : `text ${text}`;
     if (seen === this.#lastSeen) {
@@ -81,17 +81,17 @@ export class FileAssignmentSource implements AssignmentSource {
       this.#listener?.onProblem(`${guests.message}\nUntil then the last valid assignments apply.`);
       return false;
     }
-    this.#keepLastGood(guests);
+    this.#saveLastGood(guests);
     this.#listener?.onProblem(undefined);
     this.#listener?.onAssignments(guests.map((guest) => this.#encode(guest)));
     return true;
   }
 
   /** An earlier set that cannot be replaced is removed: the next agent would kill the guests that were added since. */
-  #keepLastGood(guests: AssignmentFile["guests"]): void {
+  #saveLastGood(guests: AssignmentFile["guests"]): void {
     const { log } = this.#options;
-    const isKept = JSON.stringify(readStateFile(this.#lastGoodPath)) === JSON.stringify({ guests });
-    if (isKept || keepStateFile(this.#lastGoodPath, { guests }, log)) {
+    const isSaved = JSON.stringify(readStateFile(this.#lastGoodPath)) === JSON.stringify({ guests });
+    if (isSaved || tryWriteStateFile(this.#lastGoodPath, { guests }, log)) {
       return;
     }
     try {
@@ -130,8 +130,8 @@ export class FileAssignmentSource implements AssignmentSource {
   }
 
   #useLastGood(listener: AssignmentListener): void {
-    const kept = readStateFile(this.#lastGoodPath);
-    const guests = kept === undefined ? undefined : this.#parse(JSON.stringify(kept));
+    const cached = readStateFile(this.#lastGoodPath);
+    const guests = cached === undefined ? undefined : this.#parse(JSON.stringify(cached));
     if (guests !== undefined && !(guests instanceof Error)) {
       listener.onAssignments(guests.map((guest) => this.#encode(guest)));
     }
@@ -145,7 +145,7 @@ export class FileAssignmentSource implements AssignmentSource {
       this.#watcher = watch(dirname(this.#options.path), { persistent: false }, (_, name) => {
         // Kubernetes swaps a symlink named ..data beside the file.
         if (name === null || name === basename(this.#options.path) || name.startsWith("..")) {
-          this.#settle();
+          this.#scheduleReload();
         }
       });
       this.#watcher.on("error", () => {
@@ -157,28 +157,28 @@ export class FileAssignmentSource implements AssignmentSource {
     }
   }
 
-  #settle(): void {
-    clearTimeout(this.#settleTimer);
-    this.#settleTimer = setTimeout(() => {
-      this.#look();
-    }, SETTLE_MS);
+  #scheduleReload(): void {
+    clearTimeout(this.#debounceTimer);
+    this.#debounceTimer = setTimeout(() => {
+      this.#reload();
+    }, DEBOUNCE_MS);
   }
 }
 
 function planRecovery(
   { guest: name, recovery, qemu, disks }: AssignmentFile["guests"][number],
   log: Log,
-): RecoveryOrder | undefined {
+): RecoverySpec | undefined {
   if (recovery === undefined) {
     return undefined;
   }
   const { vault, uid = name, ...rest } = recovery;
-  const { machine, doubts } = deriveMachine(
+  const { machine, warnings } = deriveMachine(
     qemu.args,
     disks.map(({ id }) => id),
   );
-  if (doubts.length > 0) {
-    log.warn({ guest: name, doubts }, "qemu.args do not specify everything that the vault needs to start this VM");
+  if (warnings.length > 0) {
+    log.warn({ guest: name, doubts: warnings }, "qemu.args do not specify everything that the vault needs to start this VM");
   }
   const address = present(parseHostPort(vault), "the vault's place was checked");
   return { ...rest, policy: vault, vault: place, guest: { uid, name, machine } };

@@ -29,7 +29,7 @@ class FakeWatch implements PairWatch {
   }
 }
 
-type Heard = {
+type Received = {
   readonly sets: string[][];
   readonly problems: (string | undefined)[];
   last: readonly GuestAssignment[];
@@ -47,9 +47,9 @@ afterEach(() => {
 
 function open(): {
   watch: FakeWatch;
-  heard: Heard;
+  received: Received;
   source: PairAssignmentSource;
-  wishes: string[][];
+  requests: string[][];
 } {
   const watch = new FakeWatch();
   const source = new PairAssignmentSource({
@@ -59,21 +59,21 @@ function open(): {
     runDirectory: directory,
     log: silentLog,
   });
-  const heard: Heard = { sets: [], problems: [], last: [] };
-  const wishes: string[][] = [];
-  source.onWishes = (all): void => {
-    wishes.push(all.map(({ guest, roles }) => `${guest} ${roles.term}`));
+  const received: Received = { sets: [], problems: [], last: [] };
+  const requests: string[][] = [];
+  source.onRoleRequests = (all): void => {
+    requests.push(all.map(({ guest, roles }) => `${guest} ${roles.term}`));
   };
   source.watch({
     onAssignments: (assignments) => {
-      heard.sets.push(assignments.map(({ guest }) => guest));
-      heard.last = assignments;
+      received.sets.push(assignments.map(({ guest }) => guest));
+      received.last = assignments;
     },
     onProblem: (problem) => {
-      heard.problems.push(problem);
+      received.problems.push(problem);
     },
   });
-  return { watch, heard, source, wishes };
+  return { watch, received, source, requests };
 }
 
 function pair(name: string, spec: Readonly<Record<string, unknown>> = {}): object {
@@ -88,7 +88,7 @@ function pair(name: string, spec: Readonly<Record<string, unknown>> = {}): objec
 const mail = pair("mail", { port: 7_501 });
 
 test("pairs of this node are assignments, those of others are not", () => {
-  const { watch, heard, wishes } = open();
+  const { watch, received, requests } = open();
   watch.give(
     pair("web"),
     mail,
@@ -98,63 +98,63 @@ test("pairs of this node are assignments, those of others are not", () => {
       roles: { term: 1, primary: "node-b" },
     }),
   );
-  expect(heard.sets).toEqual([["web", "mail"]]);
-  expect(wishes).toEqual([["web 1", "mail 1"]]);
+  expect(received.sets).toEqual([["web", "mail"]]);
+  expect(requests).toEqual([["web 1", "mail 1"]]);
   watch.give(mail);
-  expect(heard.sets.at(-1)).toEqual(["mail"]);
-  expect(heard.problems).toEqual([]);
+  expect(received.sets.at(-1)).toEqual(["mail"]);
+  expect(received.problems).toEqual([]);
 });
 
 test("an invalid pair is reported, keeps its last valid version, and affects no other", () => {
-  const { watch, heard } = open();
+  const { watch, received } = open();
   watch.give(pair("web"), mail);
   watch.give(pair("web", { port: "x" }), pair("mail", { port: 7_509 }));
-  expect(heard.last.map(({ guest, port }) => `${guest} ${port}`)).toEqual(["web 7500", "mail 7509"]);
-  expect(heard.problems.at(-1)).toEqual(textWith("twinrun/web", "port"));
+  expect(received.last.map(({ guest, port }) => `${guest} ${port}`)).toEqual(["web 7500", "mail 7509"]);
+  expect(received.problems.at(-1)).toEqual(textWith("twinrun/web", "port"));
   watch.give(pair("web"), mail);
-  expect(heard.problems.at(-1)).toBeUndefined();
+  expect(received.problems.at(-1)).toBeUndefined();
 });
 
 test("once a quorum record is known, no initial record is created, even if the spec is unchanged", () => {
-  const { watch, heard } = open();
+  const { watch, received } = open();
   watch.give(pair("web"));
-  expect(heard.last[0]?.firstPrimary).toBe("node-a");
+  expect(received.last[0]?.firstPrimary).toBe("node-a");
   watch.give({ ...pair("web"), status: { sides: [buildReportedSide("node-a", buildReport())] } });
-  expect(heard.last[0]?.firstPrimary).toBe("node-b");
+  expect(received.last[0]?.firstPrimary).toBe("node-b");
 });
 
 test("of two pairs with the same port, the first keeps it", () => {
-  const { watch, heard } = open();
+  const { watch, received } = open();
   watch.give(pair("web"), pair("shop"));
-  expect(heard.sets.at(-1)).toEqual(["web"]);
-  expect(heard.problems.at(-1)).toEqual(textWith("twinrun/shop", "twinrun/web"));
+  expect(received.sets.at(-1)).toEqual(["web"]);
+  expect(received.problems.at(-1)).toEqual(textWith("twinrun/shop", "twinrun/web"));
 });
 
 test("an agent that starts while the API server is down falls back to its cache after a delay", () => {
   const first = open();
   first.watch.give(pair("web"));
   first.source.close();
-  const { watch, heard } = open();
-  expect(heard.sets).toEqual([]);
+  const { watch, received } = open();
+  expect(received.sets).toEqual([]);
   jest.advanceTimersByTime(3_100);
-  expect(heard.sets).toEqual([["web"]]);
+  expect(received.sets).toEqual([["web"]]);
   watch.give(pair("web"), mail);
-  expect(heard.sets.at(-1)).toEqual(["web", "mail"]);
+  expect(received.sets.at(-1)).toEqual(["web", "mail"]);
 });
 
 test("an agent that gets a list in time never uses cached pairs that were deleted", () => {
   const first = open();
   first.watch.give(pair("web"));
   first.source.close();
-  const { watch, heard } = open();
+  const { watch, received } = open();
   watch.give(mail);
   jest.advanceTimersByTime(10_000);
-  expect(heard.sets).toEqual([["mail"]]);
+  expect(received.sets).toEqual([["mail"]]);
 });
 
 test("without a cache, nothing is emitted before the first list", () => {
-  const { watch, heard } = open();
+  const { watch, received } = open();
   watch.onChanged();
   jest.advanceTimersByTime(10_000);
-  expect(heard.sets).toEqual([]);
+  expect(received.sets).toEqual([]);
 });

@@ -14,7 +14,7 @@ import { type RoleRequest, type PlannedGuest, planPair } from "../core/pair-assi
 import { messageOf } from "../../lib/failure.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
-import { keepStateFile, readStateFile } from "../../platform/linux/state-file.ts";
+import { tryWriteStateFile, readStateFile } from "../../platform/linux/state-file.ts";
 
 /** A watch on the GuestPairs in the operator's namespace. */
 export interface PairWatch {
@@ -34,7 +34,7 @@ export type PairAssignmentSourceOptions = {
   readonly log: Log;
 };
 
-const KEPT_VERSION = 1;
+const CACHE_VERSION = 1;
 const WAIT_FOR_LIST_MS = 3_000;
 
 type PairMetadata = {
@@ -48,25 +48,25 @@ type RawPair = {
   readonly status?: { readonly sides?: readonly { readonly term?: number }[] };
 };
 /** The effective version of a pair; `raw` is its source object. */
-type GoodPair = PlannedGuest & { readonly key: string; readonly raw: unknown };
+type ValidPair = PlannedGuest & { readonly key: string; readonly raw: unknown };
 
 export class PairAssignmentSource implements AssignmentSource {
   /** Called with the role requests of all guests, just before each set of assignments is emitted. */
-  onWishes: (wishes: readonly RoleRequest[]) => void = () => undefined;
+  onRoleRequests: (requests: readonly RoleRequest[]) => void = () => undefined;
 
   readonly #options: PairAssignmentSourceOptions;
-  readonly #keptPath: string;
+  readonly #cachePath: string;
   #listener: AssignmentListener | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #good = new Map<string, GoodPair>();
+  #valid = new Map<string, ValidPair>();
   #problem: string | undefined;
   #hasList = false;
   /** The last emitted set, used to ignore status-only updates. */
-  #told: string | undefined;
+  #lastEmitted: string | undefined;
 
   constructor(options: PairAssignmentSourceOptions) {
     this.#options = options;
-    this.#keptPath = join(options.runDirectory, ".pairs.json");
+    this.#cachePath = join(options.runDirectory, ".pairs.json");
   }
 
   get recoveryDirectory(): string {
@@ -75,19 +75,19 @@ export class PairAssignmentSource implements AssignmentSource {
 
   watch(listener: AssignmentListener): void {
     this.#listener = listener;
-    const kept = readStateFile(this.#keptPath) as { version?: unknown; pairs?: unknown } | undefined;
-    const pairs = kept?.version === KEPT_VERSION && Array.isArray(kept.pairs) ? (kept.pairs as unknown[]) : undefined;
+    const cached = readStateFile(this.#cachePath) as { version?: unknown; pairs?: unknown } | undefined;
+    const pairs = cached?.version === CACHE_VERSION && Array.isArray(cached.pairs) ? (cached.pairs as unknown[]) : undefined;
     if (pairs !== undefined) {
       this.#read(pairs); // A fallback for listed pairs that are invalid; not emitted yet.
       this.#timer = setTimeout(() => {
         if (!this.#hasList) {
           this.#options.log.warn({}, "the API server is not responding; using the cached GuestPairs");
-          this.#tell();
+          this.#emit();
         }
       }, WAIT_FOR_LIST_MS);
     }
     this.#options.watch.start(() => {
-      this.#takeList();
+      this.#applyList();
     });
   }
 
@@ -97,7 +97,7 @@ export class PairAssignmentSource implements AssignmentSource {
     this.#options.watch.close();
   }
 
-  #takeList(): void {
+  #applyList(): void {
     const list = this.#options.watch.list();
     if (list === undefined || this.#listener === undefined) {
       return;
@@ -110,36 +110,36 @@ export class PairAssignmentSource implements AssignmentSource {
       this.#problem = problem;
       this.#listener.onProblem(problem);
     }
-    const good = [...this.#good.values()];
-    const told = JSON.stringify(good);
-    if (told !== this.#told) {
-      this.#told = told;
-      keepStateFile(this.#keptPath, { version: KEPT_VERSION, pairs: good.map(({ raw }) => raw) }, this.#options.log);
-      this.#tell();
+    const valid = [...this.#valid.values()];
+    const serialized = JSON.stringify(valid);
+    if (serialized !== this.#lastEmitted) {
+      this.#lastEmitted = serialized;
+      tryWriteStateFile(this.#cachePath, { version: CACHE_VERSION, pairs: valid.map(({ raw }) => raw) }, this.#options.log);
+      this.#emit();
     }
   }
 
-  #tell(): void {
-    const planned = [...this.#good.values()];
-    this.onWishes(planned.map(({ wish }) => wish));
+  #emit(): void {
+    const planned = [...this.#valid.values()];
+    this.onRoleRequests(planned.map(({ request }) => request));
     this.#listener?.onAssignments(planned.map(({ assignment }) => assignment));
   }
 
   /** Stores the valid pairs and returns the errors of the others. */
   #read(list: readonly unknown[]): readonly string[] {
     const problems: string[] = [];
-    const next = new Map<string, GoodPair>();
+    const next = new Map<string, ValidPair>();
     for (const raw of list) {
       const key = keyOf(raw);
-      const known = this.#good.get(key);
+      const known = this.#valid.get(key);
       try {
         const pair = known !== undefined && isUnchanged(known.raw, raw) ? known : this.#plan(key, raw);
         if (pair !== undefined) {
-          refuseTaken(pair, next);
+          rejectConflict(pair, next);
           next.set(key, pair);
         }
       } catch (error) {
-        const before = this.#good.get(key);
+        const before = this.#valid.get(key);
         const until = before === undefined ? "" : "; until then its last valid version applies";
         problems.push(`${messageOf(error)}${until}`);
         if (known !== undefined) {
@@ -147,11 +147,11 @@ export class PairAssignmentSource implements AssignmentSource {
         }
       }
     }
-    this.#good = next;
+    this.#valid = next;
     return problems;
   }
 
-  #plan(key: string, raw: unknown): GoodPair | undefined {
+  #plan(key: string, raw: unknown): ValidPair | undefined {
     const { node, recoveryDirectory } = this.#options;
     const pair = parseGuestPair(raw, `GuestPair ${key}`);
     const { namespace = "", name = "", generation = 0, annotations = {} } = (raw as RawPair).metadata ?? {};
@@ -194,7 +194,7 @@ function isUnchanged(known: unknown, raw: unknown): boolean {
 const hasTerm = (pair: unknown): boolean => (pair as RawPair).status?.sides?.some(({ term = 0 }) => term > 0) === true;
 
 /** If two pairs want the same port or name, the first keeps it: the second would take its connections or its quorum record. */
-function refuseTaken({ key, assignment }: GoodPair, taken: ReadonlyMap<string, GoodPair>): void {
+function rejectConflict({ key, assignment }: ValidPair, taken: ReadonlyMap<string, ValidPair>): void {
   for (const other of taken.values()) {
     if (other.assignment.guest === assignment.guest || other.assignment.port === assignment.port) {
       const what = other.assignment.guest === assignment.guest ? "guest" : "port";

@@ -22,15 +22,15 @@ export type AssignmentAction =
 
 export function planAssignmentChange(
   running: readonly GuestAssignment[],
-  wanted: readonly GuestAssignment[],
+  desired: readonly GuestAssignment[],
 ): readonly AssignmentAction[] {
   const byName = new Map(running.map((assignment) => [assignment.guest, assignment]));
-  const wantedNames = new Set(wanted.map(({ guest }) => guest));
+  const desiredNames = new Set(desired.map(({ guest }) => guest));
   const removals = running
-    .filter(({ guest }) => !wantedNames.has(guest))
+    .filter(({ guest }) => !desiredNames.has(guest))
     .map(({ guest }): AssignmentAction => ({ tag: "removeGuest", guest }));
   // Removals first: a port or a disk may pass from a removed guest to a new one.
-  return [...removals, ...wanted.flatMap((assignment) => planOne(byName.get(assignment.guest), assignment))];
+  return [...removals, ...desired.flatMap((assignment) => planOne(byName.get(assignment.guest), assignment))];
 }
 
 function planOne(before: GuestAssignment | undefined, assignment: GuestAssignment): AssignmentAction[] {
@@ -47,18 +47,18 @@ function planEngineChange(before: GuestAssignment, assignment: GuestAssignment):
   if (differs(qemuStartOf(before), qemuStartOf(assignment))) {
     return [{ tag: "awaitNextStart", assignment }];
   }
-  return differs(otherwiseOf(before), otherwiseOf(assignment)) ? [{ tag: "retuneGuest", assignment }] : [];
+  return differs(liveSettingsOf(before), liveSettingsOf(assignment)) ? [{ tag: "retuneGuest", assignment }] : [];
 }
 
 function planRelease(before: GuestAssignment, { guest, isReleasing = false }: GuestAssignment): AssignmentAction[] {
   return isReleasing === (before.isReleasing ?? false) ? [] : [{ tag: "followRelease", guest }];
 }
 
-function otherwiseOf(assignment: GuestAssignment): unknown {
+function liveSettingsOf(assignment: GuestAssignment): unknown {
   const { mode, checkpoint, failover, firstPrimary, isReleasing = false, fullResync, verify, uplinks } = assignment;
   const { linkCapacity, recovery, migration, launcherPods } = assignment;
-  const wishes = [isReleasing, fullResync, verify, migration];
-  return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, launcherPods, ...wishes];
+  const requests = [isReleasing, fullResync, verify, migration];
+  return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, launcherPods, ...requests];
 }
 
 function qemuStartOf({ qemu, disks }: GuestAssignment): unknown {
@@ -66,7 +66,7 @@ function qemuStartOf({ qemu, disks }: GuestAssignment): unknown {
 }
 
 /** Fields that are sent to a running engine, or that it does not use. */
-const TOLD_LATER = new Set([
+const NO_RESTART_FIELDS = new Set([
   "qemu",
   "disks",
   "mode",
@@ -84,7 +84,7 @@ const TOLD_LATER = new Set([
 
 function engineStartOf(assignment: GuestAssignment): unknown {
   const { firstPrimary, qemu } = assignment;
-  const rest = Object.entries(assignment).filter(([field]) => !TOLD_LATER.has(field));
+  const rest = Object.entries(assignment).filter(([field]) => !NO_RESTART_FIELDS.has(field));
   return { ...Object.fromEntries(rest), firstPrimary: qemu.tag === "pod" ? null : firstPrimary };
 }
 

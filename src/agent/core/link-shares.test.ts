@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { type LinkCapacity } from "../../replication/core/assignment.ts";
-import { isOtherShare, type LinkDemand, planLinkShares, shareLinks, type SharingGuest } from "./link-shares.ts";
+import { hasShareChanged, type LinkDemand, planLinkShares, shareLinks, type SharingGuest } from "./link-shares.ts";
 
 const demand = (guest: string, bytesPerSecond: number, nodes: readonly string[] = ["a"]): LinkDemand => ({
   guest,
@@ -94,15 +94,15 @@ const sharing = (
 ): SharingGuest => ({
   assignment: { guest, peerNode, linkCapacity },
   bytesPerSecond: MIB,
-  isHeldTo: false,
+  isThrottled: false,
   ...difference,
 });
 
 test("an agent uses its node's capacity, and each peer's capacity for the guests that replicate there", () => {
   const guests = [
-    sharing("web", "node-b", { ownMiBPerSecond: 100, peerMiBPerSecond: 20 }, { isHeldTo: true }),
-    sharing("mail", "node-b", { ownMiBPerSecond: 100, peerMiBPerSecond: 20 }, { isHeldTo: true }),
-    sharing("db", "node-c", { ownMiBPerSecond: 100 }, { isHeldTo: true }),
+    sharing("web", "node-b", { ownMiBPerSecond: 100, peerMiBPerSecond: 20 }, { isThrottled: true }),
+    sharing("mail", "node-b", { ownMiBPerSecond: 100, peerMiBPerSecond: 20 }, { isThrottled: true }),
+    sharing("db", "node-c", { ownMiBPerSecond: 100 }, { isThrottled: true }),
   ];
   const shares = [...planLinkShares(guests, "node-a")].map(([guest, bytes]) => [guest, Math.round(bytes / MIB)]);
   expect(shares).toEqual([
@@ -110,13 +110,13 @@ test("an agent uses its node's capacity, and each peer's capacity for the guests
     ["mail", 9],
     ["db", 72],
   ]);
-  expect(planLinkShares([sharing("web", "node-b", undefined, { isHeldTo: true })], "node-a").size).toBe(0);
+  expect(planLinkShares([sharing("web", "node-b", undefined, { isThrottled: true })], "node-a").size).toBe(0);
 });
 
 test("an engine is notified when its share is set, removed or changes significantly", () => {
-  expect(isOtherShare(undefined, undefined)).toBe(false);
-  expect(isOtherShare(undefined, 100)).toBe(true);
-  expect(isOtherShare(100, undefined)).toBe(true);
-  expect(isOtherShare(100, 104)).toBe(false);
-  expect(isOtherShare(100, 90)).toBe(true);
+  expect(hasShareChanged(undefined, undefined)).toBe(false);
+  expect(hasShareChanged(undefined, 100)).toBe(true);
+  expect(hasShareChanged(100, undefined)).toBe(true);
+  expect(hasShareChanged(100, 104)).toBe(false);
+  expect(hasShareChanged(100, 90)).toBe(true);
 });

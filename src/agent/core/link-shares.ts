@@ -38,7 +38,7 @@ export function shareLinks(
 /** Raises the shares of all guests together. A guest stops when it has what it needs, or when one of its links is full. */
 function fillLinks(demands: readonly LinkDemand[], capacities: ReadonlyMap<string, number>): Map<string, number> {
   const left = new Map(capacities);
-  const given = new Map<string, number>();
+  const allocated = new Map<string, number>();
   let rising = demands;
   while (rising.length > 0) {
     const full = findLevels(rising, left);
@@ -48,12 +48,12 @@ function fillLinks(demands: readonly LinkDemand[], capacities: ReadonlyMap<strin
     const lowest = Math.min(...levels);
     const stopped = rising.filter((_, index) => (levels[index] ?? 0) <= lowest);
     for (const { guest, nodes } of stopped) {
-      given.set(guest, lowest);
+      allocated.set(guest, lowest);
       nodes.forEach((node) => left.set(node, Math.max(0, (left.get(node) ?? Infinity) - lowest)));
     }
     rising = rising.filter((_, index) => (levels[index] ?? 0) > lowest);
   }
-  return given;
+  return allocated;
 }
 
 /** Finds the level at which the links of each node are full if all rising guests keep rising. */
@@ -68,7 +68,7 @@ export type SharingGuest = {
   readonly assignment: Pick<GuestAssignment, "guest" | "peerNode" | "linkCapacity">;
   readonly bytesPerSecond: number;
   /** The guest was limited to its share a moment ago, and would send more. */
-  readonly isHeldTo: boolean;
+  readonly isThrottled: boolean;
 };
 
 const MIB = 2 ** 20;
@@ -80,23 +80,23 @@ export function planLinkShares(guests: readonly SharingGuest[], node: string): R
     [peerNode, linkCapacity.peerMiBPerSecond] as const,
   ]);
   const capacities = new Map<string, number>();
-  for (const [place, mib] of declared) {
+  for (const [nodeName, mib] of declared) {
     if (mib !== undefined) {
       // Declared capacities of one node differ only for a moment.
-      capacities.set(place, Math.min(mib * MIB, capacities.get(place) ?? Infinity));
+      capacities.set(nodeName, Math.min(mib * MIB, capacities.get(nodeName) ?? Infinity));
     }
   }
-  const demands = guests.map(({ assignment, bytesPerSecond, isHeldTo }) => ({
+  const demands = guests.map(({ assignment, bytesPerSecond, isThrottled }) => ({
     guest: assignment.guest,
-    bytesPerSecond: isHeldTo ? Infinity : bytesPerSecond,
+    bytesPerSecond: isThrottled ? Infinity : bytesPerSecond,
     nodes: [node, assignment.peerNode],
   }));
   return shareLinks(demands, capacities);
 }
 
 /** Shares fluctuate with other guests' traffic, so engines are notified only of changes larger than this fraction. */
-const WORTH_TELLING = 0.05;
+const MIN_CHANGE_RATIO = 0.05;
 
-export function isOtherShare(told: number | undefined, now: number | undefined): boolean {
-  return told === undefined || now === undefined ? told !== now : Math.abs(now - told) > WORTH_TELLING * told;
+export function hasShareChanged(lastSent: number | undefined, now: number | undefined): boolean {
+  return lastSent === undefined || now === undefined ? lastSent !== now : Math.abs(now - lastSent) > MIN_CHANGE_RATIO * lastSent;
 }

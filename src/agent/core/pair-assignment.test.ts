@@ -88,12 +88,12 @@ test("a node outside the pair gets no assignment", () => {
 test("the role request is included", () => {
   const annotations = { "twinrun.dev/failover-from": "node-a" };
   const planned = plan("node-a", { intent: "Release", roles: { term: 3, primary: "node-b" } }, annotations);
-  expect(planned?.wish).toEqual({
+  expect(planned?.request).toEqual({
     guest: "shop.web",
     object,
     roles: { term: 3, primary: "node-b" },
     failoverFrom: "node-a",
-    isStartAsked: false,
+    isStartRequested: false,
     latestTerm: 0,
   });
   expect(planned?.assignment).toMatchObject({
@@ -104,7 +104,7 @@ test("the role request is included", () => {
 
 test("an agent gets the complete recovery order, with the policy's credential files in its pod", () => {
   const { policy, vault, objectiveSeconds, consistency, memory, tests, group, bandwidth, guest } = pairRecovery;
-  const { assignment, wish } = plan("node-b", { recovery: pairRecovery }) ?? {};
+  const { assignment, request } = plan("node-b", { recovery: pairRecovery }) ?? {};
   expect(assignment?.recovery).toEqual({
     policy,
     vault,
@@ -124,16 +124,16 @@ test("an agent gets the complete recovery order, with the policy's credential fi
     whenSuperseded: "Stop",
     directory: recoveryDirectory,
   });
-  expect(wish?.object.recoveryObjectiveSeconds).toBe(60);
+  expect(request?.object.recoveryObjectiveSeconds).toBe(60);
 });
 
 test("both sides of a migration know the instance that runs, and a side remembers that the guest has moved", () => {
   const liveProtection = { attempt: "one", sourceNode: "node-a" };
-  const told = (node: string, attempt: string) => ({
+  const reported = (node: string, attempt: string) => ({
     ...buildReportedSide(node, buildReport()),
     liveProtection: { attempt, phase: "Moved" },
   });
-  const sides = [told("node-a", "one"), told("node-b", "earlier")];
+  const sides = [reported("node-a", "one"), reported("node-b", "earlier")];
   const pair = parseGuestPair(buildGuestPair({ liveProtection }, { sides }), "object");
   const [source, target] = ["node-a", "node-b"].map(
     (node) => planPair(pair, { object, annotations: {}, recoveryDirectory }, node)?.assignment.migration,

@@ -9,12 +9,12 @@
  */
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../api/requests.ts";
-import { nameCredential, RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
+import { credentialFileName, RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 import { qemuDeviceOf } from "../../api/vmi-contract.ts";
 import { type GuestAssignment, type Link, type Quorums } from "../../replication/core/assignment.ts";
-import { type QuorumSeat } from "../../replication/core/quorum-record.ts";
-import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
-import { type GuestNotes, isPairPending, parseNotes, readNotedTerm } from "../../cluster/core/objects/guest-notes.ts";
+import { type QuorumName } from "../../replication/core/quorum-record.ts";
+import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import { type GuestNotes, isPairPending, parseNotes, readRecordedTerm } from "../../cluster/core/objects/guest-notes.ts";
 import { parseMacAddresses } from "../../api/mac-addresses.ts";
 
 /** Reference to the GuestPair whose status the agent writes. */
@@ -35,20 +35,20 @@ export type RoleRequest = {
   /** The node whose QEMU is to be killed once, if it is the primary and in sync; undefined unless requested. */
   readonly failoverFrom: string | undefined;
   /** Start a guest that has shut itself down. */
-  readonly isStartAsked: boolean;
+  readonly isStartRequested: boolean;
   /** An override of the quorum in favour of this node; undefined unless requested. */
   readonly override?: OverrideRequest | undefined;
   /** The latest term of the quorum's record that either side has ever reported. */
   readonly latestTerm: number;
   /** The desired active quorum; undefined for a guest without quorums of its own. */
-  readonly quorumSeat?: QuorumSeat | undefined;
+  readonly activeQuorum?: QuorumName | undefined;
   /** The MAC addresses to filter unless this node is the primary (standby-filter.ts). */
   readonly filteredMacs?: readonly string[] | undefined;
 };
 
 export type PlannedGuest = {
   readonly assignment: GuestAssignment;
-  readonly wish: RoleRequest;
+  readonly request: RoleRequest;
 };
 
 /**
@@ -76,9 +76,9 @@ export function planPair(
   }
   const { guest, mode, port, checkpoint, failover, roles } = spec;
   // A pair that was restored from a backup has no status, but its notes show that the guest has run.
-  const notedTerm = readNotedTerm(notes);
+  const recordedTerm = readRecordedTerm(notes);
   const reports = status?.sides ?? [];
-  const hadRecord = notedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
+  const hadRecord = recordedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
   const links = own.links.map(({ name, host }, index): Link => ({
     name,
     localHost: host,
@@ -111,15 +111,15 @@ export function planPair(
       recovery: encodeRecoveryOrder(spec.recovery, recoveryDirectory),
       ...encodeMigration({ spec, status }, node),
     },
-    wish: {
+    request: {
       guest,
       object: { ...object, recoveryObjectiveSeconds: spec.recovery?.objectiveSeconds },
       roles,
       failoverFrom: annotations[requestAnnotations.failoverFrom],
-      isStartAsked: annotations[requestAnnotations.start] === "true",
+      isStartRequested: annotations[requestAnnotations.start] === "true",
       override: findOverride(annotations, node),
-      latestTerm: Math.max(notedTerm, ...reports.map(({ term }) => term)),
-      quorumSeat: spec.quorum?.inForce,
+      latestTerm: Math.max(recordedTerm, ...reports.map(({ term }) => term)),
+      activeQuorum: spec.quorum?.inForce,
       filteredMacs: findFilteredMacs(spec, annotations, node),
     },
   };
@@ -128,12 +128,12 @@ export function planPair(
 const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
   notes?.launcherPods && (notes.launcherPods[node] ?? []);
 
-function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory: string): RecoveryOrder | undefined {
+function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory: string): RecoverySpec | undefined {
   if (recovery === undefined) {
     return undefined;
   }
   const [certPath, keyPath, caPath] = (["tls.crt", "tls.key", "ca.crt"] as const).map(
-    (entry) => `${RECOVERY_CREDENTIALS_DIRECTORY}/${nameCredential(recovery.policy, entry)}`,
+    (entry) => `${RECOVERY_CREDENTIALS_DIRECTORY}/${credentialFileName(recovery.policy, entry)}`,
   ) as [string, string, string];
   return { ...recovery, tls: { certPath, keyPath, caPath }, directory };
 }
@@ -148,8 +148,8 @@ function encodeMigration(
   }
   const { attempt, sourceNode, maxPauseMs, calledOff: isCalledOff = false } = liveProtection;
   const hasMoved = (status?.sides ?? []).some(
-    ({ node: reporter, liveProtection: told }) =>
-      reporter === node && told?.attempt === attempt && told.phase === "Moved",
+    ({ node: reporter, liveProtection: progress }) =>
+      reporter === node && progress?.attempt === attempt && progress.phase === "Moved",
   );
   const role = sourceNode === node ? "source" : "target";
   return { migration: { attempt, role, instance, maxPauseMs, isCalledOff, hasMoved } };

@@ -7,7 +7,7 @@ const closed = (name: string): SeenLink => ({ name, alive: false, wasClosed: tru
 
 /** Polls once a second; each part lasts the given number of seconds. Repairs are listed only after a fault. */
 function watch(parts: readonly (readonly [seconds: number, links: readonly SeenLink[]])[]): readonly string[] {
-  const told: string[] = [];
+  const reported: string[] = [];
   let state: PeerWatch = [];
   let second = 0;
   const wrong = new Set<string>();
@@ -18,16 +18,16 @@ function watch(parts: readonly (readonly [seconds: number, links: readonly SeenL
       for (const { peer, event } of step.events) {
         expect(peer).toBe("node-b");
         const what = `${event.node} ${event.component}`;
-        const isNews = event.tag === "faulted" || wrong.delete(what);
+        const isChange = event.tag === "faulted" || wrong.delete(what);
         if (event.tag === "faulted") {
           wrong.add(what);
         }
-        told.push(...(isNews ? [`${second} s: ${what} ${event.tag === "faulted" ? event.code : "works"}`] : []));
+        reported.push(...(isChange ? [`${second} s: ${what} ${event.tag === "faulted" ? event.code : "works"}`] : []));
       }
       second += 1;
     }
   }
-  return told;
+  return reported;
 }
 
 const both = [up("fast"), up("slow")];

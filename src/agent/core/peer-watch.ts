@@ -21,14 +21,14 @@ export type SeenLink = {
 export type SeenPeer = { readonly peer: string; readonly links: readonly SeenLink[] };
 
 /** A link's state, and the time of its last change. */
-type Watched = {
+type WatchedLink = {
   readonly name: string;
   readonly alive: boolean;
   readonly wasClosed: boolean;
   readonly sinceMs: number;
-  readonly wasHeard: boolean;
+  readonly wasEverAlive: boolean;
 };
-type WatchedPeer = { readonly peer: string; readonly links: readonly Watched[]; readonly open: ReadonlySet<string> };
+type WatchedPeer = { readonly peer: string; readonly links: readonly WatchedLink[]; readonly open: ReadonlySet<string> };
 export type PeerWatch = readonly WatchedPeer[];
 
 export type PeerEvent = { readonly peer: string; readonly event: FaultEvent };
@@ -37,7 +37,7 @@ export type PeerStep = { readonly watch: PeerWatch; readonly events: readonly Pe
 /** Time for which all links must be down before the host counts as failed. */
 const HOST_SILENT_MS = 2_000;
 const LINK_DOWN_MS = 5_000;
-const AGENT_AWAY_MS = 30_000;
+const AGENT_DOWN_MS = 30_000;
 
 /** Call about once a second. `node` is the observing node. */
 export function stepPeers(
@@ -48,12 +48,12 @@ export function stepPeers(
   const steps = seen.map((each) => {
     const before = watch.find(({ peer }) => peer === each.peer);
     const links = each.links.map((link) => watchLink(before, link, nowMs));
-    return judge({ peer: each.peer, links, open: before?.open ?? new Set() }, { node, nowMs });
+    return evaluate({ peer: each.peer, links, open: before?.open ?? new Set() }, { node, nowMs });
   });
   return { watch: steps.map((step) => step.after), events: steps.flatMap(({ events }) => events) };
 }
 
-function watchLink(before: WatchedPeer | undefined, link: SeenLink, nowMs: number): Watched {
+function watchLink(before: WatchedPeer | undefined, link: SeenLink, nowMs: number): WatchedLink {
   const known = before?.links.find(({ name }) => name === link.name);
   const isSame = known?.alive === link.alive;
   return {
@@ -62,26 +62,26 @@ function watchLink(before: WatchedPeer | undefined, link: SeenLink, nowMs: numbe
     // Keep the value from when the link died: a rebooted host resets its old connections, which says nothing about the fault.
     wasClosed: isSame ? known.wasClosed : link.wasClosed,
     sinceMs: isSame ? known.sinceMs : nowMs,
-    wasHeard: link.alive || known?.wasHeard === true,
+    wasEverAlive: link.alive || known?.wasEverAlive === true,
   };
 }
 
 type Context = { readonly node: string; readonly nowMs: number };
-type Verdict = { readonly fault: Fault & { readonly node: string }; readonly holds: "failed" | "repaired" | "unclear" };
+type Verdict = { readonly fault: Fault & { readonly node: string }; readonly outcome: "failed" | "repaired" | "unclear" };
 
-function judge(
+function evaluate(
   peer: WatchedPeer,
   context: Context,
 ): { readonly after: WatchedPeer; readonly events: readonly PeerEvent[] } {
   const open = new Set(peer.open);
   const events: PeerEvent[] = [];
-  for (const { fault, holds } of listVerdicts(peer, context)) {
+  for (const { fault, outcome } of listVerdicts(peer, context)) {
     const { node, component, code } = fault;
     const key = `${node} ${component}`;
-    if (holds === "failed" && !open.has(key)) {
+    if (outcome === "failed" && !open.has(key)) {
       open.add(key);
       events.push({ peer: peer.peer, event: { tag: "faulted", ...fault } });
-    } else if (holds === "repaired") {
+    } else if (outcome === "repaired") {
       open.delete(key);
       // The repair is reported even if no fault is known to be open: an earlier agent may have reported it.
       events.push({ peer: peer.peer, event: { tag: "repaired", node, component, code } });
@@ -91,37 +91,37 @@ function judge(
 }
 
 function listVerdicts(peer: WatchedPeer, { node, nowMs }: Context): readonly Verdict[] {
-  const ageOf = ({ sinceMs }: Watched): number => nowMs - sinceMs;
+  const ageOf = ({ sinceMs }: WatchedLink): number => nowMs - sinceMs;
   const works = peer.links.some((link) => link.alive && ageOf(link) >= SETTLE_MS);
-  const isDown = peer.links.every(({ alive }) => !alive) && peer.links.some(({ wasHeard }) => wasHeard);
-  const saidGoodbye = peer.links.some(({ wasClosed }) => wasClosed);
+  const isDown = peer.links.every(({ alive }) => !alive) && peer.links.some(({ wasEverAlive }) => wasEverAlive);
+  const closedCleanly = peer.links.some(({ wasClosed }) => wasClosed);
   const isDownFor = (ms: number): boolean => isDown && peer.links.every((link) => ageOf(link) >= ms);
-  const verdictOf = (hasFailed: boolean): Verdict["holds"] => (hasFailed ? "failed" : works ? "repaired" : "unclear");
+  const verdictOf = (hasFailed: boolean): Verdict["outcome"] => (hasFailed ? "failed" : works ? "repaired" : "unclear");
   return [
-    { fault: sayHost(peer), holds: verdictOf(!saidGoodbye && isDownFor(HOST_SILENT_MS)) },
-    { fault: sayAgent(peer), holds: verdictOf(saidGoodbye && isDownFor(AGENT_AWAY_MS)) },
+    { fault: hostFault(peer), outcome: verdictOf(!closedCleanly && isDownFor(HOST_SILENT_MS)) },
+    { fault: agentFault(peer), outcome: verdictOf(closedCleanly && isDownFor(AGENT_DOWN_MS)) },
     ...peer.links.map((link): Verdict => {
       const other = peer.links.some((each) => each !== link && each.alive && ageOf(each) >= LINK_DOWN_MS);
       const hasFailed = !link.alive && ageOf(link) >= LINK_DOWN_MS && other;
       const isBack = link.alive && ageOf(link) >= SETTLE_MS;
-      return { fault: sayLink(peer, link, node), holds: hasFailed ? "failed" : isBack ? "repaired" : "unclear" };
+      return { fault: linkFault(peer, link, node), outcome: hasFailed ? "failed" : isBack ? "repaired" : "unclear" };
     }),
   ];
 }
 
-function sayHost({ peer, links }: WatchedPeer): Verdict["fault"] {
-  const ways = links.length === 1 ? "on its only link" : `on all ${links.length} links at once`;
-  return { node: peer, component: "host", code: "HostSilent", message: `${peer} fell silent ${ways}` };
+function hostFault({ peer, links }: WatchedPeer): Verdict["fault"] {
+  const where = links.length === 1 ? "on its only link" : `on all ${links.length} links at once`;
+  return { node: peer, component: "host", code: "HostSilent", message: `${peer} fell silent ${where}` };
 }
 
-const sayAgent = ({ peer }: WatchedPeer): Verdict["fault"] => ({
+const agentFault = ({ peer }: WatchedPeer): Verdict["fault"] => ({
   node: peer,
   component: "agent",
   code: "AgentSilent",
-  message: `the agent of ${peer} exited and has been down for ${AGENT_AWAY_MS / 1_000} s`,
+  message: `the agent of ${peer} exited and has been down for ${AGENT_DOWN_MS / 1_000} s`,
 });
 
-function sayLink({ peer }: WatchedPeer, { name }: Watched, node: string): Verdict["fault"] {
+function linkFault({ peer }: WatchedPeer, { name }: WatchedLink, node: string): Verdict["fault"] {
   const component: FaultComponent = `link/${name}`;
   return {
     node,

@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
-import { isToRejoin, type PeerWord } from "./rejoin.ts";
+import { shouldRejoin, type PeerRoleReport } from "./rejoin.ts";
 
 const rest = { at: "2026-11-27T12:00:00Z", term: 3 };
-const alone: PeerWord = {
+const alone: PeerRoleReport = {
   node: "node-a",
   role: "primary",
   state: "alone",
@@ -11,7 +11,7 @@ const alone: PeerWord = {
   reportedAt: "2026-11-27T12:05:00Z",
 };
 
-test.each<[string, Partial<PeerWord>, boolean]>([
+test.each<[string, Partial<PeerRoleReport>, boolean]>([
   ["has booted the guest again", {}, true],
   ["runs the guest in a later term", { term: 4 }, true],
   ["has been silent since before the shutdown", { reportedAt: "2026-11-27T11:59:00Z" }, false],
@@ -21,9 +21,9 @@ test.each<[string, Partial<PeerWord>, boolean]>([
   ["is still booting", { state: "booting" }, false],
   ["rests as well", { role: "ended", state: "ended" }, false],
 ])("a shut-down side whose peer %s", (_when, difference, expected) => {
-  expect(isToRejoin(rest, { ...alone, ...difference })).toBe(expected);
+  expect(shouldRejoin(rest, { ...alone, ...difference })).toBe(expected);
 });
 
 test("a side that does not know its term stays shut down: it may be the owner", () => {
-  expect(isToRejoin({ ...rest, term: 0 }, alone)).toBe(false);
+  expect(shouldRejoin({ ...rest, term: 0 }, alone)).toBe(false);
 });

@@ -9,18 +9,18 @@
 import { type SideStatus } from "./side-status.ts";
 
 /** Time of the shutdown, and the quorum term at that time; 0 if the engine knew none. */
-export type SideRest = { readonly at: string; readonly term: number };
+export type SideShutdown = { readonly at: string; readonly term: number };
 
-export type PeerWord = Pick<SideStatus, "node" | "role" | "state" | "term" | "primaryNode" | "reportedAt">;
+export type PeerRoleReport = Pick<SideStatus, "node" | "role" | "state" | "term" | "primaryNode" | "reportedAt">;
 
 /**
  * The owner's last report before a shutdown also shows the guest as running, and remains if its node is lost. So a
  * report counts only if it is later by more than the clock skew. A primary reports at least once a minute.
  */
-const LATER_MS = 30_000;
+const CLOCK_SKEW_MS = 30_000;
 
-export function isToRejoin(rest: SideRest, peer: PeerWord): boolean {
+export function shouldRejoin(shutdown: SideShutdown, peer: PeerRoleReport): boolean {
   const runsAlone = peer.role === "primary" && peer.state === "alone" && peer.primaryNode === peer.node;
-  const isOwner = rest.term > 0 && peer.term >= rest.term;
-  return runsAlone && isOwner && Date.parse(peer.reportedAt) - Date.parse(rest.at) >= LATER_MS;
+  const isOwner = shutdown.term > 0 && peer.term >= shutdown.term;
+  return runsAlone && isOwner && Date.parse(peer.reportedAt) - Date.parse(shutdown.at) >= CLOCK_SKEW_MS;
 }

@@ -1,52 +1,52 @@
 import { expect, test } from "@jest/globals";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
-import { planWish, type WishView } from "./role-request.ts";
+import { planRoleRequest, type RoleRequestView } from "./role-request.ts";
 import { type RoleRequest } from "./pair-assignment.ts";
 
-const wish: RoleRequest = {
+const request: RoleRequest = {
   guest: "web",
   object: { namespace: "twinrun", name: "web", generation: 3 },
   roles: { term: 1, primary: "host-a" },
   failoverFrom: undefined,
-  isStartAsked: false,
+  isStartRequested: false,
   latestTerm: 3,
 };
-const toPeer: RoleRequest = { ...wish, roles: { term: 4, primary: "host-b" } };
-const calm: WishView = {
+const toPeer: RoleRequest = { ...request, roles: { term: 4, primary: "host-b" } };
+const calm: RoleRequestView = {
   node: "host-a",
   peerNode: "host-b",
-  wish,
+  request,
   report: buildReport({ term: 3, primaryNode: "host-a" }),
   enginePid: 7,
-  askedKey: undefined,
+  requestedKey: undefined,
   hasFailedOver: false,
-  isResting: false,
-  movedBeforeMs: Infinity,
-  forcedBeforeMs: Infinity,
+  isShutDown: false,
+  sinceQuorumMoveMs: Infinity,
+  sinceOverrideMs: Infinity,
 };
-const failing: RoleRequest = { ...wish, failoverFrom: "host-a" };
+const failing: RoleRequest = { ...request, failoverFrom: "host-a" };
 
-test.each<{ when: string; view: Partial<WishView>; tags: string[] }>([
+test.each<{ when: string; view: Partial<RoleRequestView>; tags: string[] }>([
   { when: "nothing is wished for", view: {}, tags: [] },
   {
     when: "roles of a later term name the peer",
-    view: { wish: toPeer },
+    view: { request: toPeer },
     tags: ["requestSwitchover"],
   },
   {
     when: "that was asked for already",
-    view: { wish: toPeer, askedKey: "4.7" },
+    view: { request: toPeer, requestedKey: "4.7" },
     tags: [],
   },
   {
     when: "a new engine has come since",
-    view: { wish: toPeer, askedKey: "4.6" },
+    view: { request: toPeer, requestedKey: "4.6" },
     tags: ["requestSwitchover"],
   },
   {
     when: "the pair is not in sync yet",
     view: {
-      wish: toPeer,
+      request: toPeer,
       report: buildReport({ term: 3, primaryNode: "host-a", state: "syncing" }),
     },
     tags: [],
@@ -54,7 +54,7 @@ test.each<{ when: string; view: Partial<WishView>; tags: string[] }>([
   {
     when: "this side is the standby",
     view: {
-      wish: toPeer,
+      request: toPeer,
       report: buildReport({
         term: 3,
         primaryNode: "host-b",
@@ -66,34 +66,34 @@ test.each<{ when: string; view: Partial<WishView>; tags: string[] }>([
   },
   {
     when: "the roles name the owner itself",
-    view: { wish: { ...toPeer, roles: { term: 4, primary: "host-a" } } },
+    view: { request: { ...toPeer, roles: { term: 4, primary: "host-a" } } },
     tags: [],
   },
   {
     when: "the record has got there",
     view: {
-      wish: toPeer,
-      askedKey: "4.7",
+      request: toPeer,
+      requestedKey: "4.7",
       report: buildReport({ term: 4, primaryNode: "host-b" }),
     },
     tags: ["forgetSwitchover"],
   },
-  { when: "a start is asked for a guest that runs", view: { wish: { ...wish, isStartAsked: true } }, tags: [] },
+  { when: "a start is asked for a guest that runs", view: { request: { ...request, isStartRequested: true } }, tags: [] },
   {
     when: "a start is asked for a guest that shut itself down",
-    view: { wish: { ...wish, isStartAsked: true }, isResting: true, report: null },
+    view: { request: { ...request, isStartRequested: true }, isShutDown: true, report: null },
     tags: ["startGuest"],
   },
-  { when: "a guest that shut itself down is left alone", view: { isResting: true, report: null }, tags: [] },
-  { when: "no engine speaks", view: { wish: toPeer, report: null }, tags: [] },
+  { when: "a guest that shut itself down is left alone", view: { isShutDown: true, report: null }, tags: [] },
+  { when: "no engine speaks", view: { request: toPeer, report: null }, tags: [] },
   {
     when: "a failover from here is asked for",
-    view: { wish: failing },
+    view: { request: failing },
     tags: ["failGuest"],
   },
   {
     when: "it was carried out already",
-    view: { wish: failing, hasFailedOver: true },
+    view: { request: failing, hasFailedOver: true },
     tags: [],
   },
   {
@@ -103,17 +103,17 @@ test.each<{ when: string; view: Partial<WishView>; tags: string[] }>([
   },
   {
     when: "a failover from the peer is asked for",
-    view: { wish: { ...wish, failoverFrom: "host-b" } },
+    view: { request: { ...request, failoverFrom: "host-b" } },
     tags: [],
   },
   {
     when: "there is no standby that could take over",
     view: {
-      wish: failing,
+      request: failing,
       report: buildReport({ term: 3, primaryNode: "host-a", state: "alone" }),
     },
     tags: [],
   },
 ])("$when => $tags", ({ view, tags }) => {
-  expect(planWish({ ...calm, ...view }).map(({ tag }) => tag)).toEqual(tags);
+  expect(planRoleRequest({ ...calm, ...view }).map(({ tag }) => tag)).toEqual(tags);
 });

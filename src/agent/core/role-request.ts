@@ -7,81 +7,81 @@
  */
 import { type OverrideRequest } from "../../api/requests.ts";
 import { type EngineReport } from "../../replication/core/assignment.ts";
-import { type MigrationReport } from "../../replication/core/migration-order.ts";
-import { type QuorumSeat } from "../../replication/core/quorum-record.ts";
+import { type MigrationReport } from "../../replication/core/migration-spec.ts";
+import { type QuorumName } from "../../replication/core/quorum-record.ts";
 import { type RoleRequest } from "./pair-assignment.ts";
 
-export type WishView = {
+export type RoleRequestView = {
   readonly node: string;
   readonly peerNode: string;
-  readonly wish: RoleRequest;
+  readonly request: RoleRequest;
   /** Null while no engine reports. */
   readonly report: EngineReport | null;
   /** Set while a migrator runs in the engine's place. */
   readonly migration?: Pick<MigrationReport, "override"> | undefined;
   readonly enginePid: number | null;
-  /** The key of the last requested switchover; see {@link WishAction}. */
-  readonly askedKey: string | undefined;
+  /** The key of the last requested switchover; see {@link RoleRequestAction}. */
+  readonly requestedKey: string | undefined;
   readonly hasFailedOver: boolean;
   /** The guest shut itself down. */
-  readonly isResting: boolean;
+  readonly isShutDown: boolean;
   /** Time since the last request to switch the active quorum. */
-  readonly movedBeforeMs: number;
+  readonly sinceQuorumMoveMs: number;
   /** Time since the last request to override the quorum. */
-  readonly forcedBeforeMs: number;
+  readonly sinceOverrideMs: number;
 };
 
-export type WishAction =
+export type RoleRequestAction =
   /** `key` identifies the request. */
   | { readonly tag: "requestSwitchover"; readonly key: string }
   | { readonly tag: "failGuest" }
   | { readonly tag: "startGuest" }
-  | { readonly tag: "moveQuorum"; readonly to: QuorumSeat }
+  | { readonly tag: "moveQuorum"; readonly to: QuorumName }
   | { readonly tag: "force"; readonly override: OverrideRequest }
   /** The switchover has completed or was refused. */
   | { readonly tag: "forgetSwitchover" }
   | { readonly tag: "forgetFailover" };
 
-export function planWish(view: WishView): readonly WishAction[] {
-  const start: readonly WishAction[] = view.isResting && view.wish.isStartAsked ? [{ tag: "startGuest" }] : [];
+export function planRoleRequest(view: RoleRequestView): readonly RoleRequestAction[] {
+  const start: readonly RoleRequestAction[] = view.isShutDown && view.request.isStartRequested ? [{ tag: "startGuest" }] : [];
   return [...planSwitchover(view), ...planFailover(view), ...start, ...planQuorumMove(view), ...planOverride(view)];
 }
 
 /** Repeats the override until the record has it, because an engine may be down and the quorum's response may be lost. */
-function planOverride({ wish: { override }, report, migration, forcedBeforeMs }: WishView): readonly WishAction[] {
-  const asked = report ?? migration;
-  const isDue = asked !== undefined && forcedBeforeMs >= FORCE_AGAIN_MS;
-  return override !== undefined && isDue && asked.override?.at !== override.at ? [{ tag: "force", override }] : [];
+function planOverride({ request: { override }, report, migration, sinceOverrideMs }: RoleRequestView): readonly RoleRequestAction[] {
+  const current = report ?? migration;
+  const isDue = current !== undefined && sinceOverrideMs >= OVERRIDE_RETRY_MS;
+  return override !== undefined && isDue && current.override?.at !== override.at ? [{ tag: "force", override }] : [];
 }
 
-const FORCE_AGAIN_MS = 10_000;
+const OVERRIDE_RETRY_MS = 10_000;
 
-const MOVE_AGAIN_MS = 5_000;
+const MOVE_RETRY_MS = 5_000;
 
 /**
  * Both sides are asked to move the record: the first one moves it, the other one finds it moved. The request is repeated, because
  * either side may have to wait.
  */
-function planQuorumMove({ wish: { quorumSeat }, report, movedBeforeMs }: WishView): readonly WishAction[] {
-  const wanted = report?.quorums?.find(({ seat }) => seat === quorumSeat);
-  const isDue = wanted?.reachable === true && !wanted.inForce && movedBeforeMs >= MOVE_AGAIN_MS;
-  return isDue && report !== null && report.term > 0 ? [{ tag: "moveQuorum", to: wanted.seat }] : [];
+function planQuorumMove({ request: { activeQuorum: quorumSeat }, report, sinceQuorumMoveMs }: RoleRequestView): readonly RoleRequestAction[] {
+  const desired = report?.quorums?.find(({ seat }) => seat === quorumSeat);
+  const isDue = desired?.reachable === true && !desired.inForce && sinceQuorumMoveMs >= MOVE_RETRY_MS;
+  return isDue && report !== null && report.term > 0 ? [{ tag: "moveQuorum", to: desired.seat }] : [];
 }
 
-function planSwitchover({ wish, report, peerNode, enginePid, askedKey, node }: WishView): readonly WishAction[] {
-  const { roles } = wish;
+function planSwitchover({ request, report, peerNode, enginePid, requestedKey, node }: RoleRequestView): readonly RoleRequestAction[] {
+  const { roles } = request;
   if (report === null || report.term === 0) {
     return [];
   }
   if (roles.term <= report.term || roles.primary !== peerNode || report.primaryNode !== node) {
-    return askedKey === undefined ? [] : [{ tag: "forgetSwitchover" }];
+    return requestedKey === undefined ? [] : [{ tag: "forgetSwitchover" }];
   }
   const key = `${roles.term}.${enginePid ?? 0}`;
-  return isProtectedPrimary(report) && askedKey !== key ? [{ tag: "requestSwitchover", key }] : [];
+  return isProtectedPrimary(report) && requestedKey !== key ? [{ tag: "requestSwitchover", key }] : [];
 }
 
-function planFailover({ wish, node, report, hasFailedOver }: WishView): readonly WishAction[] {
-  if (wish.failoverFrom !== node) {
+function planFailover({ request, node, report, hasFailedOver }: RoleRequestView): readonly RoleRequestAction[] {
+  if (request.failoverFrom !== node) {
     return hasFailedOver ? [{ tag: "forgetFailover" }] : [];
   }
   return !hasFailedOver && report !== null && isProtectedPrimary(report) ? [{ tag: "failGuest" }] : [];

@@ -12,10 +12,10 @@ export type RollbackView = {
   /** The protocol version of this agent's engines. */
   readonly protocol: number;
   /** True if the API server accepted `protocol` in the last status. It does not with the first release's CRDs. */
-  readonly isProtocolTaken: boolean;
+  readonly isProtocolAccepted: boolean;
   readonly reports: readonly Pick<EngineReport, "peerRevision">[];
 };
 
 /** Only engines of the first release have revision 0. */
-export const blocksRollback = ({ protocol, isProtocolTaken, reports }: RollbackView): boolean =>
-  protocol !== FIRST_RELEASE_PROTOCOL && !isProtocolTaken && reports.some(({ peerRevision }) => peerRevision === 0);
+export const blocksRollback = ({ protocol, isProtocolAccepted, reports }: RollbackView): boolean =>
+  protocol !== FIRST_RELEASE_PROTOCOL && !isProtocolAccepted && reports.some(({ peerRevision }) => peerRevision === 0);

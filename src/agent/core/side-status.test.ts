@@ -248,7 +248,7 @@ describe("when it is written", () => {
   const written = plan();
   const [link] = buildReport().links;
   assert(link !== undefined, "a report has a link");
-  const figures = buildReport({
+  const stats = buildReport({
     epoch: 99,
     lagMs: 3,
     links: [{ ...link, rttMs: 9 }],
@@ -264,13 +264,13 @@ describe("when it is written", () => {
     { when: "nothing changes", view: {}, sinceMs: 59_000, decision: "no" },
     {
       when: "figures change, a moment ago",
-      view: { report: figures },
+      view: { report: stats },
       sinceMs: 5_000,
       decision: "no",
     },
     {
       when: "figures change, a while ago",
-      view: { report: figures },
+      view: { report: stats },
       sinceMs: 15_000,
       decision: "withStats",
     },
@@ -375,8 +375,8 @@ describe("when it is written", () => {
     const before = plan({ report: buildReport(standby) });
     const asking = plan({ report: buildReport({ ...standby, state: "asking" }) }, before);
     const alone = plan({ report: buildReport({ state: "alone", term: 4 }) }, before);
-    expect(decideWrite(asking, before, { sinceMs: 5_000, passingMs: 0 })).toBe("no");
-    expect(decideWrite(asking, before, { sinceMs: 5_000, passingMs: 1_000 })).toBe("atOnce");
+    expect(decideWrite(asking, before, { sinceMs: 5_000, transientMs: 0 })).toBe("no");
+    expect(decideWrite(asking, before, { sinceMs: 5_000, transientMs: 1_000 })).toBe("atOnce");
     expect(decideWrite(alone, before, { sinceMs: 5_000 })).toBe("atOnce");
   });
 

@@ -13,18 +13,18 @@
 import { type Condition, GUEST_CONDITION_TYPES, type GuestConditionType } from "../../api/conditions.ts";
 import { type GuestPairStatus } from "../../api/guest-pair.ts";
 import {
-  type DurationFigures,
+  type DurationStats,
   type EngineReport,
   type GuestShape,
   type VerificationReport,
 } from "../../replication/core/assignment.ts";
 import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
-import { type MigrationReport } from "../../replication/core/migration-order.ts";
-import { type CourierReport } from "../../replication/core/journal/recovery-order.ts";
+import { type MigrationReport } from "../../replication/core/migration-spec.ts";
+import { type CourierReport } from "../../replication/core/journal/recovery-spec.ts";
 import { type SideLiveProtection } from "../../api/live-protection.ts";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { type FaultRecord } from "../../cluster/core/faults/fault-log.ts";
-import { type NotedTakeover } from "../../cluster/core/faults/takeover-track.ts";
+import { type RecordedTakeover } from "../../cluster/core/faults/takeover-track.ts";
 import { encodeCourierStatus } from "../../recovery/core/node/courier-status.ts";
 
 export type SideStatus = NonNullable<GuestPairStatus["sides"]>[number];
@@ -56,23 +56,23 @@ export type SideView = {
   /** Takeovers by this side that `before` does not contain yet. The last one has the time at which the guest resumed. */
   readonly takeovers: {
     readonly count: number;
-    readonly last: (NotedTakeover & { readonly at: string }) | undefined;
+    readonly last: (RecordedTakeover & { readonly at: string }) | undefined;
   };
 };
 
 const TEXT_MAX = 1_024;
 const MESSAGE_MAX = 4_096;
 /** States that a side passes through during a role change. */
-const PASSING_STATES: readonly string[] = ["asking", "activating", "leaving"];
-const PASSING_MS = 1_000;
-type Patience = { readonly movedMs: number; readonly waveredMs: number };
-const PRIMARY_PATIENCE: Patience = { movedMs: 12_000, waveredMs: 60_000 };
+const TRANSIENT_STATES: readonly string[] = ["asking", "activating", "leaving"];
+const TRANSIENT_MS = 1_000;
+type WriteIntervals = { readonly changedMs: number; readonly jitterMs: number };
+const PRIMARY_INTERVALS: WriteIntervals = { changedMs: 12_000, jitterMs: 60_000 };
 /** Short, because a user watches a migration's progress. */
-const MIGRATION_PATIENCE_MS = 2_000;
-const OTHER_PATIENCE: Patience = { movedMs: 60_000, waveredMs: 300_000 };
+const MIGRATION_INTERVAL_MS = 2_000;
+const STANDBY_INTERVALS: WriteIntervals = { changedMs: 60_000, jitterMs: 300_000 };
 /** A value counts as changed if it differs by at least one unit and, unless it is a percentage, has doubled or halved. */
-const MOVED_FACTOR = 2;
-const MOVED_BY = 1;
+const CHANGE_FACTOR = 2;
+const CHANGE_MIN = 1;
 /** New recovery points cause at most one write in this time, however many there are. */
 const NEW_POINT_MS = 60_000;
 
@@ -87,8 +87,8 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     reportedAt: now,
     ...planRole(view, before),
     ...(wantedShape === null ? {} : { wantedShape }),
-    ...planTrouble(view),
-    ...planFigures(view),
+    ...planError(view),
+    ...planStats(view),
     ...planOverride(view, before),
     ...planVerification(view, before),
     takeoversCount: (before?.takeoversCount ?? 0) + takeovers.count,
@@ -108,7 +108,7 @@ function planCourier(
   const isLogFull = report?.recovery?.isLogFull === true;
   return recovery === undefined
     ? {}
-    : { courier: encodeCourierStatus(recovery, { objectiveSeconds, isLogFull, before: before?.courier }) };
+    : { courier: encodeCourierStatus(recovery, { objectiveSeconds, isLogFull, previous: before?.courier }) };
 }
 
 /** Retains what a previous migrator reported about the same attempt. */
@@ -172,7 +172,7 @@ function planRole({ report, supervision }: SideView, before: SideStatus | undefi
       ...(primaryNode === undefined ? {} : { primaryNode }),
     };
   }
-  return { ...planUnheard(supervision, before), ...planKnown(before) };
+  return { ...planUnreported(supervision, before), ...planKnown(before) };
 }
 
 /** While no engine reports, what the last engine knew of the record is kept. */
@@ -184,7 +184,7 @@ function planKnown(before: SideStatus | undefined): Pick<RolePart, "term" | "epo
   return { term, epoch, ...(primaryNode === undefined ? {} : { primaryNode }) };
 }
 
-function planUnheard(
+function planUnreported(
   supervision: string,
   before: SideStatus | undefined,
 ): Pick<RolePart, "role" | "state" | "outputMode"> {
@@ -198,17 +198,17 @@ function planUnheard(
   }
 }
 
-function planTrouble({ trouble }: SideView): Pick<SideStatus, "trouble"> {
+function planError({ trouble }: SideView): Pick<SideStatus, "trouble"> {
   return trouble === null || trouble === "" ? {} : { trouble: trouble.slice(0, TEXT_MAX) };
 }
 
-type FigurePart = Pick<
+type StatsPart = Pick<
   SideStatus,
   | ("syncPercent" | "resync" | "lagMs" | "tracker" | "tracking" | "disks" | "links" | "quorums")
   | ("checkpoint" | "addedLatency" | "traffic")
 >;
 
-function planFigures(view: SideView): FigurePart {
+function planStats(view: SideView): StatsPart {
   const { report, disks } = view;
   const named = { disks: planDisks(disks, report), links: planLinks(view), ...planQuorums(report) };
   if (report === null) {
@@ -267,14 +267,14 @@ function encodeResync({ leftBytes, secondsLeft }: NonNullable<EngineReport["resy
  * Lists every disk and link even without a report: server-side apply removes a list that becomes empty, and the API
  * server rejects a status without it.
  */
-function planDisks(names: readonly string[], report: EngineReport | null): FigurePart["disks"] {
+function planDisks(names: readonly string[], report: EngineReport | null): StatsPart["disks"] {
   return names.map((id) => {
     const { syncPercent = 0, dirtyBytes = 0 } = report?.disks.find((disk) => disk.id === id) ?? {};
     return { id, syncPercent: round(syncPercent), dirtyBytes };
   });
 }
 
-function planLinks({ links, report, roundTrips = [] }: SideView): FigurePart["links"] {
+function planLinks({ links, report, roundTrips = [] }: SideView): StatsPart["links"] {
   return links.map((name) => {
     const { alive = false, rttMs = null, carriesData } = report?.links.find((link) => link.name === name) ?? {};
     const measured = roundTrips.find(({ link }) => link === name);
@@ -288,7 +288,7 @@ function planLinks({ links, report, roundTrips = [] }: SideView): FigurePart["li
   });
 }
 
-function planQuorums(report: EngineReport | null): Pick<FigurePart, "quorums"> {
+function planQuorums(report: EngineReport | null): Pick<StatsPart, "quorums"> {
   const quorums = report?.quorums?.map(({ seat, reachable, latencyMs, inForce }) => ({
     seat,
     reachable,
@@ -298,7 +298,7 @@ function planQuorums(report: EngineReport | null): Pick<FigurePart, "quorums"> {
   return quorums === undefined ? {} : { quorums };
 }
 
-const quantilesOf = ({ p50Ms, p99Ms, maxMs }: DurationFigures): { p50Ms: number; p99Ms: number; maxMs: number } => ({
+const quantilesOf = ({ p50Ms, p99Ms, maxMs }: DurationStats): { p50Ms: number; p99Ms: number; maxMs: number } => ({
   p50Ms: round(p50Ms),
   p99Ms: round(p99Ms),
   maxMs: round(maxMs),
@@ -347,47 +347,47 @@ function findCondition(
 
 export type WriteDecision = "atOnce" | "withStats" | "no";
 
-export const isPassing = ({ state }: Pick<SideStatus, "state">): boolean => PASSING_STATES.includes(state);
+export const isInTransientState = ({ state }: Pick<SideStatus, "state">): boolean => TRANSIENT_STATES.includes(state);
 
 /**
- * Decides whether to write a new status. `sinceMs` is how long ago the last one was written, `passingMs` how long the side has
+ * Decides whether to write a new status. `sinceMs` is how long ago the last one was written, `transientMs` how long the side has
  * been in a transient state.
  */
 export function decideWrite(
   now: SideStatus,
   written: SideStatus | undefined,
-  { sinceMs, passingMs = 0 }: { readonly sinceMs: number; readonly passingMs?: number | undefined },
+  { sinceMs, transientMs = 0 }: { readonly sinceMs: number; readonly transientMs?: number | undefined },
 ): WriteDecision {
-  if (isPassing(now) && passingMs < PASSING_MS) {
+  if (isInTransientState(now) && transientMs < TRANSIENT_MS) {
     return "no";
   }
-  return written === undefined || encodeNews(now) !== encodeNews(written)
+  return written === undefined || encodeActionable(now) !== encodeActionable(written)
     ? "atOnce"
-    : (decideProgress(now, written, sinceMs) ?? decideFigures(now, written, sinceMs));
+    : (decideProgress(now, written, sinceMs) ?? decideStats(now, written, sinceMs));
 }
 
 const decideProgress = (now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision | undefined =>
-  sinceMs >= MIGRATION_PATIENCE_MS && now.liveProtection?.leftBytes !== written.liveProtection?.leftBytes
+  sinceMs >= MIGRATION_INTERVAL_MS && now.liveProtection?.leftBytes !== written.liveProtection?.leftBytes
     ? "withStats"
     : undefined;
 
-function decideFigures(now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision {
-  const patience = now.role === "primary" ? PRIMARY_PATIENCE : OTHER_PATIENCE;
-  if (now.role === "primary" && sinceMs >= patience.waveredMs) {
+function decideStats(now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision {
+  const intervals = now.role === "primary" ? PRIMARY_INTERVALS : STANDBY_INTERVALS;
+  if (now.role === "primary" && sinceMs >= intervals.jitterMs) {
     return "withStats"; // The write itself shows that the primary is still there.
   }
   if (sinceMs >= NEW_POINT_MS && findNewestPoint(now) !== findNewestPoint(written)) {
     return "withStats";
   }
-  if (sinceMs < patience.movedMs || encodeFigures(now) === encodeFigures(written)) {
+  if (sinceMs < intervals.changedMs || encodeStats(now) === encodeStats(written)) {
     return "no";
   }
-  return sinceMs >= patience.waveredMs || haveMoved(listFigures(now), listFigures(written)) ? "withStats" : "no";
+  return sinceMs >= intervals.jitterMs || haveChanged(listStats(now), listStats(written)) ? "withStats" : "no";
 }
 
 const findNewestPoint = ({ courier }: SideStatus): number | undefined => courier?.points[0]?.number;
 
-function encodeNews(side: SideStatus): string {
+function encodeActionable(side: SideStatus): string {
   const { role, state, term, primaryNode, wantedShape, trouble, lastTakeover, takeoversCount, tracker } = side;
   const conditions = side.conditions.map(({ type, status, reason }) => [type, status, reason]);
   const links = side.links.map(({ name, alive, carriesData }) => [name, alive, carriesData]);
@@ -400,20 +400,20 @@ function encodeNews(side: SideStatus): string {
     [side.observedGeneration, side.protocol, role, state, term, primaryNode, wantedShape, trouble, tracker],
     [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at],
     side.traffic?.heldToMiBPerSecond !== undefined,
-    encodeVerificationNews(side),
+    verificationKey(side),
     side.guestState,
     side.tracking,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
-    encodeCourierNews(side),
-    encodeMigrationNews(side),
+    courierKey(side),
+    migrationKey(side),
   ]);
 }
 
-const encodeMigrationNews = ({ liveProtection: told }: SideStatus): unknown =>
-  told && [told.attempt, told.phase, told.message, told.machine];
+const migrationKey = ({ liveProtection: progress }: SideStatus): unknown =>
+  progress && [progress.attempt, progress.phase, progress.message, progress.machine];
 
 /** New points are routine. Only their lateness and its cause are actionable. */
-const encodeCourierNews = ({ courier, role }: SideStatus): unknown =>
+const courierKey = ({ courier, role }: SideStatus): unknown =>
   courier && [
     courier.fresh,
     courier.trouble?.reason,
@@ -423,17 +423,17 @@ const encodeCourierNews = ({ courier, role }: SideStatus): unknown =>
     courier.notFrozen?.message,
   ];
 
-const encodeVerificationNews = ({ verification }: SideStatus): unknown =>
+const verificationKey = ({ verification }: SideStatus): unknown =>
   verification && [verification.percent === undefined, verification.last?.at, verification.refusal?.at];
 
-function encodeFigures(side: SideStatus): string {
+function encodeStats(side: SideStatus): string {
   return JSON.stringify({ ...side, reportedAt: "" });
 }
 
-type Figures = { readonly percents: readonly number[]; readonly measures: readonly number[] };
+type Stats = { readonly percents: readonly number[]; readonly measures: readonly number[] };
 
 /** Stats that are stable for an idle guest. Maxima are not, and neither is the p99 of a few checkpoints. */
-function listFigures({ disks, links, syncPercent, verification, ...measured }: SideStatus): Figures {
+function listStats({ disks, links, syncPercent, verification, ...measured }: SideStatus): Stats {
   return {
     percents: [syncPercent, verification?.percent ?? 0, ...disks.map((disk) => disk.syncPercent)],
     measures: [
@@ -455,13 +455,13 @@ const listMeasures = ({ checkpoint, addedLatency, traffic }: Measured): readonly
     traffic?.mibPerSecond,
   ].map((measure) => measure ?? 0);
 
-function haveMoved(now: Figures, before: Figures): boolean {
+function haveChanged(now: Stats, before: Stats): boolean {
   const isFar = (factor: number) => (pair: readonly [number, number]) =>
-    Math.max(...pair) - Math.min(...pair) >= MOVED_BY && Math.max(...pair) >= factor * Math.min(...pair);
+    Math.max(...pair) - Math.min(...pair) >= CHANGE_MIN && Math.max(...pair) >= factor * Math.min(...pair);
   const pairUp = (some: readonly number[], others: readonly number[]): readonly (readonly [number, number])[] =>
     some.map((value, index) => [value, others[index] ?? 0] as const);
   return (
     pairUp(now.percents, before.percents).some(isFar(1)) ||
-    pairUp(now.measures, before.measures).some(isFar(MOVED_FACTOR))
+    pairUp(now.measures, before.measures).some(isFar(CHANGE_FACTOR))
   );
 }

@@ -17,12 +17,12 @@ export type GuestOnUplink = {
   /** The state of the peer's uplinks as last reported; undefined while the peer is silent. */
   readonly peerUplinksUp: boolean | undefined;
   /** Time since the last switchover request. */
-  readonly askedBeforeMs: number;
+  readonly sinceRequestMs: number;
 };
 
 /** An uplink that is down for longer than this counts as down. */
 export const FLAP_MS = 500;
-const ASK_AGAIN_MS = 10_000;
+const RETRY_MS = 10_000;
 
 export function planUplinkHandOver({ downForMs, guests }: UplinkView): readonly string[] {
   if (downForMs < FLAP_MS) {
@@ -30,8 +30,8 @@ export function planUplinkHandOver({ downForMs, guests }: UplinkView): readonly 
   }
   return guests
     .filter(
-      ({ isProtectedPrimary, peerUplinksUp, askedBeforeMs }) =>
-        isProtectedPrimary && peerUplinksUp === true && askedBeforeMs >= ASK_AGAIN_MS,
+      ({ isProtectedPrimary, peerUplinksUp, sinceRequestMs }) =>
+        isProtectedPrimary && peerUplinksUp === true && sinceRequestMs >= RETRY_MS,
     )
     .map(({ guest }) => guest);
 }

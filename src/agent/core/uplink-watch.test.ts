@@ -3,17 +3,17 @@ import { stepUplinks, type UplinkWatch } from "./uplink-watch.ts";
 
 /** Polls four times a second, like the agent; each part lasts the given number of milliseconds. */
 function watch(parts: readonly (readonly [ms: number, up: boolean])[]): readonly string[] {
-  const told: string[] = [];
+  const reported: string[] = [];
   let state: UplinkWatch = [];
   let nowMs = 0;
   for (const [ms, up] of parts) {
     for (const endMs = nowMs + ms; nowMs < endMs; nowMs += 250) {
       const step = stepUplinks(state, [{ name: "lan", up }], { node: "node-a", nowMs });
       state = step.watch;
-      told.push(...step.events.map(({ tag, component }) => `${nowMs} ms: ${component} ${tag}`));
+      reported.push(...step.events.map(({ tag, component }) => `${nowMs} ms: ${component} ${tag}`));
     }
   }
-  return told;
+  return reported;
 }
 
 test("the fault of an uplink ends when the uplink is removed from the configuration", () => {

@@ -4,8 +4,8 @@ import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.
 
 export type SeenUplink = { readonly name: string; readonly up: boolean };
 /** An uplink's state, and the time of its last change. */
-type Watched = SeenUplink & { readonly sinceMs: number; readonly isTold: boolean };
-export type UplinkWatch = readonly Watched[];
+type WatchedUplink = SeenUplink & { readonly sinceMs: number; readonly isReported: boolean };
+export type UplinkWatch = readonly WatchedUplink[];
 export type UplinkStep = { readonly watch: UplinkWatch; readonly events: readonly FaultEvent[] };
 
 export function stepUplinks(
@@ -14,18 +14,18 @@ export function stepUplinks(
   { node, nowMs }: { readonly node: string; readonly nowMs: number },
 ): UplinkStep {
   const events: FaultEvent[] = [];
-  const after = seen.map(({ name, up }): Watched => {
+  const after = seen.map(({ name, up }): WatchedUplink => {
     const known = watch.find((each) => each.name === name);
-    const [sinceMs, wasTold] = known?.up === up ? [known.sinceMs, known.isTold] : [nowMs, false];
-    const isDue = !wasTold && nowMs - sinceMs >= (up ? SETTLE_MS : FLAP_MS);
+    const [sinceMs, wasReported] = known?.up === up ? [known.sinceMs, known.isReported] : [nowMs, false];
+    const isDue = !wasReported && nowMs - sinceMs >= (up ? SETTLE_MS : FLAP_MS);
     if (isDue) {
       events.push(encodeEvent(node, { name, up }));
     }
-    return { name, up, sinceMs, isTold: wasTold || isDue };
+    return { name, up, sinceMs, isReported: wasReported || isDue };
   });
-  const forgotten = watch.filter(({ name, up, isTold }) => !up && isTold && !seen.some((each) => each.name === name));
-  const ends = forgotten.map(({ name }) => encodeEvent(node, { name, up: true }));
-  return { watch: after, events: [...events, ...ends] };
+  const removed = watch.filter(({ name, up, isReported }) => !up && isReported && !seen.some((each) => each.name === name));
+  const repairs = removed.map(({ name }) => encodeEvent(node, { name, up: true }));
+  return { watch: after, events: [...events, ...repairs] };
 }
 
 function encodeEvent(node: string, { name, up }: SeenUplink): FaultEvent {

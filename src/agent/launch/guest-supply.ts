@@ -31,17 +31,17 @@ export type GuestSupplyOptions = {
   /** Called when a property of the supply has changed. */
   readonly onChanged: () => void;
   /** Called with a user-facing message when something failed. */
-  readonly onTrouble: (trouble: string) => void;
+  readonly onError: (errorMessage: string) => void;
 };
 
 /** An engine's request for a QEMU. */
-export type GuestDemand = {
+export type QemuRequest = {
   readonly as: GuestShape;
   /** Start a new QEMU even if one is running. */
   readonly fresh: boolean;
   /** Returns false once the requesting engine has exited. */
   readonly isWanted: () => boolean;
-  readonly answer: (message: Extract<AgentMessage, { readonly tag: "guestFound" | "guestFailed" }>) => void;
+  readonly respond: (message: Extract<AgentMessage, { readonly tag: "guestFound" | "guestFailed" }>) => void;
 };
 
 /** A QEMU's startup configuration. */
@@ -105,7 +105,7 @@ export class GuestSupply {
   }
 
   /** True from a requested kill until the guest has a new QEMU. */
-  get wasFailed(): boolean {
+  get wasKilledOnRequest(): boolean {
     return this.#failedPid !== undefined;
   }
 
@@ -135,7 +135,7 @@ export class GuestSupply {
    * Kills a waiting standby QEMU with outdated disks or arguments. Call before starting an engine, which treats such a
    * QEMU as new. Resolves after all previously queued operations.
    */
-  renewWaiting(): Promise<void> {
+  discardOutdatedStandby(): Promise<void> {
     return this.#enqueue(async () => {
       const { found } = this;
       if (found?.startedAs !== "standby" || !this.hasPendingChange) {
@@ -150,9 +150,9 @@ export class GuestSupply {
   }
 
   /** Provides a QEMU for an engine, and cancels any start in progress. */
-  provide(demand: GuestDemand): void {
+  provide(request: QemuRequest): void {
     this.cancel();
-    void this.#enqueue(() => this.#provide(demand));
+    void this.#enqueue(() => this.#provide(request));
   }
 
   /** Aborts a start in progress. */
@@ -183,23 +183,23 @@ export class GuestSupply {
   }
 
   /** To be called when a QEMU was seen to die; returns whether it was this guest's. */
-  noteDeath(pid: number): boolean {
+  recordExit(pid: number): boolean {
     const isOurs = this.found?.pid === pid;
     this.#launched = isOurs ? undefined : this.#launched;
     return isOurs;
   }
 
-  async #provide({ as, fresh, isWanted, answer }: GuestDemand): Promise<void> {
+  async #provide({ as, fresh, isWanted, respond }: QemuRequest): Promise<void> {
     if (!isWanted()) {
       return;
     }
     if (!fresh && this.#launched !== undefined) {
-      answer({ tag: "guestFound", started: false, ...this.#launched.found });
+      respond({ tag: "guestFound", started: false, ...this.#launched.found });
       return;
     }
     const { launcher, assignment, log, onChanged } = this.#options;
     // QEMU gets the disks that this engine knows, not those of an assignment that came since.
-    const wanted = { ...assignment(), ...this.origin };
+    const desired = { ...assignment(), ...this.origin };
     this.#launched = undefined;
     const launching = new AbortController();
     this.#launching = launching;
@@ -210,7 +210,7 @@ export class GuestSupply {
       }
     };
     try {
-      this.#launched = await launcher.start(wanted, as, {
+      this.#launched = await launcher.start(desired, as, {
         signal: launching.signal,
         onWaiting,
         readLauncherPods: () => assignment().launcherPods,
@@ -218,9 +218,9 @@ export class GuestSupply {
       this.#failedPid = undefined;
       const { found } = this.#launched;
       log.info({ pid: found.pid, as }, "QEMU is ready");
-      answer({ tag: "guestFound", started: true, ...found });
+      respond({ tag: "guestFound", started: true, ...found });
     } catch (error) {
-      this.#whenNotStarted(error, answer);
+      this.#onStartFailed(error, respond);
     } finally {
       this.#launching = undefined;
       this.#awaited = undefined;
@@ -229,26 +229,26 @@ export class GuestSupply {
   }
 
   /** Notifies the engine of a failed start, unless the start was cancelled. */
-  #whenNotStarted(error: unknown, answer: GuestDemand["answer"]): void {
+  #onStartFailed(error: unknown, respond: QemuRequest["respond"]): void {
     if (error instanceof LaunchFailure && error.detail.code === "StartCancelled") {
       return;
     }
-    const message = this.#noteTrouble(error, "cannot start a QEMU");
-    answer({ tag: "guestFailed", message });
+    const message = this.#recordError(error, "cannot start a QEMU");
+    respond({ tag: "guestFailed", message });
   }
 
   /** Runs after all previously queued operations. An error is reported and does not stop the queue. */
   #enqueue(work: () => Promise<void>): Promise<void> {
     this.#queue = this.#queue.then(work).catch((error: unknown) => {
-      this.#noteTrouble(error, "a QEMU operation for the engine failed");
+      this.#recordError(error, "a QEMU operation for the engine failed");
     });
     return this.#queue;
   }
 
-  #noteTrouble(error: unknown, says: string): string {
-    const trouble = messageOf(error);
-    this.#options.onTrouble(trouble);
-    this.#options.log.error({ error }, says);
-    return trouble;
+  #recordError(error: unknown, message: string): string {
+    const errorMessage = messageOf(error);
+    this.#options.onError(errorMessage);
+    this.#options.log.error({ error }, message);
+    return errorMessage;
   }
 }

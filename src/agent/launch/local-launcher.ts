@@ -68,12 +68,12 @@ const STATE_VERSION = 1;
 const SOCKET_PATH_BYTES_MAX = 107;
 const LONGEST_SOCKET_NAME = "qmp-migration-in.sock";
 const START_TIMEOUT_MS = 30_000;
-const LOOK_FOR_SOCKET_MS = 5;
+const SOCKET_POLL_MS = 5;
 /** A QEMU that is still busy after this time is probed anyway. */
 const SETTLE_MS = 5_000;
-const WATCH_MS = 500;
+const POLL_MS = 500;
 const LOG_BYTES_MAX = 4 * 1024 * 1024;
-const LOG_LOOK_EVERY_WATCHES = 20;
+const POLLS_PER_LOG_CHECK = 20;
 
 export class LocalLauncher implements GuestLauncher {
   readonly ownsGuests = true;
@@ -83,14 +83,14 @@ export class LocalLauncher implements GuestLauncher {
   readonly #bootId = readBootId();
   /** The QEMUs that were returned to callers and have not been seen to exit. */
   readonly #known = new Map<string, LaunchedGuest>();
-  readonly #watch: NodeJS.Timeout;
-  #watchesCount = 0;
+  readonly #pollTimer: NodeJS.Timeout;
+  #pollsCount = 0;
 
   constructor(options: LocalLauncherOptions) {
     this.#options = options;
-    this.#watch = setInterval(() => {
-      this.#look();
-    }, WATCH_MS);
+    this.#pollTimer = setInterval(() => {
+      this.#poll();
+    }, POLL_MS);
   }
 
   listGuests(): readonly string[] {
@@ -120,8 +120,8 @@ export class LocalLauncher implements GuestLauncher {
   async start(assignment: GuestAssignment, as: GuestShape): Promise<LaunchedGuest> {
     const { guest, qemu, disks } = assignment;
     if (qemu.tag !== "local") {
-      const says = `${guest} is started externally (${qemu.tag}), but this agent runs without a cluster`;
-      throw new LaunchFailure({ code: "WrongOrigin", origin: qemu.tag }, says);
+      const message = `${guest} is started externally (${qemu.tag}), but this agent runs without a cluster`;
+      throw new LaunchFailure({ code: "WrongOrigin", origin: qemu.tag }, message);
     }
     await this.kill(guest);
     this.#prepareDirectory(guest);
@@ -142,16 +142,16 @@ export class LocalLauncher implements GuestLauncher {
           disks,
         } satisfies StateFile);
       }
-      await this.#untilAnswering(guest, qemu.binary, child);
+      await this.#waitForMonitor(guest, qemu.binary, child);
     } catch (error) {
       await this.kill(guest);
       throw error;
     }
-    const started = identity ?? (await this.#failed(guest, child));
+    const started = identity ?? (await this.#throwStartFailure(guest, child));
     const launched: LaunchedGuest = { found: this.#foundOf(guest, started, as), qemu, disks };
     this.#known.set(guest, launched);
     child.once("exit", () => {
-      this.#look();
+      this.#poll();
     });
     return launched;
   }
@@ -168,20 +168,20 @@ export class LocalLauncher implements GuestLauncher {
   }
 
   close(): void {
-    clearInterval(this.#watch);
+    clearInterval(this.#pollTimer);
   }
 
-  #look(): void {
+  #poll(): void {
     for (const [guest, { found }] of this.#known) {
       if (!isAlive(found)) {
         this.#forget(guest);
         this.onDied(guest, found.pid);
       }
     }
-    this.#watchesCount += 1;
-    if (this.#watchesCount % LOG_LOOK_EVERY_WATCHES === 0) {
+    this.#pollsCount += 1;
+    if (this.#pollsCount % POLLS_PER_LOG_CHECK === 0) {
       for (const guest of this.#known.keys()) {
-        void this.#cutLog(this.#pathOf(guest, "qemu.log"));
+        void this.#rotateLog(this.#pathOf(guest, "qemu.log"));
       }
     }
   }
@@ -189,7 +189,7 @@ export class LocalLauncher implements GuestLauncher {
   /**
    * QEMU writes with O_APPEND, so it continues at the new end. A few lines may be lost between the copy and the truncation.
    */
-  async #cutLog(path: string): Promise<void> {
+  async #rotateLog(path: string): Promise<void> {
     try {
       if (statSync(path).size > LOG_BYTES_MAX) {
         await copyFile(path, `${path}.1`);
@@ -203,8 +203,8 @@ export class LocalLauncher implements GuestLauncher {
   #prepareDirectory(guest: string): void {
     const longest = this.#pathOf(guest, LONGEST_SOCKET_NAME);
     if (Buffer.byteLength(longest) > SOCKET_PATH_BYTES_MAX) {
-      const says = `${longest} is too long for a unix socket: choose a runDirectory or VM name shorter by ${Buffer.byteLength(longest) - SOCKET_PATH_BYTES_MAX}`;
-      throw new LaunchFailure({ code: "PathTooLong", path: longest, bytesMax: SOCKET_PATH_BYTES_MAX }, says);
+      const message = `${longest} is too long for a unix socket: choose a runDirectory or VM name shorter by ${Buffer.byteLength(longest) - SOCKET_PATH_BYTES_MAX}`;
+      throw new LaunchFailure({ code: "PathTooLong", path: longest, bytesMax: SOCKET_PATH_BYTES_MAX }, message);
     }
     mkdirSync(this.#pathOf(guest, ""), { recursive: true, mode: 0o700 });
     rmSync(this.#pathOf(guest, "qmp.sock"), { force: true });
@@ -252,7 +252,7 @@ export class LocalLauncher implements GuestLauncher {
    * QEMU opens its monitor early and sends the greeting from a separate thread, but the main thread executes commands
    * only once the machine is built. The probe occupies the monitor briefly; the next client waits in the backlog.
    */
-  async #untilAnswering(guest: string, binary: string, child: ChildProcess): Promise<void> {
+  async #waitForMonitor(guest: string, binary: string, child: ChildProcess): Promise<void> {
     let spawnError: Error | undefined;
     child.once("error", (error) => {
       spawnError = error;
@@ -263,31 +263,31 @@ export class LocalLauncher implements GuestLauncher {
     // thread hangs in accept(). The hand-over is done once all threads sleep.
     const settledMs = monotonicMs() + SETTLE_MS;
     const isBusy = (): boolean => child.pid !== undefined && monotonicMs() < settledMs && hasBusyThread(child.pid);
-    while (!existsSync(qmpPath) || isBusy() || !(await hasAnswered(qmpPath, deadlineMs))) {
-      await sleep(LOOK_FOR_SOCKET_MS);
+    while (!existsSync(qmpPath) || isBusy() || !(await probeMonitor(qmpPath, deadlineMs))) {
+      await sleep(SOCKET_POLL_MS);
       if (spawnError !== undefined) {
-        const says = `cannot run ${binary} (${spawnError.message}): install QEMU or correct qemu.binary of VM ${guest}`;
-        throw new LaunchFailure({ code: "BinaryMissing", binary }, says, { cause: spawnError });
+        const message = `cannot run ${binary} (${spawnError.message}): install QEMU or correct qemu.binary of VM ${guest}`;
+        throw new LaunchFailure({ code: "BinaryMissing", binary }, message, { cause: spawnError });
       }
       if (child.exitCode !== null || child.signalCode !== null) {
-        await this.#failed(guest, child);
+        await this.#throwStartFailure(guest, child);
       }
       if (monotonicMs() > deadlineMs) {
-        const says = `QEMU of ${guest} did not respond on its monitor within ${START_TIMEOUT_MS / 1000} s; see ${this.#pathOf(guest, "qemu.log")}`;
-        throw new LaunchFailure({ code: "StartTimedOut", afterMs: START_TIMEOUT_MS }, says);
+        const message = `QEMU of ${guest} did not respond on its monitor within ${START_TIMEOUT_MS / 1000} s; see ${this.#pathOf(guest, "qemu.log")}`;
+        throw new LaunchFailure({ code: "StartTimedOut", afterMs: START_TIMEOUT_MS }, message);
       }
     }
   }
 
-  async #failed(guest: string, child: ChildProcess): Promise<never> {
+  async #throwStartFailure(guest: string, child: ChildProcess): Promise<never> {
     if (child.exitCode === null && child.signalCode === null) {
       await new Promise((resolve) => child.once("exit", resolve));
     }
     const path = this.#pathOf(guest, "qemu.log");
     const lastLines = readLastLines(path);
     const status = child.signalCode ?? `status ${child.exitCode ?? "unknown"}`;
-    const says = `QEMU of ${guest} ended with ${status} while starting; correct qemu.args. Its last output (full log in ${path}): ${lastLines}`;
-    throw new LaunchFailure({ code: "EndedAtStart", status, lastLines }, says);
+    const message = `QEMU of ${guest} ended with ${status} while starting; correct qemu.args. Its last output (full log in ${path}): ${lastLines}`;
+    throw new LaunchFailure({ code: "EndedAtStart", status, lastLines }, message);
   }
 
   async #killStrays(guest: string, except: ProcessIdentity | undefined): Promise<void> {
@@ -346,17 +346,17 @@ function readMarkedGuest({ environment }: MarkedProcess): string {
 }
 
 /** False when the socket was closed without a response. */
-function hasAnswered(qmpPath: string, deadlineMs: number): Promise<boolean> {
+function probeMonitor(qmpPath: string, deadlineMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(qmpPath);
-    let heard = "";
+    let received = "";
     socket.setTimeout(Math.max(1, deadlineMs - monotonicMs()), () => socket.destroy());
     socket.once("connect", () => {
       socket.write('{"execute":"qmp_capabilities"}\n');
     });
     socket.on("data", (chunk) => {
-      heard += chunk.toString("latin1");
-      if (heard.includes('"return"')) {
+      received += chunk.toString("latin1");
+      if (received.includes('"return"')) {
         resolve(true);
         socket.destroy();
       }

@@ -84,7 +84,7 @@ function newWait(): Wait {
 
 const start = (as: GuestShape, wait = newWait()): Promise<LaunchedGuest> => launcher.start(web, as, wait);
 
-const whenAnswered = (pod: LauncherPod, name: "cont" | "stop"): Promise<boolean> =>
+const waitForMonitor = (pod: LauncherPod, name: "cont" | "stop"): Promise<boolean> =>
   until("its monitor answers", () =>
     command(pod, name).then(
       () => true,
@@ -155,19 +155,19 @@ describe("an engine that requests a QEMU", () => {
     await until("it has looked often", () => wait.waitsCount > 5 || undefined);
     const pod = startPod("primary");
     expect((await starting).found.pid).toBe(pod.pid);
-    expect(posing.isOver).toBe(false);
+    expect(posing.hasExited).toBe(false);
   });
 
   test("leaves another pod of the same namespace alone, and gets the launcher pod as soon as it is assigned", async () => {
     const [other, own] = [startPod("standby"), startPod("standby")];
-    await Promise.all([other, own].map((pod) => whenAnswered(pod, "stop")));
+    await Promise.all([other, own].map((pod) => waitForMonitor(pod, "stop")));
     let launcherPods: readonly string[] = [];
     const wait = Object.assign(newWait(), { readLauncherPods: () => launcherPods });
     const starting = start("standby", wait);
     await Promise.race([starting, until("it waits", () => wait.waitsCount > 0 || undefined)]);
     launcherPods = [`uid-${own.pid}`];
     expect((await starting).found.pid).toBe(own.pid);
-    expect(other.isOver).toBe(false);
+    expect(other.hasExited).toBe(false);
     // The source of a live protection is found by the same rule.
     expect(findInstanceQemu({ namespace: "shop", name: "web", uids: launcherPods }, findPod)?.pid).toBe(own.pid);
   });
@@ -176,22 +176,22 @@ describe("an engine that requests a QEMU", () => {
     const status = "<domstatus state='paused' reason='starting up'>";
     const prepare = `cd /run/libvirt/qemu/run; echo "${status}" >other.xml; truncate -s 1M shop_web.xml; cat other.xml >>shop_web.xml`;
     const pod = startPod("standby", { prepare });
-    await whenAnswered(pod, "stop");
+    await waitForMonitor(pod, "stop");
     const wait = newWait();
     expect((await start("standby", { ...wait, onWaiting: wait.cancel })).found.pid).toBe(pod.pid);
   });
 
   test("gets another standby if the first one hangs before any engine has had it", async () => {
     const hung = startPod("standby");
-    await whenAnswered(hung, "stop");
+    await waitForMonitor(hung, "stop");
     hung.process.kill("SIGSTOP");
     const wait = newWait();
     const starting = start("standby", wait);
     await until("it waits", () => wait.waitsCount > 0 || undefined);
-    expect(hung.isOver).toBe(false);
+    expect(hung.hasExited).toBe(false);
     const now = performance.now.bind(performance);
     jest.spyOn(performance, "now").mockImplementation(() => now() + 30_000);
-    await until("the QEMU is killed", () => hung.isOver || undefined);
+    await until("the QEMU is killed", () => hung.hasExited || undefined);
     const pod = startPod("standby");
     expect((await starting).found.pid).toBe(pod.pid);
   });
@@ -209,7 +209,7 @@ describe("an engine that requests a QEMU", () => {
   test("never gets the wrong shape: that pod ends, and the next one may be right", async () => {
     const wrong = startPod("standby");
     const starting = start("primary");
-    await until("the wrong one is gone", () => wrong.isOver || undefined);
+    await until("the wrong one is gone", () => wrong.hasExited || undefined);
     const right = startPod("primary");
     expect((await starting).found.pid).toBe(right.pid);
   });
@@ -218,16 +218,16 @@ describe("an engine that requests a QEMU", () => {
     const used = startPod("primary");
     await start("primary");
     const starting = start("primary");
-    await until("the used one is gone", () => used.isOver || undefined);
+    await until("the used one is gone", () => used.hasExited || undefined);
     const next = startPod("primary");
     expect((await starting).found.pid).toBe(next.pid);
   });
 
   test("never gets a guest that has run already", async () => {
     const running = startPod("primary");
-    await whenAnswered(running, "cont");
+    await waitForMonitor(running, "cont");
     const starting = start("primary");
-    await until("it is gone", () => running.isOver || undefined);
+    await until("it is gone", () => running.hasExited || undefined);
     startPod("primary");
     await starting;
   });
@@ -257,7 +257,7 @@ describe("an engine that requests a QEMU", () => {
     const wait = newWait();
     const starting = start("primary", wait);
     await until("it has looked often", () => wait.waitsCount > 5 || undefined);
-    expect(others.map(({ isOver }) => isOver)).toEqual([false, false, false, false]);
+    expect(others.map(({ hasExited }) => hasExited)).toEqual([false, false, false, false]);
     wait.cancel();
     await expect(starting).rejects.toThrow();
   });
@@ -297,7 +297,7 @@ describe("a restarted agent", () => {
 
   test("does not assume that a guest with a silent monitor is gone", async () => {
     const pod = startPod("primary");
-    await whenAnswered(pod, "cont");
+    await waitForMonitor(pod, "cont");
     pod.process.kill("SIGSTOP");
     await expect(launcher.adopt(web)).rejects.toMatchObject({ detail: { code: "MonitorSilent", pid: pod.pid } });
     pod.process.kill("SIGCONT");
@@ -307,14 +307,14 @@ describe("a restarted agent", () => {
   test("adopts no guest that runs in a foreign pod", async () => {
     const pod = startPod("primary");
     strangers.add(pod.pid);
-    await whenAnswered(pod, "cont");
+    await waitForMonitor(pod, "cont");
     expect(await launcher.adopt(web)).toBeUndefined();
-    expect(pod.isOver).toBe(false);
+    expect(pod.hasExited).toBe(false);
   });
 
   test("adopts a running VM only from the launcher pod, and keeps it when the pair names another one", async () => {
     const pod = startPod("primary");
-    await whenAnswered(pod, "cont");
+    await waitForMonitor(pod, "cont");
     const adopt = async (uid: string): Promise<number | undefined> =>
       (await launcher.adopt({ ...web, launcherPods: [uid] }))?.found.pid;
     expect(await adopt("other")).toBeUndefined();
@@ -326,7 +326,7 @@ describe("a restarted agent", () => {
     "adopts a guest that %s, even without a state file, with its assigned disks",
     async (state) => {
       const pod = startPod("primary");
-      await whenAnswered(pod, "cont");
+      await waitForMonitor(pod, "cont");
       if (state !== "runs") {
         await command(pod, "stop");
       }
@@ -343,7 +343,7 @@ test("a QEMU that dies is reported once; one that was killed on demand is not", 
   const next = startPod("standby");
   await start("standby");
   await launcher.kill(guest);
-  expect(next.isOver || (await until("it is over", () => next.isOver || undefined))).toBe(true);
+  expect(next.hasExited || (await until("it is over", () => next.hasExited || undefined))).toBe(true);
   await sleep(600);
   expect(deaths).toEqual([[guest, pod.pid]]);
 });

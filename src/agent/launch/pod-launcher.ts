@@ -20,8 +20,8 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QMP_PATH_IN_POD, qemuEnvironment, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
-import { makeDirectoryFor, readPinnedStart, statPinned } from "../../platform/linux/pinned-files.ts";
-import { nameInRoot } from "../../platform/linux/pinned-path.ts";
+import { ensureOwnedDirectory, readPinnedStart, statPinned } from "../../platform/linux/pinned-files.ts";
+import { resolveInRoot } from "../../platform/linux/pinned-path.ts";
 import {
   type DiskAssignment,
   type FoundGuest,
@@ -73,11 +73,11 @@ type PodQemu = {
 const STATE_VERSION = 1;
 const WATCH_MS = 250;
 /** Poll interval while waiting for a pod. Each poll reads one symlink per process. */
-const LOOK_MS = 150;
+const POD_POLL_MS = 150;
 const MONITOR_TIMEOUT_MS = 2_000;
 /** A new standby whose monitor is silent for this long hangs. */
 const HANG_MS = 30_000;
-const COMPLAIN_AFTER_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 /**
  * libvirt's domain status directories, for non-root and root (KubeVirt's Root feature gate). Each file begins with the state.
  */
@@ -102,7 +102,7 @@ export class PodLauncher implements GuestLauncher {
   constructor(options: PodLauncherOptions) {
     this.#options = options;
     this.#watch = setInterval(() => {
-      this.#lookAfterKnown();
+      this.#checkKnown();
     }, WATCH_MS);
   }
 
@@ -114,7 +114,7 @@ export class PodLauncher implements GuestLauncher {
   async adopt({ guest, qemu: origin, disks, launcherPods }: GuestAssignment): Promise<LaunchedGuest | undefined> {
     const state = this.#readState(guest);
     if (state !== undefined && isAlive(state)) {
-      return this.#give(guest, state, { ...state, origin });
+      return this.#claim(guest, state, { ...state, origin });
     }
     removeStateFile(this.#statePath(guest));
     let silent: ProcessIdentity | undefined;
@@ -130,7 +130,7 @@ export class PodLauncher implements GuestLauncher {
           { guest, pid: qemu.identity.pid },
           "a QEMU runs the VM although no engine is known to have resumed it",
         );
-        return this.#give(guest, qemu.identity, {
+        return this.#claim(guest, qemu.identity, {
           startedAs: qemu.shape,
           disks,
           origin,
@@ -138,10 +138,10 @@ export class PodLauncher implements GuestLauncher {
       }
     }
     if (silent !== undefined) {
-      const says =
+      const message =
         `QEMU ${silent.pid} of ${guest} does not answer on its monitor, and may be running the VM: ` +
         "retrying; if it stays hung, delete its VirtualMachineInstance";
-      throw new LaunchFailure({ code: "MonitorSilent", pid: silent.pid }, says);
+      throw new LaunchFailure({ code: "MonitorSilent", pid: silent.pid }, message);
     }
     return undefined;
   }
@@ -149,12 +149,12 @@ export class PodLauncher implements GuestLauncher {
   async start(assignment: GuestAssignment, as: GuestShape, wait: LaunchWait): Promise<LaunchedGuest> {
     const { guest, qemu: origin, disks } = assignment;
     if (origin.tag !== "pod") {
-      const says = `${guest} comes with QEMU arguments, but on this node QEMU runs in pods: assign it by a GuestPair`;
-      throw new LaunchFailure({ code: "WrongOrigin", origin: origin.tag }, says);
+      const message = `${guest} comes with QEMU arguments, but on this node QEMU runs in pods: assign it by a GuestPair`;
+      throw new LaunchFailure({ code: "WrongOrigin", origin: origin.tag }, message);
     }
     await this.kill(guest);
     const { readLauncherPods = () => assignment.launcherPods } = wait;
-    let saysAtMs = monotonicMs();
+    let nextLogAtMs = monotonicMs();
     const silentSinceMs = new Map<number, number>();
     for (;;) {
       throwIfCancelled(guest, wait.signal);
@@ -162,14 +162,14 @@ export class PodLauncher implements GuestLauncher {
       const fresh = await this.#findFresh(guest, pods, as, silentSinceMs);
       throwIfCancelled(guest, wait.signal);
       if (fresh !== undefined) {
-        return this.#give(guest, fresh.identity, { startedAs: as, disks, origin });
+        return this.#claim(guest, fresh.identity, { startedAs: as, disks, origin });
       }
       wait.onWaiting();
-      if (monotonicMs() >= saysAtMs) {
+      if (monotonicMs() >= nextLogAtMs) {
         this.#options.log.info({ guest, as, pods }, "waiting for a pod whose QEMU has the shape that is needed");
-        saysAtMs += COMPLAIN_AFTER_MS;
+        nextLogAtMs += LOG_INTERVAL_MS;
       }
-      await sleep(LOOK_MS, undefined, { signal: wait.signal }).catch(() => undefined);
+      await sleep(POD_POLL_MS, undefined, { signal: wait.signal }).catch(() => undefined);
     }
   }
 
@@ -215,7 +215,7 @@ export class PodLauncher implements GuestLauncher {
     return undefined;
   }
 
-  #give(
+  #claim(
     guest: string,
     { pid, startTime }: ProcessIdentity,
     state: Pick<StateFile, "startedAs" | "disks"> & { readonly origin: QemuOrigin },
@@ -243,7 +243,7 @@ export class PodLauncher implements GuestLauncher {
 
   /** Creates the directory for the sockets and pipes that QEMU's user shares with us. An old pod may have it already. */
   #prepareDirectory(identity: ProcessIdentity): void {
-    makeDirectoryFor(rootOf(identity) + SHARED_DIRECTORY_IN_POD, readUser(identity.pid) ?? { uid: 0, gid: 0 });
+    ensureOwnedDirectory(rootOf(identity) + SHARED_DIRECTORY_IN_POD, readUser(identity.pid) ?? { uid: 0, gid: 0 });
   }
 
   async #readRunState({ identity }: PodQemu): Promise<string | undefined> {
@@ -262,16 +262,16 @@ export class PodLauncher implements GuestLauncher {
     return pids.flatMap((pid) => {
       const environment = readEnvironment(pid) ?? [];
       const identity = readIdentity(pid);
-      const isMeant =
+      const isMatch =
         environment.includes(`${qemuEnvironment.guest}=${guest}`) &&
         environment.includes(`${qemuEnvironment.node}=${this.#options.node}`) &&
         // A QEMU with this variable was started by a local launcher.
         !environment.some((entry) => entry.startsWith("TWINRUN_RUN_DIRECTORY="));
-      return isMeant && identity !== undefined ? [{ identity, guest, shape: readShape(pid) }] : [];
+      return isMatch && identity !== undefined ? [{ identity, guest, shape: readShape(pid) }] : [];
     });
   }
 
-  #lookAfterKnown(): void {
+  #checkKnown(): void {
     for (const [guest, found] of this.#known) {
       if (!isAlive(found)) {
         this.#known.delete(guest);
@@ -294,7 +294,7 @@ export class PodLauncher implements GuestLauncher {
 
 const rootOf = ({ pid }: ProcessIdentity): string => `/proc/${pid}/root`;
 
-const qmpPathOf = (identity: ProcessIdentity): string => nameInRoot(rootOf(identity), QMP_PATH_IN_POD);
+const qmpPathOf = (identity: ProcessIdentity): string => resolveInRoot(rootOf(identity), QMP_PATH_IN_POD);
 
 /** No engine has had a QEMU that has no monitor yet, or that libvirt is still setting up. */
 const mayHaveRun = (identity: ProcessIdentity): boolean =>

@@ -17,15 +17,15 @@
  * nothing else, so a node certificate grants no access to etcd. It is not rotated, because etcd reads it only at
  * startup.
  */
-import { RETURN_SECRET } from "../../api/recovery-return.ts";
-import { RETURN_POLICY } from "../../api/return-order.ts";
+import { FAILBACK_SECRET } from "../../api/failback.ts";
+import { FAILBACK_POLICY } from "../../api/failback-order.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { listSiteLeaves, SITE_CERTIFICATE_MS } from "./site-certificates.ts";
 import { publishApiBundle } from "./api-service.ts";
-import { encodeBundle } from "./authority-secret.ts";
-import { AuthorityController, type CertificateTiming, type LeafSecret } from "./authority-controller.ts";
+import { encodeBundle } from "./ca-secret.ts";
+import { CaController, type CertificateTiming, type LeafSecret } from "./ca-controller.ts";
 import { NodeRequests } from "./node-requests.ts";
 import { listRevocations } from "./revoked-certificates.ts";
 
@@ -35,7 +35,7 @@ export type CertificatesOptions = {
   /** The name of the agents' service account in that namespace. */
   readonly agentAccount?: string | undefined;
   /** If true, cert-manager creates and renews the CAs. */
-  readonly isOfCertManager?: boolean | undefined;
+  readonly usesCertManager?: boolean | undefined;
   readonly hasVault?: boolean | undefined;
   /** If true, API servers proxy guest streams to the operator and must trust it. */
   readonly servesStreams?: boolean | undefined;
@@ -52,9 +52,9 @@ export type CertificatesCluster = Pick<
 
 export type Certificates = {
   /** Reconciles now, in addition to once a minute. Rejects if any step fails. */
-  keep(): Promise<void>;
+  reconcile(): Promise<void>;
   /** Reconciles an on-demand certificate from Twinrun's CA and returns the UID of its Secret. */
-  keepLeaf(leaf: LeafSecret): Promise<string>;
+  reconcileLeaf(leaf: LeafSecret): Promise<string>;
   stop(): Promise<void>;
 };
 
@@ -63,7 +63,7 @@ const AGENT_ACCOUNT = "twinrun-agent";
 
 const dayMs = 86_400_000;
 const defaultTiming = {
-  authorityMs: 3_650 * dayMs,
+  caMs: 3_650 * dayMs,
   /** The operator can be down for a month before the first certificate expires. */
   leafMs: 90 * dayMs,
   /** Agents poll the bundle every few minutes; a node may be down for most of a day. */
@@ -71,9 +71,9 @@ const defaultTiming = {
   checkEveryMs: 60_000,
 } as const;
 const vaultLeaf: LeafSecret = { secret: "twinrun-vault-tls", identity: { service: "vault", name: "twinrun" } };
-const returnLeaf: LeafSecret = { secret: RETURN_SECRET, identity: { service: "site", name: RETURN_POLICY } };
+const failbackLeaf: LeafSecret = { secret: FAILBACK_SECRET, identity: { service: "site", name: FAILBACK_POLICY } };
 const watchdogLeaf: LeafSecret = { secret: "twinrun-watchdog-tls", identity: { service: "watchdog", name: "twinrun" } };
-const etcdAuthorityMs = 20 * 365 * dayMs;
+const etcdCaMs = 20 * 365 * dayMs;
 const retryAfterMs = 5_000;
 
 const listOwnLeaves = (namespace: string): readonly LeafSecret[] => [
@@ -88,11 +88,11 @@ const listOwnLeaves = (namespace: string): readonly LeafSecret[] => [
 ];
 
 export function startCertificates(cluster: CertificatesCluster, options: CertificatesOptions): Certificates {
-  const { namespace, log, nowMs = Date.now, agentAccount = AGENT_ACCOUNT, isOfCertManager, hasVault } = options;
+  const { namespace, log, nowMs = Date.now, agentAccount = AGENT_ACCOUNT, usesCertManager, hasVault } = options;
   const longLeafMs = hasVault === true ? SITE_CERTIFICATE_MS : 0;
   const timing = { ...defaultTiming, longLeafMs, ...options.timing };
-  const shared = { namespace, nowMs, log, isOfCertManager };
-  const own = new AuthorityController(cluster, {
+  const shared = { namespace, nowMs, log, usesCertManager };
+  const twinrunCa = new CaController(cluster, {
     ...shared,
     secret: CA_NAME,
     configMap: CA_NAME,
@@ -100,34 +100,34 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
     listRevocations: () => listRevocations(cluster, namespace, log),
   });
   // This CA has no published bundle, so a next CA is never promoted.
-  const etcdTiming = { ...timing, authorityMs: etcdAuthorityMs };
-  const ofEtcd = new AuthorityController(cluster, { ...shared, secret: "twinrun-etcd-ca", timing: etcdTiming });
+  const etcdTiming = { ...timing, caMs: etcdCaMs };
+  const etcdCa = new CaController(cluster, { ...shared, secret: "twinrun-etcd-ca", timing: etcdTiming });
   const requests = new NodeRequests(cluster, {
     rules: {
       agentUser: `system:serviceaccount:${namespace}:${agentAccount}`,
       secondsMax: Math.round(timing.leafMs / 1_000),
     },
-    readAuthority: async () => (await own.read())?.current,
+    readCa: async () => (await twinrunCa.read())?.current,
     log,
   });
-  const keep = async (): Promise<void> => {
-    const ofVault = hasVault === true ? [vaultLeaf, returnLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
-    const ofWatchdog = options.hasWatchdog === true ? [watchdogLeaf] : [];
-    await own.keep([...listOwnLeaves(namespace), ...ofWatchdog, ...ofVault]);
-    const authority = options.servesStreams === true ? await own.read() : undefined;
-    if (authority !== undefined) {
-      await publishApiBundle(cluster, encodeBundle(authority));
+  const reconcile = async (): Promise<void> => {
+    const vaultLeaves = hasVault === true ? [vaultLeaf, failbackLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
+    const watchdogLeaves = options.hasWatchdog === true ? [watchdogLeaf] : [];
+    await twinrunCa.reconcile([...listOwnLeaves(namespace), ...watchdogLeaves, ...vaultLeaves]);
+    const ca = options.servesStreams === true ? await twinrunCa.read() : undefined;
+    if (ca !== undefined) {
+      await publishApiBundle(cluster, encodeBundle(ca));
     }
     const etcdHosts = await listEtcdHosts(cluster, namespace);
     if (etcdHosts.length > 0) {
-      await ofEtcd.keep(listEtcdLeaves(etcdHosts));
+      await etcdCa.reconcile(listEtcdLeaves(etcdHosts));
     }
   };
-  const loop = new KeepLoop(keep, timing.checkEveryMs, log);
+  const loop = new ReconcileLoop(reconcile, timing.checkEveryMs, log);
   requests.start();
   return {
-    keep: () => loop.keep(),
-    keepLeaf: (leaf) => own.keepLeaf(leaf),
+    reconcile: () => loop.reconcile(),
+    reconcileLeaf: (leaf) => twinrunCa.reconcileLeaf(leaf),
     stop: async () => {
       await Promise.all([loop.stop(), requests.stop()]);
     },
@@ -154,23 +154,23 @@ const listEtcdLeaves = (hosts: readonly string[]): readonly LeafSecret[] => [
 ];
 
 /** Runs at once, every minute, and soon after a failure; never twice at the same time. */
-class KeepLoop {
-  readonly #act: () => Promise<void>;
-  readonly #everyMs: number;
+class ReconcileLoop {
+  readonly #task: () => Promise<void>;
+  readonly #intervalMs: number;
   readonly #log: Log;
   #running: Promise<void> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
 
-  constructor(act: () => Promise<void>, everyMs: number, log: Log) {
-    this.#act = act;
-    this.#everyMs = everyMs;
+  constructor(task: () => Promise<void>, intervalMs: number, log: Log) {
+    this.#task = task;
+    this.#intervalMs = intervalMs;
     this.#log = log;
-    void this.#turn();
+    void this.#tick();
   }
 
-  keep(): Promise<void> {
-    const next = this.#running.catch(() => undefined).then(() => (this.#isStopped ? undefined : this.#act()));
+  reconcile(): Promise<void> {
+    const next = this.#running.catch(() => undefined).then(() => (this.#isStopped ? undefined : this.#task()));
     this.#running = next;
     return next;
   }
@@ -181,16 +181,16 @@ class KeepLoop {
     await this.#running.catch(() => undefined);
   }
 
-  async #turn(): Promise<void> {
-    let pauseMs = this.#everyMs;
+  async #tick(): Promise<void> {
+    let pauseMs = this.#intervalMs;
     try {
-      await this.keep();
+      await this.reconcile();
     } catch (error) {
       this.#log.error({ error }, "failed to reconcile certificates");
       pauseMs = Math.min(retryAfterMs, pauseMs);
     }
     if (!this.#isStopped) {
-      this.#timer = setTimeout(() => void this.#turn(), pauseMs);
+      this.#timer = setTimeout(() => void this.#tick(), pauseMs);
     }
   }
 }

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { CertificateDirectory } from "../../platform/net/certificate-directory.ts";
-import { makeAuthority, makeCertificate } from "../../platform/net/pki.ts";
+import { generateCa, generateCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { ensureNodeCertificate, type NodeCertificate, type NodeCertificateCluster } from "./node-certificate.ts";
@@ -29,8 +29,8 @@ const away: NodeCertificateCluster = {
 };
 
 async function putCertificate(name: string): Promise<void> {
-  const authority = await makeAuthority("A", 86_400);
-  const pair = await makeCertificate(authority, { identity: { service: "node", name }, seconds: 86_400 });
+  const authority = await generateCa("A", 86_400);
+  const pair = await generateCertificate(authority, { identity: { service: "node", name }, seconds: 86_400 });
   new CertificateDirectory(directory).replace({ ...pair, caPem: authority.certPem });
 }
 

@@ -18,7 +18,7 @@ import { Failure } from "../../lib/failure.ts";
 import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
 import { CertificateDirectory, type StoredCertificate } from "../../platform/net/certificate-directory.ts";
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
-import { makeRequest } from "../../platform/net/pki.ts";
+import { generateCsr } from "../../platform/net/pki.ts";
 import { encodeRevocations, needsReissue, readRevocations } from "../../platform/net/revocation.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type TlsFiles } from "../../lib/endpoint.ts";
@@ -87,12 +87,12 @@ export async function ensureNodeCertificate(
   cluster: NodeCertificateCluster,
   options: NodeCertificateOptions,
 ): Promise<NodeCertificate> {
-  const keeper = new NodeCertificateKeeper(cluster, options);
-  await keeper.start();
-  return keeper;
+  const manager = new NodeCertificateManager(cluster, options);
+  await manager.start();
+  return manager;
 }
 
-class NodeCertificateKeeper implements NodeCertificate {
+class NodeCertificateManager implements NodeCertificate {
   readonly #cluster: NodeCertificateCluster;
   readonly #options: NodeCertificateOptions;
   readonly #timing: NodeCertificateTiming;
@@ -102,7 +102,7 @@ class NodeCertificateKeeper implements NodeCertificate {
   readonly #signal: AbortSignal;
   readonly #nowMs: () => number;
   /** Random offset of this node's renewal time. */
-  readonly #early = Math.random();
+  readonly #jitter = Math.random();
   #checking: Promise<void> = Promise.resolve();
   #running: Promise<void> | undefined;
 
@@ -179,11 +179,11 @@ class NodeCertificateKeeper implements NodeCertificate {
     const leaf = stored === undefined ? undefined : readCertificate(stored.certPem);
     const state = {
       leaf: needsReissue(bundle, leaf, this.#nowMs()) ? undefined : leaf,
-      isOfCurrentAuthority: stored !== undefined && isIssuedBy(stored.certPem, bundle),
-      isAsWanted: true,
+      isIssuedByCurrentCa: stored !== undefined && isIssuedBy(stored.certPem, bundle),
+      matchesSpec: true,
       hasCurrentBundle: stored?.caPem === bundle,
     };
-    const action = planLeaf(state, this.#nowMs(), this.#early);
+    const action = planLeaf(state, this.#nowMs(), this.#jitter);
     // Trust peers with certificates from a new CA before requesting one.
     if (stored !== undefined && !state.hasCurrentBundle) {
       this.#directory.replace({ ...stored, caPem: bundle });
@@ -214,15 +214,15 @@ class NodeCertificateKeeper implements NodeCertificate {
     const published = map?.data?.["ca.crt"] ?? "";
     const certificates = readCertificates(published);
     if (certificates.length === 0) {
-      const says = `ConfigMap ${namespace}/${bundleName} has no certificate in ca.crt yet: the operator writes it; check that it is running`;
-      throw new NodeCertificateFailure({ code: "NoAuthority" }, says);
+      const message = `ConfigMap ${namespace}/${bundleName} has no certificate in ca.crt yet: the operator writes it; check that it is running`;
+      throw new NodeCertificateFailure({ code: "NoAuthority" }, message);
     }
     return certificates.map(({ pem }) => `${pem.trim()}\n`).join("") + encodeRevocations(readRevocations(published));
   }
 
   async #request(bundle: string): Promise<{ readonly certPem: string; readonly keyPem: string }> {
     const { node } = this.#options;
-    const { requestPem, keyPem } = await makeRequest(this.#identity, this.#directory.path);
+    const { requestPem, keyPem } = await generateCsr(this.#identity, this.#directory.path);
     const name = `twinrun-node-${node.slice(0, 200)}-${randomBytes(4).toString("hex")}`;
     const request: SigningRequest = {
       apiVersion: requestKind.apiVersion,
@@ -236,10 +236,10 @@ class NodeCertificateKeeper implements NodeCertificate {
     };
     await this.#cluster.create(request, { signal: this.#signal });
     const certPem = await this.#awaitCertificate(name);
-    const isGood = readCertificates(bundle).some(({ pem }) => isIssuedBy(certPem, pem)) && hasKey(certPem, keyPem);
-    if (!isGood) {
-      const says = `the certificate issued for ${name} does not match the node's key, or its CA is not in ConfigMap ${bundleName}; retrying`;
-      throw new NodeCertificateFailure({ code: "CertificateWrong", request: name }, says);
+    const isValid = readCertificates(bundle).some(({ pem }) => isIssuedBy(certPem, pem)) && hasKey(certPem, keyPem);
+    if (!isValid) {
+      const message = `the certificate issued for ${name} does not match the node's key, or its CA is not in ConfigMap ${bundleName}; retrying`;
+      throw new NodeCertificateFailure({ code: "CertificateWrong", request: name }, message);
     }
     return { certPem, keyPem };
   }
@@ -255,12 +255,12 @@ class NodeCertificateKeeper implements NodeCertificate {
       }
       const refusal = conditions.find(({ type }) => type === "Denied" || type === "Failed");
       if (refusal !== undefined) {
-        const says = `${name} was refused (${refusal.reason ?? ""}): ${refusal.message ?? ""}`;
-        throw new NodeCertificateFailure({ code: "RequestDenied", request: name }, says);
+        const message = `${name} was refused (${refusal.reason ?? ""}): ${refusal.message ?? ""}`;
+        throw new NodeCertificateFailure({ code: "RequestDenied", request: name }, message);
       }
       await sleep(pollEveryMs, undefined, { signal: this.#signal });
     }
-    const says = `${name} was not answered within ${requestMs} ms: check that the operator is running`;
-    throw new NodeCertificateFailure({ code: "RequestUnanswered", request: name }, says);
+    const message = `${name} was not answered within ${requestMs} ms: check that the operator is running`;
+    throw new NodeCertificateFailure({ code: "RequestUnanswered", request: name }, message);
   }
 }

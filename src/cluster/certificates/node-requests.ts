@@ -19,7 +19,7 @@ import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { Reflector } from "../../platform/kube/reflector.ts";
 import { encodePeerUri } from "../../platform/net/peer-identity.ts";
-import { type PemPair, readRequest, signRequest } from "../../platform/net/pki.ts";
+import { type PemPair, parseCsr, signCsr } from "../../platform/net/pki.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
 export type SigningRequest = KubeObject & {
@@ -42,20 +42,20 @@ export type RequestCluster = Pick<Cluster, "listPages" | "watch" | "putSubresour
 export type NodeRequestOptions = {
   readonly rules: RequestRules;
   /** Resolves to undefined until the CA exists. */
-  readonly readAuthority: () => Promise<PemPair | undefined>;
+  readonly readCa: () => Promise<PemPair | undefined>;
   readonly log: Log;
 };
 
 const requestKind = kindOf("certificates.k8s.io/v1", "CertificateSigningRequest");
-const againAfterMs = 5_000;
+const retryAfterMs = 5_000;
 
 export class NodeRequests {
   readonly #cluster: RequestCluster;
   readonly #options: NodeRequestOptions;
   readonly #reflector: Reflector<SigningRequest>;
-  readonly #waiting = new Set<string>();
+  readonly #pending = new Set<string>();
   #running: Promise<void> | undefined;
-  #again: NodeJS.Timeout | undefined;
+  #retryTimer: NodeJS.Timeout | undefined;
   #isStopped = false;
 
   constructor(cluster: RequestCluster, options: NodeRequestOptions) {
@@ -69,7 +69,7 @@ export class NodeRequests {
     });
     this.#reflector.onChange(({ key, after }) => {
       if (after !== undefined) {
-        this.#waiting.add(key);
+        this.#pending.add(key);
         this.#work();
       }
     });
@@ -81,41 +81,41 @@ export class NodeRequests {
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    clearTimeout(this.#again);
+    clearTimeout(this.#retryTimer);
     await this.#reflector.stop();
     await this.#running;
   }
 
   /** Requests are processed sequentially, so that a flood of requests does not start a flood of openssl processes. */
   #work(): void {
-    this.#running ??= this.#settleWaiting().finally(() => {
+    this.#running ??= this.#drainQueue().finally(() => {
       this.#running = undefined;
     });
   }
 
-  async #settleWaiting(): Promise<void> {
+  async #drainQueue(): Promise<void> {
     await Promise.resolve(); // Yields once, so that `#running` is set before this method ends.
     const failed = new Set<string>();
-    for (const key of this.#waiting) {
+    for (const key of this.#pending) {
       if (this.#isStopped) {
         return;
       }
-      this.#waiting.delete(key);
+      this.#pending.delete(key);
       const request = this.#reflector.get(key);
-      if (request !== undefined && !(await this.#settle(request))) {
+      if (request !== undefined && !(await this.#reconcile(request))) {
         failed.add(key);
       }
     }
     if (failed.size > 0) {
-      this.#again = setTimeout(() => {
-        failed.forEach((key) => this.#waiting.add(key));
+      this.#retryTimer = setTimeout(() => {
+        failed.forEach((key) => this.#pending.add(key));
         this.#work();
-      }, againAfterMs);
+      }, retryAfterMs);
     }
   }
 
   /** Returns false if it has to be tried again later. After a step the change of the request triggers the next one. */
-  async #settle(request: SigningRequest): Promise<boolean> {
+  async #reconcile(request: SigningRequest): Promise<boolean> {
     const { log } = this.#options;
     const { name } = request.metadata;
     try {
@@ -135,19 +135,19 @@ export class NodeRequests {
       return true;
     }
     const { rules, log } = this.#options;
-    const { verdict, requestPem } = await judge(request, rules);
+    const { verdict, requestPem } = await evaluate(request, rules);
     const action = planRequest(progress, verdict);
-    const why = explain(verdict);
-    log.info({ request: request.metadata.name, by: request.spec.username, action, reason: why.reason }, why.message);
+    const explanation = explain(verdict);
+    log.info({ request: request.metadata.name, by: request.spec.username, action, reason: explanation.reason }, explanation.message);
     switch (action) {
       case "approve":
-        await this.#put(request, "approval", { type: "Approved", ...why });
+        await this.#put(request, "approval", { type: "Approved", ...explanation });
         return true;
       case "deny":
-        await this.#put(request, "approval", { type: "Denied", ...why });
+        await this.#put(request, "approval", { type: "Denied", ...explanation });
         return true;
       case "fail":
-        await this.#put(request, "status", { type: "Failed", ...why });
+        await this.#put(request, "status", { type: "Failed", ...explanation });
         return true;
       case "sign":
         return verdict.tag === "sign" && (await this.#sign(request, requestPem, verdict));
@@ -161,11 +161,11 @@ export class NodeRequests {
     requestPem: string,
     { node, seconds }: Extract<RequestVerdict, { tag: "sign" }>,
   ): Promise<boolean> {
-    const authority = await this.#options.readAuthority();
-    if (authority === undefined) {
+    const ca = await this.#options.readCa();
+    if (ca === undefined) {
       return false;
     }
-    const certificate = await signRequest(authority, requestPem, {
+    const certificate = await signCsr(ca, requestPem, {
       identity: { service: "node", name: node },
       seconds,
     });
@@ -188,10 +188,10 @@ export class NodeRequests {
 }
 
 function readProgress({ status = {} }: SigningRequest): RequestProgress {
-  const holds = (type: string): boolean => isTrue(status.conditions, type);
+  const hasCondition = (type: string): boolean => isTrue(status.conditions, type);
   return {
-    isApproved: holds("Approved"),
-    isSettled: holds("Denied") || holds("Failed") || (status.certificate ?? "") !== "",
+    isApproved: hasCondition("Approved"),
+    isSettled: hasCondition("Denied") || hasCondition("Failed") || (status.certificate ?? "") !== "",
   };
 }
 
@@ -200,26 +200,26 @@ const explain = (verdict: RequestVerdict): { readonly reason: string; readonly m
     ? { reason: verdict.reason, message: verdict.message }
     : { reason: "AgentOfNode", message: `requested by the agent of node ${verdict.node}` };
 
-async function judge(
+async function evaluate(
   request: SigningRequest,
   rules: RequestRules,
 ): Promise<{ readonly verdict: RequestVerdict; readonly requestPem: string }> {
   const { spec } = request;
   const requestPem = Buffer.from(spec.request, "base64").toString("utf8");
-  const asked: NodeRequest = {
+  const nodeRequest: NodeRequest = {
     username: spec.username ?? "",
     nodeNames: spec.extra?.[NODE_NAME_EXTRA] ?? [],
     usages: spec.usages ?? [],
     requestLength: requestPem.length,
     expirationSeconds: spec.expirationSeconds,
   };
-  const requester = decideRequester(asked, rules);
+  const requester = decideRequester(nodeRequest, rules);
   if (requester.tag === "refuse") {
     return { verdict: requester, requestPem };
   }
-  const content = await readRequest(requestPem);
+  const content = await parseCsr(requestPem);
   const nodeUri = encodePeerUri({ service: "node", name: requester.node });
-  return { verdict: decideRequest({ request: asked, content, nodeUri }, rules), requestPem };
+  return { verdict: decideRequest({ request: nodeRequest, content, nodeUri }, rules), requestPem };
 }
 
 const refOf = ({ metadata: { name } }: SigningRequest) => ({ kind: requestKind, name });

@@ -8,7 +8,7 @@ import { kindOf } from "../../platform/kube/kube-object.ts";
 import { hasKey, readExpiries } from "../../platform/net/certificate.ts";
 import { CertificateDirectory } from "../../platform/net/certificate-directory.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { readSecretText, type SecretObject } from "./authority-secret.ts";
+import { readSecretText, type SecretObject } from "./ca-secret.ts";
 import { type CertificateSource } from "../../platform/net/certificate-watch.ts";
 
 export type OwnCertificateOptions = {
@@ -35,7 +35,7 @@ export async function openOwnCertificate(
   while (!(await copySecret(cluster, options, directory))) {
     await sleep(Math.min(firstCheckEveryMs, checkEveryMs), undefined, { signal });
   }
-  void keepCopying(cluster, options, directory);
+  void runSyncLoop(cluster, options, directory);
   return directory.files;
 }
 
@@ -54,7 +54,7 @@ export const certificateInSecret = (
   },
 });
 
-async function keepCopying(
+async function runSyncLoop(
   cluster: Pick<Cluster, "read">,
   options: OwnCertificateOptions,
   directory: CertificateDirectory,
@@ -77,7 +77,7 @@ async function copySecret(
     if (secret === undefined) {
       return false;
     }
-    return take(secret, directory);
+    return storeCertificate(secret, directory);
   } catch (error) {
     if (!signal.aborted) {
       log.warn({ error, secret: name }, "failed to read the operator's certificate");
@@ -87,7 +87,7 @@ async function copySecret(
 }
 
 /** Returns false if the Secret holds no complete certificate. */
-function take(secret: SecretObject, directory: CertificateDirectory): boolean {
+function storeCertificate(secret: SecretObject, directory: CertificateDirectory): boolean {
   const [certPem = "", keyPem = "", caPem = ""] = ["tls.crt", "tls.key", "ca.crt"].map((key) =>
     readSecretText(secret, key),
   );

@@ -4,8 +4,8 @@ import { SITE_LABEL, siteSecretName } from "../../api/site-credentials.ts";
 import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { readCertificate } from "../../platform/net/certificate.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { type AuthorityCluster, AuthorityController } from "./authority-controller.ts";
-import { readSecretText, type SecretObject } from "./authority-secret.ts";
+import { type CaCluster, CaController } from "./ca-controller.ts";
+import { readSecretText, type SecretObject } from "./ca-secret.ts";
 import { listSiteLeaves } from "./site-certificates.ts";
 
 const dayMs = 86_400_000;
@@ -23,7 +23,7 @@ const cluster = {
   apply: store,
   list: () =>
     Promise.resolve({ items: [...objects.values()].filter(({ metadata }) => SITE_LABEL in (metadata.labels ?? {})) }),
-} as unknown as AuthorityCluster & Parameters<typeof listSiteLeaves>[0];
+} as unknown as CaCluster & Parameters<typeof listSiteLeaves>[0];
 
 const addSecret = (name: string, site: string): Promise<KubeObject> =>
   store({ apiVersion: "v1", kind: "Secret", metadata: { name, labels: { [SITE_LABEL]: site } } });
@@ -31,19 +31,19 @@ const addSecret = (name: string, site: string): Promise<KubeObject> =>
 test("the operator populates the Secret with a one-year site certificate and ignores invalid site names", async () => {
   await addSecret(siteSecretName("hamburg"), "hamburg");
   await addSecret("odd", "Not_A_Name");
-  const keeper = new AuthorityController(cluster, {
+  const controller = new CaController(cluster, {
     namespace: "twinrun",
     secret: "twinrun-ca",
-    timing: { authorityMs: 3_650 * dayMs, leafMs: 90 * dayMs, announceMs: dayMs },
+    timing: { caMs: 3_650 * dayMs, leafMs: 90 * dayMs, announceMs: dayMs },
     nowMs: Date.now,
     log: silentLog,
   });
-  await keeper.keep(await listSiteLeaves(cluster, "twinrun"));
+  await controller.reconcile(await listSiteLeaves(cluster, "twinrun"));
   const secret = objects.get("twinrun-site-hamburg") as SecretObject;
   const certificate = readCertificate(readSecretText(secret, "tls.crt"));
-  const authority = await keeper.read();
+  const authority = await controller.read();
   expect(secret.metadata.labels).toMatchObject({ [SITE_LABEL]: "hamburg" });
-  expect(readSecretText(secret, "ca.crt")).toBe(`${authority?.current.facts.pem.trim() ?? ""}\n`);
+  expect(readSecretText(secret, "ca.crt")).toBe(`${authority?.current.info.pem.trim() ?? ""}\n`);
   expect(Math.round(((certificate?.notAfterMs ?? 0) - Date.now()) / dayMs)).toBe(365);
   expect(secret.metadata.annotations).toMatchObject({ "twinrun.dev/issued-for": "twinrun://site/hamburg" });
   expect(objects.get("odd")).not.toHaveProperty("data");

@@ -6,7 +6,7 @@ import { SITE_LABEL } from "../../api/site-credentials.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { isPeerName } from "../../platform/net/peer-identity.ts";
-import { type LeafSecret } from "./authority-controller.ts";
+import { type LeafSecret } from "./ca-controller.ts";
 
 export const SITE_CERTIFICATE_MS = 365 * 86_400_000;
 
@@ -19,7 +19,7 @@ export async function listSiteLeaves(
   return items.flatMap(({ metadata: { name: secret, labels } }) => {
     const name = labels?.[SITE_LABEL] ?? "";
     return isPeerName(name)
-      ? [{ secret, identity: { service: "site", name }, lifeMs: SITE_CERTIFICATE_MS } as const]
+      ? [{ secret, identity: { service: "site", name }, lifetimeMs: SITE_CERTIFICATE_MS } as const]
       : [];
   });
 }

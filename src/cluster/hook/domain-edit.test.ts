@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { type DomainEditRequest, DomainFailure, planDomainEdit } from "./domain-edit.ts";
-import { type DomainObstacle } from "./domain-obstacles.ts";
+import { type DomainBlocker } from "./domain-blockers.ts";
 
 const QEMU = "http://libvirt.org/schemas/domain/qemu/1.0";
 const request: DomainEditRequest = {
@@ -156,7 +156,7 @@ describe("refusals", () => {
   };
   const ephemeral = overlay("/var/run/kubevirt-private/vmi-disks/data/disk.img");
 
-  test.each<[xml: string, code: DomainObstacle["code"], says: Names]>([
+  test.each<[xml: string, code: DomainBlocker["code"], says: Names]>([
     [domain("<launchSecurity type='sev'/>"), "MemoryEncrypted", "launchSecurity"],
     [domain("", "<interface type='vhostuser'/>"), "DeviceWritesMemoryFromOutside", "interface (vhostuser)"],
     [domain("", "<interface type='vdpa'/>"), "DeviceWritesMemoryFromOutside", "masquerade"],
@@ -175,13 +175,13 @@ describe("refusals", () => {
     [domain("", disk("", "<shareable/>")), "DiskIsShared", "data"],
     [domain("", disk("", "<driver type='qcow2'/>")), "DiskNotRaw", ["data", "qcow2"]],
     [domain("", ephemeral), "DiskNotRaw", ["data", "qcow2"]],
-  ])("%s", (xml, code, says) => {
+  ])("%s", (xml, code, message) => {
     expect(() => edit(xml)).toThrow(
       expect.objectContaining({
         detail: { code: "DomainNotProtectable", obstacles: [expect.objectContaining({ code })] },
       }),
     );
-    expect(() => edit(xml)).toThrow(failureWith("DomainNotProtectable", says));
+    expect(() => edit(xml)).toThrow(failureWith("DomainNotProtectable", message));
   });
 
   test("all blockers are reported at once", () => {

@@ -23,7 +23,7 @@
  */
 import { QMP_PATH_IN_POD, qemuEnvironment } from "../../api/vmi-contract.ts";
 import { Failure } from "../../lib/failure.ts";
-import { listDomainObstacles, type DomainObstacle } from "./domain-obstacles.ts";
+import { listDomainBlockers, type DomainBlocker } from "./domain-blockers.ts";
 import { type HookedVmi } from "./hooked-vmi.ts";
 import { planMachineEdit } from "./machine-edit.ts";
 import {
@@ -46,7 +46,7 @@ export type DomainEditRequest = HookedVmi & {
 
 export type DomainFailureDetail =
   | { readonly code: "NoDomain"; readonly root: string }
-  | { readonly code: "DomainNotProtectable"; readonly obstacles: readonly DomainObstacle[] };
+  | { readonly code: "DomainNotProtectable"; readonly obstacles: readonly DomainBlocker[] };
 export class DomainFailure extends Failure<DomainFailureDetail> {}
 
 const QEMU_NAMESPACE = "http://libvirt.org/schemas/domain/qemu/1.0";
@@ -81,10 +81,10 @@ function requireProtectable(domain: XmlElement): void {
       `a libvirt domain was expected, not <${domain.name}>`,
     );
   }
-  const obstacles = listDomainObstacles(domain);
+  const obstacles = listDomainBlockers(domain);
   if (obstacles.length > 0) {
-    const says = `this VM cannot be protected: ${obstacles.map(({ message }) => message).join(" · ")}`;
-    throw new DomainFailure({ code: "DomainNotProtectable", obstacles }, says);
+    const message = `this VM cannot be protected: ${obstacles.map(({ message }) => message).join(" · ")}`;
+    throw new DomainFailure({ code: "DomainNotProtectable", obstacles }, message);
   }
 }
 
@@ -142,8 +142,8 @@ function editSleep(domain: XmlElement, edits: XmlEdits): void {
     return; // libvirt refuses to start any other machine with it.
   }
   const pm = findChild(domain, "pm");
-  const undecided = ["suspend-to-mem", "suspend-to-disk"].filter((kind) => findChild(pm, kind) === undefined);
-  const settings = undecided.map((kind) => `<${kind} enabled='no'/>`).join("");
+  const unset = ["suspend-to-mem", "suspend-to-disk"].filter((kind) => findChild(pm, kind) === undefined);
+  const settings = unset.map((kind) => `<${kind} enabled='no'/>`).join("");
   if (pm === undefined) {
     edits.append(domain, `<pm>${settings}</pm>`);
   } else if (settings !== "") {

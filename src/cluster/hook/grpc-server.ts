@@ -68,7 +68,7 @@ export class GrpcServer {
           this.#log.debug({ error }, "a call failed");
         });
         if (headers[":method"] === "POST" && headers["content-type"]?.startsWith(CONTENT_TYPE) === true) {
-          this.#takeCall(stream, headers[":path"] ?? "");
+          this.#acceptCall(stream, headers[":path"] ?? "");
         } else {
           stream.respond({ ":status": 415 }, { endStream: true });
         }
@@ -103,7 +103,7 @@ export class GrpcServer {
     clearTimeout(deadline);
   }
 
-  #takeCall(stream: ServerHttp2Stream, path: string): void {
+  #acceptCall(stream: ServerHttp2Stream, path: string): void {
     const chunks: Buffer[] = [];
     let bytes = 0;
     stream.on("data", (chunk: Buffer) => {
@@ -120,7 +120,7 @@ export class GrpcServer {
         return;
       }
       try {
-        this.#answer(stream, this.#call(path, Buffer.concat(chunks)));
+        this.#respond(stream, this.#call(path, Buffer.concat(chunks)));
       } catch (error) {
         this.#refuse(stream, path, error);
       }
@@ -130,13 +130,13 @@ export class GrpcServer {
   #call(path: string, body: Buffer): Uint8Array {
     const method = this.#methods.get(path);
     if (method === undefined) {
-      const says = `unknown method ${path}; available: ${[...this.#methods.keys()].join(", ")}`;
-      throw new GrpcFailure({ code: "UNIMPLEMENTED" }, says);
+      const message = `unknown method ${path}; available: ${[...this.#methods.keys()].join(", ")}`;
+      throw new GrpcFailure({ code: "UNIMPLEMENTED" }, message);
     }
     return method(readMessage(body));
   }
 
-  #answer(stream: ServerHttp2Stream, message: Uint8Array): void {
+  #respond(stream: ServerHttp2Stream, message: Uint8Array): void {
     stream.once("wantTrailers", () => {
       stream.sendTrailers({ "grpc-status": "0" });
     });
@@ -179,15 +179,15 @@ function readMessage(body: Buffer): Buffer {
     throw new GrpcFailure({ code: "UNIMPLEMENTED" }, "compressed messages are not supported");
   }
   if (body.length !== GRPC_PREFIX_BYTES + length) {
-    const says = `expected one message of ${length} bytes, but received ${body.length - GRPC_PREFIX_BYTES} bytes`;
-    throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, says);
+    const message = `expected one message of ${length} bytes, but received ${body.length - GRPC_PREFIX_BYTES} bytes`;
+    throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, message);
   }
   return body.subarray(GRPC_PREFIX_BYTES);
 }
 
 function tooLarge(): GrpcFailure {
-  const says = `a message may have at most ${GRPC_MESSAGE_BYTES_MAX} bytes`;
-  return new GrpcFailure({ code: "RESOURCE_EXHAUSTED" }, says);
+  const message = `a message may have at most ${GRPC_MESSAGE_BYTES_MAX} bytes`;
+  return new GrpcFailure({ code: "RESOURCE_EXHAUSTED" }, message);
 }
 
 /** Percent-encodes every UTF-8 byte other than printable ASCII, and the percent sign. */

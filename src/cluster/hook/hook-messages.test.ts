@@ -4,7 +4,7 @@ import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   decodeOnDefineDomainParams,
   encodeInfoResult,
-  encodeDomainAnswer,
+  encodeDomainResponse,
   HookMessageFailure,
 } from "./hook-messages.ts";
 
@@ -20,7 +20,7 @@ describe("encoding", () => {
   });
 
   test("a long field has a length of several bytes", () => {
-    expect(encodeDomainAnswer("x".repeat(300)).subarray(0, 4)).toEqual(hex("0aac02 78"));
+    expect(encodeDomainResponse("x".repeat(300)).subarray(0, 4)).toEqual(hex("0aac02 78"));
   });
 });
 
@@ -45,15 +45,15 @@ describe("decoding", () => {
     ["a group", hex("0b"), ["MessageMalformed", "3"]],
     ["the field 0", hex("0200"), ["MessageMalformed", "field 0"]],
     ["what is not UTF-8", Buffer.concat([hex("0a01 ff"), vmi]), ["MessageMalformed", "domainXML", "UTF-8"]],
-  ])("%s is refused", (_, bytes, says) => {
-    expect(() => decodeOnDefineDomainParams(bytes)).toThrow(failureWith(says));
+  ])("%s is refused", (_, bytes, message) => {
+    expect(() => decodeOnDefineDomainParams(bytes)).toThrow(failureWith(message));
   });
 
   test("messages round-trip, and garbage causes only a MessageFailure", () => {
     const filled = fc.string({ minLength: 1, unit: "grapheme" });
     fc.assert(
       fc.property(filled, (text) => {
-        const bytes = Buffer.concat([encodeDomainAnswer(text), vmi]);
+        const bytes = Buffer.concat([encodeDomainResponse(text), vmi]);
         expect(decodeOnDefineDomainParams(bytes).domainXml).toBe(text);
       }),
     );

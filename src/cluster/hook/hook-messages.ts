@@ -37,19 +37,19 @@ export function encodeInfoResult({ name, hookPoints, versions }: InfoResult): Bu
 }
 
 /** OnDefineDomainResult and MutateDomainResponse are encoded alike. */
-export function encodeDomainAnswer(domainXml: string): Buffer {
+export function encodeDomainResponse(domainXml: string): Buffer {
   return encodeBytesField(1, domainXml);
 }
 
 /** Throws a {@link HookMessageFailure}. */
 export function decodeOnDefineDomainParams(bytes: Buffer): DomainRequest {
-  const readText = decodeTexts(bytes, "OnDefineDomainParams");
+  const readText = decodeStrings(bytes, "OnDefineDomainParams");
   return { domainXml: readText(1, "domainXML"), vmi: readText(2, "vmi") };
 }
 
 /** Throws a {@link HookMessageFailure}. The context is not read: the VMI also shows a migration. */
 export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
-  const readText = decodeTexts(bytes, "MutateDomainRequest");
+  const readText = decodeStrings(bytes, "MutateDomainRequest");
   if (readText(1, "domain_type") !== "libvirt") {
     throw malformed("MutateDomainRequest", "domain_type is not libvirt, and Twinrun works with no other hypervisor");
   }
@@ -57,7 +57,7 @@ export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
 }
 
 /** Returns the reader of a message's string fields, all of which are required. */
-function decodeTexts(bytes: Buffer, message: string): (number: number, name: string) => string {
+function decodeStrings(bytes: Buffer, message: string): (number: number, name: string) => string {
   const { buffers } = decodeProtobuf(bytes, (reason) => malformed(message, reason));
   return (number, name) => {
     const value = buffers.get(number);
@@ -80,7 +80,7 @@ function decodeUtf8(bytes: Buffer, message: string, field: string): string {
   }
 }
 
-function malformed(message: string, says: string, options?: { readonly cause: unknown }): HookMessageFailure {
-  const text = `${message} cannot be decoded: ${says}`;
+function malformed(message: string, reason: string, options?: { readonly cause: unknown }): HookMessageFailure {
+  const text = `${message} cannot be decoded: ${reason}`;
   return new HookMessageFailure({ code: "MessageMalformed", message }, text, options);
 }

@@ -14,7 +14,7 @@ import {
   decodeOnDefineDomainParams,
   type DomainRequest,
   encodeInfoResult,
-  encodeDomainAnswer,
+  encodeDomainResponse,
   HookMessageFailure,
   type HookPoint,
 } from "./hook-messages.ts";
@@ -80,7 +80,7 @@ function editDomain(decode: () => DomainRequest, { shimPath, emulatorPath, log }
       { ...instance, runningMachine: runningMachine?.type, changed: edited !== domainXml },
       "the domain was prepared",
     );
-    return encodeDomainAnswer(edited);
+    return encodeDomainResponse(edited);
   } catch (error) {
     if (!isFailure(error)) {
       throw error;
@@ -94,15 +94,15 @@ const isFailure = (error: unknown): error is AnyFailure => error instanceof Fail
 
 /** Distinguishes a malformed request from a valid one that cannot be fulfilled. */
 function statusOf(failure: AnyFailure): GrpcStatus {
-  const isBroken =
+  const isMalformed =
     failure instanceof HookMessageFailure ||
     failure instanceof XmlFailure ||
     (failure instanceof VmiFailure && failure.detail.code === "VmiMalformed") ||
     (failure instanceof DomainFailure && failure.detail.code === "NoDomain");
-  return isBroken ? "INVALID_ARGUMENT" : "FAILED_PRECONDITION";
+  return isMalformed ? "INVALID_ARGUMENT" : "FAILED_PRECONDITION";
 }
 
 const refuseHookPoint: GrpcMethod = () => {
-  const says = "this hook did not subscribe to PreCloudInitIso; Info lists the supported hook points";
-  throw new GrpcFailure({ code: "UNIMPLEMENTED" }, says);
+  const message = "this hook did not subscribe to PreCloudInitIso; Info lists the supported hook points";
+  throw new GrpcFailure({ code: "UNIMPLEMENTED" }, message);
 };

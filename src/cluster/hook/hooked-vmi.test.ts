@@ -27,9 +27,9 @@ test.each([
   ["a machine that is none", aVmi({ runningMachine: "{}" }), "AnnotationInvalid", "twinrun.dev/running-machine: "],
   ["no node", aVmi({ node: undefined }), "NodeUnknown", "status.nodeName"],
   ["a live migration", aVmi({ migrationState: { targetNode: "node-b" } }), "Migrating", []],
-])("%s is refused", (_, json, code, says) => {
+])("%s is refused", (_, json, code, message) => {
   expect(() => parseVmi(json)).toThrow(
     expect.objectContaining({ detail: expect.objectContaining({ code }) as object }),
   );
-  expect(() => parseVmi(json)).toThrow(failureWith(code, says));
+  expect(() => parseVmi(json)).toThrow(failureWith(code, message));
 });

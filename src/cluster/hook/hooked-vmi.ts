@@ -39,8 +39,8 @@ export function parseVmi(json: string): HookedVmi {
   const annotations = readField(vmi, "metadata", "annotations");
   const guest = readField(annotations, vmiAnnotations.guest);
   if (typeof guest !== "string" || !GUEST_NAME_PATTERN.test(guest)) {
-    const says = 'must name the VM in lower-case letters, digits, "-" and "." (at most 63)';
-    throw invalidAnnotation(vmiAnnotations.guest, says, guest);
+    const message = 'must name the VM in lower-case letters, digits, "-" and "." (at most 63)';
+    throw invalidAnnotation(vmiAnnotations.guest, message, guest);
   }
   const given = readField(annotations, vmiAnnotations.startedAs);
   const startedAs = VMI_SHAPES.find((shape) => shape === given);
@@ -48,13 +48,13 @@ export function parseVmi(json: string): HookedVmi {
     throw invalidAnnotation(vmiAnnotations.startedAs, `must be ${VMI_SHAPES.join(" or ")}`, given);
   }
   if (readField(vmi, "spec", "startStrategy") !== "Paused") {
-    const says = "a protected VMI needs spec.startStrategy: Paused, or KubeVirt resumes it during checkpoints; set it";
-    throw new VmiFailure({ code: "NotStartedPaused" }, says);
+    const message = "a protected VMI needs spec.startStrategy: Paused, or KubeVirt resumes it during checkpoints; set it";
+    throw new VmiFailure({ code: "NotStartedPaused" }, message);
   }
   const migration = readField(vmi, "status", "migrationState");
-  if (migration !== undefined && migration !== null && !isOver(migration)) {
-    const says = "a VM that was started for Twinrun cannot be live-migrated; once it is unprotected, restart it first";
-    throw new VmiFailure({ code: "Migrating" }, says);
+  if (migration !== undefined && migration !== null && !isFinished(migration)) {
+    const message = "a VM that was started for Twinrun cannot be live-migrated; once it is unprotected, restart it first";
+    throw new VmiFailure({ code: "Migrating" }, message);
   }
   const node = readField(vmi, "status", "nodeName");
   if (typeof node !== "string" || node === "") {
@@ -87,12 +87,12 @@ function readRunningMachine(annotations: unknown): RunningMachine | undefined {
   try {
     return typeof text === "string" ? parseRunningMachine(text) : undefined;
   } catch (cause) {
-    const says = `annotation ${annotation}: ${messageOf(cause)}`;
-    throw new VmiFailure({ code: "AnnotationInvalid", annotation }, says, { cause });
+    const message = `annotation ${annotation}: ${messageOf(cause)}`;
+    throw new VmiFailure({ code: "AnnotationInvalid", annotation }, message, { cause });
   }
 }
 
-const isOver = (migration: unknown): boolean =>
+const isFinished = (migration: unknown): boolean =>
   ["completed", "failed"].some((field) => readField(migration, field) === true);
 
 function readJson(json: string): unknown {
@@ -112,11 +112,11 @@ function readField(value: unknown, ...path: readonly string[]): unknown {
   );
 }
 
-function invalidAnnotation(annotation: string, says: string, found: unknown): VmiFailure {
+function invalidAnnotation(annotation: string, message: string, found: unknown): VmiFailure {
   const seen = found === undefined ? "it is missing" : `it is ${JSON.stringify(found)}`;
   const remedy = "the operator writes it, so let a ProtectedVM create the VMI, or remove the hook from it";
   return new VmiFailure(
     { code: "AnnotationInvalid", annotation },
-    `annotation ${annotation} ${says}; ${seen}: ${remedy}`,
+    `annotation ${annotation} ${message}; ${seen}: ${remedy}`,
   );
 }

@@ -54,7 +54,7 @@ test.each([
   ["another network card", withDevices("<interface type='ethernet'><alias name='ua-lan'/></interface>"), "lan"],
   ["less memory", second.replace("268435456", "134217728"), ["256 MiB", "128"]],
   ["fewer processors", second.replace('"1" enabled="yes"', '"1" enabled="no"'), ["2", "1"]],
-])("an instance with %s is refused", (_, xml, says) => {
-  expect(() => edit(xml)).toThrow(failureWith("MachineDiffers", says));
+])("an instance with %s is refused", (_, xml, message) => {
+  expect(() => edit(xml)).toThrow(failureWith("MachineDiffers", message));
   expect(() => edit(xml)).toThrow(failureWith("MachineDiffers"));
 });

@@ -31,10 +31,10 @@ export function planMachineEdit(given: string, { facts }: RunningMachine): strin
   edit.conform(domain, facts, DOMAIN_FACTS);
   const differences = [...listSizeDifferences(collectFacts(xml, domain, DOMAIN_FACTS), facts), ...edit.differences];
   if (differences.length > 0) {
-    const says =
+    const message =
       `this VMI does not match the running VM: ${differences.join(" · ")}. ` +
       "Its VirtualMachine was changed after the VM started; revert the change or restart the VM";
-    throw new MachineEditFailure({ code: "MachineDiffers" }, says);
+    throw new MachineEditFailure({ code: "MachineDiffers" }, message);
   }
   return edit.apply();
 }
@@ -52,12 +52,12 @@ function removePlaceholders(xml: string): string {
 /** The pod's CPU and memory are sized for the VMI, so the edit must not change them. */
 function listSizeDifferences(own: MachineFacts, running: MachineFacts): readonly string[] {
   const sizes = [
-    { what: "MiB of memory", here: readMebibytes(own), there: readMebibytes(running) },
-    { what: "CPUs", here: countProcessors(own), there: countProcessors(running) },
+    { unit: "MiB of memory", actual: readMebibytes(own), expected: readMebibytes(running) },
+    { unit: "CPUs", actual: countCpus(own), expected: countCpus(running) },
   ];
   return sizes
-    .filter(({ here, there }) => here !== there)
-    .map(({ what, here, there }) => `the running VM has ${there} ${what} and this VMI ${here}`);
+    .filter(({ actual, expected }) => actual !== expected)
+    .map(({ unit, actual, expected }) => `the running VM has ${expected} ${unit} and this VMI ${actual}`);
 }
 
 /** KubeVirt writes bytes and libvirt KiB. */
@@ -74,7 +74,7 @@ function readMebibytes(domain: MachineFacts): number {
   return Math.ceil((Number(readFact(domain, "memory/#text")) * unitBytes) / 2 ** 20);
 }
 
-function countProcessors(domain: MachineFacts): number {
+function countCpus(domain: MachineFacts): number {
   const listed = listFacts(listFacts(domain, "vcpus")[0], "vcpu");
   return listed.length > 0
     ? listed.filter((vcpu) => readFact(vcpu, "@enabled") === "yes").length
@@ -112,8 +112,8 @@ class MachineEdit {
     return this.#edits.apply();
   }
 
-  #conformChildren(parent: XmlElement, name: string, wanted: readonly MachineFacts[], rule: FactRule): void {
-    const unmatched = [...wanted];
+  #conformChildren(parent: XmlElement, name: string, desired: readonly MachineFacts[], rule: FactRule): void {
+    const unmatched = [...desired];
     for (const child of listChildren(parent, name)) {
       const identity = identityOf(collectFacts(this.#xml, child, rule), rule);
       const index = unmatched.findIndex((facts) => identityOf(facts, rule) === identity);

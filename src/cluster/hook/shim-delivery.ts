@@ -9,21 +9,21 @@ import { access, chmod, constants, copyFile, mkdir, rename } from "node:fs/promi
 import { dirname, join } from "node:path";
 import { PLUGIN_DIRECTORY, SIDECARS_DIRECTORY } from "./hook-socket.ts";
 
-const FOLDER = "lib";
+const SUBDIRECTORY = "lib";
 const FILE = "twinrun-shim.so";
 const START_SCRIPT = "start-qemu.sh";
 
 /** The path for LD_PRELOAD where the hook is a Plugin of KubeVirt. */
-export const PLUGIN_SHIM_PATH = join(PLUGIN_DIRECTORY, FOLDER, FILE);
+export const PLUGIN_SHIM_PATH = join(PLUGIN_DIRECTORY, SUBDIRECTORY, FILE);
 
 /** Returns whether the files can be executed there, which they cannot on a file system that is mounted noexec. */
 export async function deliverShim(shim: string, socketDirectory: string): Promise<boolean> {
-  const folder = join(socketDirectory, FOLDER);
-  await mkdir(folder, { recursive: true });
-  await chmod(folder, 0o755);
-  await installFile(shim, join(folder, FILE));
-  await installFile(join(import.meta.dirname, START_SCRIPT), join(folder, START_SCRIPT));
-  return access(join(folder, START_SCRIPT), constants.X_OK).then(
+  const directory = join(socketDirectory, SUBDIRECTORY);
+  await mkdir(directory, { recursive: true });
+  await chmod(directory, 0o755);
+  await installFile(shim, join(directory, FILE));
+  await installFile(join(import.meta.dirname, START_SCRIPT), join(directory, START_SCRIPT));
+  return access(join(directory, START_SCRIPT), constants.X_OK).then(
     () => true,
     () => false,
   );
@@ -42,5 +42,5 @@ export const locateStartScript = (shimPath: string): string => join(dirname(shim
 
 /** The path for LD_PRELOAD where the hook is a sidecar. */
 export function locateShim(containerName: string | undefined): string {
-  return join(SIDECARS_DIRECTORY, containerName ?? "", FOLDER, FILE);
+  return join(SIDECARS_DIRECTORY, containerName ?? "", SUBDIRECTORY, FILE);
 }

@@ -29,7 +29,7 @@ export function machineKeysOf(object: IndexedVm | undefined): readonly string[] 
 const listNamespaces = ({ metadata }: IndexedVm): readonly string[] => [metadata.namespace ?? ""];
 
 /** Indexes VMs with anti-affinity by namespace. */
-const listApart = (object: IndexedVm): readonly string[] =>
+const antiAffinityKeysOf = (object: IndexedVm): readonly string[] =>
   object.spec.placement.apartFrom === undefined ? [] : listNamespaces(object);
 
 export function groupKeysOf(object: IndexedVm | undefined): readonly string[] {
@@ -38,16 +38,16 @@ export function groupKeysOf(object: IndexedVm | undefined): readonly string[] {
 }
 
 /** The cached status may be a moment old: a ProtectedVM without a status counts as not in sync, too. */
-const listIncomplete = ({ status }: IndexedVm): readonly string[] =>
+const outOfSyncKeysOf = ({ status }: IndexedVm): readonly string[] =>
   status?.conditions?.some(({ type, status: value }) => type === "InSync" && value === "True") === true ? [] : [""];
 
 export const VM_INDEXES = {
   probed: (object: IndexedVm) => (hasProbes(object) ? [""] : []),
-  incomplete: listIncomplete,
+  incomplete: outOfSyncKeysOf,
   machine: machineKeysOf,
   sites: sitePairKeysOf,
   namespace: listNamespaces,
-  apart: listApart,
+  apart: antiAffinityKeysOf,
   group: groupKeysOf,
   policy: policyKeysOf,
 };

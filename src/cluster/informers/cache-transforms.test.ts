@@ -4,15 +4,15 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { type PairView } from "../core/guest/pair-view.ts";
 import { findStartFailure } from "../core/sides/start-failure.ts";
 import { planThaw } from "../core/sides/thaw.ts";
-import { type Given, keepLauncher, keepVmi } from "./cache-transforms.ts";
-import { keepPodWarning } from "./pod-warnings.ts";
+import { type RawObject, trimLauncher, trimVmi } from "./cache-transforms.ts";
+import { trimPodWarning } from "./pod-warnings.ts";
 
 const instance = {
   apiVersion: "kubevirt.io/v1",
   kind: "VirtualMachineInstance",
   metadata: { namespace: "twinrun-guests", name: "web-node-b", uid: "uid-1", labels: { "twinrun.dev/guest": "web" } },
   status: { phase: "Running", nodeName: "node-b", fsFreezeStatus: "frozen" },
-} as Given;
+} as RawObject;
 
 test("[thaw-after-failover] a guest that was frozen when it was taken over is thawed", () => {
   const at = "2026-11-28T02:00:00Z";
@@ -20,7 +20,7 @@ test("[thaw-after-failover] a guest that was frozen when it was taken over is th
     vmiName: { namespace: "twinrun-guests", name: "web-node-b" },
     report: { lastTakeover: { at, term: 2 } },
   };
-  const view = { primary: { ...primary, vmi: keepVmi(instance) }, notes: {} } as unknown as PairView;
+  const view = { primary: { ...primary, vmi: trimVmi(instance) }, notes: {} } as unknown as PairView;
   expect(planThaw(view, Date.parse(at) + 5_000).actions).toEqual([{ tag: "thawInstance", name: primary.vmiName }]);
 });
 
@@ -42,28 +42,28 @@ test.each([
   },
   { when: "it has just been made", state: { waiting: { reason: "PodInitializing" } }, says: undefined },
   { when: "all is well", state: { running: { startedAt: "2026-11-28T02:00:00Z" } }, says: undefined },
-])("[pod-start-error] the pod's error is reported when $when", ({ state, says }) => {
+])("[pod-start-error] the pod's error is reported when $when", ({ state, says: message }) => {
   const pod = {
     apiVersion: "v1",
     kind: "Pod",
     metadata: { name: "virt-launcher-web", labels: { "kubevirt.io/created-by": "uid-1" } },
     status: { initContainerStatuses: [{ name: "container-disk-binary", state }] },
-  } as Given;
-  const failure = findStartFailure([keepLauncher(pod)], keepVmi(instance));
-  expect(failure?.message).toEqual(says === undefined ? undefined : textWith(says));
-  expect(findStartFailure([keepLauncher(pod)], { ...instance, metadata: { name: "other", uid: "uid-2" } })).toBe(
+  } as RawObject;
+  const failure = findStartFailure([trimLauncher(pod)], trimVmi(instance));
+  expect(failure?.message).toEqual(message === undefined ? undefined : textWith(message));
+  expect(findStartFailure([trimLauncher(pod)], { ...instance, metadata: { name: "other", uid: "uid-2" } })).toBe(
     undefined,
   );
 });
 
 const creationTimestamp = "2026-11-28T02:00:00Z";
-const buildLauncher = (status: object): Given =>
+const buildLauncher = (status: object): RawObject =>
   ({
     apiVersion: "v1",
     kind: "Pod",
     metadata: { name: "virt-launcher-web", creationTimestamp, labels: { "kubevirt.io/created-by": "uid-1" } },
     status,
-  }) as Given;
+  }) as RawObject;
 
 test("a sandbox error counts without its wrapping, and only until a container has started", () => {
   const event = {
@@ -75,8 +75,8 @@ test("a sandbox error counts without its wrapping, and only until a container ha
     message: `network for sandbox "0a1b": 'ContainerID:"0a1b" ERRORED: namespace isolation enabled\n': StdinData: {}`,
   };
   const find = (state: object): string | undefined => {
-    const pod = keepLauncher(buildLauncher({ containerStatuses: [{ name: "compute", state }] }));
-    return findStartFailure([{ ...pod, warning: keepPodWarning(event).message }], keepVmi(instance))?.message;
+    const pod = trimLauncher(buildLauncher({ containerStatuses: [{ name: "compute", state }] }));
+    return findStartFailure([{ ...pod, warning: trimPodWarning(event).message }], trimVmi(instance))?.message;
   };
   expect(find({ waiting: { reason: "ContainerCreating" } })).toMatch(
     /FailedCreatePodSandBox: namespace isolation enabled$/,
@@ -85,9 +85,9 @@ test("a sandbox error counts without its wrapping, and only until a container ha
 });
 
 test("a kubelet's rejection of the pod is known", () => {
-  const pod = keepLauncher(buildLauncher({ reason: "OutOfmemory", message: "Pod was rejected" }));
-  expect(findStartFailure([pod], keepVmi(instance))).toEqual({
+  const pod = trimLauncher(buildLauncher({ reason: "OutOfmemory", message: "Pod was rejected" }));
+  expect(findStartFailure([pod], trimVmi(instance))).toEqual({
     message: textWith("OutOfmemory"),
-    gaveUpAtMs: Date.parse(creationTimestamp),
+    failedAtMs: Date.parse(creationTimestamp),
   });
 });

@@ -25,25 +25,25 @@ import {
 import { outlineInstance } from "../core/objects/instance-outline.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
-import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-places.ts";
+import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
 import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
 
 /** An object as the API server returns it. */
-export type Given = KubeObject & ClusterObject;
+export type RawObject = KubeObject & ClusterObject;
 
 /** All fields of `T`, of which none may be left out. */
-type Every<T> = { readonly [Field in keyof T]-?: T[Field] };
-type Kept<T extends { readonly spec?: unknown; readonly status?: unknown }> = Omit<T, "spec" | "status"> & {
-  readonly [Part in keyof T & ("spec" | "status")]-?: Every<NonNullable<T[Part]>>;
+type AllFields<T> = { readonly [Field in keyof T]-?: T[Field] };
+type Trimmed<T extends { readonly spec?: unknown; readonly status?: unknown }> = Omit<T, "spec" | "status"> & {
+  readonly [Part in keyof T & ("spec" | "status")]-?: AllFields<NonNullable<T[Part]>>;
 };
 
 /** kubectl stores a full copy of the object in this annotation. */
 const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
 
-export function keepWhole<T extends KubeObject>(object: T): T {
+export function stripApplyMetadata<T extends KubeObject>(object: T): T {
   const annotations = Object.entries(object.metadata.annotations ?? {}).filter(([name]) => name !== LAST_APPLIED);
   return {
     ...object,
@@ -52,27 +52,27 @@ export function keepWhole<T extends KubeObject>(object: T): T {
 }
 
 /** Drops most of the status, which KubeVirt updates often. */
-export function keepMachine(object: Given): VirtualMachine {
-  const { apiVersion, kind, metadata, spec } = keepWhole(object);
+export function trimVirtualMachine(object: RawObject): VirtualMachine {
+  const { apiVersion, kind, metadata, spec } = stripApplyMetadata(object);
   const { desiredGeneration, runStrategy, conditions = [] } = (object as VirtualMachine).status ?? {};
-  const kept = conditions
+  const trimmed = conditions
     .filter(({ type }) => type === "RestartRequired" || type === "Failure")
     .map(({ type, status, message }) => (type === "Failure" ? { type, status, message } : { type, status }));
-  const status: Kept<VirtualMachine>["status"] = { desiredGeneration, runStrategy, conditions: kept };
+  const status: Trimmed<VirtualMachine>["status"] = { desiredGeneration, runStrategy, conditions: trimmed };
   return { apiVersion, kind, metadata, spec, status };
 }
 
-const keepMetadata = ({ metadata }: KubeObject): KubeObject["metadata"] => {
+const trimMetadata = ({ metadata }: KubeObject): KubeObject["metadata"] => {
   const { name, namespace, uid, resourceVersion, creationTimestamp, deletionTimestamp, labels, annotations } = metadata;
   return { name, namespace, uid, resourceVersion, creationTimestamp, deletionTimestamp, labels, annotations };
 };
 
 /** Keeps only Twinrun's own annotations, because others are long and change often. `others` names what else is kept. */
-function keepMarks(
+function trimToTwinrunKeys(
   object: KubeObject,
   others: { readonly labels?: readonly string[]; readonly annotations?: readonly string[] } = {},
 ): KubeObject["metadata"] {
-  const metadata = keepMetadata(object);
+  const metadata = trimMetadata(object);
   const { labels = [], annotations = [] } = others;
   return {
     ...metadata,
@@ -81,12 +81,12 @@ function keepMarks(
   };
 }
 
-type Texts = Readonly<Record<string, string>>;
+type StringMap = Readonly<Record<string, string>>;
 
-const pick = (texts: Texts | undefined, isKept: (name: string) => boolean): Texts =>
-  Object.fromEntries(Object.entries(texts ?? {}).filter(([name]) => isKept(name)));
+const pick = (entries: StringMap | undefined, shouldRetain: (name: string) => boolean): StringMap =>
+  Object.fromEntries(Object.entries(entries ?? {}).filter(([name]) => shouldRetain(name)));
 
-export function keepVmi(object: Given): Kept<Vmi> {
+export function trimVmi(object: RawObject): Trimmed<Vmi> {
   const {
     phase,
     nodeName,
@@ -97,16 +97,16 @@ export function keepVmi(object: Given): Kept<Vmi> {
     launcherContainerImageVersion,
     conditions,
   } = (object as Vmi).status ?? {};
-  const told = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
-  const kept = told.map(({ type, status, message }): Every<VmiCondition> => ({ type, status, message }));
+  const relevant = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
+  const trimmed = relevant.map(({ type, status, message }): AllFields<VmiCondition> => ({ type, status, message }));
   const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
-  const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(keepInterface) : undefined;
+  const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(trimInterface) : undefined;
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object, { labels: [OUTDATED_LABEL] }),
+    metadata: trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL] }),
     outline: isProtected ? undefined : outlineInstance(object.spec ?? {}, readObject(object, "status")),
-    spec: isProtected ? keepVmiSpec(object.spec) : {},
+    spec: isProtected ? trimVmiSpec(object.spec) : {},
     status: {
       phase,
       nodeName,
@@ -115,19 +115,19 @@ export function keepVmi(object: Given): Kept<Vmi> {
       fsFreezeStatus,
       topologyHints,
       launcherContainerImageVersion,
-      conditions: kept,
+      conditions: trimmed,
       interfaces,
     },
   };
 }
 
-const keepVmiSpec = (spec: Json | undefined): Json => ({
+const trimVmiSpec = (spec: Json | undefined): Json => ({
   networks: readObjects(spec, "networks"),
   volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
   tolerations: readObjects(spec, "tolerations"),
 });
 
-function keepInterface(given: Json): readonly Every<VmiInterface>[] {
+function trimInterface(given: Json): readonly AllFields<VmiInterface>[] {
   const { ipAddress: first, ipAddresses: all } = given;
   const name = readText(given, "name");
   const ipAddress = findGuestAddress([first, ...(Array.isArray(all) ? (all as readonly unknown[]) : [])]);
@@ -141,15 +141,15 @@ export function findGuestAddress(given: readonly unknown[]): string | undefined 
   return given.find((each): each is string => typeof each === "string" && findSpecialKind(each) === undefined);
 }
 
-export function keepLauncher(object: Given): Kept<LauncherPod> {
+export function trimLauncher(object: RawObject): Trimmed<LauncherPod> {
   const { initContainerStatuses, containerStatuses, reason, message } = (object as LauncherPod).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object, { labels: [CREATED_BY_LABEL] }),
+    metadata: trimToTwinrunKeys(object, { labels: [CREATED_BY_LABEL] }),
     status: {
-      initContainerStatuses: initContainerStatuses?.map(keepContainer),
-      containerStatuses: containerStatuses?.map(keepContainer),
+      initContainerStatuses: initContainerStatuses?.map(trimContainer),
+      containerStatuses: containerStatuses?.map(trimContainer),
       reason,
       message,
     },
@@ -157,7 +157,7 @@ export function keepLauncher(object: Given): Kept<LauncherPod> {
 }
 
 /** The state of a running container is not kept, because nothing reads it. */
-function keepContainer({ name, state }: ContainerStatus): Every<ContainerStatus> {
+function trimContainer({ name, state }: ContainerStatus): AllFields<ContainerStatus> {
   const { waiting, terminated } = state ?? {};
   const { exitCode, reason, message, finishedAt } = terminated ?? {};
   return {
@@ -169,35 +169,35 @@ function keepContainer({ name, state }: ContainerStatus): Every<ContainerStatus>
   };
 }
 
-const keepOwners = ({ metadata: { ownerReferences } }: Given): Pick<Given["metadata"], "ownerReferences"> =>
+const trimOwners = ({ metadata: { ownerReferences } }: RawObject): Pick<RawObject["metadata"], "ownerReferences"> =>
   ownerReferences?.some(({ kind }) => kind === "ProtectedVM") === true ? { ownerReferences } : {};
 
-export function keepClaim(object: Given): Kept<Claim> {
+export function trimClaim(object: RawObject): Trimmed<Claim> {
   const { volumeMode, storageClassName, resources, volumeName } = (object as Claim).spec ?? {};
   const { phase, capacity } = (object as Claim).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: {
-      ...keepMarks(object, { annotations: [PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION] }),
-      ...keepOwners(object),
+      ...trimToTwinrunKeys(object, { annotations: [PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION] }),
+      ...trimOwners(object),
     },
     spec: { volumeMode, storageClassName, resources, volumeName },
     status: { phase, capacity },
   };
 }
 
-export function keepDataVolume(object: Given): Kept<DataVolume> {
+export function trimDataVolume(object: RawObject): Trimmed<DataVolume> {
   const { phase, restartCount } = (object as DataVolume).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: { ...keepMarks(object), ...keepOwners(object) },
+    metadata: { ...trimToTwinrunKeys(object), ...trimOwners(object) },
     status: { phase, restartCount },
   };
 }
 
-export function keepAffinity(object: Given): Kept<Volume> {
+export function trimVolume(object: RawObject): Trimmed<Volume> {
   const { name, resourceVersion } = object.metadata;
   const { nodeAffinity }: NonNullable<Volume["spec"]> = object.spec ?? {};
   return {
@@ -209,17 +209,17 @@ export function keepAffinity(object: Given): Kept<Volume> {
 }
 
 /** Drops heartbeat times, so that they do not count as changes. */
-export function keepNode(object: Given): Kept<ClusterNode> {
+export function trimNode(object: RawObject): Trimmed<ClusterNode> {
   const { unschedulable } = (object as ClusterNode).spec ?? {};
   const { conditions, addresses, allocatable } = (object as ClusterNode).status ?? {};
-  const metadata = keepMetadata(object);
+  const metadata = trimMetadata(object);
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: { ...metadata, annotations: pick(metadata.annotations, (name) => name.startsWith("twinrun.dev/")) },
     spec: { unschedulable },
     status: {
-      conditions: keepReady(conditions, isNodeProblem),
+      conditions: trimConditions(conditions, isNodeProblem),
       addresses,
       allocatable: {
         memory: allocatable?.["memory"] ?? "",
@@ -231,27 +231,27 @@ export function keepNode(object: Given): Kept<ClusterNode> {
 
 type ReadyConditions = NonNullable<ClusterNode["status"]>["conditions"];
 
-type KeptCondition = NonNullable<ReadyConditions>[number];
+type CachedCondition = NonNullable<ReadyConditions>[number];
 
-const keepReady = (
+const trimConditions = (
   conditions: ReadyConditions,
-  isAlsoKept: (condition: KeptCondition) => boolean = () => false,
-): readonly Every<KeptCondition>[] =>
+  shouldRetain: (condition: CachedCondition) => boolean = () => false,
+): readonly AllFields<CachedCondition>[] =>
   (conditions ?? [])
-    .filter((condition) => condition.type === "Ready" || isAlsoKept(condition))
+    .filter((condition) => condition.type === "Ready" || shouldRetain(condition))
     .map(({ type, status, lastTransitionTime }) => ({ type, status, lastTransitionTime }));
 
-export function keepPod(object: Given): Kept<Pod> {
+export function trimPod(object: RawObject): Trimmed<Pod> {
   const { nodeName } = (object as Pod).spec ?? {};
   const { conditions, initContainerStatuses, containerStatuses } = (object as Pod).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: keepMarks(object, { labels: [REVISION_LABEL, VERSION_LABEL] }),
+    metadata: trimToTwinrunKeys(object, { labels: [REVISION_LABEL, VERSION_LABEL] }),
     spec: { nodeName },
     status: {
-      conditions: keepReady(conditions),
-      initContainerStatuses: initContainerStatuses?.map(keepContainer),
+      conditions: trimConditions(conditions),
+      initContainerStatuses: initContainerStatuses?.map(trimContainer),
       containerStatuses: containerStatuses?.map(({ started, state }) => ({
         started,
         state: { running: state?.running },

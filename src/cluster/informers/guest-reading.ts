@@ -1,12 +1,12 @@
 /** Reads a ProtectedVM and its GuestPair. */
-import { type ShownPair, type ShownVm } from "../core/objects/vm-views.ts";
-import { ask, type ClusterReading, findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { type GuestPairView, type ProtectedVmView } from "../core/objects/vm-views.ts";
+import { tryLookup, type ClusterReader, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { type Known } from "../../lib/known.ts";
 
 /** Reads a ProtectedVM that must exist. */
-export async function readVm(session: ClusterReading, namespace: string, name: string): Promise<ShownVm> {
-  const vm = await findObject<ShownVm>(session, { kind: kinds.protectedVm, namespace, name });
+export async function readVm(session: ClusterReader, namespace: string, name: string): Promise<ProtectedVmView> {
+  const vm = await findObject<ProtectedVmView>(session, { kind: kinds.protectedVm, namespace, name });
   if (vm === undefined) {
     // Distinguishes a missing object from a missing CRD.
     await listObjects(session, kinds.protectedVm, { namespace });
@@ -19,12 +19,12 @@ export async function readVm(session: ClusterReading, namespace: string, name: s
 }
 
 /** The GuestPair of a ProtectedVM has the name of its guest. */
-export async function askPair(
-  session: ClusterReading & { readonly systemNamespace: string },
-  { status }: ShownVm,
-): Promise<Known<ShownPair>> {
+export async function tryReadPair(
+  session: ClusterReader & { readonly systemNamespace: string },
+  { status }: ProtectedVmView,
+): Promise<Known<GuestPairView>> {
   const name = status?.guest;
   return name === undefined
     ? { tag: "absent" }
-    : ask(findObject<ShownPair>(session, { kind: kinds.guestPair, namespace: session.systemNamespace, name }));
+    : tryLookup(findObject<GuestPairView>(session, { kind: kinds.guestPair, namespace: session.systemNamespace, name }));
 }

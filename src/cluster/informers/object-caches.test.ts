@@ -7,7 +7,7 @@ import { ObjectCaches } from "./object-caches.ts";
 type Listener = (event: WatchEvent<KubeObject>) => void;
 
 /** A fake API server with these objects. `change` emits a watch event. */
-function playServer(objects: readonly KubeObject[]): {
+function createFakeServer(objects: readonly KubeObject[]): {
   readonly cluster: ConstructorParameters<typeof ObjectCaches>[0]["cluster"];
   readonly change: (object: KubeObject) => Promise<void>;
 } {
@@ -62,7 +62,7 @@ const buildVm = (name: string, inSync: "True" | "False" | undefined): KubeObject
 
 test("a node that becomes ready enqueues only the VMs that wait for one", async () => {
   const vms = [buildVm("whole", "True"), buildVm("alone", "False"), buildVm("new", undefined)];
-  const { cluster, change } = playServer([buildNode("node-a", false), ...vms]);
+  const { cluster, change } = createFakeServer([buildNode("node-a", false), ...vms]);
   const looked: string[] = [];
   const caches = new ObjectCaches({
     cluster,
@@ -85,11 +85,11 @@ test("a failed discovery request does not mark a kind as missing", async () => {
     kind: "VirtualMachine",
     metadata: { namespace: "shop", name: "web" },
   };
-  const { cluster } = playServer([machine]);
-  const asked = new Set<string>();
+  const { cluster } = createFakeServer([machine]);
+  const requested = new Set<string>();
   const hasResource = ({ kind }: ResourceKind): Promise<boolean> => {
-    const isBack = asked.has(kind);
-    asked.add(kind);
+    const isBack = requested.has(kind);
+    requested.add(kind);
     return isBack ? Promise.resolve(kind !== "DataVolume") : Promise.reject(new Error("connection refused"));
   };
   const caches = new ObjectCaches({

@@ -21,27 +21,27 @@ import {
   type Vmi,
   type Volume,
 } from "../core/objects/cluster-objects.ts";
-import { summarizePair } from "../core/objects/pair-brief.ts";
+import { summarizePair } from "../core/objects/pair-summary.ts";
 import { type Cluster, type ListScope } from "../../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
 import { type Change, Reflector } from "../../platform/kube/reflector.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import {
-  type Given,
-  keepAffinity,
-  keepClaim,
-  keepDataVolume,
-  keepLauncher,
-  keepMachine,
-  keepNode,
-  keepPod,
-  keepVmi,
-  keepWhole,
+  type RawObject,
+  trimVolume,
+  trimClaim,
+  trimDataVolume,
+  trimLauncher,
+  trimVirtualMachine,
+  trimNode,
+  trimPod,
+  trimVmi,
+  stripApplyMetadata,
 } from "./cache-transforms.ts";
 import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
-import { findLatestWarning, keepPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
-import { type FindAttachment } from "../../api/network-obstacles.ts";
+import { findLatestWarning, trimPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
+import { type FindAttachment } from "../../api/network-blockers.ts";
 import {
   type WithMetadata,
   guestKeysOf,
@@ -75,7 +75,7 @@ export const cachedKinds = {
 
 const AGENTS = "app.kubernetes.io/component=agent";
 const MISSING_RETRY_MS = 30_000;
-const UNANSWERED_RETRY_MS = 1_000;
+const DISCOVERY_RETRY_MS = 1_000;
 
 export type StoredVm = KubeObject & Pick<ProtectedVm, "spec" | "status">;
 export type StoredSites = KubeObject & Pick<SplitSitePair, "spec" | "status">;
@@ -105,17 +105,17 @@ export class ObjectCaches {
   readonly pairs: Reflector<KubeObject & GuestPair>;
   readonly splitSitePairs: Reflector<StoredSites>;
   readonly drPolicies: Reflector<StoredPolicy>;
-  readonly vmis: Reflector<Given, Vmi>;
+  readonly vmis: Reflector<RawObject, Vmi>;
   /** Pods of the instances of protected guests. */
-  readonly launchers: Reflector<Given, LauncherPod>;
-  readonly machines: Reflector<Given, VirtualMachine>;
-  readonly dataVolumes: Reflector<Given, DataVolume>;
-  readonly claims: Reflector<Given, Claim>;
-  readonly volumes: Reflector<Given, Volume>;
-  readonly nodes: Reflector<Given, ClusterNode>;
-  readonly agents: Reflector<Given, Pod>;
-  readonly #attachments: Reflector<Given, Pick<Given, "spec">>;
-  readonly #podWarnings: Reflector<Given, PodWarning>;
+  readonly launchers: Reflector<RawObject, LauncherPod>;
+  readonly machines: Reflector<RawObject, VirtualMachine>;
+  readonly dataVolumes: Reflector<RawObject, DataVolume>;
+  readonly claims: Reflector<RawObject, Claim>;
+  readonly volumes: Reflector<RawObject, Volume>;
+  readonly nodes: Reflector<RawObject, ClusterNode>;
+  readonly agents: Reflector<RawObject, Pod>;
+  readonly #attachments: Reflector<RawObject, Pick<RawObject, "spec">>;
+  readonly #podWarnings: Reflector<RawObject, PodWarning>;
   #isStopped = false;
   #hasDataVolumes = false;
 
@@ -124,65 +124,65 @@ export class ObjectCaches {
     const { namespace } = options;
     this.protectedVms = this.#open<StoredVm, StoredVm>({
       kind: cachedKinds.protectedVm,
-      keep: keepWhole,
+      transform: stripApplyMetadata,
       indexes: VM_INDEXES,
       onChange: this.#vmChanged,
     });
     this.pairs = this.#open<KubeObject & GuestPair, KubeObject & GuestPair>({
       kind: cachedKinds.pair,
       scope: { namespace },
-      keep: keepWhole,
+      transform: stripApplyMetadata,
       indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node), owner: ownerKeysOf },
       onChange: this.#pairChanged,
     });
     this.splitSitePairs = this.#open<StoredSites, StoredSites>({
       kind: cachedKinds.splitSitePair,
       isOptional: true,
-      keep: keepWhole,
+      transform: stripApplyMetadata,
       onChange: this.#sitesChanged,
     });
     this.drPolicies = this.#openPolicies();
     const perGuest = { indexes: { guest: guestKeysOf, owner: ownerKeysOf }, onChange: this.#ownedChanged };
-    this.vmis = this.#open<Given, Vmi>({
+    this.vmis = this.#open<RawObject, Vmi>({
       kind: cachedKinds.vmi,
       isOptional: true,
-      keep: keepVmi,
+      transform: trimVmi,
       ...perGuest,
       onChange: this.#vmiChanged,
     });
-    this.launchers = this.#open<Given, LauncherPod>({
+    this.launchers = this.#open<RawObject, LauncherPod>({
       kind: cachedKinds.pod,
       scope: { labelSelector: GUEST_LABEL },
-      keep: keepLauncher,
+      transform: trimLauncher,
       ...perGuest,
     });
-    this.machines = this.#open<Given, VirtualMachine>({
+    this.machines = this.#open<RawObject, VirtualMachine>({
       kind: cachedKinds.machine,
       isOptional: true,
-      keep: keepMachine,
+      transform: trimVirtualMachine,
       onChange: this.#machineChanged,
     });
-    this.dataVolumes = this.#open<Given, DataVolume>({
+    this.dataVolumes = this.#open<RawObject, DataVolume>({
       kind: cachedKinds.dataVolume,
       isOptional: true,
-      keep: keepDataVolume,
+      transform: trimDataVolume,
       ...perGuest,
     });
-    this.claims = this.#open<Given, Claim>({
+    this.claims = this.#open<RawObject, Claim>({
       kind: cachedKinds.claim,
-      keep: keepClaim,
+      transform: trimClaim,
       ...perGuest,
       onChange: this.#claimChanged,
     });
     // Volume changes are observed through their claims.
-    this.volumes = this.#open<Given, Volume>({
+    this.volumes = this.#open<RawObject, Volume>({
       kind: cachedKinds.volume,
-      keep: keepAffinity,
+      transform: trimVolume,
       onChange: () => undefined,
     });
-    this.nodes = this.#open<Given, ClusterNode>({
+    this.nodes = this.#open<RawObject, ClusterNode>({
       kind: cachedKinds.node,
-      keep: keepNode,
+      transform: trimNode,
       onChange: this.#nodeChanged,
     });
     this.agents = this.#openAgents(namespace);
@@ -190,23 +190,23 @@ export class ObjectCaches {
     this.#podWarnings = this.#openPodWarnings();
   }
 
-  #openAttachments(): Reflector<Given, Pick<Given, "spec">> {
-    return this.#open<Given, Pick<Given, "spec">>({
+  #openAttachments(): Reflector<RawObject, Pick<RawObject, "spec">> {
+    return this.#open<RawObject, Pick<RawObject, "spec">>({
       kind: cachedKinds.attachment,
       isOptional: true,
-      keep: ({ spec }) => ({ spec }),
+      transform: ({ spec }) => ({ spec }),
       // VMs of other namespaces notice the change at their next recheck.
       onChange: ({ key }) => {
-        this.#tell(this.protectedVms.listBy("namespace", key.split("/")[0] ?? ""));
+        this.#enqueue(this.protectedVms.listBy("namespace", key.split("/")[0] ?? ""));
       },
     });
   }
 
-  #openPodWarnings(): Reflector<Given, PodWarning> {
-    return this.#open<Given, PodWarning>({
+  #openPodWarnings(): Reflector<RawObject, PodWarning> {
+    return this.#open<RawObject, PodWarning>({
       kind: cachedKinds.event,
       scope: { fieldSelector: POD_WARNINGS },
-      keep: keepPodWarning,
+      transform: trimPodWarning,
       indexes: { pod: ({ podUid }) => (podUid === undefined ? [] : [podUid]) },
       // A VM that waits for a pod is rechecked every few seconds.
       onChange: () => undefined,
@@ -217,16 +217,16 @@ export class ObjectCaches {
     return this.#open<StoredPolicy, StoredPolicy>({
       kind: cachedKinds.drPolicy,
       isOptional: true,
-      keep: keepWhole,
+      transform: stripApplyMetadata,
       onChange: this.#policyChanged,
     });
   }
 
-  #openAgents(namespace: string): Reflector<Given, Pod> {
-    return this.#open<Given, Pod>({
+  #openAgents(namespace: string): Reflector<RawObject, Pod> {
+    return this.#open<RawObject, Pod>({
       kind: cachedKinds.pod,
       scope: { namespace, labelSelector: AGENTS },
-      keep: keepPod,
+      transform: trimPod,
       indexes: {},
       onChange: this.#agentChanged,
     });
@@ -278,11 +278,11 @@ export class ObjectCaches {
   /** Returns false and retries later if the kind is not installed. */
   async #startOptional(kind: ResourceKind): Promise<boolean> {
     const optional = this.#optional.get(kind);
-    const isThere = await this.#askForKind(kind);
+    const isInstalled = await this.#discoverKind(kind);
     if (this.#isStopped) {
       return false;
     }
-    if (!isThere) {
+    if (!isInstalled) {
       this.#options.log.info({ kind: kind.kind }, "the cluster has no such kind yet");
       const timer = setTimeout(() => void this.#startOptional(kind), MISSING_RETRY_MS);
       timer.unref();
@@ -297,30 +297,30 @@ export class ObjectCaches {
   }
 
   /** Retries until the API server responds, or the caches are stopped. */
-  async #askForKind(kind: ResourceKind): Promise<boolean> {
+  async #discoverKind(kind: ResourceKind): Promise<boolean> {
     const { cluster, log } = this.#options;
     for (let tries = 0; !this.#isStopped; tries += 1) {
       try {
         return await cluster.hasResource(kind);
       } catch (error) {
         log[tries === 0 ? "warn" : "debug"]({ kind: kind.kind, error }, "API discovery failed; retrying");
-        await sleep(UNANSWERED_RETRY_MS);
+        await sleep(DISCOVERY_RETRY_MS);
       }
     }
     return false;
   }
 
-  #open<T extends KubeObject, Kept>(what: {
+  #open<T extends KubeObject, Cached>(config: {
     readonly kind: ResourceKind;
     readonly scope?: ListScope;
     readonly isOptional?: boolean;
-    readonly keep: (object: T) => Kept;
-    readonly indexes?: Readonly<Record<string, (kept: Kept) => readonly string[]>>;
-    readonly onChange: (change: Change<Kept>) => void;
-  }): Reflector<T, Kept> {
+    readonly transform: (object: T) => Cached;
+    readonly indexes?: Readonly<Record<string, (cached: Cached) => readonly string[]>>;
+    readonly onChange: (change: Change<Cached>) => void;
+  }): Reflector<T, Cached> {
     const { cluster, log } = this.#options;
-    const { kind, scope, keep, indexes = {}, isOptional = false, onChange } = what;
-    const reflector = new Reflector<T, Kept>({ cluster, kind, scope, keep, indexes, log });
+    const { kind, scope, transform, indexes = {}, isOptional = false, onChange } = config;
+    const reflector = new Reflector<T, Cached>({ cluster, kind, scope, toEntry: transform, indexes, log });
     reflector.onChange((change) => {
       if (!isSameJson(withoutVersion(change.before), withoutVersion(change.after))) {
         onChange(change);
@@ -344,11 +344,11 @@ export class ObjectCaches {
       this.#options.onChange(key);
       [...sitePairKeysOf(before), ...sitePairKeysOf(after)].forEach(this.#options.onSitesChange);
       [...groupKeysOf(before), ...groupKeysOf(after)].forEach((group) => {
-        this.#tell(this.protectedVms.listBy("group", group));
+        this.#enqueue(this.protectedVms.listBy("group", group));
       });
       // Another ProtectedVM for the same VirtualMachine may be waiting for this one's deletion.
       [...machineKeysOf(before), ...machineKeysOf(after)].forEach((machine) => {
-        this.#tellMachine(machine);
+        this.#enqueueForMachine(machine);
       });
     }
   };
@@ -357,7 +357,7 @@ export class ObjectCaches {
   readonly #sitesChanged = ({ key, before, after }: Change<StoredSites>): void => {
     if (!isSameJson(before?.spec, after?.spec)) {
       this.#options.onSitesChange(key);
-      this.#tell(this.protectedVms.listBy("sites", key));
+      this.#enqueue(this.protectedVms.listBy("sites", key));
     }
   };
 
@@ -371,7 +371,7 @@ export class ObjectCaches {
       isTrue(policy?.status?.conditions, "Ready"),
     ];
     if (!isSameJson(relevant(before), relevant(after))) {
-      this.#tell(this.protectedVms.listBy("policy", key));
+      this.#enqueue(this.protectedVms.listBy("policy", key));
     }
   };
 
@@ -392,26 +392,26 @@ export class ObjectCaches {
     policyKeysOf(protectedVm).forEach(this.#options.onPolicyChange);
     if (hasMoved(change)) {
       groupKeysOf(protectedVm).forEach((group) => {
-        this.#tell(this.protectedVms.listBy("group", group));
+        this.#enqueue(this.protectedVms.listBy("group", group));
       });
     }
   };
 
   readonly #vmiChanged = (change: Change<Vmi>): void => {
     this.#ownedChanged(change);
-    this.#tellMachine(change.key);
+    this.#enqueueForMachine(change.key);
   };
 
   readonly #machineChanged = ({ key }: Change<VirtualMachine>): void => {
-    this.#tellMachine(key);
+    this.#enqueueForMachine(key);
   };
 
   readonly #nodeChanged = ({ key }: Change<ClusterNode>): void => {
-    this.#tellNode(key);
+    this.#enqueueForNode(key);
   };
 
   readonly #agentChanged = ({ before, after }: Change<Pod>): void => {
-    this.#tellNode((after ?? before)?.spec?.nodeName ?? "");
+    this.#enqueueForNode((after ?? before)?.spec?.nodeName ?? "");
   };
 
   /** A claim created by CDI shares only its name with its DataVolume. */
@@ -423,25 +423,25 @@ export class ObjectCaches {
     }
   };
 
-  #tellMachine(machine: string): void {
-    this.#tell(this.protectedVms.listBy("machine", machine));
+  #enqueueForMachine(machine: string): void {
+    this.#enqueue(this.protectedVms.listBy("machine", machine));
   }
 
-  #tell(protectedVms: readonly StoredVm[]): void {
+  #enqueue(protectedVms: readonly StoredVm[]): void {
     for (const { metadata } of protectedVms) {
       this.#options.onChange(keyOf(metadata));
     }
   }
 
   /** A node's change concerns the guests that have a side there, and all guests that wait for a node. */
-  #tellNode(node: string): void {
+  #enqueueForNode(node: string): void {
     this.splitSitePairs.keys().forEach((name) => {
       this.#options.onSitesChange(name);
     });
     this.drPolicies.keys().forEach((name) => {
       this.#options.onPolicyChange(name);
     });
-    this.#tell(this.protectedVms.listBy("incomplete", ""));
+    this.#enqueue(this.protectedVms.listBy("incomplete", ""));
     for (const pair of this.pairs.listBy("node", node)) {
       this.#ownedChanged({ key: "", before: undefined, after: pair });
     }
@@ -458,11 +458,11 @@ export const findCachedPair = (
 
 /** True if the sides or the primary have changed, which the other guests of the group have to know. */
 function hasMoved({ before, after }: Change<GuestPair>): boolean {
-  const places = [before, after].map((pair) => {
-    const brief = pair && summarizePair(pair);
-    return `${brief?.nodes.join(" ") ?? ""} ${brief?.primary ?? ""}`;
+  const placements = [before, after].map((pair) => {
+    const summary = pair && summarizePair(pair);
+    return `${summary?.nodes.join(" ") ?? ""} ${summary?.primary ?? ""}`;
   });
-  return places[0] !== places[1];
+  return placements[0] !== placements[1];
 }
 
 /** The fields of a VM that contribute to a DRPolicy's status. */

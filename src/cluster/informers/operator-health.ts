@@ -1,7 +1,7 @@
 /** Operator liveness check, based on its Lease. */
 import { OPERATOR_LEASE } from "../../api/custom-resource.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
-import { ask, type ClusterReading, findObject, kinds } from "../../platform/kube/cluster-reading.ts";
+import { tryLookup, type ClusterReader, findObject, kinds } from "../../platform/kube/cluster-reader.ts";
 import { type LeaseSpec } from "../../platform/kube/election-state.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
@@ -12,7 +12,7 @@ import {
   type OperatorHealth,
   type OperatorOutage,
 } from "../core/objects/operator-outage.ts";
-import { type ShownVm } from "../core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../core/objects/vm-views.ts";
 
 /** Poll interval for long-running readers. */
 export const OPERATOR_CHECK_MS = 5_000;
@@ -22,21 +22,21 @@ const EXPIRED_AFTER_MS = 30_000;
 const RENEWAL_MS = 2_500;
 
 type Lease = KubeObject & { readonly spec?: LeaseSpec };
-type Reading = ClusterReading & { readonly systemNamespace: string };
+type Reader = ClusterReader & { readonly systemNamespace: string };
 
-export async function readOperatorHealth(reading: ClusterReading, namespace: string): Promise<OperatorHealth> {
-  const first = await readByClock(reading, namespace);
+export async function readOperatorHealth(reader: ClusterReader, namespace: string): Promise<OperatorHealth> {
+  const first = await readByClock(reader, namespace);
   if (first.tag !== "expired") {
     return first;
   }
   // Either clock may be wrong, so the Lease has expired only if it also stays unchanged.
-  await sleep(RENEWAL_MS, reading.call.signal ?? new AbortController().signal);
-  const second = await readByClock(reading, namespace);
+  await sleep(RENEWAL_MS, reader.call.signal ?? new AbortController().signal);
+  const second = await readByClock(reader, namespace);
   return second.tag === "expired" && second.renewedAt !== first.renewedAt ? { tag: "alive" } : second;
 }
 
-async function readByClock(reading: ClusterReading, namespace: string): Promise<OperatorHealth> {
-  const lease = await ask(findObject<Lease>(reading, { kind: kinds.lease, namespace, name: OPERATOR_LEASE }));
+async function readByClock(reader: ClusterReader, namespace: string): Promise<OperatorHealth> {
+  const lease = await tryLookup(findObject<Lease>(reader, { kind: kinds.lease, namespace, name: OPERATOR_LEASE }));
   if (lease.tag !== "known") {
     return { tag: "unreadable", why: lease.tag === "absent" ? "it does not exist" : lease.why };
   }
@@ -50,15 +50,15 @@ async function readByClock(reading: ClusterReading, namespace: string): Promise<
 }
 
 export async function readOperatorOutage(
-  reading: Reading,
-  vms: readonly ShownVm[],
+  reader: Reader,
+  vms: readonly ProtectedVmView[],
 ): Promise<OperatorOutage | undefined> {
   return findOperatorOutage(
-    await readOperatorHealth(reading, findOperatorNamespace(vms) ?? reading.systemNamespace),
+    await readOperatorHealth(reader, findOperatorNamespace(vms) ?? reader.systemNamespace),
     vms,
   );
 }
 
 /** The VM as it may be shown: Unknown unless an operator keeps its status current. */
-export const verifyVmStatus = async (reading: Reading, vm: ShownVm): Promise<ShownVm> =>
-  maskVm(vm, await readOperatorOutage(reading, [vm]));
+export const verifyVmStatus = async (reader: Reader, vm: ProtectedVmView): Promise<ProtectedVmView> =>
+  maskVm(vm, await readOperatorOutage(reader, [vm]));

@@ -14,7 +14,7 @@ export type PodWarning = {
   readonly message?: string;
 };
 
-export function keepPodWarning(event: KubeObject): PodWarning {
+export function trimPodWarning(event: KubeObject): PodWarning {
   const reason = readText(event, "reason") ?? "";
   if (!REASONS.includes(reason) || readText(event, "involvedObject", "name")?.startsWith("virt-launcher-") !== true) {
     return {};

@@ -14,27 +14,27 @@ import { type MemoryRelay } from "./relay.ts";
 
 /** The relay empties the socket of the source's QEMU in this time. */
 const REFILL_MS = 5;
-const REST_MS = 300;
+const COOLDOWN_MS = 300;
 /** A smaller round shows that QEMU has sent the pages dirtied during the cooldown. A busy guest has no such round. */
 const SMALL_ROUND_BYTES = 128 * 1024;
 const ROUNDS_MAX = 10;
 
 export class CatchUp {
   /** When the first pass was over, by the monotonic clock. */
-  beganAtMs = -Infinity;
-  readonly #tellTarget: (message: LinkMessage) => void;
+  startedAtMs = -Infinity;
+  readonly #sendToTarget: (message: LinkMessage) => void;
   readonly #passedOnce: PromiseWithResolvers<void> = Promise.withResolvers();
   #drained: PromiseWithResolvers<void> | undefined;
 
-  constructor(tellTarget: (message: LinkMessage) => void) {
-    this.#tellTarget = tellTarget;
+  constructor(sendToTarget: (message: LinkMessage) => void) {
+    this.#sendToTarget = sendToTarget;
   }
 
   /** For a QEMU with the capability switchover-ack. Never ends if the copy fails first. */
   async run(relay: MemoryRelay): Promise<void> {
     await this.#passedOnce.promise;
-    this.beganAtMs = monotonicMs();
-    let sentBytes = await this.#drain(relay, REST_MS);
+    this.startedAtMs = monotonicMs();
+    let sentBytes = await this.#drain(relay, COOLDOWN_MS);
     for (let round = 0, roundBytes = Infinity; round < ROUNDS_MAX && roundBytes >= SMALL_ROUND_BYTES; round += 1) {
       await sleep(REFILL_MS);
       roundBytes = (await this.#drain(relay, 0)) - sentBytes;
@@ -44,22 +44,22 @@ export class CatchUp {
   }
 
   /** QEMU has begun a pass that is not its first. */
-  takeLaterPass(): void {
+  onLaterPass(): void {
     this.#passedOnce.resolve();
   }
 
   /** The target has answered. */
-  takeDrained(): void {
+  onDrained(): void {
     this.#drained?.resolve();
   }
 
-  /** Sends nothing until `restMs` after the target has read all. Resolves with the bytes that were sent so far. */
-  #drain(relay: MemoryRelay, restMs: number): Promise<number> {
-    return relay.hold(async (bytes) => {
+  /** Sends nothing until `cooldownMs` after the target has read all. Resolves with the bytes that were sent so far. */
+  #drain(relay: MemoryRelay, cooldownMs: number): Promise<number> {
+    return relay.pauseDuring(async (bytes) => {
       this.#drained = Promise.withResolvers();
-      this.#tellTarget({ tag: "drain", bytes });
+      this.#sendToTarget({ tag: "drain", bytes });
       await this.#drained.promise;
-      await sleep(restMs);
+      await sleep(cooldownMs);
       return bytes;
     });
   }

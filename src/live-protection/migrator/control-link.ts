@@ -6,9 +6,9 @@ import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { type LinkMessage, parseLinkMessage } from "../core/switch/link-messages.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 
-const BEAT_MS = 500;
+const HEARTBEAT_MS = 500;
 /** A link failure during the switch pauses the guest for this long. A false positive discards the entire copy. */
-const SILENCE_MS = 5_000;
+const IDLE_TIMEOUT_MS = 5_000;
 const LINE_BYTES_MAX = 512 * 1024;
 
 export class ControlLink {
@@ -16,27 +16,27 @@ export class ControlLink {
   readonly closed: Promise<string>;
   readonly #socket: TLSSocket;
   readonly #lines = new LineSplitter();
-  #stopWaiting = (): void => undefined;
+  #cancelIdleTimer = (): void => undefined;
 
   constructor(socket: TLSSocket, onMessage: (message: LinkMessage) => void) {
     this.#socket = socket;
-    const beats = setInterval(() => {
+    const heartbeats = setInterval(() => {
       this.send({ tag: "beat" });
-    }, BEAT_MS);
-    let why = "the other node has closed the connection";
-    socket.on("error", (error: Error) => (why = error.message));
+    }, HEARTBEAT_MS);
+    let reason = "the other node has closed the connection";
+    socket.on("error", (error: Error) => (reason = error.message));
     this.closed = new Promise((resolve) => {
       socket.once("close", () => {
-        clearInterval(beats);
-        this.#stopWaiting();
-        resolve(why);
+        clearInterval(heartbeats);
+        this.#cancelIdleTimer();
+        resolve(reason);
       });
     });
     socket.on("data", (chunk: Buffer) => {
-      this.#awaitWord();
+      this.#resetIdleTimer();
       this.#parse(chunk).forEach(onMessage);
     });
-    this.#awaitWord();
+    this.#resetIdleTimer();
   }
 
   /** Does nothing once the link has ended. */
@@ -50,10 +50,10 @@ export class ControlLink {
     this.#socket.destroy();
   }
 
-  #awaitWord(): void {
-    this.#stopWaiting();
-    this.#stopWaiting = startLateTimer(SILENCE_MS, () => {
-      this.#socket.destroy(new Error(`nothing was received from the other node for ${SILENCE_MS / 1_000} s`));
+  #resetIdleTimer(): void {
+    this.#cancelIdleTimer();
+    this.#cancelIdleTimer = startLateTimer(IDLE_TIMEOUT_MS, () => {
+      this.#socket.destroy(new Error(`nothing was received from the other node for ${IDLE_TIMEOUT_MS / 1_000} s`));
     });
   }
 

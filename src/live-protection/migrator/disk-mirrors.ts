@@ -49,10 +49,10 @@ export class DiskMirrors {
   async start(disk: OutgoingDisk, bytesPerSecond: number): Promise<void> {
     const { qemu, monitor, connect, signal } = this.#options;
     const name = this.#nameOf(disk);
-    const socket = qemu.placeSocket(`${name}.sock`);
-    const far = await connect();
-    await acceptOnce(socket.own, signal, (near) => {
-      joinSockets(near, far);
+    const socket = qemu.prepareSocketPath(`${name}.sock`);
+    const remote = await connect();
+    await acceptOnce(socket.own, signal, (local) => {
+      joinSockets(local, remote);
     });
     const server = { type: "unix", path: socket.inQemu };
     const options = { server, export: disk.name, discard: "unmap", "detect-zeroes": "unmap", "reconnect-delay": 0 };
@@ -62,7 +62,7 @@ export class DiskMirrors {
     await monitor.execute("blockdev-mirror", { "job-id": name, device: disk.node, target: name, sync: "full", speed });
   }
 
-  async liftLimits(): Promise<void> {
+  async removeRateLimits(): Promise<void> {
     for (const device of this.#completed.keys()) {
       await this.#options.monitor.execute("block-job-set-speed", { device, speed: 0 });
     }
@@ -95,7 +95,7 @@ export class DiskMirrors {
   }
 
   /** Handles a QMP event. Returns the error if a mirror has failed. */
-  takeEvent({ event, data: { device, error } }: QmpEvent): string | undefined {
+  onEvent({ event, data: { device, error } }: QmpEvent): string | undefined {
     const completed = typeof device === "string" ? this.#completed.get(device) : undefined;
     if (completed === undefined || !["BLOCK_JOB_COMPLETED", "BLOCK_JOB_CANCELLED"].includes(event)) {
       return undefined;

@@ -8,7 +8,7 @@ import { once } from "node:events";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readProcText } from "../../platform/linux/linux-process.ts";
-import { LibvirtMonitor, type LibvirtPlace } from "../../platform/qemu/libvirt-monitor.ts";
+import { LibvirtMonitor, type LibvirtTarget } from "../../platform/qemu/libvirt-monitor.ts";
 import { ANNOUNCE } from "../../platform/qemu/standby.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
@@ -18,7 +18,7 @@ const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
 const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
 
 /** Returns a function that stops the guard. */
-export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log): Promise<() => void> {
+export async function startGuard(place: LibvirtTarget, qemuPid: number, log: Log): Promise<() => void> {
   const monitor = await LibvirtMonitor.open(place);
   try {
     const { socket, bytes } = monitor.prepareCommands([

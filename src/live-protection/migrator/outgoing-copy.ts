@@ -10,15 +10,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describeRunningMachine } from "../../api/running-machine.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { findDisk } from "../../lib/qemu-disks.ts";
-import { type StayReason } from "../../lib/stay-reasons.ts";
+import { type MigrationAbortReason } from "../../lib/migration-abort-reasons.ts";
 import { type LinkMessage } from "../core/switch/link-messages.ts";
 import {
   choosePauseMs,
   type CopySample,
   type CopyTrack,
-  type HopelessCopy,
-  judgeCopy,
-  tellProgress,
+  type ConvergenceFailure,
+  evaluateConvergence,
+  estimateProgress,
   trackCopy,
 } from "../core/switch/progress.ts";
 import { type LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
@@ -32,7 +32,7 @@ import { CatchUp } from "./catch-up.ts";
 import { type ControlLink } from "./control-link.ts";
 import { type OutgoingDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
 import { startGuard } from "./guard.ts";
-import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
+import { type MigrationUpdate, type MigratorContext } from "./migrator-context.ts";
 import { acceptOnce, MemoryRelay } from "./relay.ts";
 import { isMigrating, listSwitchCapabilities, type SourceQemu } from "./source-qemu.ts";
 import { TargetDialer } from "./target-dialer.ts";
@@ -41,13 +41,13 @@ export type OutgoingCopyOptions = {
   readonly context: MigratorContext;
   readonly qemu: SourceQemu;
   readonly monitor: LibvirtMonitor;
-  readonly onNews: (news: Partial<MigrationNews>) => void;
+  readonly onUpdate: (update: Partial<MigrationUpdate>) => void;
   readonly onMessage: (message: LinkMessage) => void;
   /** May be called several times, also after the target has all of the guest. */
-  readonly onFailed: (stay: HopelessCopy) => void;
+  readonly onFailed: (failure: ConvergenceFailure) => void;
 };
 
-const LOOK_MS = 250;
+const POLL_INTERVAL_MS = 250;
 const NEAR_MS = 1_500;
 const NO_LIMIT = 2 ** 40;
 /** The target must have the guest within this time plus four times the maximum pause. */
@@ -59,13 +59,13 @@ export class OutgoingCopy {
   /** When QEMU stopped the guest, in ms of Unix time. */
   stoppedAtMs: number | undefined;
   /** See guard.ts. */
-  dismissGuard = (): void => undefined;
+  stopGuard = (): void => undefined;
   readonly #options: OutgoingCopyOptions;
-  readonly #over = new AbortController();
+  readonly #aborted = new AbortController();
   readonly #dialer: TargetDialer;
   readonly #stopped: PromiseWithResolvers<void> = Promise.withResolvers();
   readonly #catchUp = new CatchUp((message) => {
-    this.tellTarget(message);
+    this.sendToTarget(message);
   });
   #link: ControlLink | undefined;
   #relay: MemoryRelay | undefined;
@@ -80,7 +80,7 @@ export class OutgoingCopy {
 
   constructor(options: OutgoingCopyOptions) {
     this.#options = options;
-    this.#dialer = new TargetDialer(options.context, this.#over.signal);
+    this.#dialer = new TargetDialer(options.context, this.#aborted.signal);
   }
 
   /** Whether the guest has been paused ever since its state was sent. */
@@ -91,7 +91,7 @@ export class OutgoingCopy {
   /** Whether the guest is likely to be stopped in a moment, or has just been. */
   get isSwitchNear(): boolean {
     const sinceStopMs = Date.now() - (this.stoppedAtMs ?? -Infinity);
-    return [monotonicMs() - this.#catchUp.beganAtMs, sinceStopMs].some((ms) => ms >= 0 && ms < NEAR_MS);
+    return [monotonicMs() - this.#catchUp.startedAtMs, sinceStopMs].some((ms) => ms >= 0 && ms < NEAR_MS);
   }
 
   /** Never rejects. Once it has resolved this copy sends no more commands to QEMU. */
@@ -106,71 +106,71 @@ export class OutgoingCopy {
     }
   }
 
-  tellTarget(message: LinkMessage): void {
+  sendToTarget(message: LinkMessage): void {
     this.#link?.send(message);
   }
 
   /** Closes all connections. QEMU then aborts its migration, unless it waits for the switch or is frozen. */
-  hangUp(): void {
+  disconnect(): void {
     this.#stopSwitchTimer();
-    this.#over.abort();
+    this.#aborted.abort();
   }
 
-  #fail(reason: StayReason, message: string, more: Partial<HopelessCopy> = {}): void {
-    if (!this.#over.signal.aborted) {
+  #fail(reason: MigrationAbortReason, message: string, more: Partial<ConvergenceFailure> = {}): void {
+    if (!this.#aborted.signal.aborted) {
       this.#options.onFailed({ ...more, reason, message });
     }
   }
 
   /** Reports the failure, and returns the error that ends the copy. */
-  #giveUp(reason: StayReason, message: string, more?: Partial<HopelessCopy>): Error {
+  #abort(reason: MigrationAbortReason, message: string, more?: Partial<ConvergenceFailure>): Error {
     this.#fail(reason, message, more);
     return new Error(message);
   }
 
   /** Waits for `promise`, but rejects when the copy is over. */
-  #unlessOver(promise: Promise<unknown>): Promise<unknown> {
-    const { signal } = this.#over;
-    const over = Promise.withResolvers<never>();
+  #unlessAborted(promise: Promise<unknown>): Promise<unknown> {
+    const { signal } = this.#aborted;
+    const aborted = Promise.withResolvers<never>();
     const abort = (): void => {
-      over.reject(signal.reason);
+      aborted.reject(signal.reason);
     };
     signal.addEventListener("abort", abort);
     if (signal.aborted) {
       abort();
     }
-    return Promise.race([over.promise, promise]).finally(() => {
+    return Promise.race([aborted.promise, promise]).finally(() => {
       signal.removeEventListener("abort", abort);
     });
   }
 
   async #prepare(): Promise<DiskMirrors> {
-    const { context, qemu, monitor, onNews } = this.#options;
+    const { context, qemu, monitor, onUpdate } = this.#options;
     await this.#assertMigratable();
     const domain = await monitor.readDomain();
     try {
-      onNews({ machine: describeRunningMachine(domain) });
+      onUpdate({ machine: describeRunningMachine(domain) });
     } catch (error) {
-      throw this.#giveUp("MachineDiffers", messageOf(error));
+      throw this.#abort("MachineDiffers", messageOf(error));
     }
-    const { link, answer } = await this.#dialer.offer({
+    const { link, response: answer } = await this.#dialer.offer({
       readOffer: () => this.#readOffer(),
       onMessage: (message) => {
         if (message.tag === "loaded") {
           this.#stopSwitchTimer();
         } else if (message.tag === "drained") {
-          this.#catchUp.takeDrained();
+          this.#catchUp.onDrained();
         }
         this.#options.onMessage(message);
       },
       onWaiting: (why) => {
         context.log.debug({ why }, "the target does not answer yet");
-        onNews({ message: `waiting for the VMI on ${context.config.peerNode}, and for a link to its agent` });
+        onUpdate({ message: `waiting for the VMI on ${context.config.peerNode}, and for a link to its agent` });
       },
     });
     this.#link = link;
     if (answer.tag === "refused") {
-      throw this.#giveUp("MachineDiffers", answer.message);
+      throw this.#abort("MachineDiffers", answer.message);
     }
     void link.closed.then((why) => {
       this.#fail("TargetLost", `the connection to ${context.config.peerNode} has ended: ${why}`);
@@ -179,9 +179,9 @@ export class OutgoingCopy {
       this.#fail("Interrupted", `the connection to libvirt has ended: ${why}`);
     });
     const connect = (): Promise<Socket> => this.#dialer.connect("disks");
-    const mirrors = new DiskMirrors({ qemu, monitor, disks: this.#disks, connect, signal: this.#over.signal });
+    const mirrors = new DiskMirrors({ qemu, monitor, disks: this.#disks, connect, signal: this.#aborted.signal });
     await monitor.watch((event) => {
-      this.#takeEvent(event, mirrors);
+      this.#onEvent(event, mirrors);
     });
     return mirrors;
   }
@@ -197,7 +197,7 @@ export class OutgoingCopy {
       ...(status === "running" ? [] : [`the VM does not run (${status})`]),
     ];
     if (blockers.length > 0) {
-      throw this.#giveUp("MigrationBlocked", `QEMU cannot migrate the VM: ${blockers.join("; ")}`);
+      throw this.#abort("MigrationBlocked", `QEMU cannot migrate the VM: ${blockers.join("; ")}`);
     }
   }
 
@@ -207,7 +207,7 @@ export class OutgoingCopy {
     this.#disks = context.config.disks.map(({ device: name }) => {
       const disk = findDisk(present, name);
       if (disk === undefined) {
-        throw this.#giveUp("MachineDiffers", `the running machine has no disk ${name}`);
+        throw this.#abort("MachineDiffers", `the running machine has no disk ${name}`);
       }
       return { ...disk, name };
     });
@@ -216,7 +216,7 @@ export class OutgoingCopy {
         !isReadOnly && !isFirmware && !this.#disks.some((disk) => disk.node === node),
     );
     if (uncopied !== undefined) {
-      throw this.#giveUp("MachineDiffers", `the running machine has a disk that would not be copied: ${uncopied.qdev}`);
+      throw this.#abort("MachineDiffers", `the running machine has a disk that would not be copied: ${uncopied.qdev}`);
     }
     this.#memoryBytes = (await monitor.execute("query-memory-size-summary", {}))["base-memory"];
     this.#facts = await listMachineFacts(monitor);
@@ -224,30 +224,30 @@ export class OutgoingCopy {
     return { tag: "offer", attempt: context.config.order.attempt, facts: this.#facts, disks };
   }
 
-  #takeEvent(event: QmpEvent, mirrors: DiskMirrors): void {
-    const failure = mirrors.takeEvent(event);
+  #onEvent(event: QmpEvent, mirrors: DiskMirrors): void {
+    const failure = mirrors.onEvent(event);
     if (failure !== undefined) {
       this.#fail("TargetLost", `the copy of a disk has ended: ${failure}`);
     } else if (event.event === "STOP") {
-      this.#takeStop(event.atMs);
+      this.#onStop(event.atMs);
     } else if (event.event === "MIGRATION") {
-      this.#takeMigrationStatus(event.data["status"]);
+      this.#onMigrationStatus(event.data["status"]);
     } else if (event.event === "MIGRATION_PASS" && event.data["pass"] !== 1) {
-      this.#catchUp.takeLaterPass();
+      this.#catchUp.onLaterPass();
     }
   }
 
   /** QEMU flushes the mirrors before it reports the switch, so a hung target keeps the guest paused from here on. */
-  #takeStop(atMs: number): void {
-    const patienceMs = SWITCH_SLACK_MS + 4 * this.#options.context.config.order.maxPauseMs;
+  #onStop(atMs: number): void {
+    const timeoutMs = SWITCH_SLACK_MS + 4 * this.#options.context.config.order.maxPauseMs;
     this.stoppedAtMs = atMs;
     this.#stopSwitchTimer();
-    this.#stopSwitchTimer = startLateTimer(patienceMs, () => {
-      this.#fail("TargetLost", `the other node did not have the VM ${patienceMs} ms after it was stopped`);
+    this.#stopSwitchTimer = startLateTimer(timeoutMs, () => {
+      this.#fail("TargetLost", `the other node did not have the VM ${timeoutMs} ms after it was stopped`);
     });
   }
 
-  #takeMigrationStatus(status: unknown): void {
+  #onMigrationStatus(status: unknown): void {
     if (!this.#hasMigrated) {
       // QEMU aborts if a migration ends while a mirror of ours still writes.
       this.#fail("MigrationBlocked", "another migration of the VM has begun");
@@ -267,12 +267,12 @@ export class OutgoingCopy {
   async #copyDisks(mirrors: DiskMirrors): Promise<void> {
     const { context } = this.#options;
     await this.#assertMigratable();
-    context.keepStage("disks");
+    context.persistStage("disks");
     for (const disk of this.#disks.toSorted((one, other) => one.bytes - other.bytes)) {
       await mirrors.start(disk, context.config.bytesPerSecond ?? 0);
-      await context.passPoint("disks");
-      while (!(await this.#look("Disks", mirrors))) {
-        await this.#unlessOver(sleep(LOOK_MS));
+      await context.failPoint("disks");
+      while (!(await this.#poll("Disks", mirrors))) {
+        await this.#unlessAborted(sleep(POLL_INTERVAL_MS));
       }
     }
   }
@@ -283,33 +283,33 @@ export class OutgoingCopy {
     await this.#assertMigratable();
     const change = compareMachineFacts(await listMachineFacts(monitor), this.#facts);
     if (change !== undefined) {
-      throw this.#giveUp("MachineDiffers", `the machine was changed during the copy: ${change}`);
+      throw this.#abort("MachineDiffers", `the machine was changed during the copy: ${change}`);
     }
     const names = await listSwitchCapabilities(monitor);
-    const socket = qemu.placeSocket("memory.sock");
-    const far = await this.#dialer.connect("memory");
-    await acceptOnce(socket.own, this.#over.signal, (near) => {
-      this.#relay = new MemoryRelay(near, far);
+    const socket = qemu.prepareSocketPath("memory.sock");
+    const remote = await this.#dialer.connect("memory");
+    await acceptOnce(socket.own, this.#aborted.signal, (local) => {
+      this.#relay = new MemoryRelay(local, remote);
       void (names.includes("switchover-ack") ? this.#catchUp.run(this.#relay) : undefined);
     });
-    await mirrors.liftLimits(); // Any remaining backlog lengthens the pause.
-    this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
-    this.#over.signal.throwIfAborted();
-    context.keepStage("memory");
+    await mirrors.removeRateLimits(); // Any remaining backlog lengthens the pause.
+    this.stopGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
+    this.#aborted.signal.throwIfAborted();
+    context.persistStage("memory");
     const capabilities = [...names, "events"].map((capability) => ({ capability, state: true }));
     await monitor.execute("migrate-set-capabilities", { capabilities }).catch((error: unknown) => {
       if (error instanceof QmpFailure) {
-        context.keepStage("disks"); // Another migration has come first, and must not be cancelled as ours.
+        context.persistStage("disks"); // Another migration has come first, and must not be cancelled as ours.
       }
       throw error;
     });
     await this.#limitPause((await mirrors.readProgress()).backlogBytes);
-    this.#over.signal.throwIfAborted();
+    this.#aborted.signal.throwIfAborted();
     this.#hasMigrated = true;
     await monitor.execute("migrate", { uri: `unix:${socket.inQemu}` });
-    await context.passPoint("memory");
+    await context.failPoint("memory");
     // A poll that is in flight when the guest stops must not delay the switch.
-    await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory(mirrors)]));
+    await this.#unlessAborted(Promise.race([this.#stopped.promise, this.#pollMemory(mirrors)]));
   }
 
   /**
@@ -319,22 +319,22 @@ export class OutgoingCopy {
     const { bytesPerSecond = NO_LIMIT, order } = this.#options.context.config;
     const limitMs =
       backlogBytes > order.maxPauseMs * BACKLOG_BYTES_PER_MS ? 1 : choosePauseMs(this.#track, order.maxPauseMs);
-    if (limitMs !== this.#pauseLimitMs && !this.#over.signal.aborted) {
+    if (limitMs !== this.#pauseLimitMs && !this.#aborted.signal.aborted) {
       this.#pauseLimitMs = limitMs;
       const limits = { "downtime-limit": limitMs, "max-bandwidth": Math.ceil(bytesPerSecond) };
       await this.#options.monitor.execute("migrate-set-parameters", limits);
     }
   }
 
-  async #followMemory(mirrors: DiskMirrors): Promise<void> {
+  async #pollMemory(mirrors: DiskMirrors): Promise<void> {
     while (!this.#isSwitching) {
-      await this.#look("Memory", mirrors);
-      await this.#unlessOver(sleep(LOOK_MS));
+      await this.#poll("Memory", mirrors);
+      await this.#unlessAborted(sleep(POLL_INTERVAL_MS));
     }
   }
 
   /** Reports the progress, and returns whether the mirrors have caught up. Throws if the copy cannot end. */
-  async #look(phase: "Disks" | "Memory", mirrors: DiskMirrors): Promise<boolean> {
+  async #poll(phase: "Disks" | "Memory", mirrors: DiskMirrors): Promise<boolean> {
     const disks = await mirrors.readProgress();
     const { isReady, isZeroing, backlogBytes } = disks;
     const sample = await this.#readSample(phase, disks);
@@ -343,13 +343,13 @@ export class OutgoingCopy {
       return isReady;
     }
     if (status !== "running") {
-      throw this.#giveUp("MigrationBlocked", `the VM has stopped running (${status})`);
+      throw this.#abort("MigrationBlocked", `the VM has stopped running (${status})`);
     }
     this.#track = trackCopy(isZeroing ? undefined : this.#track, sample);
-    this.#options.onNews({ phase, message: undefined, ...tellProgress(this.#track) });
-    const hopeless = judgeCopy(this.#track);
-    if (hopeless !== undefined) {
-      throw this.#giveUp(hopeless.reason, hopeless.message, hopeless);
+    this.#options.onUpdate({ phase, message: undefined, ...estimateProgress(this.#track) });
+    const failure = evaluateConvergence(this.#track);
+    if (failure !== undefined) {
+      throw this.#abort(failure.reason, failure.message, failure);
     }
     await (phase === "Memory" ? this.#limitPause(backlogBytes) : undefined);
     return isReady;
@@ -369,12 +369,12 @@ export class OutgoingCopy {
   }
 
   async #switch(mirrors: DiskMirrors): Promise<void> {
-    const { context, monitor, onNews } = this.#options;
-    await context.passPoint("preSwitchover");
-    await this.#unlessOver(mirrors.complete());
+    const { context, monitor, onUpdate } = this.#options;
+    await context.failPoint("preSwitchover");
+    await this.#unlessAborted(mirrors.complete());
     const stoppedMs = Math.max(0, Math.round(Date.now() - (this.stoppedAtMs ?? Date.now())));
-    this.tellTarget({ tag: "switching", stoppedMs });
+    this.sendToTarget({ tag: "switching", stoppedMs });
     await monitor.execute("migrate-continue", { state: "pre-switchover" });
-    onNews({ phase: "Switch", percent: 100, leftBytes: 0, secondsLeft: 0 });
+    onUpdate({ phase: "Switch", percent: 100, leftBytes: 0, secondsLeft: 0 });
   }
 }

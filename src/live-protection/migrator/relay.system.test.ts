@@ -30,7 +30,7 @@ async function openPair(): Promise<[Socket, Socket]> {
 }
 
 /** `source` and `target` are the sockets of the two QEMUs. */
-async function openWay() {
+async function openRelay() {
   const [[source, sourceNear], [sourceFar, targetFar], [targetNear, target]] = await Promise.all([
     openPair(),
     openPair(),
@@ -41,7 +41,7 @@ async function openWay() {
 }
 
 test("a relay that is paused repeatedly while its link is full loses no byte", async () => {
-  const { source, target, relay, incoming } = await openWay();
+  const { source, target, relay, incoming } = await openRelay();
   const memory = randomBytes(8 * 2 ** 20);
   const stream = Buffer.concat([head, memory]);
   source.write(Buffer.concat([configuredHead, memory]));
@@ -50,7 +50,7 @@ test("a relay that is paused repeatedly while its link is full loses no byte", a
   target.on("data", (chunk: Buffer) => chunks.push(chunk)).resume();
   for (let sentBytes = 0; sentBytes < stream.length;) {
     await sleep(1);
-    sentBytes = await relay.hold(async (bytes) => {
+    sentBytes = await relay.pauseDuring(async (bytes) => {
       await incoming.drain(bytes);
       expect(target.bytesRead).toBe(bytes);
       return bytes;
@@ -60,7 +60,7 @@ test("a relay that is paused repeatedly while its link is full loses no byte", a
 });
 
 test("memory that waits in the socket of the target's QEMU is not drained", async () => {
-  const { source, target, incoming } = await openWay();
+  const { source, target, incoming } = await openRelay();
   source.write(configuredHead);
   const drained = incoming.drain(head.length).then(() => target.bytesRead);
   await sleep(50);
@@ -69,7 +69,7 @@ test("memory that waits in the socket of the target's QEMU is not drained", asyn
 });
 
 test("the source's QEMU is allowed the switch by a message of the return path", async () => {
-  const { source, relay } = await openWay();
+  const { source, relay } = await openRelay();
   relay.allowSwitch();
   expect(await once(source, "data")).toEqual([Buffer.from("00070000", "hex")]);
 });

@@ -36,7 +36,7 @@ export function joinSockets(one: Socket, other: Socket): void {
  * Lets a QEMU connect once at `name`, and resolves when it can. Everything ends when `signal` is aborted. The pod may connect there
  * itself, which breaks nothing but its own guest.
  */
-export async function acceptOnce(name: string, signal: AbortSignal, onSocket: (near: Socket) => void): Promise<void> {
+export async function acceptOnce(name: string, signal: AbortSignal, onSocket: (local: Socket) => void): Promise<void> {
   const server = createServer();
   const pin = await listenPinned(server, name);
   const stopListening = (): void => {
@@ -45,11 +45,11 @@ export async function acceptOnce(name: string, signal: AbortSignal, onSocket: (n
       pin.close();
     }
   };
-  server.once("connection", (near) => {
+  server.once("connection", (local) => {
     stopListening();
-    near.on("error", () => undefined);
-    signal.addEventListener("abort", () => near.destroy());
-    onSocket(near);
+    local.on("error", () => undefined);
+    signal.addEventListener("abort", () => local.destroy());
+    onSocket(local);
   });
   signal.addEventListener("abort", stopListening);
   if (signal.aborted) {
@@ -59,31 +59,31 @@ export async function acceptOnce(name: string, signal: AbortSignal, onSocket: (n
 
 /** linux/sockios.h; for a unix socket it tells what the other end has not read yet. */
 const SIOCOUTQ = 0x5411;
-const DRAIN_LOOK_MS = 2;
+const DRAIN_POLL_MS = 2;
 
 /** The target's end of the memory's connection. */
 export class IncomingMemory {
-  readonly #near: Socket;
+  readonly #local: Socket;
   #receivedBytes = 0;
 
-  constructor(near: Socket, far: Socket) {
-    this.#near = near;
-    joinSockets(far, near);
-    far.on("data", (chunk: Buffer) => (this.#receivedBytes += chunk.length));
+  constructor(local: Socket, remote: Socket) {
+    this.#local = local;
+    joinSockets(remote, local);
+    remote.on("data", (chunk: Buffer) => (this.#receivedBytes += chunk.length));
   }
 
   /** Resolves when `bytes` have come and QEMU has read all that came, or when QEMU has disconnected. */
   async drain(bytes: number): Promise<void> {
-    while (!this.#near.destroyed && (this.#receivedBytes < bytes || this.#hasUnreadBytes())) {
-      await sleep(DRAIN_LOOK_MS);
+    while (!this.#local.destroyed && (this.#receivedBytes < bytes || this.#hasUnreadBytes())) {
+      await sleep(DRAIN_POLL_MS);
     }
   }
 
   #hasUnreadBytes(): boolean {
     const unread = new Int32Array(1);
     // SAFETY: an int that is alive until the call returns. A call that fails leaves its zero.
-    ioctl(findDescriptor(this.#near) ?? -1, SIOCOUTQ, unread);
-    return this.#near.writableLength > 0 || unread[0] !== 0;
+    ioctl(findDescriptor(this.#local) ?? -1, SIOCOUTQ, unread);
+    return this.#local.writableLength > 0 || unread[0] !== 0;
   }
 }
 
@@ -92,39 +92,39 @@ const RETURN_PATH_BYTES_MAX = 64 * 1024;
 
 /** The source's end of the memory's connection; live-protection/core/switch/qemu-stream.ts says what is changed on the way. */
 export class MemoryRelay {
-  readonly #near: Socket;
+  readonly #local: Socket;
   #sentBytes = 0;
-  #isHeld = false;
+  #isPaused = false;
   #isShut = false;
 
-  constructor(near: Socket, far: Socket) {
-    this.#near = near;
+  constructor(local: Socket, remote: Socket) {
+    this.#local = local;
     // Node's pipe is not used, because it resumes the socket by itself while the relay is paused.
     const send = (chunk: Buffer): void => {
       this.#sentBytes += chunk.length;
       collectBuffers(chunk);
-      if (!this.#isShut && !far.write(chunk)) {
-        near.pause();
+      if (!this.#isShut && !remote.write(chunk)) {
+        local.pause();
       }
     };
-    far.on("drain", () => {
-      this.#goOn();
+    remote.on("drain", () => {
+      this.#resume();
     });
     let head = Buffer.alloc(0);
-    const takeHead = (chunk: Buffer): void => {
+    const onHeader = (chunk: Buffer): void => {
       head = Buffer.concat([head, chunk]);
       try {
         const parts = dropConfiguration(head);
         if (parts !== undefined) {
-          near.off("data", takeHead).on("data", send);
+          local.off("data", onHeader).on("data", send);
           send(Buffer.concat(parts));
         }
       } catch (error) {
-        near.destroy(error as Error);
+        local.destroy(error as Error);
       }
     };
-    near.on("data", takeHead).on("close", () => far.destroy());
-    this.#passReturnPath(far);
+    local.on("data", onHeader).on("close", () => remote.destroy());
+    this.#passReturnPath(remote);
   }
 
   /**
@@ -132,51 +132,51 @@ export class MemoryRelay {
    * socket is open has not run since its state was sent.
    */
   get isWaiting(): boolean {
-    return !this.#near.destroyed && !this.#near.readableEnded;
+    return !this.#local.destroyed && !this.#local.readableEnded;
   }
 
   /** Takes nothing from QEMU while `drain` runs, which gets the number of bytes that were sent so far. */
-  async hold<Result>(drain: (sentBytes: number) => Promise<Result>): Promise<Result> {
-    this.#isHeld = true;
-    this.#near.pause();
+  async pauseDuring<Result>(drain: (sentBytes: number) => Promise<Result>): Promise<Result> {
+    this.#isPaused = true;
+    this.#local.pause();
     const result = await drain(this.#sentBytes);
-    this.#isHeld = false;
-    this.#goOn();
+    this.#isPaused = false;
+    this.#resume();
     return result;
   }
 
   /** Lets a QEMU with the capability switchover-ack stop its guest. */
   allowSwitch(): void {
-    this.#near.write(SWITCHOVER_ACK);
+    this.#local.write(SWITCHOVER_ACK);
   }
 
-  #goOn(): void {
-    if (!this.#isHeld) {
-      this.#near.resume();
+  #resume(): void {
+    if (!this.#isPaused) {
+      this.#local.resume();
     }
   }
 
-  #passReturnPath(far: Socket): void {
-    const near = this.#near;
+  #passReturnPath(remote: Socket): void {
+    const local = this.#local;
     let rest = Buffer.alloc(0);
-    far.on("data", (chunk: Buffer) => {
-      if (far.bytesRead > RETURN_PATH_BYTES_MAX) {
-        far.destroy();
+    remote.on("data", (chunk: Buffer) => {
+      if (remote.bytesRead > RETURN_PATH_BYTES_MAX) {
+        remote.destroy();
       }
-      if (this.#isShut || far.destroyed) {
+      if (this.#isShut || remote.destroyed) {
         return;
       }
       rest = Buffer.concat([rest, chunk]);
       const { passedBytes, isShut } = splitReturnPath(rest);
-      near.write(rest.subarray(0, passedBytes));
+      local.write(rest.subarray(0, passedBytes));
       rest = rest.subarray(passedBytes);
       this.#isShut = isShut;
     });
-    far.on("close", () => {
+    remote.on("close", () => {
       if (this.#isShut) {
-        near.resume(); // Only a socket that is read shows its end.
+        local.resume(); // Only a socket that is read shows its end.
       } else {
-        near.destroy();
+        local.destroy();
       }
     });
   }

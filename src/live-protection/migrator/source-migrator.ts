@@ -5,8 +5,8 @@ import { unreachable } from "../../lib/assert.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { GuestProcessFailure, openGuestProcess } from "../../platform/memory/guest-process.ts";
 import { type LinkMessage } from "../core/switch/link-messages.ts";
-import { type Stay, type ToMigrator } from "../../replication/core/migration-order.ts";
-import { type HopelessCopy } from "../core/switch/progress.ts";
+import { type MigrationAbort, type ToMigrator } from "../../replication/core/migration-spec.ts";
+import { type ConvergenceFailure } from "../core/switch/progress.ts";
 import {
   type FoundSource,
   type MigrationSource,
@@ -18,19 +18,19 @@ import {
 } from "../core/switch/source.ts";
 import { type QuorumEffect } from "../core/switch/switch.ts";
 import { LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
-import { type MigrationNews, type MigratorContext } from "./migrator-context.ts";
+import { type MigrationUpdate, type MigratorContext } from "./migrator-context.ts";
 import { OutgoingCopy } from "./outgoing-copy.ts";
 import { SourceQemu } from "./source-qemu.ts";
 
-const CALLED_OFF: Stay = { reason: "CalledOff", message: "the migration was cancelled" };
-const AGENT_STOPS: Stay = { reason: "Interrupted", message: "the agent of the VM's node was stopped" };
-const TELL_MS = 1_000;
+const CANCELLED: MigrationAbort = { reason: "CalledOff", message: "the migration was cancelled" };
+const AGENT_STOPS: MigrationAbort = { reason: "Interrupted", message: "the agent of the VM's node was stopped" };
+const REPORT_INTERVAL_MS = 1_000;
 
 export class SourceMigrator {
   readonly #context: MigratorContext;
   readonly #qemu: SourceQemu | undefined;
   #source: MigrationSource;
-  #news: MigrationNews = { phase: "Waiting" };
+  #update: MigrationUpdate = { phase: "Waiting" };
   #copy: OutgoingCopy | undefined;
   /** Resolves when neither the copy nor the freezing does anything to QEMU any more. */
   #settled: Promise<void> = Promise.resolve();
@@ -49,27 +49,27 @@ export class SourceMigrator {
       if (this.#copy?.isSwitchNear !== true) {
         this.#report();
       }
-    }, TELL_MS);
-    this.#take(first);
+    }, REPORT_INTERVAL_MS);
+    this.#applyStep(first);
     this.#report();
     if (context.config.order.isCalledOff) {
-      this.#post({ tag: "failed", stay: CALLED_OFF });
+      this.#post({ tag: "failed", failure: CANCELLED });
     }
   }
 
-  takeAgentMessage(message: ToMigrator): void {
+  onAgentMessage(message: ToMigrator): void {
     if (message.tag === "callOff") {
-      this.#post({ tag: "failed", stay: message.why === "agentStops" ? AGENT_STOPS : CALLED_OFF });
+      this.#post({ tag: "failed", failure: message.why === "agentStops" ? AGENT_STOPS : CANCELLED });
     } else if (message.tag === "force" && this.#source.phase === "settling") {
       void this.#context.force(message.override);
     }
   }
 
   #post(event: SourceEvent): void {
-    this.#take(stepSource(this.#source, event));
+    this.#applyStep(stepSource(this.#source, event));
   }
 
-  #take({ source, effects }: SourceStep): void {
+  #applyStep({ source, effects }: SourceStep): void {
     this.#source = source;
     for (const effect of effects) {
       this.#perform(effect);
@@ -80,15 +80,15 @@ export class SourceMigrator {
     switch (effect.tag) {
       case "readRecord":
       case "ask":
-        return void this.#askQuorum(effect);
+        return void this.#callQuorum(effect);
       case "copy":
         return void (this.#settled = this.#startCopy());
       case "freeze":
         return void (this.#settled = Promise.all([this.#settled, this.#freeze()]).then(() => undefined));
       case "tellGranted":
-        return this.#copy?.tellTarget({ tag: "granted" });
+        return this.#copy?.sendToTarget({ tag: "granted" });
       case "hangUp":
-        return this.#copy?.hangUp();
+        return this.#copy?.disconnect();
       case "restore":
         return void this.#restore();
       case "endStayed":
@@ -99,19 +99,19 @@ export class SourceMigrator {
     }
   }
 
-  async #askQuorum(effect: QuorumEffect): Promise<void> {
+  async #callQuorum(effect: QuorumEffect): Promise<void> {
     const isHandOver = this.#source.phase === "handingOver";
-    await (isHandOver ? this.#context.passPoint("declared") : undefined);
-    const answer = await this.#context.askQuorum(effect);
-    await (isHandOver ? this.#context.passPoint("handedOver") : undefined);
-    this.#post(answer);
+    await (isHandOver ? this.#context.failPoint("declared") : undefined);
+    const response = await this.#context.callQuorum(effect);
+    await (isHandOver ? this.#context.failPoint("handedOver") : undefined);
+    this.#post(response);
   }
 
-  #fail(stay: HopelessCopy): void {
+  #fail(failure: ConvergenceFailure): void {
     const { phase } = this.#source;
     if (phase !== "ended") {
-      this.#context.log.warn({ ...stay, phase }, "the migration has failed");
-      this.#post({ tag: "failed", stay });
+      this.#context.log.warn({ ...failure, phase }, "the migration has failed");
+      this.#post({ tag: "failed", failure });
     }
   }
 
@@ -122,22 +122,22 @@ export class SourceMigrator {
       if (qemu === undefined || monitor === undefined || this.#source.phase !== "copying") {
         return;
       }
-      context.keepStage("none", context.config.qemu);
+      context.persistStage("none", context.config.qemu);
       this.#copy = new OutgoingCopy({
         context,
         qemu,
         monitor,
-        onNews: (news) => {
-          const isNew = "machine" in news || (news.phase !== undefined && news.phase !== this.#news.phase);
-          this.#news = { ...this.#news, ...news };
+        onUpdate: (update) => {
+          const isNew = "machine" in update || (update.phase !== undefined && update.phase !== this.#update.phase);
+          this.#update = { ...this.#update, ...update };
           // A switch is reported by the timer, and only if it lasts.
-          if (isNew && news.phase !== "Switch") {
+          if (isNew && update.phase !== "Switch") {
             this.#report();
           }
         },
-        onMessage: (message) => void this.#takeMessage(message),
-        onFailed: (stay) => {
-          this.#fail(stay);
+        onMessage: (message) => void this.#onMessage(message),
+        onFailed: (failure) => {
+          this.#fail(failure);
         },
       });
       await this.#copy.run();
@@ -146,21 +146,21 @@ export class SourceMigrator {
     }
   }
 
-  async #takeMessage({ tag }: LinkMessage): Promise<void> {
+  async #onMessage({ tag }: LinkMessage): Promise<void> {
     if (tag === "loaded") {
-      await this.#context.passPoint("loaded");
+      await this.#context.failPoint("loaded");
       this.#post({ tag: "loaded" });
     } else if (tag === "runs") {
       const stoppedAtMs = this.#copy?.stoppedAtMs;
       this.#pauseMs = stoppedAtMs === undefined ? undefined : Math.max(0, Math.round(Date.now() - stoppedAtMs));
-      await this.#context.passPoint("handedOver"); // The target may have found out by itself that the guest is its own.
+      await this.#context.failPoint("handedOver"); // The target may have found out by itself that the guest is its own.
       this.#post({ tag: "targetRuns" });
     }
   }
 
   async #freeze(): Promise<void> {
     try {
-      this.#context.keepStage("frozen");
+      this.#context.persistStage("frozen");
       await this.#qemu?.freeze();
       // The end of QEMU's socket is seen in the next turn of the event loop that begins after the freeze.
       await nextTurn();
@@ -168,7 +168,7 @@ export class SourceMigrator {
       if (this.#copy?.isWaiting !== true) {
         throw new Error("the VM resumed before the switch was complete");
       }
-      await this.#context.passPoint("frozen");
+      await this.#context.failPoint("frozen");
       this.#post({ tag: "frozen" });
     } catch (error) {
       this.#fail({ reason: "Interrupted", message: messageOf(error) });
@@ -183,31 +183,31 @@ export class SourceMigrator {
     while (qemu?.process.dead === false && context.stage !== "none") {
       try {
         if (context.stage === "frozen") {
-          context.keepStage("memory");
+          context.persistStage("memory");
         }
         await qemu.restore(context.stage === "memory");
         break;
       } catch (error) {
         context.log.error({ error }, "cannot roll back the migration in the VM's QEMU");
-        this.#news = {
-          ...this.#news,
+        this.#update = {
+          ...this.#update,
           message: `the migration cannot be rolled back in the VM's QEMU: ${messageOf(error)}`,
         };
-        await sleep(TELL_MS);
+        await sleep(REPORT_INTERVAL_MS);
       }
     }
-    this.#copy?.dismissGuard();
+    this.#copy?.stopGuard();
     this.#post({ tag: "restored" });
   }
 
   async #end(effect: Extract<SourceEffect, { readonly tag: "endStayed" | "endMoved" }>): Promise<void> {
-    const { machine } = this.#news;
+    const { machine } = this.#update;
     if (effect.tag === "endStayed") {
-      await this.#context.end({ ...effect.stay, phase: "Stayed", machine });
+      await this.#context.end({ ...effect.failure, phase: "Stayed", machine });
       return;
     }
-    this.#copy?.dismissGuard();
-    await (this.#pauseMs === undefined ? undefined : this.#context.letGuestSettle());
+    this.#copy?.stopGuard();
+    await (this.#pauseMs === undefined ? undefined : this.#context.waitForWarmUp());
     if (this.#qemu !== undefined) {
       await killProcess(this.#qemu.process, this.#context.log);
     }
@@ -220,13 +220,13 @@ export class SourceMigrator {
     if (phase === "claiming" && quorumProblem !== undefined) {
       this.#context.report({ phase: "Waiting", message: `waiting for the quorum: ${quorumProblem}` });
     } else if (phase === "declaring" || phase === "handingOver" || phase === "settling") {
-      this.#context.report({ ...this.#news, phase: "Switch", message: this.#sayFrozen() });
+      this.#context.report({ ...this.#update, phase: "Switch", message: this.#formatFrozenStatus() });
     } else if (phase !== "ended") {
-      this.#context.report(this.#news);
+      this.#context.report(this.#update);
     }
   }
 
-  #sayFrozen(): string {
+  #formatFrozenStatus(): string {
     const { quorumProblem, record, config } = this.#context;
     if (quorumProblem !== undefined) {
       return `the VM is paused until the quorum answers: ${quorumProblem}`;
@@ -239,10 +239,10 @@ export class SourceMigrator {
 }
 
 /** Undefined if the QEMU is gone. A process that has replaced the one in the journal is not the source. */
-function openSource({ config: { qemu, order }, found }: MigratorContext): SourceQemu | undefined {
-  const meant = found?.qemu ?? qemu;
+function openSource({ config: { qemu, order }, previous }: MigratorContext): SourceQemu | undefined {
+  const expected = previous?.qemu ?? qemu;
   try {
-    return meant === null ? undefined : new SourceQemu(openGuestProcess(meant.pid, meant.startTime), order.instance);
+    return expected === null ? undefined : new SourceQemu(openGuestProcess(expected.pid, expected.startTime), order.instance);
   } catch (error) {
     if (error instanceof GuestProcessFailure) {
       return undefined;

@@ -4,10 +4,10 @@ import { isFrozen, readProcText, readUser } from "../../platform/linux/linux-pro
 import { SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
 import { type GuestProcess } from "../../platform/memory/guest-process.ts";
 import { usesKvm } from "../../platform/memory/shim.ts";
-import { makeDirectoryFor, statPinned } from "../../platform/linux/pinned-files.ts";
-import { type MigrationOrder } from "../../replication/core/migration-order.ts";
-import { listBlockers, type QemuVersion, takesSwitchoverAck } from "../core/switch/qemu-releases.ts";
-import { LibvirtMonitor, type LibvirtPlace } from "../../platform/qemu/libvirt-monitor.ts";
+import { ensureOwnedDirectory, statPinned } from "../../platform/linux/pinned-files.ts";
+import { type MigrationSpec } from "../../replication/core/migration-spec.ts";
+import { listBlockers, type QemuVersion, supportsSwitchoverAck } from "../core/switch/qemu-releases.ts";
+import { LibvirtMonitor, type LibvirtTarget } from "../../platform/qemu/libvirt-monitor.ts";
 import { type MigrationInfo } from "../../platform/qemu/qmp-commands.ts";
 import { announceGuest } from "../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
@@ -20,7 +20,7 @@ const LIBVIRT_SOCKETS = ["/var/run/libvirt/virtqemud-sock", "/var/run/libvirt/li
 const QEMU_DEFAULTS = { "downtime-limit": 300, "max-bandwidth": 128 * 2 ** 20 };
 const FREEZE_MS_MAX = 2_000;
 const RESTORE_MS_MAX = 30_000;
-const LOOK_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 export const isMigrating = ({ status = "none" }: MigrationInfo): boolean =>
   !["none", "completed", "failed", "cancelled"].includes(status);
@@ -28,7 +28,7 @@ export const isMigrating = ({ status = "none" }: MigrationInfo): boolean =>
 /** The capabilities that a migrator switches on in this QEMU. */
 export async function listSwitchCapabilities(monitor: LibvirtMonitor): Promise<readonly string[]> {
   const { qemu } = await monitor.execute("query-version", {});
-  return ["pause-before-switchover", "return-path", ...(takesSwitchoverAck(qemu) ? ["switchover-ack"] : [])];
+  return ["pause-before-switchover", "return-path", ...(supportsSwitchoverAck(qemu) ? ["switchover-ack"] : [])];
 }
 
 export class SourceQemu {
@@ -36,13 +36,13 @@ export class SourceQemu {
   readonly #root: string;
   readonly #domain: string;
 
-  constructor(process: GuestProcess, { namespace, name }: MigrationOrder["instance"]) {
+  constructor(process: GuestProcess, { namespace, name }: MigrationSpec["instance"]) {
     this.process = process;
     this.#root = `/proc/${process.pid}/root`;
     this.#domain = `${namespace}_${name}`;
   }
 
-  get libvirt(): LibvirtPlace {
+  get libvirt(): LibvirtTarget {
     const paths = LIBVIRT_SOCKETS.map((path) => this.#root + path);
     const socketPath = paths.find((path) => statPinned(path)?.isSocket() === true) ?? paths[0] ?? "";
     return { socketPath, isSystem: readUser(this.process.pid)?.uid === 0, domain: this.#domain };
@@ -64,8 +64,8 @@ export class SourceQemu {
   }
 
   /** The names of a socket in the pod, for this process and for QEMU. */
-  placeSocket(name: string): { readonly own: string; readonly inQemu: string } {
-    makeDirectoryFor(this.#root + SHARED_DIRECTORY_IN_POD, readUser(this.process.pid) ?? { uid: 0, gid: 0 });
+  prepareSocketPath(name: string): { readonly own: string; readonly inQemu: string } {
+    ensureOwnedDirectory(this.#root + SHARED_DIRECTORY_IN_POD, readUser(this.process.pid) ?? { uid: 0, gid: 0 });
     const inQemu = `${SHARED_DIRECTORY_IN_POD}/${name}`;
     return { own: this.#root + inQemu, inQemu };
   }
@@ -100,7 +100,7 @@ async function waitUntil(what: string, isDone: () => Promise<boolean>): Promise<
     if (monotonicMs() > deadlineMs) {
       throw new Error(`QEMU has not ended ${what} within ${RESTORE_MS_MAX / 1_000} s`);
     }
-    await sleep(LOOK_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
 }
 

@@ -4,11 +4,11 @@ import { type TLSSocket } from "node:tls";
 import { messageOf } from "../../lib/failure.ts";
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type LinkMessage, MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
-import { type MigratorConfig } from "../../replication/core/migration-order.ts";
+import { type MigratorConfig } from "../../replication/core/migration-spec.ts";
 import { ControlLink } from "./control-link.ts";
 import { type MigratorContext } from "./migrator-context.ts";
 
-export type Offering = {
+export type OfferOptions = {
   /** Makes the offer; called for each connection, because the machine may change while the target is waited for. */
   readonly readOffer: () => Promise<LinkMessage>;
   /** Receives the target's messages after its response. */
@@ -17,10 +17,10 @@ export type Offering = {
   readonly onWaiting: (why: string) => void;
 };
 
-type Answered = { readonly link: ControlLink; readonly answer: LinkMessage };
+type OfferResult = { readonly link: ControlLink; readonly response: LinkMessage };
 
 const CONNECT_MS = 3_000;
-const AGAIN_MS = 500;
+const RETRY_DELAY_MS = 500;
 
 export class TargetDialer {
   readonly #context: MigratorContext;
@@ -34,19 +34,19 @@ export class TargetDialer {
   }
 
   /** Tries for as long as it takes: the target listens only once its pod is there. */
-  async offer(offering: Offering): Promise<Answered> {
+  async offer(options: OfferOptions): Promise<OfferResult> {
     for (;;) {
       for (const route of this.#context.config.links) {
         this.#route = route;
         const socket = await this.connect("control").catch((error: unknown) => {
-          offering.onWaiting(messageOf(error));
+          options.onWaiting(messageOf(error));
         });
-        const answered = socket && (await offerOn(socket, offering));
-        if (answered !== undefined) {
-          return answered;
+        const result = socket && (await offerOn(socket, options));
+        if (result !== undefined) {
+          return result;
         }
       }
-      await sleep(AGAIN_MS, undefined, { signal: this.#signal });
+      await sleep(RETRY_DELAY_MS, undefined, { signal: this.#signal });
     }
   }
 
@@ -76,7 +76,7 @@ export class TargetDialer {
 }
 
 /** Undefined if the target disconnects without a response. */
-async function offerOn(socket: TLSSocket, { readOffer, onMessage }: Offering): Promise<Answered | undefined> {
+async function offerOn(socket: TLSSocket, { readOffer, onMessage }: OfferOptions): Promise<OfferResult | undefined> {
   const { promise, resolve } = Promise.withResolvers<LinkMessage | undefined>();
   const link = new ControlLink(socket, (message) => {
     (message.tag === "ready" || message.tag === "refused" ? resolve : onMessage)(message);
@@ -85,6 +85,6 @@ async function offerOn(socket: TLSSocket, { readOffer, onMessage }: Offering): P
     resolve(undefined);
   });
   link.send(await readOffer());
-  const answer = await promise;
-  return answer && { link, answer };
+  const response = await promise;
+  return response && { link, response };
 }

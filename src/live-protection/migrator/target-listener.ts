@@ -3,10 +3,10 @@ import { type TLSSocket } from "node:tls";
 import { SecureListener } from "../../platform/net/secure-listener.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 import { MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
-import { type MigratorConfig } from "../../replication/core/migration-order.ts";
+import { type MigratorConfig } from "../../replication/core/migration-spec.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
-export type TargetListening = {
+export type TargetListenerOptions = {
   readonly config: Pick<MigratorConfig, "links" | "port" | "peerNode" | "disks">;
   readonly credentials: TlsCredentials;
   readonly log: Log;
@@ -17,7 +17,7 @@ const SPARE_CONNECTIONS = 8;
 
 /** Rejects with a NetFailure if no address can be bound. */
 export const listenForSource = (
-  { config, credentials, log }: TargetListening,
+  { config, credentials, log }: TargetListenerOptions,
   onSocket: (socket: TLSSocket) => void,
 ): Promise<SecureListener> =>
   SecureListener.open({

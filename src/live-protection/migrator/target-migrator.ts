@@ -6,7 +6,7 @@ import { present, unreachable } from "../../lib/assert.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { openGuestProcess } from "../../platform/memory/guest-process.ts";
 import { LINK_TEXT_MAX, type LinkMessage, MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
-import { type MigrationQemu, type ToMigrator } from "../../replication/core/migration-order.ts";
+import { type MigrationQemu, type ToMigrator } from "../../replication/core/migration-spec.ts";
 import {
   type MigrationTarget,
   startTarget,
@@ -23,7 +23,7 @@ import { listenForSource } from "./target-listener.ts";
 import { TargetQemu } from "./target-qemu.ts";
 
 /** A source notices the loss of the link well within this time, and hands nothing over afterwards. */
-const SOURCE_NOTICES_MS = 15_000;
+const SOURCE_DETECTION_MS = 15_000;
 
 export class TargetMigrator {
   readonly #context: MigratorContext;
@@ -34,47 +34,47 @@ export class TargetMigrator {
   #link: ControlLink | undefined;
   #memory: IncomingMemory | undefined;
   readonly #switching = Promise.withResolvers<number>();
-  #trouble: string | undefined;
+  #error: string | undefined;
 
   constructor(context: MigratorContext) {
     this.#context = context;
-    const { found } = context;
-    const left = found?.qemu ?? null;
-    const hasQemu = left !== null && isAlive(left);
-    const first = startTarget(context.identity, (found?.stage ?? "none") as TargetStage, hasQemu);
+    const { previous } = context;
+    const previousQemu = previous?.qemu ?? null;
+    const hasQemu = previousQemu !== null && isAlive(previousQemu);
+    const first = startTarget(context.identity, (previous?.stage ?? "none") as TargetStage, hasQemu);
     this.#target = first.target;
     if (hasQemu) {
-      this.#attach(left);
+      this.#attach(previousQemu);
     }
-    context.report({ phase: found?.stage === "loaded" ? "Switch" : "Waiting" });
-    this.#take(first);
+    context.report({ phase: previous?.stage === "loaded" ? "Switch" : "Waiting" });
+    this.#applyStep(first);
   }
 
-  takeAgentMessage(message: ToMigrator): void {
+  onAgentMessage(message: ToMigrator): void {
     if (message.tag === "callOff") {
-      void this.#callOff(message.why !== "replaced");
+      void this.#cancel(message.why !== "replaced");
     } else if (message.tag === "targetFound" && this.#target.phase === "receiving") {
       this.#attach(message.qemu);
-      this.#guard(this.#listen());
+      this.#killOnError(this.#listen());
     } else if (message.tag === "force" && this.#target.phase === "holding") {
       void this.#context.force(message.override);
     }
   }
 
   /** Waits for a source that may still hand over: a guest that is given to a terminated target would stay paused. */
-  async #callOff(isSourceOpen: boolean): Promise<void> {
+  async #cancel(isSourceOpen: boolean): Promise<void> {
     if (isSourceOpen && this.#context.stage !== "none") {
       await this.#link?.closed;
-      await sleep(SOURCE_NOTICES_MS);
+      await sleep(SOURCE_DETECTION_MS);
     }
     this.#post({ tag: "calledOff" });
   }
 
   #post(event: TargetEvent): void {
-    this.#take(stepTarget(this.#target, event));
+    this.#applyStep(stepTarget(this.#target, event));
   }
 
-  #take({ target, effects }: TargetStep): void {
+  #applyStep({ target, effects }: TargetStep): void {
     this.#target = target;
     for (const effect of effects) {
       this.#perform(effect);
@@ -85,22 +85,22 @@ export class TargetMigrator {
     switch (effect.tag) {
       case "readRecord":
       case "ask":
-        return void this.#context.askQuorum(effect).then((event) => {
+        return void this.#context.callQuorum(effect).then((event) => {
           this.#post(event);
         });
       case "receive":
-        this.#context.wantTarget();
+        this.#context.requestTarget();
         return;
       case "tellLoaded":
-        this.#context.keepStage("loaded");
+        this.#context.persistStage("loaded");
         return this.#link?.send({ tag: "loaded" });
       case "runAhead":
-        this.#guard(this.#resume());
+        this.#killOnError(this.#resume());
         return;
       case "hangUp":
         return this.#link?.close();
       case "start":
-        this.#guard(this.#start());
+        this.#killOnError(this.#start());
         return;
       case "endArrived":
         return void this.#endArrived();
@@ -114,25 +114,25 @@ export class TargetMigrator {
   #attach(identity: MigrationQemu): void {
     this.#identity = identity;
     openGuestProcess(identity.pid, identity.startTime).onDying(() => {
-      this.#takeDeath();
+      this.#onQemuExit();
     });
     this.#qemu = TargetQemu.open(identity.pid);
-    this.#guard(this.#qemu);
+    this.#killOnError(this.#qemu);
   }
 
-  #takeDeath(): void {
+  #onQemuExit(): void {
     if (this.#context.stage === "none" && this.#target.phase === "receiving") {
       // The source is waiting for a response to its offer, and would never receive an outcome.
-      this.#context.startAnew("the target QEMU exited before the source connected");
+      this.#context.restart("the target QEMU exited before the source connected");
     } else {
       this.#post({ tag: "qemuDied" });
     }
   }
 
   /** Kills QEMU if `work` fails, unless clients may have seen its guest. The state machine then gets `qemuDied`. */
-  #guard(work: Promise<unknown>): void {
+  #killOnError(work: Promise<unknown>): void {
     work.catch(async (error: unknown) => {
-      this.#trouble ??= messageOf(error);
+      this.#error ??= messageOf(error);
       this.#context.log.error({ error }, "the target QEMU has failed");
       await (this.#context.stage === "arrived" ? undefined : this.#kill());
     });
@@ -156,7 +156,7 @@ export class TargetMigrator {
     const isReceiving = this.#link !== undefined && this.#target.phase === "receiving";
     if (alpnProtocol === MIGRATION_CHANNELS.control && this.#link === undefined) {
       const link: ControlLink = new ControlLink(socket, (message) => {
-        this.#takeMessage(message, link, qemu);
+        this.#onMessage(message, link, qemu);
       });
     } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.disks) {
       joinSockets(socket, qemu.connect("disks"));
@@ -167,18 +167,18 @@ export class TargetMigrator {
     }
   }
 
-  #takeMessage(message: LinkMessage, link: ControlLink, qemu: TargetQemu): void {
+  #onMessage(message: LinkMessage, link: ControlLink, qemu: TargetQemu): void {
     if (message.tag === "offer" && this.#link === undefined && message.attempt === this.#context.config.order.attempt) {
       this.#link = link;
-      this.#guard(this.#receive(message, link, qemu));
+      this.#killOnError(this.#receive(message, link, qemu));
     } else if (link === this.#link) {
-      void this.#followSource(message);
+      void this.#onSourceMessage(message);
     } else if (message.tag !== "beat") {
       link.close();
     }
   }
 
-  async #followSource(message: LinkMessage): Promise<void> {
+  async #onSourceMessage(message: LinkMessage): Promise<void> {
     if (message.tag === "drain") {
       await this.#memory?.drain(message.bytes);
       this.#link?.send({ tag: "drained" });
@@ -191,47 +191,47 @@ export class TargetMigrator {
 
   async #receive(offer: Extract<LinkMessage, { tag: "offer" }>, link: ControlLink, qemu: TargetQemu): Promise<void> {
     const context = this.#context;
-    context.keepStage("receiving", this.#identity);
+    context.persistStage("receiving", this.#identity);
     void link.closed.then((why) => {
-      this.#trouble ??= why;
+      this.#error ??= why;
       this.#post({ tag: "linkLost" });
       if (this.#target.phase === "holding" && this.#target.hasQemu) {
         context.report({ phase: "Switch" });
       }
     });
-    const loaded = qemu.whenLoaded();
-    const obstacle = await qemu.prepare(offer, context.config.disks).catch(messageOf);
-    if (obstacle !== undefined) {
-      this.#trouble = obstacle;
-      link.send({ tag: "refused", message: obstacle.slice(0, LINK_TEXT_MAX) });
+    const loaded = qemu.waitUntilLoaded();
+    const blocker = await qemu.prepare(offer, context.config.disks).catch(messageOf);
+    if (blocker !== undefined) {
+      this.#error = blocker;
+      link.send({ tag: "refused", message: blocker.slice(0, LINK_TEXT_MAX) });
       return;
     }
     link.send({ tag: "ready" });
     context.report({ phase: "Disks" });
-    await qemu.beginSwitch(await this.#switching.promise);
+    await qemu.startSwitch(await this.#switching.promise);
     await loaded;
     this.#post({ tag: "loaded" });
   }
 
   async #start(): Promise<void> {
-    await this.#context.passPoint("granted");
+    await this.#context.failPoint("granted");
     await this.#resume();
     this.#post({ tag: "started" });
   }
 
   async #resume(): Promise<void> {
-    await this.#context.passPoint("received");
+    await this.#context.failPoint("received");
     await (await present(this.#qemu, "a QEMU")).start();
   }
 
   async #endArrived(): Promise<void> {
     const context = this.#context;
-    context.keepStage("arrived");
+    context.persistStage("arrived");
     try {
       const opened = (await this.#qemu)?.openOutput();
       this.#link?.send({ tag: "runs" });
       await opened;
-      await (opened === undefined ? undefined : context.letGuestSettle());
+      await (opened === undefined ? undefined : context.waitForWarmUp());
     } catch (error) {
       context.log.error({ error }, "this replica owns the VM; its engine has to recover its QEMU");
     }
@@ -241,6 +241,6 @@ export class TargetMigrator {
   async #endDropped(): Promise<void> {
     this.#link?.close();
     await this.#kill();
-    await this.#context.end({ phase: "Stayed", reason: "Interrupted", message: this.#trouble });
+    await this.#context.end({ phase: "Stayed", reason: "Interrupted", message: this.#error });
   }
 }

@@ -3,20 +3,20 @@ import { statSync, truncateSync } from "node:fs";
 import { type Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
 import { findSpaceShortage } from "../../replication/engine/disks/image-space.ts";
-import { placeDisks, type PlacedDisk } from "../../replication/engine/disks/placed-disks.ts";
+import { resolveDisks, type ResolvedDisk } from "../../replication/engine/disks/resolved-disks.ts";
 import { QemuFiles } from "../../replication/engine/disks/qemu-files.ts";
-import { makeDisksRaw } from "../../replication/engine/disks/raw-disks.ts";
+import { convertDisksToRaw } from "../../replication/engine/disks/raw-disks.ts";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { openShim, type Shim } from "../../platform/memory/shim.ts";
 import { StandbyTaps } from "../../platform/memory/standby-taps.ts";
 import { connectPinned, removeEntry } from "../../platform/linux/pinned-files.ts";
 import { pinDisk } from "../../platform/linux/pod-descriptors.ts";
 import { type OfferedDisk } from "../core/switch/link-messages.ts";
-import { type MigratorConfig } from "../../replication/core/migration-order.ts";
+import { type MigratorConfig } from "../../replication/core/migration-spec.ts";
 import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
 import { type Machine, readMachine } from "../../platform/qemu/machine.ts";
 import { QmpClient } from "../../platform/qemu/qmp-client.ts";
-import { announceGuest, type ResizedNode, tellSizes } from "../../platform/qemu/standby.ts";
+import { announceGuest, type ResizedNode, notifyResizedDisks } from "../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 
 type Offer = { readonly facts: readonly string[]; readonly disks: readonly OfferedDisk[] };
@@ -47,7 +47,7 @@ export class TargetQemu {
   }
 
   /** Makes QEMU listen for disks and memory. Returns why it cannot take the offered machine, if so. */
-  async prepare(offer: Offer, wanted: MigratorConfig["disks"]): Promise<string | undefined> {
+  async prepare(offer: Offer, configured: MigratorConfig["disks"]): Promise<string | undefined> {
     const [qmp, files] = [this.#qmp, this.#files];
     this.#shim.setMayRun(false);
     const difference = compareMachineFacts(offer.facts, await listMachineFacts(qmp));
@@ -55,39 +55,39 @@ export class TargetQemu {
       return difference;
     }
     // An engine can make the disks of a pod raw only before their guest runs.
-    const assigned = wanted.map((disk) => ({ ...disk, id: disk.device }));
+    const assigned = configured.map((disk) => ({ ...disk, id: disk.device }));
     const onProgress = (): void => undefined;
-    const { failed } = await makeDisksRaw(assigned, { qmp, files, machine: await readMachine(qmp), onProgress });
+    const { failed } = await convertDisksToRaw(assigned, { qmp, files, machine: await readMachine(qmp), onProgress });
     const machine = await readMachine(qmp);
-    const { disks, missing } = placeDisks(assigned, machine, files);
-    const obstacles = [...failed, ...missing, ...machine.obstacles.map(({ message }) => message)];
-    const [obstacle] = obstacles.length > 0 ? obstacles : disks.flatMap((disk) => this.#fitSize(disk, offer));
-    if (obstacle === undefined) {
+    const { disks, missing } = resolveDisks(assigned, machine, files);
+    const blockers = [...failed, ...missing, ...machine.blockers.map(({ message }) => message)];
+    const [blocker] = blockers.length > 0 ? blockers : disks.flatMap((disk) => this.#fitSize(disk, offer));
+    if (blocker === undefined) {
       this.#nics = machine.nics;
       await this.#listen(disks, machine);
     }
-    return obstacle;
+    return blocker;
   }
 
   /** QEMU reads the size again when it activates the disk. Returns why the size cannot be had, if so. */
-  #fitSize({ id, device, path, isElastic, bytesInQemu }: PlacedDisk, offer: Offer): readonly string[] {
+  #fitSize({ id, device, path, isResizable, bytesInQemu }: ResolvedDisk, offer: Offer): readonly string[] {
     const bytes = offer.disks.find((disk) => disk.device === id)?.bytes;
     if (bytes === bytesInQemu) {
       return [];
     }
     const sizes = `disk ${id} has ${bytes ?? 0} bytes in the running machine, and its new volume has ${bytesInQemu ?? 0}`;
-    if (bytes === undefined || !isElastic) {
+    if (bytes === undefined || !isResizable) {
       return [`${sizes}; block volumes must be equal: use the same storage class in spec.storage.second`];
     }
-    const obstacle = resizeFile(path, bytes);
-    if (obstacle !== undefined) {
-      return [`disk ${id}: ${obstacle}; enlarge the new volume, or change spec.storage.second`];
+    const blocker = resizeFile(path, bytes);
+    if (blocker !== undefined) {
+      return [`disk ${id}: ${blocker}; enlarge the new volume, or change spec.storage.second`];
     }
     this.#resized.push({ node: device, bytes });
     return [];
   }
 
-  async #listen(disks: readonly PlacedDisk[], machine: Machine): Promise<void> {
+  async #listen(disks: readonly ResolvedDisk[], machine: Machine): Promise<void> {
     const qmp = this.#qmp;
     const [forDisks, forMemory] = [this.#files.shared(SOCKETS.disks), this.#files.shared(SOCKETS.memory)];
     [forDisks.own, forMemory.own].forEach(removeEntry);
@@ -102,9 +102,9 @@ export class TargetQemu {
     await qmp.execute("migrate-incoming", { uri: `unix:${forMemory.inQemu}` });
   }
 
-  async #addWriter(node: string, { id, isElastic }: PlacedDisk, machine: Machine): Promise<string> {
+  async #addWriter(node: string, { id, isResizable }: ResolvedDisk, machine: Machine): Promise<string> {
     const filename = parseFilename(findDisk(machine.disks, id)?.path ?? "");
-    const driver = isElastic ? "file" : "host_device";
+    const driver = isResizable ? "file" : "host_device";
     await this.#qmp.execute("blockdev-add", { "node-name": node, driver, filename, locking: "off" });
     this.#writers.push(node);
     return node;
@@ -115,7 +115,7 @@ export class TargetQemu {
   }
 
   /** Resolves when QEMU has loaded the guest's state. A QEMU that cannot load it ends. */
-  whenLoaded(): Promise<void> {
+  waitUntilLoaded(): Promise<void> {
     return new Promise((resolve) => {
       this.#qmp.onEvent(({ event, data }) => {
         if (event === "MIGRATION" && data["status"] === "completed") {
@@ -130,7 +130,7 @@ export class TargetQemu {
    * location now, so that retransmissions queue here and are answered at once. A source that resumes after all
    * announces the guest again.
    */
-  async beginSwitch(stoppedMs: number): Promise<void> {
+  async startSwitch(stoppedMs: number): Promise<void> {
     this.#shim.setStateTakenAt(monotonicMs() - stoppedMs);
     const taps = StandbyTaps.open(this.#pid);
     try {
@@ -155,17 +155,17 @@ export class TargetQemu {
   async openOutput(): Promise<void> {
     this.#shim.gate.openAndRelease();
     await announceGuest(this.#qmp);
-    await tellSizes(this.#qmp, this.#resized);
+    await notifyResizedDisks(this.#qmp, this.#resized);
   }
 }
 
 /** Returns why the image cannot have this size, if so. */
 function resizeFile(name: string, bytes: number): string | undefined {
   return pinDisk(name).use((path) => {
-    const obstacle = statSync(path).isFile() ? findSpaceShortage(path, bytes) : "its image is not a regular file";
-    if (obstacle === undefined) {
+    const blocker = statSync(path).isFile() ? findSpaceShortage(path, bytes) : "its image is not a regular file";
+    if (blocker === undefined) {
       truncateSync(path, bytes);
     }
-    return obstacle;
+    return blocker;
   });
 }

@@ -23,12 +23,12 @@ const hasCpu = (controllers: string): boolean => controllers.split(",").includes
 /** `membership` is the text of /proc/PID/cgroup. Undefined if no mount shows the group. */
 export function findCpuGroups(pid: number, membership: string, proc: string): CpuGroups | undefined {
   const lines = [...membership.matchAll(/^\d+:([^:\n]*):(.*)$/gm)];
-  const ofVersion1 = lines.find(([, controllers = ""]) => hasCpu(controllers));
-  const path = (ofVersion1 ?? lines.find(([, controllers]) => controllers === ""))?.[2];
+  const v1Line = lines.find(([, controllers = ""]) => hasCpu(controllers));
+  const path = (v1Line ?? lines.find(([, controllers]) => controllers === ""))?.[2];
   if (path === undefined) {
     return undefined;
   }
-  const version = ofVersion1 === undefined ? 2 : 1;
+  const version = v1Line === undefined ? 2 : 1;
   for (const mount of listMounts(join(proc, "self/mountinfo"), version)) {
     const names = findBelow(mount, splitPath(path), (directory) => hasThread(directory, version, pid));
     if (names !== undefined) {
@@ -50,7 +50,7 @@ function listMounts(mountinfo: string, version: 1 | 2): readonly Mount[] {
 function findBelow(
   { root, directory }: Mount,
   path: readonly string[],
-  isWanted: (directory: string) => boolean,
+  isMatch: (directory: string) => boolean,
 ): readonly string[] | undefined {
   const differsAt = root.findIndex((name, index) => path[index] !== name);
   const shared = differsAt === -1 ? root.length : differsAt;
@@ -61,7 +61,7 @@ function findBelow(
   }
   return listGroups(directory, unnamed.length)
     .map((above) => [...above, ...named])
-    .find((names) => isWanted(join(directory, ...names)));
+    .find((names) => isMatch(join(directory, ...names)));
 }
 
 /** Searches the thread list, because a threaded cgroup (v2) cannot list its processes. */

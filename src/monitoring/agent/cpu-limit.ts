@@ -11,7 +11,7 @@ export class CpuLimit {
   readonly #pid: number;
   readonly #proc: string;
   readonly #membership: KernelFile;
-  #known: string | undefined;
+  #lastMembership: string | undefined;
   #groups: readonly GroupLimit[] = [];
   #throttledMs = 0;
 
@@ -23,7 +23,7 @@ export class CpuLimit {
 
   /** `throttledMs` counts from the first reading, and `cores` is the tightest limit. Undefined if the group cannot be read. */
   read(): SideStats["limit"] {
-    this.#followMove();
+    this.#refreshGroups();
     if (this.#groups.length === 0) {
       return undefined;
     }
@@ -41,10 +41,10 @@ export class CpuLimit {
     this.#closeGroups();
   }
 
-  #followMove(): void {
+  #refreshGroups(): void {
     const membership = this.#membership.read();
-    if (membership !== this.#known) {
-      this.#known = membership;
+    if (membership !== this.#lastMembership) {
+      this.#lastMembership = membership;
       this.#closeGroups();
       const found = findCpuGroups(this.#pid, membership ?? "", this.#proc);
       this.#groups = found?.directories.map((directory) => new GroupLimit(directory, found.version)) ?? [];
@@ -101,8 +101,8 @@ class GroupLimit {
 
   /** Undefined without a limit, for which version 1 writes -1 and version 2 "max". */
   #readCores(): number | undefined {
-    const [, quota, behind] = /^(\d+)(?: (\d+))?/.exec(this.#quota.read() ?? "") ?? [];
-    const period = quota === undefined ? undefined : (behind ?? this.#period?.readNumber(/^(\d+)/));
+    const [, quota, inlinePeriod] = /^(\d+)(?: (\d+))?/.exec(this.#quota.read() ?? "") ?? [];
+    const period = quota === undefined ? undefined : (inlinePeriod ?? this.#period?.readNumber(/^(\d+)/));
     return period === undefined ? undefined : Number(quota) / Number(period);
   }
 }

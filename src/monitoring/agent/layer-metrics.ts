@@ -39,11 +39,11 @@ export class LayerMetrics {
   /**
    * The first value of a total is only a baseline, because a QEMU that outlives its engine reports what was already counted.
    */
-  take({ guest, instance, vcpus, limit, disks = [] }: LayerTotals): void {
+  record({ guest, instance, vcpus, limit, disks = [] }: LayerTotals): void {
     const known = this.#counted.get(guest);
     const totals = known?.instance === instance ? known.totals : new Map<string, number>();
     this.#counted.set(guest, { instance, totals });
-    const count = (counter: Counted, labels: MetricLabels, total: number): void => {
+    const count = (counter: Counter, labels: MetricLabels, total: number): void => {
       const series = [counter.name, ...Object.values(labels)].join(" ");
       counter.add(Math.max(0, total - (totals.get(series) ?? total)), { guest, ...labels });
       totals.set(series, total);
@@ -66,7 +66,7 @@ export class LayerMetrics {
     this.#counted.delete(guest);
   }
 
-  write(pressures: readonly { readonly resource: string; readonly ratio: number }[]): string {
+  format(pressures: readonly { readonly resource: string; readonly ratio: number }[]): string {
     for (const { resource, ratio } of pressures) {
       this.#pressure.set(ratio, { resource });
     }
@@ -74,4 +74,4 @@ export class LayerMetrics {
   }
 }
 
-type Counted = ReturnType<MetricsRegistry["counter"]>;
+type Counter = ReturnType<MetricsRegistry["counter"]>;

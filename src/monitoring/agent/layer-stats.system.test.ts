@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { parsePrometheusText } from "../../../test/fixtures/monitoring/prometheus-text.ts";
-import { type NodeStats, parseNodeFigures, type SideStats } from "../api/node-stats.ts";
+import { type NodeStats, parseNodeStats, type SideStats } from "../api/node-stats.ts";
 import { present } from "../../lib/assert.ts";
 import { type EngineReport } from "../../replication/core/assignment.ts";
 import { type EngineTotals } from "../../replication/core/engine-totals.ts";
@@ -26,8 +26,8 @@ function write(files: Readonly<Record<string, string>>): void {
   }
 }
 
-const mount = (shown: string, path: string, type: string): string =>
-  `36 27 0:32 ${shown} ${join(root, path)} rw,relatime shared:9 - ${type}`;
+const mount = (visible: string, path: string, type: string): string =>
+  `36 27 0:32 ${visible} ${join(root, path)} rw,relatime shared:9 - ${type}`;
 const pressure = (totalUs: number): string =>
   `some avg10=1.00 avg60=12.50 avg300=3.00 total=${totalUs}\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=1`;
 
@@ -51,7 +51,7 @@ function open(paths: Partial<LayerStatsOptions> = { proc: join(root, "proc"), sy
 
 /** Reads the stats in the form that the operator receives. */
 const read = async (...names: readonly string[]): Promise<NodeStats> =>
-  parseNodeFigures(JSON.parse(JSON.stringify(await open().read(names))), "the figures");
+  parseNodeStats(JSON.parse(JSON.stringify(await open().read(names))), "the figures");
 const readWeb = async (): Promise<SideStats> => present((await read("web")).guests[0], "the guest");
 
 beforeEach(() => {
@@ -78,14 +78,14 @@ afterEach(() => {
 });
 
 test("a response combines kernel, engine and heartbeat stats for the requested guests", async () => {
-  const told = {
+  const reported = {
     disks: [{ id: "disk0", count: 4, ms: 8 }],
     hold: { count: 2, ms: 9 },
     packetsCount: 11,
     checkpoints: { count: 3, dirtyPagesCount: 30, sentBytes: 999, phases: { pause: { count: 3, ms: 12 } } },
   };
   const carrying = [{ name: "direct", alive: true, rttMs: 9, carriesData: true }];
-  assign("web", { ...told, balloon: { availableBytes: 4096 } }, { links: carrying });
+  assign("web", { ...reported, balloon: { availableBytes: 4096 } }, { links: carrying });
   assign("db");
   assign("mail", {}, { role: "standby", state: "holding" });
   expect(await read("web", "absent", "web")).toEqual({
@@ -104,7 +104,7 @@ test("a response combines kernel, engine and heartbeat stats for the requested g
         vcpus: { count: 2, runMs: 3_000, waitMs: 250.5 },
         mainLoop: { runMs: 5, waitMs: 6 },
         engine: { runMs: 7, waitMs: 8 },
-        ...told,
+        ...reported,
         links: [
           { name: "direct", carriesData: true, rttMs: 0.4 },
           { name: "spare", carriesData: false },
@@ -124,9 +124,9 @@ test("what cannot be read is absent, and never zero", async () => {
   rmSync(join(root, "proc/pressure"), { recursive: true });
   rmSync(join(root, "proc/100/task/102"), { recursive: true });
   write({ "proc/200/task/200/schedstat": "0 0 0" });
-  const figures = await read("web");
-  const { vcpus, engine, limit, mainLoop } = present(figures.guests[0], "the guest");
-  expect({ pressure: figures.pressure, vcpus, engine, limit, mainLoop }).toEqual({ mainLoop: { runMs: 5, waitMs: 6 } });
+  const stats = await read("web");
+  const { vcpus, engine, limit, mainLoop } = present(stats.guests[0], "the guest");
+  expect({ pressure: stats.pressure, vcpus, engine, limit, mainLoop }).toEqual({ mainLoop: { runMs: 5, waitMs: 6 } });
 });
 
 test("nothing is reported for a process that reuses the PID of the guest's QEMU", async () => {
@@ -136,15 +136,15 @@ test("nothing is reported for a process that reuses the PID of the guest's QEMU"
 });
 
 test("a response has fresh totals from a responsive engine, and the last ones from an unresponsive engine", async () => {
-  const ask = (guest: string, refreshTotals: () => Promise<void>): void => {
+  const query = (guest: string, refreshTotals: () => Promise<void>): void => {
     guests.set(guest, { ...present(guests.get(guest), guest), refreshTotals });
   };
-  ask("web", async () => {
+  query("web", async () => {
     await new Promise(setImmediate);
     assign("web", { packetsCount: 2 });
   });
   assign("db", { packetsCount: 1 });
-  ask("db", () => new Promise(() => undefined));
+  query("db", () => new Promise(() => undefined));
   expect((await read("web", "db")).guests).toMatchObject([{ packetsCount: 2 }, { packetsCount: 1 }]);
 });
 
@@ -221,7 +221,7 @@ describe("the limit", () => {
 
 test("Prometheus counters continue across engine restarts, count nothing twice, and are removed with their guest", () => {
   const scrape = (name: string): readonly unknown[] =>
-    (parsePrometheusText(open().writeMetrics()).get(name)?.samples ?? []).map(({ labels, value }) => [labels, value]);
+    (parsePrometheusText(open().formatMetrics()).get(name)?.samples ?? []).map(({ labels, value }) => [labels, value]);
   const requests = (instance: string, count: number): readonly unknown[] => {
     assign("web", { instance, disks: [{ id: "disk0", count, ms: 500 * count }] });
     return scrape("twinrun_guest_disk_requests_total");
@@ -240,7 +240,7 @@ test("Prometheus counters continue across engine restarts, count nothing twice, 
   );
   guests.clear();
   open().guestRemoved("web");
-  expect(open().writeMetrics()).not.toContain('guest="web"');
+  expect(open().formatMetrics()).not.toContain('guest="web"');
 });
 
 test("the files of the real kernel are parsed, and closed when the engine exits", async () => {

@@ -9,7 +9,7 @@ import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
 import { LayerMetrics } from "./layer-metrics.ts";
 import { NodeLoad } from "./node-load.ts";
-import { type ProcessFigures, SideProcesses } from "./side-processes.ts";
+import { type SideProcessStats, SideProcesses } from "./side-processes.ts";
 
 /** The subset of GuestRunner that the collector needs. */
 export type MeasuredGuest = {
@@ -31,7 +31,7 @@ export type LayerStatsOptions = {
 };
 
 /** A slow engine or QEMU must not delay the stats of the others, so its last totals are used after this timeout. */
-const ENGINE_PATIENCE_MS = 500;
+const ENGINE_TIMEOUT_MS = 500;
 
 const isCopying = ({ state, resync }: EngineReport): boolean =>
   state === "syncing" || state === "receiving" || resync !== null;
@@ -76,9 +76,9 @@ export class LayerStats {
   /** Resolves within about half a second, whatever the engines do. Names without an engine here are left out. */
   async read(names: readonly string[]): Promise<NodeStats> {
     const { node, guests } = this.#options;
-    const asked = [...new Set(names)];
-    const refreshed = asked.flatMap((name) => guests.get(name)?.refreshTotals() ?? []);
-    await firstWithin(ENGINE_PATIENCE_MS, [Promise.all(refreshed)]);
+    const requested = [...new Set(names)];
+    const refreshed = requested.flatMap((name) => guests.get(name)?.refreshTotals() ?? []);
+    await firstWithin(ENGINE_TIMEOUT_MS, [Promise.all(refreshed)]);
     const running = [...guests.values()].filter(({ engineView }) => {
       return engineView?.report.role === "primary" && engineView.totals.qemu !== undefined;
     });
@@ -89,19 +89,19 @@ export class LayerStats {
       pressure: this.#load.readPressure(),
       runningCount: running.length,
       resyncs: { count: this.#copying.size, sentBytes: this.#copiedBytes },
-      guests: asked.flatMap((name) => this.#readSide(name) ?? []),
+      guests: requested.flatMap((name) => this.#readSide(name) ?? []),
     };
   }
 
   /** Does not query the engines, so disk totals are up to five seconds old. */
-  writeMetrics(): string {
+  formatMetrics(): string {
     for (const [guest, { engineView }] of this.#options.guests) {
       if (engineView !== undefined) {
         const { instance, disks = [] } = engineView.totals;
-        this.#metrics.take({ ...this.#readProcesses(guest, engineView), guest, instance, disks: [...disks] });
+        this.#metrics.record({ ...this.#readProcesses(guest, engineView), guest, instance, disks: [...disks] });
       }
     }
-    return this.#metrics.write(this.#load.listRatios());
+    return this.#metrics.format(this.#load.listRatios());
   }
 
   close(): void {
@@ -138,7 +138,7 @@ export class LayerStats {
     };
   }
 
-  #readProcesses(guest: string, { pid, totals: { instance, qemu } }: EngineView): ProcessFigures {
+  #readProcesses(guest: string, { pid, totals: { instance, qemu } }: EngineView): SideProcessStats {
     let known = this.#processes.get(guest);
     if (known?.instance !== instance) {
       known?.files.close();

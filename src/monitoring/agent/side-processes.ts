@@ -7,7 +7,7 @@ import { splitStat } from "../../platform/linux/linux-process.ts";
 import { CpuLimit } from "./cpu-limit.ts";
 import { KernelFile } from "./kernel-file.ts";
 
-export type ProcessFigures = Pick<SideStats, "vcpus" | "mainLoop" | "engine" | "limit" | "memory">;
+export type SideProcessStats = Pick<SideStats, "vcpus" | "mainLoop" | "engine" | "limit" | "memory">;
 
 /** Indexes into the result of splitStat. */
 const MAJOR_FAULTS = 9;
@@ -22,7 +22,7 @@ export class SideProcesses {
     this.#qemu = qemu === undefined ? undefined : new QemuProcess(qemu, proc);
   }
 
-  read(): ProcessFigures {
+  read(): SideProcessStats {
     return { engine: readSchedule(this.#engine), ...this.#qemu?.read() };
   }
 
@@ -50,7 +50,7 @@ class QemuProcess {
   }
 
   /** Returns no stats if QEMU has exited or its PID has been reused. */
-  read(): ProcessFigures {
+  read(): SideProcessStats {
     const stat = splitStat(this.#stat.read() ?? "");
     if (stat[START_TIME] !== this.#startTime) {
       return {};

@@ -14,7 +14,7 @@ const total = struct({ count: counter(), ms: measure() });
 /** CPU time and run queue wait. The wait includes throttled time. */
 const schedule = struct({ runMs: measure(), waitMs: measure() });
 
-const sideFigures = struct({
+const sideStats = struct({
   guest: text(63),
   /** Changes whenever the totals reset, with a new QEMU or engine. */
   instance: text(128),
@@ -65,7 +65,7 @@ const sideFigures = struct({
   }).optional(),
 });
 
-const nodeFigures = struct({
+const nodeStats = struct({
   node: text(63),
   /** The agent's monotonic clock. */
   atMs: measure(),
@@ -77,13 +77,13 @@ const nodeFigures = struct({
   /** Full copies that the node is sending or receiving, and the total bytes sent for full copies of any guest. */
   resyncs: struct({ count: counter(), sentBytes: counter() }).optional(),
   /** A requested guest without an engine on this node is omitted. */
-  guests: z.array(sideFigures).max(1_024),
+  guests: z.array(sideStats).max(1_024),
 });
 
-export type SideStats = z.output<typeof sideFigures>;
-export type NodeStats = z.output<typeof nodeFigures>;
+export type SideStats = z.output<typeof sideStats>;
+export type NodeStats = z.output<typeof nodeStats>;
 
 /** `subject` names the source of the response. Throws an InputFailure that lists all errors. */
-export function parseNodeFigures(value: unknown, subject: string): NodeStats {
-  return parseInput(nodeFigures, value, subject);
+export function parseNodeStats(value: unknown, subject: string): NodeStats {
+  return parseInput(nodeStats, value, subject);
 }

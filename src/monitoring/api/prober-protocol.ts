@@ -22,7 +22,7 @@ export const TARGETS_MAX = 1_024;
 
 const address = z.union([z.ipv4(), z.ipv6()], "an IP address");
 
-const probeOrder = struct({
+const probeAssignment = struct({
   /** `id` is the operator's name for the target. A target keeps its connection while all its fields stay the same. */
   targets: z.array(struct({ id: text(400), address, probe })).max(TARGETS_MAX),
   /** Addresses next to the guests, such as that of the prober on their node. A refused connection takes one round trip. */
@@ -71,13 +71,13 @@ const probeResults = struct({
   own: struct({ waitMs: measure(), runMs: measure(), sinceMs: measure() }).optional(),
 });
 
-export type ProbeOrder = z.output<typeof probeOrder>;
+export type ProbeAssignment = z.output<typeof probeAssignment>;
 export type ProbeSample = z.output<typeof probeSample>;
 export type ProbeResults = z.output<typeof probeResults>;
 
 /** Throws an InputFailure that lists all errors. */
-export const parseProbeOrder = (value: unknown): ProbeOrder =>
-  parseInput(probeOrder, value, "the operator's probe assignment");
+export const parseProbeAssignment = (value: unknown): ProbeAssignment =>
+  parseInput(probeAssignment, value, "the operator's probe assignment");
 
 /** `subject` names the source of the response. Throws an InputFailure that lists all errors. */
 export const parseProbeResults = (value: unknown, subject: string): ProbeResults =>

@@ -6,21 +6,21 @@
  */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
-import { objectName, oneOf, struct, text, wholeNumber } from "../../api/fields.ts";
+import { objectName, oneOf, struct, text, integerInRange } from "../../api/fields.ts";
 
 export const PROBING_VARIABLE = "TWINRUN_PROBING";
 
-const partOfPod = z.record(z.string(), z.unknown(), "an object");
+const podFragment = z.record(z.string(), z.unknown(), "an object");
 
 const proberSettings = struct({
   image: text(1_024),
   pullPolicy: oneOf(["Always", "IfNotPresent", "Never"]),
   pullSecrets: z.array(objectName()),
-  resources: partOfPod,
+  resources: podFragment,
   /** The pod-level security context. OpenShift chooses the user itself. */
-  securityContext: partOfPod,
+  securityContext: podFragment,
   /** The port on which agents serve GET /figures. */
-  agentPort: wholeNumber(1, 65_535),
+  agentPort: integerInRange(1, 65_535),
 });
 
 export type ProberSettings = z.output<typeof proberSettings>;

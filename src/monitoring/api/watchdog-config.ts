@@ -3,8 +3,8 @@ import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 
 const path = (what: string): z.ZodString => {
-  const says = `${what}, an absolute path`;
-  return z.string(says).regex(/^\/[^\0]*$/, says);
+  const message = `${what}, an absolute path`;
+  return z.string(message).regex(/^\/[^\0]*$/, message);
 };
 
 const object = <Shape extends z.core.$ZodLooseShape>(what: string, shape: Shape): z.ZodObject<Shape, z.core.$strict> =>
@@ -17,8 +17,8 @@ const endpoint = (port: number) =>
     port: z.int(PORT).min(0, PORT).max(65_535, PORT).default(port).describe("The TCP port."),
   });
 
-const URL_SAYS = "a URL that begins with http:// or https://";
-const url = z.string(URL_SAYS).regex(/^https?:\/\/[^\s/]+\S*$/, URL_SAYS);
+const URL_MESSAGE = "a URL that begins with http:// or https://";
+const url = z.string(URL_MESSAGE).regex(/^https?:\/\/[^\s/]+\S*$/, URL_MESSAGE);
 
 /** The URL itself is often a secret, so it can be read from a file. */
 const secretUrl = {

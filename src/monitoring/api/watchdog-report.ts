@@ -1,5 +1,5 @@
 /**
- * Report of an agent or the operator to the watchdog: JSON in the body of `POST /news`, at most {@link NEWS_BYTES_MAX}. The
+ * Report of an agent or the operator to the watchdog: JSON in the body of `POST /news`, at most {@link WATCHDOG_REPORT_BYTES_MAX}. The
  * certificate identifies the sender. Fields from a newer version are ignored, and fields that an older version omits are empty.
  *
  *   { runs: ["orders-5f2c"], runsAlone: [], standsBy: ["web-77ab"], ended: [], isCutOff: false,
@@ -9,17 +9,17 @@
 import { z } from "zod";
 
 /** Ten times the report size of a node with 20 guests. */
-export const NEWS_BYTES_MAX = 16 * 1024;
+export const WATCHDOG_REPORT_BYTES_MAX = 16 * 1024;
 /** Interval at which each source reports to the watchdog, even if nothing has changed. */
-export const TELL_EVERY_MS = 10_000;
+export const WATCHDOG_REPORT_INTERVAL_MS = 10_000;
 
 const name = z.string("a name").regex(/^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$/, "a name of lower-case letters");
 const names = z.array(name, "a list of names").max(2_000, "a list of up to 2000 names").default([]);
-const yesOrNo = z.boolean("true or false").default(false);
+const flag = z.boolean("true or false").default(false);
 const text = z.string("a text").max(1_024, "a text of up to 1024 characters");
 
 /** An open record of cluster/core/faults/fault-log.ts. Identical faults of several guests are reported once. */
-const toldFault = z.object({
+const reportedFault = z.object({
   node: name,
   component: z.string("a component").regex(/^[a-z]+(\/[^\s]{1,290})?$/, "a component such as disk/root"),
   code: z.string("a code").regex(/^[A-Z][A-Za-z0-9]{0,63}$/, "a code in PascalCase"),
@@ -30,25 +30,25 @@ const toldFault = z.object({
   remedy: text.default(""),
 });
 
-const toldNode = z.object({
+const reportedNode = z.object({
   name,
   /** The site of the node; empty if it belongs to none. */
   site: z.string("a site").max(63, "a site").default(""),
   /** The node is in planned maintenance, so missing reports are not an incident. */
-  isPlanned: yesOrNo,
+  isPlanned: flag,
   /** Hardware parts that are excluded from notifications. */
   ignoredParts: z.array(text, "a list of parts").max(64, "a list of up to 64 parts").optional(),
 });
 
-/** A tenant's labels for notifications. The watchdog uses only those that api/notice-labels.ts allows. */
+/** A tenant's labels for notifications. The watchdog uses only those that api/notification-labels.ts allows. */
 const labels = z.record(z.string(), text, "labels").default({});
 
 /** A ProtectedVM whose probe fails or is slow for a reason other than a dependency. */
-const toldService = z.object({
+const reportedService = z.object({
   namespace: name,
   name,
   guest: name,
-  isFailing: yesOrNo,
+  isFailing: flag,
   probe: text,
   /** The ProtectedVMs that fail or are slow because of this one, as text. */
   dependents: text.default(""),
@@ -60,8 +60,8 @@ const toldService = z.object({
   remedy: text.default(""),
 });
 
-const toldServices = z.object({
-  troubled: z.array(toldService, "a list of services").max(2_000, "a list of up to 2000 services"),
+const reportedServices = z.object({
+  troubled: z.array(reportedService, "a list of services").max(2_000, "a list of up to 2000 services"),
   /**
    * NAMESPACE/NAME of services not known to be healthy (unmeasured, or affected by a dependency). `troubled` lists
    * unhealthy ones.
@@ -71,14 +71,14 @@ const toldServices = z.object({
   leftOutCount: z.int("a count").min(0, "a count").default(0),
 });
 
-const toldAudience = z.object({ labels, guests: names });
+const reportedAudience = z.object({ labels, guests: names });
 
 /** A guest under live protection that still runs in its original VMI on `node`. */
-const toldMigration = z.object({
+const reportedMigration = z.object({
   guest: name,
   node: name,
   /** The guest is paused for the cutover. */
-  isStill: yesOrNo,
+  isStill: flag,
   /** The longest pause that the user allows. */
   maxPauseMs: z.int("a count").min(0, "a count").default(0),
 });
@@ -88,7 +88,7 @@ const expiringCertificate = z.object({
   expiresAtMs: z.int("a time").min(0, "a time"),
 });
 
-const watchdogNews = z.object(
+const watchdogReport = z.object(
   {
     /** Guests that run on the node and would survive its loss. */
     runs: names,
@@ -99,40 +99,40 @@ const watchdogNews = z.object(
     /** Guests that shut themselves down and must stay off. */
     ended: names,
     /** The guest lists are truncated. */
-    isCutOff: yesOrNo,
+    isCutOff: flag,
     peersHeard: names,
     peersSilent: names,
     /** The quorum of one of the node's guests is unreachable. */
-    isQuorumSilent: yesOrNo,
+    isQuorumSilent: flag,
     /** The agent is shutting down gracefully and will restart. */
-    isLeaving: yesOrNo,
-    faults: z.array(toldFault, "a list of faults").max(64, "a list of up to 64 faults").default([]),
-    nodes: z.array(toldNode, "a list of nodes").max(2_000, "a list of up to 2000 nodes").optional(),
-    migrations: z.array(toldMigration, "a list of guests").max(2_000, "a list of up to 2000 guests").optional(),
-    services: toldServices.optional(),
+    isLeaving: flag,
+    faults: z.array(reportedFault, "a list of faults").max(64, "a list of up to 64 faults").default([]),
+    nodes: z.array(reportedNode, "a list of nodes").max(2_000, "a list of up to 2000 nodes").optional(),
+    migrations: z.array(reportedMigration, "a list of guests").max(2_000, "a list of up to 2000 guests").optional(),
+    services: reportedServices.optional(),
     /** Certificates that the sender depends on and that need renewal. */
     certificates: z
       .array(expiringCertificate, "a list of certificates")
       .max(16, "a list of up to 16 certificates")
       .optional(),
     /** The guests that have `spec.monitoring.notify`, by their labels. */
-    audiences: z.array(toldAudience, "a list of audiences").max(2_000, "a list of up to 2000 audiences").optional(),
+    audiences: z.array(reportedAudience, "a list of audiences").max(2_000, "a list of up to 2000 audiences").optional(),
   },
   "an object",
 );
 
-export type WatchdogReport = z.output<typeof watchdogNews>;
-export type ToldFault = WatchdogReport["faults"][number];
-export type ToldNode = NonNullable<WatchdogReport["nodes"]>[number];
-export type ToldMigration = z.output<typeof toldMigration>;
-export type ToldService = z.output<typeof toldService>;
-export type ToldServices = z.output<typeof toldServices>;
-export type ToldAudience = z.output<typeof toldAudience>;
+export type WatchdogReport = z.output<typeof watchdogReport>;
+export type ReportedFault = WatchdogReport["faults"][number];
+export type ReportedNode = NonNullable<WatchdogReport["nodes"]>[number];
+export type ReportedMigration = z.output<typeof reportedMigration>;
+export type ReportedService = z.output<typeof reportedService>;
+export type ReportedServices = z.output<typeof reportedServices>;
+export type ReportedAudience = z.output<typeof reportedAudience>;
 
 /** Returns undefined if the body is not a valid message. */
-export function parseWatchdogNews(body: string): WatchdogReport | undefined {
+export function parseWatchdogReport(body: string): WatchdogReport | undefined {
   try {
-    const parsed = watchdogNews.safeParse(JSON.parse(body));
+    const parsed = watchdogReport.safeParse(JSON.parse(body));
     return parsed.success ? parsed.data : undefined;
   } catch {
     return undefined;

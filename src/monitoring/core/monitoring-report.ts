@@ -3,7 +3,7 @@ import { type ProtectedVmReason } from "../../api/conditions.ts";
 import { type ProtectedVmStatus, hasProbes } from "../../api/protected-vm.ts";
 import { type Observed } from "../../cluster/core/guest/plan-types.ts";
 import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
-import { judgeObjective } from "./slowdown/objective.ts";
+import { evaluateSlo } from "./slowdown/objective.ts";
 
 export type MonitoringReport = {
   readonly verdicts: { readonly ObjectiveMet?: Verdict<ProtectedVmReason["ObjectiveMet"]> };
@@ -23,7 +23,7 @@ export function reportMonitoring(
     return { verdicts: { ObjectiveMet: { status: "Unknown", reason: "NotMeasured", message } }, status: {} };
   }
   return {
-    verdicts: { ObjectiveMet: judgeObjective(monitoring) },
+    verdicts: { ObjectiveMet: evaluateSlo(monitoring) },
     status: monitoring === undefined ? {} : { monitoring },
   };
 }

@@ -1,6 +1,6 @@
 /** Memory modules, network ports, sensors and power supplies, as /sys shows them (the kernel's Documentation/ABI and hwmon). */
 import { basename, join } from "node:path";
-import { namePart, type PartReading } from "./core/part-readings.ts";
+import { formatPartName, type PartReading } from "./core/part-readings.ts";
 import { findSlot, isSuspended, listSys, readEach, readSysNumber, readSysText, resolveSys } from "./sys-files.ts";
 
 type Readings = Promise<readonly PartReading[]>;
@@ -23,7 +23,7 @@ export async function readMemoryModules(root: string): Readings {
 async function readErrors(id: string, slot: string | undefined, pathOf: (kind: string) => string): Readings {
   const corrected = await readSysNumber(pathOf("ce"));
   const uncorrected = await readSysNumber(pathOf("ue"));
-  const part = namePart("memory", id, slot);
+  const part = formatPartName("memory", id, slot);
   return corrected === undefined || uncorrected === undefined
     ? [{ kind: "unread", id, part }]
     : [{ kind: "memory", id, part, counts: { corrected, uncorrected } }];
@@ -47,7 +47,7 @@ export async function readPorts(root: string): Readings {
       {
         kind: "port",
         id: name,
-        part: namePart("port", name, await findSlot(root, join(directory, "device"), true)),
+        part: formatPartName("port", name, await findSlot(root, join(directory, "device"), true)),
         counts: { damaged, carrierChanges },
         hasCarrier: carrier === undefined ? undefined : carrier === 1,
         isInWorkingBond: isBonded && (await readSysNumber(directory, "master/carrier")) === 1,
@@ -108,7 +108,7 @@ const isPlausible = (celsius: number): boolean => celsius > 0 && celsius < 127;
 async function readTemperature(channel: Channel): Readings {
   const { id, label } = channel;
   const criticalCelsius = ((await readValue(channel, "crit")) ?? 0) / 1_000;
-  const part = namePart("temperature", id, label);
+  const part = formatPartName("temperature", id, label);
   if (!isPlausible(criticalCelsius)) {
     return [{ kind: "unread", id, part }];
   }
@@ -122,13 +122,13 @@ async function readFan(channel: Channel): Readings {
   const rpm = await readValue(channel, "input");
   const alarms = await readEach(["fault", "alarm", "min_alarm"], async (item) => [await readValue(channel, item)]);
   const isOff = !isAsleep && (await readSysNumber(directory, name.replace("fan", "pwm"))) === 0;
-  return [{ kind: "fan", id, part: namePart("fan", id, label), rpm, hasAlarm: alarms.includes(1), isOff }];
+  return [{ kind: "fan", id, part: formatPartName("fan", id, label), rpm, hasAlarm: alarms.includes(1), isOff }];
 }
 
 /** A supply that does not respond may have been pulled, but its bus may as well be busy with the BMC. */
 async function readSupplyInput(channel: Channel): Readings {
   const { id } = channel;
-  const part = namePart("power", id);
+  const part = formatPartName("power", id);
   const input = (await readValue(channel, "lcrit_alarm")) === 1 ? 0 : await readValue(channel, "input");
   return [input === undefined ? { kind: "unread", id, part } : { kind: "power", id, part, hasInput: input > 0 }];
 }
@@ -136,7 +136,7 @@ async function readSupplyInput(channel: Channel): Readings {
 export async function readPowerSupplies(root: string): Readings {
   const supplies = join(root, "class/power_supply");
   return readEach(await listSys(supplies), async (id): Readings => {
-    const part = namePart("power", id);
+    const part = formatPartName("power", id);
     const type = await readSysText(supplies, id, "type");
     if (type === "UPS") {
       const status = await readSysText(supplies, id, "status");

@@ -5,14 +5,14 @@ import { type HardwareState } from "./core/hardware-state.ts";
 import { type PartReading } from "./core/part-readings.ts";
 import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
-export type HardwareFigures = {
+export type HardwareStats = {
   readonly sources: Readonly<Record<string, { readonly measured: number; readonly notMeasured: number }>>;
   readonly faults: readonly HardwareFault[];
   readonly state: HardwareState;
   readonly readings: readonly PartReading[];
 };
 
-export function writeHardwareMetrics({ sources, faults, state, readings }: HardwareFigures): string {
+export function formatHardwareMetrics({ sources, faults, state, readings }: HardwareStats): string {
   const registry = new MetricsRegistry();
   const gauge = (name: string, help: string, ...labelNames: readonly string[]) =>
     registry.gauge({ name, help, labelNames });
@@ -36,7 +36,7 @@ export function writeHardwareMetrics({ sources, faults, state, readings }: Hardw
       errors.set(sumTally(tally), { part, counter });
     }
   }
-  const heat = gauge(
+  const temperatures = gauge(
     "twinrun_hardware_temperature_celsius",
     "Temperature of each sensor that has a critical limit.",
     "part",
@@ -44,7 +44,7 @@ export function writeHardwareMetrics({ sources, faults, state, readings }: Hardw
   const fans = gauge("twinrun_hardware_fan_rpm", "Fan speed in revolutions per minute.", "part");
   for (const reading of readings) {
     if (reading.kind === "temperature" && reading.celsius !== undefined) {
-      heat.set(reading.celsius, { part: reading.part });
+      temperatures.set(reading.celsius, { part: reading.part });
     } else if (reading.kind === "fan" && reading.rpm !== undefined) {
       fans.set(reading.rpm, { part: reading.part });
     }

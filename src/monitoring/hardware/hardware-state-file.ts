@@ -23,5 +23,5 @@ const knownPart = z.object({
 });
 
 /** Parses the stored state. An invalid entry is dropped, so its part counts as new. */
-export const parseHardwareState = (kept: unknown): HardwareState =>
-  Array.isArray(kept) ? kept.flatMap((each) => knownPart.safeParse(each).data ?? []) : [];
+export const parseHardwareState = (stored: unknown): HardwareState =>
+  Array.isArray(stored) ? stored.flatMap((each) => knownPart.safeParse(each).data ?? []) : [];

@@ -48,17 +48,17 @@ const open = (given: Partial<HardwareWatchOptions> = {}): HardwareWatch =>
   });
 
 /** A disk needs three readings: one to query it, and two that agree. */
-async function look(watch: HardwareWatch, afterMs = 0, count = 3): Promise<readonly string[]> {
+async function poll(watch: HardwareWatch, afterMs = 0, count = 3): Promise<readonly string[]> {
   nowMs += afterMs;
   for (let index = 0; index < count; index += 1) {
-    await watch.look((nowMs += 30_000));
+    await watch.poll((nowMs += 30_000));
   }
   return watch.faults.map(({ part, code }) => `${part} ${code}`);
 }
 
-async function lookAfterCalm(watch: HardwareWatch, afterMs = 0): Promise<readonly string[]> {
-  await look(watch, afterMs);
-  return look(watch, 5 * MINUTE_MS, 1);
+async function pollAfterClearDelay(watch: HardwareWatch, afterMs = 0): Promise<readonly string[]> {
+  await poll(watch, afterMs);
+  return poll(watch, 5 * MINUTE_MS, 1);
 }
 
 describe("memory", () => {
@@ -70,39 +70,39 @@ describe("memory", () => {
 
   test("old counts are ignored; new ones are reported, predict a loss, and expire after a day", async () => {
     const watch = open();
-    expect(await look(watch)).toEqual([]);
+    expect(await poll(watch)).toEqual([]);
     put(dimm, { dimm_ce_count: 5_009 });
-    expect(await look(watch)).toEqual([]);
+    expect(await poll(watch)).toEqual([]);
     put(dimm, { dimm_ce_count: 5_010 });
-    expect(await look(watch)).toEqual([`${part} MemoryErrorsCorrected`]);
+    expect(await poll(watch)).toEqual([`${part} MemoryErrorsCorrected`]);
     put(dimm, { dimm_ce_count: 5_100 });
-    expect(await look(watch)).toEqual([`${part} MemoryFailing`]);
-    expect(watch.writeMetrics()).toContain(`{part="${part}",code="MemoryFailing",predicts_loss="true"} 1`);
-    expect(await lookAfterCalm(watch, 24 * HOUR_MS)).toEqual([]);
+    expect(await poll(watch)).toEqual([`${part} MemoryFailing`]);
+    expect(watch.formatMetrics()).toContain(`{part="${part}",code="MemoryFailing",predicts_loss="true"} 1`);
+    expect(await pollAfterClearDelay(watch, 24 * HOUR_MS)).toEqual([]);
   });
 
   test("counts and faults outlive a reset of the counter and the agent", async () => {
     const first = open();
-    await look(first);
+    await poll(first);
     put(dimm, { dimm_ce_count: 5_060 });
-    await look(first);
+    await poll(first);
     put(dimm, { dimm_ce_count: 40 });
     const second = open();
-    expect(await look(second, 0, 0)).toEqual([`${part} MemoryErrorsCorrected`]);
-    expect(await look(second)).toEqual([`${part} MemoryFailing`]);
+    expect(await poll(second, 0, 0)).toEqual([`${part} MemoryErrorsCorrected`]);
+    expect(await poll(second)).toEqual([`${part} MemoryFailing`]);
   });
 
   test("one error that was not corrected predicts a loss, unless the part is ignored", async () => {
-    await look(open());
+    await poll(open());
     put(dimm, { dimm_ue_count: 2 });
-    expect(await look(open({ ignored: ["memory/mc0/dimm"] }))).toEqual([`${part} MemoryFailing`]);
-    expect(await look(open({ ignored: ["memory/mc0/dimm2"] }))).toEqual([]);
-    expect(await look(open({ ignored: ["memory"] }))).toEqual([]);
+    expect(await poll(open({ ignored: ["memory/mc0/dimm"] }))).toEqual([`${part} MemoryFailing`]);
+    expect(await poll(open({ ignored: ["memory/mc0/dimm2"] }))).toEqual([]);
+    expect(await poll(open({ ignored: ["memory"] }))).toEqual([]);
   });
 
   test("a state file that is damaged is a first start", async () => {
     writeFileSync(join(directory, "state.json"), '[{"id":1},null]');
-    expect(await look(open())).toEqual([]);
+    expect(await poll(open())).toEqual([]);
   });
 });
 
@@ -128,33 +128,33 @@ describe("disks", () => {
   });
 
   test("a disk wears, then fails; in standby it keeps its state, and a replacement is healthy", async () => {
-    let answer = ata(true);
-    const asked: string[] = [];
-    const watch = open({ smartctl: async (args) => (asked.push(args.join(" ")) > 0 ? answer : "") });
-    expect(await look(watch)).toEqual([]);
-    expect(asked).toEqual(["--json --nocheck=standby --device=sat --info --health --attributes /dev/sda"]);
-    answer = ata(true, { 5: 4, 198: 900 });
-    expect(await look(watch, HOUR_MS)).toEqual([`${part} DiskWearing`]);
-    answer = ata(true, { 5: 4, 187: 4 });
-    expect(await look(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
+    let response = ata(true);
+    const requested: string[] = [];
+    const watch = open({ smartctl: async (args) => (requested.push(args.join(" ")) > 0 ? response : "") });
+    expect(await poll(watch)).toEqual([]);
+    expect(requested).toEqual(["--json --nocheck=standby --device=sat --info --health --attributes /dev/sda"]);
+    response = ata(true, { 5: 4, 198: 900 });
+    expect(await poll(watch, HOUR_MS)).toEqual([`${part} DiskWearing`]);
+    response = ata(true, { 5: 4, 187: 4 });
+    expect(await poll(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
     expect(watch.faults[0]?.message).toEqual(textWith("Z1"));
-    answer = JSON.stringify({ smartctl: { exit_status: 2 } });
-    expect(await lookAfterCalm(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
+    response = JSON.stringify({ smartctl: { exit_status: 2 } });
+    expect(await pollAfterClearDelay(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
     expect(watch.readStatus().sources["disks"]).toEqual({ measured: 0, notMeasured: 1 });
-    answer = ata(true);
+    response = ata(true);
     put("block/sda/device", { wwid: "naa.2" });
-    expect(await lookAfterCalm(watch)).toEqual([]);
+    expect(await pollAfterClearDelay(watch)).toEqual([]);
   });
 
   test("a response without counts neither makes old errors new nor forgets new ones", async () => {
     const bare = JSON.stringify({ smart_status: { passed: true } });
-    let answer = bare;
-    const watch = open({ smartctl: async () => answer });
-    for (answer of [bare, ata(true), bare, ata(true)]) {
-      expect(await look(watch, HOUR_MS)).toEqual([]);
+    let response = bare;
+    const watch = open({ smartctl: async () => response });
+    for (response of [bare, ata(true), bare, ata(true)]) {
+      expect(await poll(watch, HOUR_MS)).toEqual([]);
     }
-    for (answer of [ata(true, { 187: 4 }), bare]) {
-      expect(await lookAfterCalm(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
+    for (response of [ata(true, { 187: 4 }), bare]) {
+      expect(await pollAfterClearDelay(watch, HOUR_MS)).toEqual([`${part} DiskFailing`]);
     }
   });
 
@@ -162,8 +162,8 @@ describe("disks", () => {
     [0x0b, []],
     [0x5d, [`${part} DiskFailing`]],
   ])("a SCSI disk with the sense code %d", async (asc, expected) => {
-    const answer = JSON.stringify({ smart_status: { passed: false, scsi: { asc } } });
-    expect(await look(open({ smartctl: async () => answer }))).toEqual(expected);
+    const response = JSON.stringify({ smart_status: { passed: false, scsi: { asc } } });
+    expect(await poll(open({ smartctl: async () => response }))).toEqual(expected);
   });
 
   test("what else is packed into a raw value does not count", async () => {
@@ -171,33 +171,33 @@ describe("disks", () => {
     const table = [{ id: 187, name: "Reported_Uncorrect", raw }];
     const smartctl = async () => JSON.stringify({ smart_status: { passed: true }, ata_smart_attributes: { table } });
     const watch = open({ smartctl });
-    await look(watch);
+    await poll(watch);
     Object.assign(raw, { value: 65_536, string: "0 (0 1)" });
-    expect(await look(watch, HOUR_MS)).toEqual([]);
+    expect(await poll(watch, HOUR_MS)).toEqual([]);
   });
 
   test("a failing disk that drops off the bus fails until another has its bay, whose name has no serial number", async () => {
     const watch = open({ smartctl: async (args) => ata(!args.includes("/dev/sda")) });
-    await look(watch);
+    await poll(watch);
     rmSync(join(directory, "sys/block/sda"), { recursive: true });
-    expect(await lookAfterCalm(watch)).toEqual([`${part} DiskFailing`]);
+    expect(await pollAfterClearDelay(watch)).toEqual([`${part} DiskFailing`]);
     put("block/sdb/device", { vendor: "ATA", wwid: "naa.2", "enclosure_device:Slot 04,Z2/slot": 4 });
-    expect(await lookAfterCalm(watch)).toEqual([]);
+    expect(await pollAfterClearDelay(watch)).toEqual([]);
   });
 
   test("two failing disks of a mirror do not cover each other", async () => {
     put("block/sdb/device", { vendor: "ATA", wwid: "naa.2" });
     put("block/md0/md", { ...array, "dev-sda1/state": "in_sync", "dev-sdb1/state": "in_sync" });
     const watch = open({ smartctl: async () => ata(false) });
-    expect(await look(watch, 0, 4)).toEqual([`${part} DiskFailing`, "disk/sdb DiskFailing"]);
+    expect(await poll(watch, 0, 4)).toEqual([`${part} DiskFailing`, "disk/sdb DiskFailing"]);
   });
 
   test("an array whose state cannot be read stays as it was", async () => {
     put("block/md0/md", { ...array, degraded: 1 });
     const watch = open();
-    await look(watch);
+    await poll(watch);
     rmSync(join(directory, "sys/block/md0/md/array_state"));
-    expect(await lookAfterCalm(watch)).toEqual(["raid/md0 RaidDegraded"]);
+    expect(await pollAfterClearDelay(watch)).toEqual(["raid/md0 RaidDegraded"]);
   });
 
   test.each([
@@ -211,7 +211,7 @@ describe("disks", () => {
     put("bus/pci/slots/7", { address: "0000:3b:00" });
     const report = { smart_status: { passed: log.critical_warning === 0 }, nvme_smart_health_information_log: log };
     const smartctl = async (args: readonly string[]) => (args.includes("/dev/nvme0") ? JSON.stringify(report) : "");
-    expect(await look(open({ smartctl }))).toEqual(expected);
+    expect(await poll(open({ smartctl }))).toEqual(expected);
   });
 
   test("suspended, virtual and remote disks are not queried, nor is a second disk while one hangs", async () => {
@@ -220,17 +220,17 @@ describe("disks", () => {
     put("block/sdc", { size: 1 });
     link("block/sdc/device", "devices/platform/host3/session1/target3:0:0/3:0:0:0");
     put("block", { "sdd/device/vendor": "SEAGATE", "sde/device/vendor": "SEAGATE" });
-    const asked: (string | undefined)[] = [];
-    await look(open({ smartctl: (args) => new Promise(() => asked.push(args.at(-1))) }));
-    expect(asked).toEqual(["/dev/sdd"]);
+    const requested: (string | undefined)[] = [];
+    await poll(open({ smartctl: (args) => new Promise(() => requested.push(args.at(-1))) }));
+    expect(requested).toEqual(["/dev/sdd"]);
   });
 
   test("a failing disk predicts no loss while its array has redundancy", async () => {
     put("block/md0/md", { ...array, "dev-sda1/state": "in_sync", "dev-sdb1/state": "in_sync" });
     const watch = open({ smartctl: async () => ata(false) });
-    expect(await look(watch)).toEqual([`${part} RaidMemberFailing`]);
+    expect(await poll(watch)).toEqual([`${part} RaidMemberFailing`]);
     put("block/md0/md", { degraded: 1, "dev-sdb1/state": "faulty,write_error" });
-    expect(await look(watch)).toEqual([`${part} DiskFailing`, "raid/md0 RaidExhausted"]);
+    expect(await poll(watch)).toEqual([`${part} DiskFailing`, "raid/md0 RaidExhausted"]);
   });
 
   test.each([
@@ -238,11 +238,11 @@ describe("disks", () => {
     [{ "dev-sda1/state": "faulty", sync_action: "recover" }, "RaidDegraded", []],
     [{ "dev-sda1/state": "faulty", level: "raid6", raid_disks: 6 }, "RaidDegraded", ["1", "6"]],
     [{}, "RaidDegraded", ["1", "2"]],
-  ])("an array that lacks a member at the start, with %j", async (files, code, says) => {
+  ])("an array that lacks a member at the start, with %j", async (files, code, message) => {
     put("block/md0/md", { ...array, degraded: 1, ...files });
     const watch = open();
-    expect(await look(watch)).toEqual([`raid/md0 ${code}`]);
-    expect(watch.faults[0]?.message).toEqual(textWith(says));
+    expect(await poll(watch)).toEqual([`raid/md0 ${code}`]);
+    expect(watch.faults[0]?.message).toEqual(textWith(message));
   });
 });
 
@@ -257,28 +257,28 @@ describe("sensors, power and ports", () => {
   test("a brief temperature spike is ignored, and lasting overheating clears only well below the limit", async () => {
     putCpu();
     const watch = open();
-    await look(watch);
+    await poll(watch);
     put(chip, { temp1_input: 100_000 });
-    expect(await look(watch, 0, 1)).toEqual([]);
+    expect(await poll(watch, 0, 1)).toEqual([]);
     put(chip, { temp1_input: 95_000 });
-    expect(await look(watch)).toEqual([`${cpu} TemperatureHigh`]);
+    expect(await poll(watch)).toEqual([`${cpu} TemperatureHigh`]);
     put(chip, { temp1_input: 100_000 });
-    expect(await look(watch)).toEqual([`${cpu} Overheating`]);
+    expect(await poll(watch)).toEqual([`${cpu} Overheating`]);
     put(chip, { temp1_input: 96_000 });
-    expect(await lookAfterCalm(watch)).toEqual([`${cpu} Overheating`]);
+    expect(await pollAfterClearDelay(watch)).toEqual([`${cpu} Overheating`]);
     put(chip, { temp1_input: 89_000 });
-    expect(await lookAfterCalm(watch)).toEqual([]);
+    expect(await pollAfterClearDelay(watch)).toEqual([]);
   });
 
   test("a limit or an input that cannot be read changes nothing", async () => {
     putCpu();
     put(chip, { in1_label: "vin", in1_input: 230_000 });
     const watch = open();
-    await look(watch);
+    await poll(watch);
     put(chip, { temp1_input: 100_000 });
-    await look(watch);
+    await poll(watch);
     put(chip, { temp1_crit: "", in1_input: "" });
-    expect(await lookAfterCalm(watch)).toEqual([`${cpu} Overheating`]);
+    expect(await pollAfterClearDelay(watch)).toEqual([`${cpu} Overheating`]);
   });
 
   test("what never worked raises nothing; what stops does, and predicts no loss", async () => {
@@ -287,17 +287,17 @@ describe("sensors, power and ports", () => {
     put("class/hwmon/hwmon4", { name: "psu", in1_label: "vin", in1_input: 230_000 });
     put("class/power_supply", { "AC0/type": "Mains", "AC0/online": 1, "AC1/type": "Mains", "AC1/online": 0 });
     const watch = open();
-    expect(await look(watch)).toEqual([]);
+    expect(await poll(watch)).toEqual([]);
     put(chip, { fan2_input: 0, fan3_input: 0, pwm3: 0 });
     put("class", { "power_supply/AC0/online": 0, "hwmon/hwmon4/in1_input": 0 });
-    expect(await look(watch)).toEqual([
+    expect(await poll(watch)).toEqual([
       "fan/nct/fan2 FanFailed",
       "power/AC0 PowerSupplyLost",
       "power/psu/in1 PowerSupplyLost",
     ]);
     expect(watch.faults.some(({ predictsLoss }) => predictsLoss)).toBe(false);
     put("class/power_supply/ups", { type: "UPS", status: "Discharging" });
-    expect((await look(watch))[0]).toBe("power/ups OnBattery");
+    expect((await poll(watch))[0]).toBe("power/ups OnBattery");
   });
 
   test("a port with errors, and one whose loss its bond hides", async () => {
@@ -308,9 +308,9 @@ describe("sensors, power and ports", () => {
     put("class/net/eth2", { ...port, ...bonded, carrier: 0 });
     put("class/net/eth3", port);
     const watch = open();
-    expect(await look(watch)).toEqual([]);
+    expect(await poll(watch)).toEqual([]);
     put("class/net", { "eth0/statistics/rx_crc_errors": 10_000, "eth1/carrier": 0, "eth3/carrier": 0 });
-    expect(await look(watch)).toEqual(["port/eth0 PortErrors", "port/eth1 PortDown"]);
+    expect(await poll(watch)).toEqual(["port/eth0 PortErrors", "port/eth1 PortDown"]);
   });
 
   test("a read that hangs blocks no other source, and is not repeated", async () => {
@@ -321,7 +321,7 @@ describe("sensors, power and ports", () => {
     const warnings: unknown[] = [];
     const log = { ...silentLog, warn: (fields: object) => warnings.push(fields) };
     try {
-      expect(await look(open({ limitMs: 1_000, log }))).toEqual(["power/ups OnBattery"]);
+      expect(await poll(open({ timeoutMs: 1_000, log }))).toEqual(["power/ups OnBattery"]);
       expect(warnings).toEqual([{ source: "sensors" }, { part: "power/ups", code: "OnBattery" }]);
     } finally {
       await writeFile(path, "late");
@@ -331,6 +331,6 @@ describe("sensors, power and ports", () => {
 
 test("the /sys of this machine is read without an error", async () => {
   const watch = open({ sysRoot: "/sys" });
-  await look(watch, 0, 1);
-  expect(watch.writeMetrics()).toContain('twinrun_hardware_parts{source="memory",measured="false"} 0');
+  await poll(watch, 0, 1);
+  expect(watch.formatMetrics()).toContain('twinrun_hardware_parts{source="memory",measured="false"} 0');
 });

@@ -7,7 +7,7 @@
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
-import { sayHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
+import { formatHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
 import { replaceFile } from "../../platform/linux/atomic-file.ts";
 import {
   type HardwareState,
@@ -21,8 +21,8 @@ import { type Log } from "../../platform/telemetry/log.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
 import { readStateFile } from "../../platform/linux/state-file.ts";
 import { readMemoryModules, readPorts, readPowerSupplies, readSensors } from "./board-parts.ts";
-import { DiskExaminer } from "./disk-examiner.ts";
-import { type HardwareFigures, writeHardwareMetrics } from "./hardware-metrics.ts";
+import { SmartPoller } from "./smart-poller.ts";
+import { type HardwareStats, formatHardwareMetrics } from "./hardware-metrics.ts";
 import { parseHardwareState } from "./hardware-state-file.ts";
 import { runSmartctl, type RunSmartctl } from "./smartctl.ts";
 import { isCoveredByRaid, listLocalDisks, readArrays } from "./storage-parts.ts";
@@ -39,19 +39,19 @@ export type HardwareWatchOptions = {
   readonly sysRoot?: string;
   readonly smartctl?: RunSmartctl;
   /** Timeout for reading one source. */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
 };
 
 const READ_EVERY_MS = 30_000;
-const LIMIT_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 const HANGING_MAX = 2;
 
 export class HardwareWatch {
   readonly #options: HardwareWatchOptions;
-  readonly #examiner: DiskExaminer;
-  readonly #underWay = new Set<string>();
+  readonly #smartPoller: SmartPoller;
+  readonly #inFlight = new Set<string>();
   #state: HardwareState;
-  #keptText: string;
+  #savedText: string;
   #faults: readonly HardwareFault[];
   #readings: Partial<Record<HardwareSource, readonly PartReading[]>> = {};
   /** The last readings of the arrays, so that a disk still counts as a member while md does not respond. */
@@ -62,9 +62,9 @@ export class HardwareWatch {
 
   constructor(options: HardwareWatchOptions) {
     this.#options = options;
-    this.#examiner = new DiskExaminer(options.smartctl ?? runSmartctl);
+    this.#smartPoller = new SmartPoller(options.smartctl ?? runSmartctl);
     this.#state = parseHardwareState(readStateFile(options.statePath));
-    this.#keptText = JSON.stringify(this.#state);
+    this.#savedText = JSON.stringify(this.#state);
     this.#faults = listPartFaults(this.#state, options.node, options.ignored);
   }
 
@@ -74,7 +74,7 @@ export class HardwareWatch {
   }
 
   start(): void {
-    void this.look(Date.now())
+    void this.poll(Date.now())
       .catch((error: unknown) => {
         this.#options.log.error({ error }, "cannot evaluate the hardware");
       })
@@ -91,7 +91,7 @@ export class HardwareWatch {
   }
 
   /** Reads every source once. `nowMs` is wall clock time, because the counts persist across reboots. */
-  async look(nowMs: number): Promise<void> {
+  async poll(nowMs: number): Promise<void> {
     const bootId = (this.#bootId ??= (await readSysText("/proc/sys/kernel/random/boot_id")) ?? "");
     const readings: Partial<Record<HardwareSource, readonly PartReading[]>> = {};
     for (const source of HARDWARE_SOURCES) {
@@ -102,11 +102,11 @@ export class HardwareWatch {
     }
     this.#readings = readings;
     this.#state = stepHardware(this.#state, readings, { bootId, nowMs });
-    this.#tell();
-    await this.#attempt("state", () => this.#keep());
+    this.#publishFaults();
+    await this.#attempt("state", () => this.#save());
   }
 
-  readStatus(): Pick<HardwareFigures, "sources" | "faults"> {
+  readStatus(): Pick<HardwareStats, "sources" | "faults"> {
     const sources = HARDWARE_SOURCES.map((source) => {
       const read = this.#readings[source];
       const known = read?.length ?? this.#state.filter((part) => part.source === source).length;
@@ -116,19 +116,19 @@ export class HardwareWatch {
     return { sources: Object.fromEntries(sources), faults: this.#faults };
   }
 
-  writeMetrics(): string {
+  formatMetrics(): string {
     const readings = Object.values(this.#readings).flat();
-    return writeHardwareMetrics({ ...this.readStatus(), state: this.#state, readings });
+    return formatHardwareMetrics({ ...this.readStatus(), state: this.#state, readings });
   }
 
   async #attempt<Result>(name: string, work: () => Promise<Result>): Promise<Result | undefined> {
-    if (this.#isClosed || this.#underWay.has(name) || this.#underWay.size >= HANGING_MAX) {
+    if (this.#isClosed || this.#inFlight.has(name) || this.#inFlight.size >= HANGING_MAX) {
       return undefined;
     }
-    const { limitMs = LIMIT_MS, log } = this.#options;
-    this.#underWay.add(name);
-    const result = await firstWithin(limitMs, [work().finally(() => this.#underWay.delete(name))]);
-    if (this.#underWay.has(name)) {
+    const { timeoutMs = TIMEOUT_MS, log } = this.#options;
+    this.#inFlight.add(name);
+    const result = await firstWithin(timeoutMs, [work().finally(() => this.#inFlight.delete(name))]);
+    if (this.#inFlight.has(name)) {
       log.warn({ source: name }, "a driver does not respond; its hardware is not measured until it does");
     }
     return result;
@@ -163,44 +163,44 @@ export class HardwareWatch {
   /** The results of this SMART poll are evaluated with the next reading. */
   async #readDisks(sysRoot: string, nowMs: number): Promise<readonly PartReading[]> {
     const disks = await listLocalDisks(sysRoot);
-    void this.#examiner.examine(disks, nowMs);
+    void this.#smartPoller.poll(disks, nowMs);
     const failing = disks.filter(({ id }) => isFailingDisk(this.#state, id)).map(({ name }) => name);
     return disks.map((disk) => ({
       kind: "disk",
       id: disk.id,
       part: disk.part,
-      health: this.#examiner.read(disk),
+      health: this.#smartPoller.read(disk),
       isCovered: isCoveredByRaid(disk.name, this.#arrays, failing),
     }));
   }
 
-  #tell(): void {
+  #publishFaults(): void {
     const { node, ignored, onChanged, log } = this.#options;
     const before = this.#faults;
     this.#faults = listPartFaults(this.#state, node, ignored);
-    const begun = this.#faults.filter(
+    const added = this.#faults.filter(
       ({ part, code }) => !before.some((old) => old.part === part && old.code === code),
     );
     const ended = before.filter(({ part }) => !this.#faults.some((fault) => fault.part === part));
-    for (const fault of begun) {
-      log.warn({ part: fault.part, code: fault.code }, sayHardwareFault(fault));
+    for (const fault of added) {
+      log.warn({ part: fault.part, code: fault.code }, formatHardwareFault(fault));
     }
     for (const { part } of ended) {
       log.info({ part }, "the part is healthy again, or was removed");
     }
-    if (begun.length + ended.length > 0) {
+    if (added.length + ended.length > 0) {
       onChanged();
     }
   }
 
   /** Written asynchronously, unlike other state: this file changes just when the disk below it may be failing. */
-  async #keep(): Promise<void> {
+  async #save(): Promise<void> {
     const { statePath, log } = this.#options;
     const text = JSON.stringify(this.#state);
-    if (text === this.#keptText) {
+    if (text === this.#savedText) {
       return;
     }
-    this.#keptText = text;
+    this.#savedText = text;
     try {
       await mkdir(dirname(statePath), { recursive: true, mode: 0o700 });
       await replaceFile(statePath, text);

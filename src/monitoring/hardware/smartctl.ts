@@ -2,12 +2,12 @@
 import { execFile } from "node:child_process";
 import { access } from "node:fs/promises";
 import { join } from "node:path";
-import { loadProgram } from "../../platform/linux/load-program.ts";
+import { prefetchExecutable } from "../../platform/linux/prefetch-executable.ts";
 
 /** Resolves with the output of smartctl; empty if it is not installed or timed out. */
 export type RunSmartctl = (args: readonly string[]) => Promise<string>;
 
-const LIMIT_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 
 export async function runSmartctl(
   args: readonly string[],
@@ -17,12 +17,12 @@ export async function runSmartctl(
   for (const arg of args) {
     found.push(arg.startsWith("/dev/") ? await findDevice(arg, hostRoot) : arg);
   }
-  const program = await loadProgram("smartctl", searchPath);
-  if (program === undefined) {
+  const executable = await prefetchExecutable("smartctl", searchPath);
+  if (executable === undefined) {
     return "";
   }
   return new Promise((resolve) => {
-    execFile(program, found, { timeout: LIMIT_MS, killSignal: "SIGKILL" }, (_error, stdout) => {
+    execFile(executable, found, { timeout: TIMEOUT_MS, killSignal: "SIGKILL" }, (_error, stdout) => {
       resolve(stdout);
     });
   });

@@ -1,6 +1,6 @@
 /** The disks of a server and its md arrays, as /sys shows them (the kernel's Documentation/admin-guide/md.rst). */
 import { join } from "node:path";
-import { countSpareMembers, namePart, type PartReading } from "./core/part-readings.ts";
+import { countSpareMembers, formatPartName, type PartReading } from "./core/part-readings.ts";
 import { findSlot, isSuspended, listSys, readEach, readSysNumber, readSysText, resolveSys } from "./sys-files.ts";
 
 export type LocalDisk = {
@@ -14,9 +14,9 @@ export type LocalDisk = {
 };
 
 /** Virtual disks of a hypervisor or cloud have no health data. */
-const MADE_UP = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
+const VIRTUAL_MODELS = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
 /** Disks behind iSCSI, Fibre Channel, USB or virtio are not queried either. */
-const ELSEWHERE = /\/(session\d+|rport-[^/]+|usb\d+|virtio\d+)\//;
+const REMOTE_TRANSPORTS = /\/(session\d+|rport-[^/]+|usb\d+|virtio\d+)\//;
 
 export async function listLocalDisks(root: string): Promise<readonly LocalDisk[]> {
   const scsi = await readEach(await listSys(join(root, "block"), /^sd[a-z]+$/), (name) => readScsiDisk(root, name));
@@ -28,23 +28,23 @@ async function readScsiDisk(root: string, name: string): Promise<readonly LocalD
   const device = join(root, "block", name, "device");
   const vendor = (await readSysText(device, "vendor")) ?? "";
   const model = (await readSysText(device, "model")) ?? "";
-  if (MADE_UP.test(`${vendor} ${model}`) || ELSEWHERE.test((await resolveSys(device)) ?? "")) {
+  if (VIRTUAL_MODELS.test(`${vendor} ${model}`) || REMOTE_TRANSPORTS.test((await resolveSys(device)) ?? "")) {
     return [];
   }
   const id = (await readSysText(device, "wwid")) ?? `${name} ${model}`;
-  const part = namePart("disk", name, await findSlot(root, device, false));
+  const part = formatPartName("disk", name, await findSlot(root, device, false));
   return [{ name, id, part, type: vendor === "ATA" ? "sat" : "scsi", isAsleep: await isSuspended(device) }];
 }
 
 async function readNvmeDisk(root: string, name: string): Promise<readonly LocalDisk[]> {
   const directory = join(root, "class/nvme", name);
   const model = (await readSysText(directory, "model")) ?? "";
-  if (MADE_UP.test(model) || (await readSysText(directory, "transport")) !== "pcie") {
+  if (VIRTUAL_MODELS.test(model) || (await readSysText(directory, "transport")) !== "pcie") {
     return [];
   }
   const device = join(directory, "device");
   const id = `${model} ${(await readSysText(directory, "serial")) ?? name}`;
-  const part = namePart("disk", name, await findSlot(root, device, true));
+  const part = formatPartName("disk", name, await findSlot(root, device, true));
   return [{ name, id, part, type: "nvme", isAsleep: await isSuspended(device) }];
 }
 
@@ -56,7 +56,7 @@ export async function readArrays(root: string): Promise<readonly PartReading[]> 
     const md = join(root, "block", id, "md");
     const state = await readSysText(md, "array_state");
     if (state === undefined) {
-      return [{ kind: "unread", id, part: namePart("raid", id) }];
+      return [{ kind: "unread", id, part: formatPartName("raid", id) }];
     }
     if (state === "clear" || state === "inactive") {
       return [];
@@ -65,13 +65,13 @@ export async function readArrays(root: string): Promise<readonly PartReading[]> 
       const name = entry.slice("dev-".length);
       const isFaulty = (await readSysText(md, entry, "state"))?.split(",").includes("faulty") === true;
       const slot = isFaulty ? await findSlot(root, join(root, "block", diskOf(name), "device"), false) : undefined;
-      return [{ name, isFaulty, disk: namePart("disk", diskOf(name), slot) }];
+      return [{ name, isFaulty, disk: formatPartName("disk", diskOf(name), slot) }];
     });
     return [
       {
         kind: "raid",
         id,
-        part: namePart("raid", id),
+        part: formatPartName("raid", id),
         level: (await readSysText(md, "level")) ?? "array",
         state,
         // During a reshape the file reads "4 (3)".
@@ -93,10 +93,10 @@ export function isCoveredByRaid(disk: string, readings: readonly PartReading[], 
     if (array.kind !== "raid") {
       return [];
     }
-    const doomed = array.members.filter(({ name, isFaulty }) => !isFaulty && others.includes(diskOf(name)));
+    const failingMembers = array.members.filter(({ name, isFaulty }) => !isFaulty && others.includes(diskOf(name)));
     return array.members
       .filter(({ name }) => diskOf(name) === disk)
-      .map(({ isFaulty }) => isFaulty || countSpareMembers(array) > doomed.length);
+      .map(({ isFaulty }) => isFaulty || countSpareMembers(array) > failingMembers.length);
   });
   return verdicts.length > 0 && verdicts.every(Boolean);
 }

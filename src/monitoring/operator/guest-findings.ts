@@ -6,11 +6,11 @@ import { type GuestMonitor, resumeMonitor, stepMonitor } from "../core/slowdown/
 import { listUsageDays, recordUsage, resumeUsage, type UsageRecord } from "../core/slowdown/usage.ts";
 import {
   encodeGuestRound,
-  type GuestAnswers,
+  type GuestResponses,
   listRoundChanges,
   type RoundSetting,
 } from "../core/probing/guest-round.ts";
-import { encodeMonitorEvent, isWorthTelling } from "../core/probing/status-changes.ts";
+import { encodeMonitorEvent, shouldPublishFindings } from "../core/probing/status-changes.ts";
 import { type ProbedVm } from "../core/probing/probed-guest.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { type ProbeMetrics } from "./probe-metrics.ts";
@@ -21,24 +21,24 @@ type Finding = {
   readonly usage: UsageRecord;
   readonly setting: RoundSetting | undefined;
   readonly newest: MonitoringStatus | undefined;
-  readonly told: MonitoringStatus | undefined;
+  readonly published: MonitoringStatus | undefined;
 };
 
-export type RoundOutcome = { readonly isNews: boolean; readonly events: readonly PlannedEvent[] };
+export type RoundOutcome = { readonly shouldPublish: boolean; readonly events: readonly PlannedEvent[] };
 
 export class GuestFindings {
-  readonly #metrics: Pick<ProbeMetrics, "note" | "forget">;
+  readonly #metrics: Pick<ProbeMetrics, "record" | "forget">;
   /** By NAMESPACE/NAME. */
   readonly #findings = new Map<string, Finding>();
 
-  constructor(metrics: Pick<ProbeMetrics, "note" | "forget">) {
+  constructor(metrics: Pick<ProbeMetrics, "record" | "forget">) {
     this.#metrics = metrics;
   }
 
   /** The findings for the status; undefined for a guest that this leader has not seen with probes. */
-  readTold({ metadata }: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
+  readPublished({ metadata }: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
     const finding = this.#findings.get(keyOf(metadata));
-    return finding?.metadata.uid === metadata.uid ? finding?.told : undefined;
+    return finding?.metadata.uid === metadata.uid ? finding?.published : undefined;
   }
 
   readNewest(namespace: string, name: string): MonitoringStatus | undefined {
@@ -46,7 +46,7 @@ export class GuestFindings {
   }
 
   /** Tracks exactly these guests. A new one resumes from its status, which an earlier leader may have written. */
-  follow(protectedVms: readonly ProbedVm[]): void {
+  track(protectedVms: readonly ProbedVm[]): void {
     const uids = new Set(protectedVms.map(({ metadata }) => metadata.uid));
     for (const [key, { metadata }] of this.#findings) {
       if (!uids.has(metadata.uid)) {
@@ -55,21 +55,21 @@ export class GuestFindings {
       }
     }
     for (const { metadata, status } of protectedVms.filter((each) => !this.#findings.has(keyOf(each.metadata)))) {
-      const told = status?.monitoring;
-      const [monitor, usage] = [resumeMonitor(told), resumeUsage(told?.usage)];
-      this.#findings.set(keyOf(metadata), { metadata, monitor, usage, setting: undefined, newest: told, told });
+      const published = status?.monitoring;
+      const [monitor, usage] = [resumeMonitor(published), resumeUsage(published?.usage)];
+      this.#findings.set(keyOf(metadata), { metadata, monitor, usage, setting: undefined, newest: published, published });
     }
   }
 
   /** Evaluates the round of a tracked guest. `spec` is the full spec of its ProtectedVM. */
-  step(answers: Omit<GuestAnswers, "changes">, spec: unknown): RoundOutcome {
-    const { guest, vantage } = answers;
+  step(responses: Omit<GuestResponses, "changes">, spec: unknown): RoundOutcome {
+    const { guest, source } = responses;
     const before = this.#findings.get(keyOf(guest));
     if (before === undefined) {
-      return { isNews: false, events: [] };
+      return { shouldPublish: false, events: [] };
     }
-    const setting = { spec, primary: guest.primary?.node, from: "prober" in vantage ? vantage.prober.node : undefined };
-    const round = encodeGuestRound({ ...answers, changes: listRoundChanges(before.setting, setting) });
+    const setting = { spec, primary: guest.primary?.node, from: "prober" in source ? source.prober.node : undefined };
+    const round = encodeGuestRound({ ...responses, changes: listRoundChanges(before.setting, setting) });
     const { monitor, status, effects } = stepMonitor(before.monitor, round);
     const usage = recordUsage(before.usage, round, status);
     const days = listUsageDays(usage);
@@ -79,11 +79,11 @@ export class GuestFindings {
       ...(target === undefined ? {} : { target }),
       ...(days.length === 0 ? {} : { usage: days }),
     };
-    const isNews = isWorthTelling(before.told, newest);
+    const shouldPublish = shouldPublishFindings(before.published, newest);
     // A status that the API server refuses would keep the operator from protecting the guest.
-    const told = isNews ? parseInput(monitoringStatus, newest, "the findings") : before.told;
-    this.#findings.set(keyOf(guest), { ...before, monitor, usage, setting, newest, told });
-    this.#metrics.note(round, newest);
-    return { isNews, events: effects.map(encodeMonitorEvent) };
+    const published = shouldPublish ? parseInput(monitoringStatus, newest, "the findings") : before.published;
+    this.#findings.set(keyOf(guest), { ...before, monitor, usage, setting, newest, published });
+    this.#metrics.record(round, newest);
+    return { shouldPublish, events: effects.map(encodeMonitorEvent) };
   }
 }

@@ -9,9 +9,9 @@ import { type NodeStats } from "../api/node-stats.ts";
 import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
 import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { ROUND_MS } from "../core/slowdown/monitoring-round.ts";
-import { listDependencies, type ProberAnswer, sortDependenciesFirst } from "../core/probing/guest-round.ts";
+import { listDependencies, type ProberResponse, sortDependenciesFirst } from "../core/probing/guest-round.ts";
 import { type ProbedGuest, type ProbedVm, viewProbedGuest } from "../core/probing/probed-guest.ts";
-import { planProbing, type Vantage } from "../core/probing/round-plan.ts";
+import { planProbing, type ProbeSource } from "../core/probing/round-plan.ts";
 import { type ServiceAddress } from "../core/probing/service-address.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
@@ -35,16 +35,16 @@ export type MonitoringOptions = Omit<ProberControllerOptions, "findNode"> &
     /** The namespace of the GuestPairs. */
     readonly namespace: string;
     readonly peers: MonitoringPeers;
-    readonly metrics: Pick<ProbeMetrics, "note" | "forget">;
+    readonly metrics: Pick<ProbeMetrics, "record" | "forget">;
     readonly record: (protectedVm: StoredVm, event: PlannedEvent) => void;
     /** Called with the key of a ProtectedVM whose status should be written. */
-    readonly onNews: (key: string) => void;
+    readonly onStatusChanged: (key: string) => void;
   };
 
-type Asked = {
-  readonly vantage: Vantage;
-  readonly answer: Promise<ProberAnswer> | undefined;
-  readonly figures: ReadonlyMap<string, Promise<NodeStats | undefined>>;
+type PendingInputs = {
+  readonly source: ProbeSource;
+  readonly response: Promise<ProberResponse> | undefined;
+  readonly stats: ReadonlyMap<string, Promise<NodeStats | undefined>>;
   /** The evaluations of its dependencies. */
   readonly after: readonly Promise<void>[];
 };
@@ -54,7 +54,7 @@ export class MonitoringLoop {
   readonly #findings: GuestFindings;
   readonly #probers: ProberController;
   readonly #services: ServiceAddresses;
-  readonly #questions: RoundCollector;
+  readonly #collector: RoundCollector;
 
   constructor(options: MonitoringOptions) {
     const { caches, metrics } = options;
@@ -65,54 +65,54 @@ export class MonitoringLoop {
     const former = probed.map(({ metadata }) => metadata.namespace ?? "");
     this.#probers = new ProberController({ ...options, findNode }, former);
     this.#services = new ServiceAddresses(options);
-    this.#questions = new RoundCollector({ ...options, findNode });
+    this.#collector = new RoundCollector({ ...options, findNode });
   }
 
   /** The value for status.monitoring; undefined while this leader has no findings for the guest. */
   readStatus(protectedVm: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
-    return this.#findings.readTold(protectedVm);
+    return this.#findings.readPublished(protectedVm);
   }
 
   /** Runs until the signal is aborted; never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#repeat(() => this.keep(signal), signal), this.#repeat(() => this.collect(), signal)]);
+    await Promise.all([this.#repeat(() => this.reconcile(signal), signal), this.#repeat(() => this.collect(), signal)]);
     await this.stop();
   }
 
   /** Stops the pod watch, closes the connections, and removes the guests' metrics. */
   async stop(): Promise<void> {
-    this.#findings.follow([]);
+    this.#findings.track([]);
     this.#options.peers.close();
     await this.#probers.stop();
   }
 
   /** Reconciles pods, certificates and Services once. */
-  async keep(signal: AbortSignal): Promise<void> {
+  async reconcile(signal: AbortSignal): Promise<void> {
     const guests = this.#viewGuests();
-    await Promise.all([this.#probers.keep(guests), this.#services.keep([...guests.values()].flat(), signal)]);
+    await Promise.all([this.#probers.reconcile(guests), this.#services.refresh([...guests.values()].flat(), signal)]);
   }
 
   /** Runs one round. A new leader waits for its pod cache to sync, or it would report all pods as missing. */
   async collect(): Promise<void> {
     const { caches } = this.#options;
-    this.#findings.follow(caches.protectedVms.listBy("probed", ""));
-    this.#questions.beginRound();
+    this.#findings.track(caches.protectedVms.listBy("probed", ""));
+    this.#collector.startRound();
     if (!this.#probers.isSynced) {
       return;
     }
     const guests = this.#viewGuests();
-    const figures = this.#questions.askAgents([...guests.values()].flat());
-    await Promise.all([...guests].map(([namespace, own]) => this.#collectNamespace(namespace, own, figures)));
+    const stats = this.#collector.queryAgents([...guests.values()].flat());
+    await Promise.all([...guests].map(([namespace, own]) => this.#collectNamespace(namespace, own, stats)));
   }
 
   async #repeat(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      const beganAtMs = monotonicMs();
+      const startedAtMs = monotonicMs();
       await work().catch((error: unknown) => {
         this.#options.log.error({ error }, "a monitoring round failed");
       });
       // Even if rounds take too long, the protection of guests gets its share of the operator.
-      await sleep(Math.max(ROUND_MS / 5, beganAtMs + ROUND_MS - monotonicMs()), signal);
+      await sleep(Math.max(ROUND_MS / 5, startedAtMs + ROUND_MS - monotonicMs()), signal);
     }
   }
 
@@ -132,35 +132,35 @@ export class MonitoringLoop {
     return Map.groupBy(guests, (guest) => guest.namespace);
   }
 
-  async #collectNamespace(namespace: string, guests: readonly ProbedGuest[], figures: Asked["figures"]): Promise<void> {
+  async #collectNamespace(namespace: string, guests: readonly ProbedGuest[], stats: PendingInputs["stats"]): Promise<void> {
     const { caches, log } = this.#options;
-    const { orders, vantages } = planProbing({
+    const { assignments, sources } = planProbing({
       guests,
       probers: this.#probers.listStates(namespace, guests),
-      isSilent: this.#questions.isSilent,
+      isUnresponsive: this.#collector.isUnresponsive,
       findService: (name) => this.#services.find(namespace, name),
       findNode: (name) => caches.nodes.get(name),
     });
-    const answers = new Map([...orders].map(([prober, order]) => [prober, this.#questions.askProber(prober, order)]));
-    const judged = new Map<string, Promise<void>>();
+    const responses = new Map([...assignments].map(([prober, assignment]) => [prober, this.#collector.queryProber(prober, assignment)]));
+    const evaluations = new Map<string, Promise<void>>();
     for (const guest of sortDependenciesFirst(guests)) {
-      const vantage = present(vantages.get(guest), "every guest is planned for");
-      const answer = "prober" in vantage ? answers.get(vantage.prober) : undefined;
-      const after = listDependencies(guest).flatMap((name) => judged.get(name) ?? []);
-      const judging = this.#judge(guest, { vantage, answer, figures, after }).catch((error: unknown) => {
+      const source = present(sources.get(guest), "every guest is planned for");
+      const response = "prober" in source ? responses.get(source.prober) : undefined;
+      const after = listDependencies(guest).flatMap((name) => evaluations.get(name) ?? []);
+      const evaluation = this.#evaluate(guest, { source, response, stats, after }).catch((error: unknown) => {
         log.error({ protectedVm: keyOf(guest), error }, "cannot evaluate the monitoring round of a VM");
       });
-      judged.set(guest.name, judging);
+      evaluations.set(guest.name, evaluation);
     }
-    await Promise.all([...judged.values(), ...answers.values()]);
+    await Promise.all([...evaluations.values(), ...responses.values()]);
   }
 
-  async #judge(guest: ProbedGuest, { vantage, figures, after, ...asked }: Asked): Promise<void> {
-    const { caches, nowMs, record, onNews } = this.#options;
+  async #evaluate(guest: ProbedGuest, { source, stats, after, ...pending }: PendingInputs): Promise<void> {
+    const { caches, nowMs, record, onStatusChanged } = this.#options;
     const { namespace } = guest;
-    const answer = (await asked.answer) ?? { atMs: nowMs(), error: "it was not queried" };
-    const primary = await figures.get(guest.primary?.node ?? "");
-    const standby = await figures.get(guest.standby?.node ?? "");
+    const response = (await pending.response) ?? { atMs: nowMs(), error: "it was not queried" };
+    const primary = await stats.get(guest.primary?.node ?? "");
+    const standby = await stats.get(guest.standby?.node ?? "");
     await Promise.all(after);
     const protectedVm = caches.protectedVms.get(keyOf(guest));
     if (protectedVm?.metadata.uid !== guest.uid) {
@@ -168,13 +168,13 @@ export class MonitoringLoop {
     }
     const newest = listDependencies(guest).map((name) => [name, this.#findings.readNewest(namespace, name)] as const);
     const findService = (name: string): ServiceAddress => this.#services.find(namespace, name);
-    const answers = { guest, vantage, answer, primary, standby, dependencies: Object.fromEntries(newest), findService };
-    const { isNews, events } = this.#findings.step(answers, protectedVm.spec);
+    const responses = { guest, source, response, primary, standby, dependencies: Object.fromEntries(newest), findService };
+    const { shouldPublish, events } = this.#findings.step(responses, protectedVm.spec);
     for (const event of events) {
       record(protectedVm, event);
     }
-    if (isNews) {
-      onNews(keyOf(guest));
+    if (shouldPublish) {
+      onStatusChanged(keyOf(guest));
     }
   }
 }

@@ -9,13 +9,13 @@ import { json } from "node:stream/consumers";
 import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
 import {
-  buildAnswer,
+  buildProbeSample,
   buildProbedRound,
   slowedByDisk,
-  timedOutAnswer,
+  timedOutSample,
 } from "../../../test/fixtures/monitoring/probed-round.ts";
 import { present } from "../../lib/assert.ts";
-import { createAuthority, issueCertificate } from "../../platform/net/pki.ts";
+import { ensureCaDirectory, issueCertificate } from "../../platform/net/pki.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { OtlpExporter } from "./otlp-exporter.ts";
 import { parseOtlpFlags } from "./otlp-flags.ts";
@@ -48,8 +48,8 @@ test("probes have the names, attributes and buckets of the semantic conventions,
     { name: "cache", port: 6379, redis: {} },
     { name: "ssh", port: 22, tcp: { send: "SECRET" } },
   ];
-  histograms.note(buildProbedRound([buildAnswer(10)], probes));
-  histograms.note(buildProbedRound([buildAnswer(20_000)], probes));
+  histograms.record(buildProbedRound([buildProbeSample(10)], probes));
+  histograms.record(buildProbedRound([buildProbeSample(20_000)], probes));
   const body = histograms.encode({}, Date.parse("2026-01-31T10:42:30Z"));
   const http = { "http.request.method": "GET", "http.response.status_code": "200", "server.address": "shop.example" };
   expect(listPoints(body)).toMatchObject([
@@ -75,8 +75,8 @@ test("probes have the names, attributes and buckets of the semantic conventions,
 
 test("a failure has its error.type, and a removed probe or guest has no points", () => {
   const histograms = new OtlpHistograms();
-  histograms.note(buildProbedRound([buildAnswer(10)], [{ name: "old", port: 22 }]));
-  histograms.note(buildProbedRound([timedOutAnswer]));
+  histograms.record(buildProbedRound([buildProbeSample(10)], [{ name: "old", port: 22 }]));
+  histograms.record(buildProbedRound([timedOutSample]));
   expect(listPoints(histograms.encode({}, 0))).toMatchObject([{ attributes: { "error.type": "TimedOut" }, sum: 5 }]);
   histograms.forget("shop", "orders");
   expect(histograms.encode({}, 0)).toBeUndefined();
@@ -87,8 +87,8 @@ test.each([
   [{ otlp: "https://me:SECRET@collector" }, "--otlp"],
   [{ otlp: "http://collector", "otlp-ca": "/ca.crt" }, "--otlp-ca needs"],
   [{ "otlp-headers": "/headers" }, "--otlp"],
-])("the flags %j are refused", (values, says) => {
-  expect(() => parseOtlpFlags(values)).toThrow(failureWith("BadFlag", says));
+])("the flags %j are refused", (values, message) => {
+  expect(() => parseOtlpFlags(values)).toThrow(failureWith("BadFlag", message));
 });
 
 const cleanups: (() => void)[] = [];
@@ -117,7 +117,7 @@ async function exportTo(server: Server, flagsOf: (port: number) => Parameters<ty
     server.close().closeAllConnections();
   });
   const metrics = new ProbeMetrics(exporter);
-  metrics.note(buildProbedRound([buildAnswer(10)]), slowedByDisk);
+  metrics.record(buildProbedRound([buildProbeSample(10)]), slowedByDisk);
   return { metrics, warnings, next: () => until("an export arrives", () => received.shift()) };
 }
 
@@ -127,7 +127,7 @@ test("an export goes over TLS with the headers of a mounted Secret", async () =>
     rmSync(directory, { recursive: true });
   });
   const [pki, headers] = [join(directory, "pki"), join(directory, "headers")];
-  await createAuthority(pki);
+  await ensureCaDirectory(pki);
   const files = await issueCertificate(pki, { identity: { service: "monitor", name: "m" }, hosts: ["127.0.0.1"] });
   mkdirSync(join(headers, "..data"), { recursive: true });
   writeFileSync(join(headers, "Authorization"), "Bearer SECRET\n");
@@ -146,7 +146,7 @@ test("an export goes over TLS with the headers of a mounted Secret", async () =>
 test("a receiver that hangs, fails or rejects points costs one line of the log and a count, and loses no sample", async () => {
   const { metrics, warnings, next } = await exportTo(createServer(), (port) => ({ otlp: `http://127.0.0.1:${port}` }));
   const hanging = await next();
-  metrics.note(buildProbedRound([buildAnswer(10)]), slowedByDisk);
+  metrics.record(buildProbedRound([buildProbeSample(10)]), slowedByDisk);
   hanging.response.destroy();
   (await next()).response.writeHead(503).end();
   (await next()).response.end('{"partialSuccess":{"rejectedDataPoints":"1"}}');
@@ -154,6 +154,6 @@ test("a receiver that hangs, fails or rejects points costs one line of the log a
   taken.response.end('{"partialSuccess":{}}');
   await next();
   expect(listPoints(taken.body)).toMatchObject([{ count: "2" }]);
-  expect(metrics.write()).toContain('total{result="taken"} 1\ntwinrun_otlp_exports_total{result="failed"} 3\n');
+  expect(metrics.format()).toContain('total{result="taken"} 1\ntwinrun_otlp_exports_total{result="failed"} 3\n');
   expect(warnings).toEqual([textWith("OTLP", "http://127.0.0.1:", varying(/\(.*\)/))]);
 });

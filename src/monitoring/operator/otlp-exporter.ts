@@ -4,7 +4,7 @@
  */
 import { messageOf } from "../../lib/failure.ts";
 import { readPath } from "../../lib/json-merge.ts";
-import { askWeb, type WebTarget } from "../../platform/net/web-request.ts";
+import { sendWebRequest, type WebTarget } from "../../platform/net/web-request.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { OtlpHistograms } from "./otlp-histograms.ts";
@@ -30,7 +30,7 @@ export class OtlpExporter {
   readonly #options: OtlpExporterOptions;
   readonly #timer: NodeJS.Timeout;
   #isSending = false;
-  #wasTaken: boolean | undefined;
+  #wasAccepted: boolean | undefined;
 
   constructor(options: OtlpExporterOptions) {
     this.#options = options;
@@ -40,7 +40,7 @@ export class OtlpExporter {
   }
 
   /** Returns Prometheus text. */
-  writeMetrics(): string {
+  formatMetrics(): string {
     return this.#registry.write();
   }
 
@@ -54,27 +54,27 @@ export class OtlpExporter {
     const body = this.#isSending ? undefined : this.histograms.encode(resource, Date.now());
     if (body !== undefined) {
       this.#isSending = true;
-      this.#note(await askWeb(target, "/v1/metrics", body).then(findRejection, messageOf));
+      this.#recordResult(await sendWebRequest(target, "/v1/metrics", body).then(findRejection, messageOf));
       this.#isSending = false;
     }
   }
 
   /** Only a change is logged. */
-  #note(problem: string | undefined): void {
-    const isTaken = problem === undefined;
-    this.#exports.add(1, { result: isTaken ? "taken" : "failed" });
-    if (isTaken !== this.#wasTaken) {
-      const says = isTaken ? "probe metrics are exported by OTLP" : `the export by OTLP fails: ${problem}`;
-      this.#options.log[isTaken ? "info" : "warn"]({}, says);
+  #recordResult(problem: string | undefined): void {
+    const isAccepted = problem === undefined;
+    this.#exports.add(1, { result: isAccepted ? "taken" : "failed" });
+    if (isAccepted !== this.#wasAccepted) {
+      const message = isAccepted ? "probe metrics are exported by OTLP" : `the export by OTLP fails: ${problem}`;
+      this.#options.log[isAccepted ? "info" : "warn"]({}, message);
     }
-    this.#wasTaken = isTaken;
+    this.#wasAccepted = isAccepted;
   }
 }
 
 /** A receiver that drops some points still returns 200, and reports them in the body. */
-function findRejection(answer: string): string | undefined {
+function findRejection(response: string): string | undefined {
   try {
-    const count = Number(readPath(JSON.parse(answer), "partialSuccess", "rejectedDataPoints"));
+    const count = Number(readPath(JSON.parse(response), "partialSuccess", "rejectedDataPoints"));
     return count > 0 ? `the receiver rejects ${count} data points; see its log` : undefined;
   } catch {
     return undefined; // Some receivers return an empty body.

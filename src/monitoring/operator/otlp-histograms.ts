@@ -3,7 +3,7 @@
  * count of a bucket does not include those of the buckets below.
  */
 import { type MonitoringRound } from "../core/slowdown/monitoring-round.ts";
-import { nameSample, type OtlpAttributes, type OtlpInstrument } from "./otlp-names.ts";
+import { mapSampleToOtlp, type OtlpAttributes, type OtlpInstrument } from "./otlp-names.ts";
 
 type Point = {
   readonly instrument: OtlpInstrument;
@@ -22,16 +22,16 @@ export class OtlpHistograms {
   /** By guest, and by the probe's spec as JSON: a probe that is edited or removed loses its points. */
   readonly #guests = new Map<string, ReadonlyMap<string, ProbePoints>>();
 
-  note(round: MonitoringRound): void {
+  record(round: MonitoringRound): void {
     const { namespace, name, spec, probed, atMs } = round;
     const before = this.#guests.get(`${namespace}/${name}`);
-    const samples = new Map(Object.entries("trouble" in probed ? {} : probed.probes));
+    const samples = new Map(Object.entries("problem" in probed ? {} : probed.probes));
     const probes = (spec.probes ?? []).map((probe) => {
       const key = JSON.stringify(probe);
       const points = before?.get(key) ?? new Map<string, Point>();
       for (const sample of samples.get(probe.name)?.filter(({ isPending }) => isPending !== true) ?? []) {
-        const named = nameSample(round, probe, sample);
-        observe(points, { ...named, startMs: atMs - sample.ageMs }, sample.ms / 1_000);
+        const mapping = mapSampleToOtlp(round, probe, sample);
+        observe(points, { ...mapping, startMs: atMs - sample.ageMs }, sample.ms / 1_000);
       }
       return [key, points] as const;
     });

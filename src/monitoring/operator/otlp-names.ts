@@ -27,15 +27,15 @@ const OTHER: OtlpInstrument = {
   bounds: [0.001, ...HTTP.bounds],
 };
 
-type Named = { readonly instrument: OtlpInstrument; readonly attributes: OtlpAttributes };
+type OtlpMapping = { readonly instrument: OtlpInstrument; readonly attributes: OtlpAttributes };
 
 /** Paths, statements and the lines of a probe are left out, because they may hold secrets. */
-export function nameSample(
+export function mapSampleToOtlp(
   guest: { readonly namespace: string; readonly name: string },
   probe: ProbeSpec,
   { failure }: ProbeSample,
-): Named {
-  const { instrument, attributes } = nameProtocol(probe);
+): OtlpMapping {
+  const { instrument, attributes } = mapProtocol(probe);
   const { serverName = guest.name } = probe.http ?? probe.https ?? probe.tls ?? {};
   return {
     instrument,
@@ -46,12 +46,12 @@ export function nameSample(
       "server.address": serverName,
       "server.port": probe.port,
       ...attributes,
-      ...(failure === undefined ? nameStatus(probe) : { "error.type": failure.code }),
+      ...(failure === undefined ? mapStatus(probe) : { "error.type": failure.code }),
     },
   };
 }
 
-function nameProtocol(probe: ProbeSpec): Named {
+function mapProtocol(probe: ProbeSpec): OtlpMapping {
   const kind = probeKindOf(probe);
   switch (kind) {
     case "http":
@@ -70,7 +70,7 @@ function nameProtocol(probe: ProbeSpec): Named {
 }
 
 /** A sample does not carry the status, so it is known only for a successful probe that expects one. */
-function nameStatus({ http, https }: ProbeSpec): OtlpAttributes {
+function mapStatus({ http, https }: ProbeSpec): OtlpAttributes {
   const status = (http ?? https)?.expectStatus;
   return status === undefined ? {} : { "http.response.status_code": status };
 }

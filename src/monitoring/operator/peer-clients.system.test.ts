@@ -13,11 +13,11 @@ import { openProberServer } from "../prober/prober-server.ts";
 import { Prober } from "../prober/prober.ts";
 import { silentLog as log } from "../../platform/telemetry/log.ts";
 import {
-  type AuthorityCluster,
-  AuthorityController,
+  type CaCluster,
+  CaController,
   type LeafSecret,
-} from "../../cluster/certificates/authority-controller.ts";
-import { readSecretText, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
+} from "../../cluster/certificates/ca-controller.ts";
+import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 import { PeerClients } from "./peer-clients.ts";
 
 const DAY_MS = 86_400_000;
@@ -30,11 +30,11 @@ const store = ({ kind, ...object }: KubeObject): Promise<KubeObject> => {
 };
 const read = (ref: ObjectRef) => Promise.resolve(stored.get(`${ref.kind.kind} ${keyOf(ref)}`));
 let aheadMs = 0;
-const keeper = new AuthorityController({ read, create: store, replace: store, apply: store } as AuthorityCluster, {
+const controller = new CaController({ read, create: store, replace: store, apply: store } as CaCluster, {
   namespace: "twinrun",
   secret: "twinrun-ca",
   configMap: "twinrun-ca",
-  timing: { authorityMs: 3_650 * DAY_MS, leafMs: 90 * DAY_MS, announceMs: DAY_MS },
+  timing: { caMs: 3_650 * DAY_MS, leafMs: 90 * DAY_MS, announceMs: DAY_MS },
   nowMs: () => Date.now() + aheadMs,
   log,
 });
@@ -56,8 +56,8 @@ function openCredentials(secret: SecretObject): Promise<TlsCredentials> {
 }
 
 beforeAll(async () => {
-  await keeper.keep([{ secret: "operator", identity: { service: "operator", name: "twinrun" } }]);
-  await keeper.keepLeaf(ownedBy("first"));
+  await controller.reconcile([{ secret: "operator", identity: { service: "operator", name: "twinrun" } }]);
+  await controller.reconcileLeaf(ownedBy("first"));
 });
 
 afterAll(() => {
@@ -74,12 +74,12 @@ test("a prober gets the assignments of its own namespace, and no others", async 
     proberPort: server.port,
     timeoutMs: 50_000,
   });
-  const ask = (namespace: string): Promise<unknown> =>
-    peers.askProber({ namespace, host: "127.0.0.1" } as ReadyProber, { targets: [], paths: [] });
+  const query = (namespace: string): Promise<unknown> =>
+    peers.queryProber({ namespace, host: "127.0.0.1" } as ReadyProber, { targets: [], paths: [] });
   try {
-    expect(await ask("shop")).toMatchObject({ targets: [], paths: [] });
-    await expect(ask("bank")).rejects.toThrow(failureWith("WrongCertificate", "twinrun://prober/bank"));
-    await expect(peers.askAgent({ node: "shop", host: "127.0.0.1" }, [])).rejects.toThrow(
+    expect(await query("shop")).toMatchObject({ targets: [], paths: [] });
+    await expect(query("bank")).rejects.toThrow(failureWith("WrongCertificate", "twinrun://prober/bank"));
+    await expect(peers.queryAgent({ node: "shop", host: "127.0.0.1" }, [])).rejects.toThrow(
       failureWith("WrongCertificate", "twinrun://node/shop"),
     );
   } finally {
@@ -92,9 +92,9 @@ test("a prober gets the assignments of its own namespace, and no others", async 
 
 test("the certificate stays for other owners, and is renewed in time", async () => {
   const { data } = findSecret();
-  expect(await keeper.keepLeaf(ownedBy("second"))).toBe("uid-1");
+  expect(await controller.reconcileLeaf(ownedBy("second"))).toBe("uid-1");
   expect(findSecret()).toMatchObject({ data, metadata: { ownerReferences: [{ uid: "second" }] } });
   aheadMs = 61 * DAY_MS;
-  await keeper.keepLeaf(ownedBy("second"));
+  await controller.reconcileLeaf(ownedBy("second"));
   expect(findSecret().data?.["tls.crt"]).not.toBe(data?.["tls.crt"]);
 });

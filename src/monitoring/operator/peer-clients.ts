@@ -1,8 +1,8 @@
 /** The operator's persistent connections to probers and agents, with its own certificate. */
-import { PROBER_PORT, type ProbeOrder } from "../api/prober-protocol.ts";
+import { PROBER_PORT, type ProbeAssignment } from "../api/prober-protocol.ts";
 import { type ReadyProber } from "../core/probing/round-plan.ts";
 import { Failure } from "../../lib/failure.ts";
-import { KeptClient, type KeptClientOptions } from "./prober-client.ts";
+import { KeepAliveClient, type KeepAliveClientOptions } from "./prober-client.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
 import { type MonitoringPeers } from "./round-collector.ts";
@@ -21,11 +21,11 @@ export type PeerClientsOptions = {
 const TIMEOUT_MS = 3_000;
 /** A full list of samples with the longest messages fits into this. */
 const TARGET_BYTES_MAX = 32 * 1024;
-const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
 
 export class PeerClients implements MonitoringPeers {
   readonly #options: PeerClientsOptions;
-  readonly #clients = new Map<string, KeptClient>();
+  readonly #clients = new Map<string, KeepAliveClient>();
   readonly #used = new Set<string>();
 
   constructor(options: PeerClientsOptions) {
@@ -33,17 +33,17 @@ export class PeerClients implements MonitoringPeers {
   }
 
   /** A tenant can run anything as a prober, so the response size is limited to what its assignment requires. */
-  async askProber({ namespace, host }: ReadyProber, order: ProbeOrder): Promise<unknown> {
-    const count = 1 + order.targets.length + order.paths.length;
+  async queryProber({ namespace, host }: ReadyProber, assignment: ProbeAssignment): Promise<unknown> {
+    const count = 1 + assignment.targets.length + assignment.paths.length;
     const client = await this.#open({
       endpoint: { host, port: this.#options.proberPort ?? PROBER_PORT },
       expected: { service: "prober", name: namespace },
-      answerBytesMax: Math.min(ANSWER_BYTES_MAX, TARGET_BYTES_MAX * 2 ** Math.ceil(Math.log2(count))),
+      responseBytesMax: Math.min(RESPONSE_BYTES_MAX, TARGET_BYTES_MAX * 2 ** Math.ceil(Math.log2(count))),
     });
-    return client.post("/round", order);
+    return client.post("/round", assignment);
   }
 
-  async askAgent({ node, host }: { node: string; host: string }, guests: readonly string[]): Promise<unknown> {
+  async queryAgent({ node, host }: { node: string; host: string }, guests: readonly string[]): Promise<unknown> {
     const endpoint = { host, port: this.#options.agentPort };
     const client = await this.#open({ endpoint, expected: { service: "node", name: node } });
     return client.get(`/figures?guests=${guests.join(",")}`);
@@ -64,14 +64,14 @@ export class PeerClients implements MonitoringPeers {
     this.closeUnused();
   }
 
-  async #open(peer: Omit<KeptClientOptions, "credentials">): Promise<KeptClient> {
+  async #open(peer: Omit<KeepAliveClientOptions, "credentials">): Promise<KeepAliveClient> {
     const key = JSON.stringify(peer);
     const { timeoutMs = TIMEOUT_MS } = this.#options;
     const credentials = await firstWithin(timeoutMs, [this.#options.openCredentials()]);
     if (credentials === undefined) {
       throw new Failure({ code: "CertificateMissing" }, "the operator has no certificate yet");
     }
-    const client = this.#clients.get(key) ?? new KeptClient({ ...peer, credentials, timeoutMs });
+    const client = this.#clients.get(key) ?? new KeepAliveClient({ ...peer, credentials, timeoutMs });
     this.#clients.set(key, client);
     this.#used.add(key);
     return client;

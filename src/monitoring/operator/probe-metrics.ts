@@ -7,7 +7,7 @@ import { type Gauge, type MetricLabels, MetricsRegistry } from "../../platform/t
 import { type OtlpExporter } from "./otlp-exporter.ts";
 
 /** The newest findings of a guest. */
-type NotedGuest = {
+type RecordedGuest = {
   readonly labels: { readonly namespace: string; readonly name: string };
   readonly probes: readonly ProbeSpec[];
   readonly status: MonitoringStatus;
@@ -17,22 +17,22 @@ type NotedGuest = {
 
 const BOUNDS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10];
 const STATES: readonly ProbeStatus["state"][] = ["Met", "Slow", "Failing", "Unknown"];
-const OF_PROBE = ["namespace", "name", "probe"];
+const PROBE_LABELS = ["namespace", "name", "probe"];
 
 export class ProbeMetrics {
   readonly #registry = new MetricsRegistry();
   readonly #duration = this.#registry.histogram({
     name: "twinrun_probe_duration_seconds",
     help: "Duration of successful requests: overall (phase total), and in the phases that add up to it.",
-    labelNames: [...OF_PROBE, "phase"],
+    labelNames: [...PROBE_LABELS, "phase"],
     bounds: BOUNDS,
   });
   readonly #failures = this.#registry.counter({
     name: "twinrun_probe_failures_total",
     help: "Requests that got a wrong response or none.",
-    labelNames: [...OF_PROBE, "code"],
+    labelNames: [...PROBE_LABELS, "code"],
   });
-  readonly #guests = new Map<string, NotedGuest>();
+  readonly #guests = new Map<string, RecordedGuest>();
   readonly #otlp: OtlpExporter | undefined;
 
   /** With an exporter, the samples also go out under OpenTelemetry's names. */
@@ -43,8 +43,8 @@ export class ProbeMetrics {
   /**
    * Counts the round's samples, and stores `status` as the guest's findings. A probe removed from the spec loses its series.
    */
-  note(round: MonitoringRound, status: MonitoringStatus): void {
-    this.#otlp?.histograms.note(round);
+  record(round: MonitoringRound, status: MonitoringStatus): void {
+    this.#otlp?.histograms.record(round);
     const {
       namespace,
       name,
@@ -68,27 +68,27 @@ export class ProbeMetrics {
   }
 
   /** Returns Prometheus text. */
-  write(): string {
+  format(): string {
     const findings = new FindingGauges();
     this.#guests.forEach((guest) => {
       findings.set(guest);
     });
-    return this.#registry.write() + findings.registry.write() + (this.#otlp?.writeMetrics() ?? "");
+    return this.#registry.write() + findings.registry.write() + (this.#otlp?.formatMetrics() ?? "");
   }
 
   /** A probe without a sample in this round keeps what was known `before`. */
   #countRound(
     { namespace, name, spec, probed }: MonitoringRound,
-    before: NotedGuest["successes"] | undefined,
-  ): NotedGuest["successes"] {
-    if ("trouble" in probed) {
+    before: RecordedGuest["successes"] | undefined,
+  ): RecordedGuest["successes"] {
+    if ("problem" in probed) {
       return new Map();
     }
     const samples = new Map(Object.entries(probed.probes));
     return new Map(
       (spec.probes ?? []).flatMap(({ name: probe }) => {
-        const isRight = this.#count(samples.get(probe) ?? [], { namespace, name, probe }) ?? before?.get(probe);
-        return isRight === undefined ? [] : [[probe, isRight] as const];
+        const isSuccess = this.#count(samples.get(probe) ?? [], { namespace, name, probe }) ?? before?.get(probe);
+        return isSuccess === undefined ? [] : [[probe, isSuccess] as const];
       }),
     );
   }
@@ -121,37 +121,37 @@ class FindingGauges {
   readonly #success = this.registry.gauge({
     name: "twinrun_probe_success",
     help: "1 if the probe's last request succeeded, else 0; absent while the probe is not measured.",
-    labelNames: OF_PROBE,
+    labelNames: PROBE_LABELS,
   });
   readonly #state = this.registry.gauge({
     name: "twinrun_probe_state",
     help: "1 for the state that the probe is in, 0 for the other states. Met means that it meets its SLO.",
-    labelNames: [...OF_PROBE, "state"],
+    labelNames: [...PROBE_LABELS, "state"],
   });
   readonly #latency = this.registry.gauge({
     name: "twinrun_probe_latency_seconds",
     help: "The mean latency of the probe's last requests.",
-    labelNames: OF_PROBE,
+    labelNames: PROBE_LABELS,
   });
   readonly #healthy = this.registry.gauge({
     name: "twinrun_probe_healthy_latency_seconds",
     help: "The mean latency of the probe's requests in the last healthy window; absent if there was none.",
-    labelNames: OF_PROBE,
+    labelNames: PROBE_LABELS,
   });
   readonly #objective = this.registry.gauge({
     name: "twinrun_probe_objective_seconds",
     help: "The probe's latency SLO; absent if it has none.",
-    labelNames: OF_PROBE,
+    labelNames: PROBE_LABELS,
   });
   readonly #shares = this.registry.gauge({
     name: "twinrun_slowdown_seconds",
     help: "During a slowdown: the extra latency that each layer explains. The remainder has the layer Unexplained.",
-    labelNames: [...OF_PROBE, "layer"],
+    labelNames: [...PROBE_LABELS, "layer"],
   });
   readonly #causes = this.registry.gauge({
     name: "twinrun_slowdown_cause",
     help: "During a slowdown: 1 for each layer that is a cause; absent if the cause is unknown. The subject names the component.",
-    labelNames: [...OF_PROBE, "layer", "subject"],
+    labelNames: [...PROBE_LABELS, "layer", "subject"],
   });
   readonly #dependencies = this.registry.gauge({
     name: "twinrun_dependency_state",
@@ -159,7 +159,7 @@ class FindingGauges {
     labelNames: ["namespace", "name", "kind", "dependency", "state"],
   });
 
-  set(guest: NotedGuest): void {
+  set(guest: RecordedGuest): void {
     const { labels, probes, status } = guest;
     for (const probe of probes) {
       this.#setProbe(probe, guest);
@@ -173,12 +173,12 @@ class FindingGauges {
     }
   }
 
-  #setProbe({ name: probe, objective }: ProbeSpec, guest: NotedGuest): void {
+  #setProbe({ name: probe, objective }: ProbeSpec, guest: RecordedGuest): void {
     const labels = { ...guest.labels, probe };
     const { state = "Unknown", latencyMs, healthyMs } = guest.status.probes.find(({ name }) => name === probe) ?? {};
-    const isRight = guest.successes.get(probe);
-    if (isRight !== undefined) {
-      this.#success.set(Number(isRight), labels);
+    const isSuccess = guest.successes.get(probe);
+    if (isSuccess !== undefined) {
+      this.#success.set(Number(isSuccess), labels);
     }
     setState(this.#state, state, labels);
     setSeconds(this.#latency, latencyMs, labels);

@@ -9,7 +9,7 @@ import { parseNetFailure } from "../../platform/net/net-failure.ts";
 import { connectSecurely, type ExpectedPeer } from "../../platform/net/secure-connect.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 
-export type KeptClientOptions = {
+export type KeepAliveClientOptions = {
   readonly endpoint: Endpoint;
   readonly credentials: TlsCredentials;
   /** `{ service: "prober", name: NAMESPACE }` or `{ service: "node", name: NODE }`. Nothing is sent to anybody else. */
@@ -17,26 +17,26 @@ export type KeptClientOptions = {
   /** Timeout of a request, including any connection setup. Default: 4 s. */
   readonly timeoutMs?: number | undefined;
   /** Default: 4 MiB. */
-  readonly answerBytesMax?: number | undefined;
+  readonly responseBytesMax?: number | undefined;
 };
 
-type AnswerProblem =
+type ResponseProblem =
   | { readonly code: "AnswerLate" | "AnswerTooLong" | "AnswerNotJson" }
   | { readonly code: "AnswerRefused"; readonly status: number };
 
 /** The message quotes nothing of the response, because a tenant can run anything with a prober's certificate. */
-export class AnswerFailure extends Failure<AnswerProblem> {}
+export class PeerResponseFailure extends Failure<ResponseProblem> {}
 
 const TIMEOUT_MS = 4_000;
-const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Requests reject with an {@link AnswerFailure}, or with a NetFailure if the connection fails. They are sent one at a time. */
-export class KeptClient {
-  readonly #options: KeptClientOptions;
+/** Requests reject with an {@link PeerResponseFailure}, or with a NetFailure if the connection fails. They are sent one at a time. */
+export class KeepAliveClient {
+  readonly #options: KeepAliveClientOptions;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
   readonly #closing = new AbortController();
 
-  constructor(options: KeptClientOptions) {
+  constructor(options: KeepAliveClientOptions) {
     this.#options = options;
     const { endpoint: target, credentials, expected, timeoutMs = TIMEOUT_MS } = options;
     this.#agent.createConnection = (_request, done?: (error: Error | null, socket: Duplex) => void) => {
@@ -52,12 +52,12 @@ export class KeptClient {
 
   /** Sends `body` as JSON, and resolves with the parsed response. */
   post(path: string, body: unknown): Promise<unknown> {
-    return this.#ask(path, JSON.stringify(body));
+    return this.#request(path, JSON.stringify(body));
   }
 
   /** Resolves with the parsed response. */
   get(path: string): Promise<unknown> {
-    return this.#ask(path, undefined);
+    return this.#request(path, undefined);
   }
 
   /** Closes the connection; pending and later requests are rejected. */
@@ -66,26 +66,26 @@ export class KeptClient {
     this.#agent.destroy();
   }
 
-  async #ask(path: string, body: string | undefined): Promise<unknown> {
+  async #request(path: string, body: string | undefined): Promise<unknown> {
     const { endpoint, timeoutMs = TIMEOUT_MS } = this.#options;
     let sending = this.#send(path, body);
-    const late = Promise.withResolvers<never>();
+    const timeout = Promise.withResolvers<never>();
     const stopTimer = startLateTimer(timeoutMs, () => {
-      late.reject(this.#failure({ code: "AnswerLate" }, `has not responded within ${timeoutMs} ms`));
+      timeout.reject(this.#failure({ code: "AnswerLate" }, `has not responded within ${timeoutMs} ms`));
     });
     try {
-      const response = await Promise.race([awaitResponse(sending), late.promise]).catch((error: unknown) => {
+      const response = await Promise.race([awaitResponse(sending), timeout.promise]).catch((error: unknown) => {
         // The peer may have closed the idle connection just as the request was sent.
         if (!sending.reusedSocket || !hasErrorCode(error, "ECONNRESET")) {
           throw error;
         }
         sending = this.#send(path, body);
-        return Promise.race([awaitResponse(sending), late.promise]);
+        return Promise.race([awaitResponse(sending), timeout.promise]);
       });
-      return await Promise.race([this.#read(response), late.promise]);
+      return await Promise.race([this.#read(response), timeout.promise]);
     } catch (error) {
       sending.destroy();
-      throw error instanceof AnswerFailure ? error : parseNetFailure(error, endpoint);
+      throw error instanceof PeerResponseFailure ? error : parseNetFailure(error, endpoint);
     } finally {
       stopTimer();
     }
@@ -98,14 +98,14 @@ export class KeptClient {
   }
 
   async #read(response: IncomingMessage): Promise<unknown> {
-    const { answerBytesMax = ANSWER_BYTES_MAX } = this.#options;
+    const { responseBytesMax = RESPONSE_BYTES_MAX } = this.#options;
     const { statusCode: status = 0 } = response;
     if (status !== 200) {
       throw this.#failure({ code: "AnswerRefused", status }, `responds with status ${status}`);
     }
-    const body = await readBoundedBody(response, answerBytesMax);
+    const body = await readBoundedBody(response, responseBytesMax);
     if (body === undefined) {
-      throw this.#failure({ code: "AnswerTooLong" }, `responds with more than ${answerBytesMax} bytes`);
+      throw this.#failure({ code: "AnswerTooLong" }, `responds with more than ${responseBytesMax} bytes`);
     }
     try {
       return JSON.parse(body);
@@ -114,10 +114,10 @@ export class KeptClient {
     }
   }
 
-  #failure(problem: AnswerProblem, says: string): AnswerFailure {
+  #failure(problem: ResponseProblem, message: string): PeerResponseFailure {
     const { endpoint, expected } = this.#options;
-    const who = `the ${expected.service === "node" ? "agent" : expected.service} at ${endpoint.host} port ${endpoint.port}`;
-    return new AnswerFailure(problem, `${who} ${says}: see its log`);
+    const peer = `the ${expected.service === "node" ? "agent" : expected.service} at ${endpoint.host} port ${endpoint.port}`;
+    return new PeerResponseFailure(problem, `${peer} ${message}: see its log`);
   }
 }
 

@@ -1,25 +1,25 @@
 /** Prober pods on a fake cluster, and the status when they are not running. */
 import { afterEach, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
-import { nodeOfPod, PlayedMonitoring, startPod } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
+import { nodeOfPod, FakeMonitoring, startPod } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
 import { buildShopNode } from "../../../test/fixtures/monitoring/probed-shop.ts";
 import { type Json } from "../../lib/json-merge.ts";
 
-let world: PlayedMonitoring;
+let world: FakeMonitoring;
 
 afterEach(() => world.loop.stop());
 
-const countCalls = (wanted: string): number => world.calls.filter((call) => call === wanted).length;
+const countCalls = (desired: string): number => world.calls.filter((call) => call === desired).length;
 const listPlaces = (): string[] =>
   [...world.pods.values()].map((pod) => `${pod.metadata.namespace ?? ""}/${nodeOfPod(pod)}`).sort();
-const readTrouble = (): string | undefined => world.read()?.probes[0]?.trouble;
+const readProblem = (): string | undefined => world.read()?.probes[0]?.trouble;
 const without = { spec: { monitoring: undefined } };
 
 test("the guests of a namespace share one prober on each node, which a new leader keeps", async () => {
-  world = new PlayedMonitoring({}, { name: "mail" }, { namespace: "bank" });
-  await world.pass(15);
+  world = new FakeMonitoring({}, { name: "mail" }, { namespace: "bank" });
+  await world.advance(15);
   await world.changeLeader();
-  await world.pass(15);
+  await world.advance(15);
   expect([listPlaces(), countCalls("create Pod")]).toEqual([
     ["bank/node-a", "bank/node-b", "shop/node-a", "shop/node-b"],
     4,
@@ -38,30 +38,30 @@ test("the guests of a namespace share one prober on each node, which a new leade
 });
 
 test("pods, certificate and metrics are removed with the last probe, also if the leader changes just then", async () => {
-  world = new PlayedMonitoring({}, { name: "mail" });
-  await world.pass(15);
+  world = new FakeMonitoring({}, { name: "mail" });
+  await world.advance(15);
   world.put(without);
-  await world.pass(5);
+  await world.advance(5);
   expect([listPlaces().length, [...world.rounds.keys()]]).toEqual([2, ["shop/mail"]]);
   expect(world.secrets.get("shop")?.owners).toMatchObject([{ name: "mail" }]);
   world.put({ name: "mail", ...without });
   await world.changeLeader();
-  await world.pass(15);
+  await world.advance(15);
   world.calls.length = 0;
-  await world.pass(120);
+  await world.advance(120);
   expect([world.pods.size, world.secrets.size, world.rounds.size, world.calls]).toEqual([0, 0, 0, []]);
 });
 
 test("pods are replaced once for other credentials, and once for another image", async () => {
-  world = new PlayedMonitoring({});
-  await world.pass(15);
+  world = new FakeMonitoring({});
+  await world.advance(15);
   world.put({
     monitoring: { probes: [{ name: "db", port: 5_432, postgres: { credentialsSecretRef: { name: "login" } } }] },
   });
-  await world.pass(60);
+  await world.advance(60);
   world.settings = { ...world.settings, image: "registry.example/twinrun:2" };
   await world.changeLeader();
-  await world.pass(60);
+  await world.advance(60);
   expect([countCalls("create Pod"), countCalls("remove Pod")]).toEqual([6, 4]);
   const sources = [{ secret: { name: "login", optional: true } }];
   const pod = {
@@ -71,23 +71,23 @@ test("pods are replaced once for other credentials, and once for another image",
 });
 
 test("a refusal is reported with the server's message, and retried with backoff until it succeeds", async () => {
-  world = new PlayedMonitoring({});
+  world = new FakeMonitoring({});
   world.refusal = "exceeded quota: small, requested: pods=1";
-  await world.pass(900);
-  expect(readTrouble()).toEqual(textWith("node-b", "exceeded quota: small"));
+  await world.advance(900);
+  expect(readProblem()).toEqual(textWith("node-b", "exceeded quota: small"));
   expect(countCalls("create Pod")).toBeLessThanOrEqual(2 * 8);
   world.refusal = undefined;
-  await world.pass(330);
+  await world.advance(330);
   expect(world.read()?.probes).toMatchObject([{ state: "Met" }]);
 });
 
 test("a pod that the kubelet rejects is reported, and recreated with backoff", async () => {
-  world = new PlayedMonitoring({});
+  world = new FakeMonitoring({});
   world.kubelet = () => ({
     status: { phase: "Failed", reason: "OutOfmemory", message: "Node didn't have enough resource" },
   });
-  await world.pass(900);
-  expect(readTrouble()).toEqual(
+  await world.advance(900);
+  expect(readProblem()).toEqual(
     textWith("kubectl describe pod twinrun-prober-", "-n shop", "OutOfmemory: Node didn't"),
   );
   expect(countCalls("create Pod")).toBeGreaterThan(2);
@@ -96,7 +96,7 @@ test("a pod that the kubelet rejects is reported, and recreated with backoff", a
 
 const withContainer = (container: Json) => (): Json => ({ status: { containerStatuses: [container] } });
 
-test.each<[string, PlayedMonitoring["kubelet"], Names]>([
+test.each<[string, FakeMonitoring["kubelet"], Names]>([
   [
     "its image cannot be pulled",
     withContainer({ state: { waiting: { reason: "ImagePullBackOff", message: "no such image" } } }),
@@ -116,32 +116,32 @@ test.each<[string, PlayedMonitoring["kubelet"], Names]>([
     ["shop/lan", "kubectl"],
   ],
   ["the network gives it no address", (pod) => startPod(pod, []), ["shop/lan", "network.attachment"]],
-])("a prober stays, and the status says why nothing is measured, when %s", async (_when, kubelet, says) => {
-  world = new PlayedMonitoring({});
+])("a prober stays, and the status says why nothing is measured, when %s", async (_when, kubelet, message) => {
+  world = new FakeMonitoring({});
   world.kubelet = kubelet;
-  await world.pass(120);
-  expect([readTrouble(), countCalls("create Pod"), world.orders.size]).toEqual([textWith(says), 2, 0]);
+  await world.advance(120);
+  expect([readProblem(), countCalls("create Pod"), world.assignments.size]).toEqual([textWith(message), 2, 0]);
 });
 
 test("a drained node gets its prober back when it is uncordoned, and the guest is probed meanwhile", async () => {
-  world = new PlayedMonitoring({});
+  world = new FakeMonitoring({});
   world.nodes.set("node-b", buildShopNode("node-b", { unschedulable: true }));
-  await world.pass(60);
+  await world.advance(60);
   expect([listPlaces(), world.read()?.probes[0]?.state]).toEqual([["shop/node-a"], "Met"]);
   world.nodes.set("node-b", buildShopNode("node-b"));
-  await world.pass(5);
+  await world.advance(5);
   expect(listPlaces()).toEqual(["shop/node-a", "shop/node-b"]);
 });
 
 test("copies of a prober that a tenant has created get no assignment, and one of another name is left alone", async () => {
-  world = new PlayedMonitoring({});
-  await world.pass(15);
+  world = new FakeMonitoring({});
+  await world.advance(15);
   for (const pod of [...world.pods.values()]) {
     world.putPod({ ...pod, metadata: { ...pod.metadata, namespace: "stranger" } });
     world.putPod({ ...pod, metadata: { ...pod.metadata, namespace: "stranger", name: "own" } });
   }
-  await world.pass(15);
-  expect([...world.orders.keys()].sort()).toEqual(["shop/node-a", "shop/node-b"]);
+  await world.advance(15);
+  expect([...world.assignments.keys()].sort()).toEqual(["shop/node-a", "shop/node-b"]);
   expect([...world.pods.keys()].filter((key) => key.startsWith("stranger"))).toEqual(["stranger/own"]);
   expect([...world.secrets.keys()]).toEqual(["shop"]);
 });

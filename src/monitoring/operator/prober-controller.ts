@@ -4,21 +4,21 @@ import { type ProberSettings } from "../api/prober-settings.ts";
 import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
 import { type ProbedGuest } from "../core/probing/probed-guest.ts";
 import {
-  countTry,
+  countProberAttempt,
   listProberStates,
   planProbers,
   type ProberFacts,
   type ProberState,
-  type ProberTries,
+  type ProberAttempts,
 } from "../core/probing/prober-plan.ts";
 import {
   encodeProberPod,
   listSecretOwners,
-  listWantedProbers,
+  listDesiredProbers,
   PROBER_LABELS,
   PROBER_SECRET,
   type ProberPod,
-  type WantedProber,
+  type DesiredProber,
 } from "../core/probing/prober-pod.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
@@ -26,12 +26,12 @@ import { Reflector } from "../../platform/kube/reflector.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type Certificates } from "../../cluster/certificates/certificates.ts";
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
-import { type GivenProber, keepProber } from "./prober-transform.ts";
+import { type RawProberPod, transformProberPod } from "./prober-transform.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type ProberControllerOptions = {
   readonly cluster: Pick<Cluster, "listPages" | "watch" | "create" | "remove">;
-  readonly certificates: Pick<Certificates, "keepLeaf">;
+  readonly certificates: Pick<Certificates, "reconcileLeaf">;
   readonly settings: ProberSettings;
   readonly findNode: (name: string) => ClusterNode | undefined;
   /** True only if this process is certain to be the leader now. */
@@ -44,7 +44,7 @@ export type ProberControllerOptions = {
 export type GuestsByNamespace = ReadonlyMap<string, readonly ProbedGuest[]>;
 
 type Tenant = {
-  readonly tries: Map<string, ProberTries>;
+  readonly attempts: Map<string, ProberAttempts>;
   /** Time and owners of the Secret's last reconciliation. */
   secret?: { readonly atMs: number; readonly owners: string };
 };
@@ -59,13 +59,13 @@ export class ProberController {
   /** The namespaces that have, or may still have, prober resources. */
   readonly #tenants = new Map<string, Tenant>();
   /** Pods are watched only while there is a tenant. */
-  #pods: Reflector<GivenProber, ProberPod> | undefined;
+  #pods: Reflector<RawProberPod, ProberPod> | undefined;
 
   /** `former` are the namespaces in which an earlier leader has probed. */
   constructor(options: ProberControllerOptions, former: Iterable<string>) {
     this.#options = options;
     for (const namespace of former) {
-      this.#tenants.set(namespace, { tries: new Map() });
+      this.#tenants.set(namespace, { attempts: new Map() });
     }
   }
 
@@ -79,7 +79,7 @@ export class ProberController {
   }
 
   /** Reconciles all namespaces. Never rejects: an error in one is logged, and the others continue. */
-  async keep(guests: GuestsByNamespace): Promise<void> {
+  async reconcile(guests: GuestsByNamespace): Promise<void> {
     const withPods = this.#pods?.list().map(({ metadata }) => metadata.namespace ?? "") ?? [];
     const namespaces = new Set([...guests.keys(), ...this.#tenants.keys()]);
     if (namespaces.size === 0) {
@@ -89,7 +89,7 @@ export class ProberController {
       return;
     }
     for (const namespace of new Set([...namespaces, ...withPods])) {
-      await this.#keepNamespace(namespace, guests.get(namespace) ?? []).catch((error: unknown) => {
+      await this.#reconcileNamespace(namespace, guests.get(namespace) ?? []).catch((error: unknown) => {
         this.#options.log.warn({ namespace, error }, "cannot reconcile the probers of a namespace");
       });
     }
@@ -101,14 +101,14 @@ export class ProberController {
     await pods?.stop();
   }
 
-  #watchPods(): Reflector<GivenProber, ProberPod> {
+  #watchPods(): Reflector<RawProberPod, ProberPod> {
     const { cluster, log } = this.#options;
     const indexes = { namespace: ({ metadata }: ProberPod) => [metadata.namespace ?? ""] };
     this.#pods ??= new Reflector({
       cluster,
       kind: cachedKinds.pod,
       scope: { labelSelector },
-      keep: keepProber,
+      toEntry: transformProberPod,
       indexes,
       log,
     });
@@ -119,15 +119,15 @@ export class ProberController {
   #readFacts(namespace: string, guests: readonly ProbedGuest[]): ProberFacts {
     const { settings, findNode, nowMs } = this.#options;
     return {
-      wanted: listWantedProbers(guests, settings),
+      desired: listDesiredProbers(guests, settings),
       pods: this.#pods?.listBy("namespace", namespace) ?? [],
-      tries: this.#tenants.get(namespace)?.tries ?? new Map<string, ProberTries>(),
+      attempts: this.#tenants.get(namespace)?.attempts ?? new Map<string, ProberAttempts>(),
       findNode,
       nowMs: nowMs(),
     };
   }
 
-  async #keepNamespace(namespace: string, guests: readonly ProbedGuest[]): Promise<void> {
+  async #reconcileNamespace(namespace: string, guests: readonly ProbedGuest[]): Promise<void> {
     if (!this.#options.isLeader()) {
       return;
     }
@@ -138,19 +138,19 @@ export class ProberController {
     }
     const owners = listSecretOwners(guests);
     if (owners.length === 0) {
-      return this.#leave(namespace);
+      return this.#cleanUp(namespace);
     }
-    const tenant = this.#tenants.get(namespace) ?? { tries: new Map<string, ProberTries>() };
+    const tenant = this.#tenants.get(namespace) ?? { attempts: new Map<string, ProberAttempts>() };
     this.#tenants.set(namespace, tenant);
-    [...tenant.tries.keys()]
-      .filter((name) => !facts.wanted.some((each) => each.name === name))
-      .forEach((name) => tenant.tries.delete(name));
-    for (const wanted of create) {
-      await this.#create(wanted, tenant, owners);
+    [...tenant.attempts.keys()]
+      .filter((name) => !facts.desired.some((each) => each.name === name))
+      .forEach((name) => tenant.attempts.delete(name));
+    for (const desired of create) {
+      await this.#create(desired, tenant, owners);
     }
     const { atMs = -Infinity, owners: before } = tenant.secret ?? {};
     if (before !== JSON.stringify(owners) || elapsedSince(atMs, facts.nowMs) >= SECRET_CHECK_MS) {
-      await this.#keepSecret(namespace, tenant, owners);
+      await this.#reconcileSecret(namespace, tenant, owners);
     }
   }
 
@@ -163,7 +163,7 @@ export class ProberController {
     });
   }
 
-  async #leave(namespace: string): Promise<void> {
+  async #cleanUp(namespace: string): Promise<void> {
     if (this.#tenants.has(namespace)) {
       await this.#options.cluster.remove({ kind: cachedKinds.secret, namespace, name: PROBER_SECRET });
       this.#tenants.delete(namespace);
@@ -171,31 +171,31 @@ export class ProberController {
   }
 
   /** The Secret is read each time, because a pod whose owner is gone would be garbage collected. */
-  async #create(wanted: WantedProber, tenant: Tenant, owners: readonly OwnerReference[]): Promise<void> {
+  async #create(desired: DesiredProber, tenant: Tenant, owners: readonly OwnerReference[]): Promise<void> {
     const { cluster, settings, nowMs, log } = this.#options;
-    const { namespace, name, node } = wanted;
-    const tries = countTry(tenant.tries.get(name), nowMs());
+    const { namespace, name, node } = desired;
+    const attempts = countProberAttempt(tenant.attempts.get(name), nowMs());
     try {
-      const secretUid = await this.#keepSecret(namespace, tenant, owners);
+      const secretUid = await this.#reconcileSecret(namespace, tenant, owners);
       log.info({ namespace, name, node }, "creating a prober");
-      await cluster.create(encodeProberPod(wanted, settings, secretUid), { fieldManager: "twinrun-operator" });
-      tenant.tries.set(name, tries);
+      await cluster.create(encodeProberPod(desired, settings, secretUid), { fieldManager: "twinrun-operator" });
+      tenant.attempts.set(name, attempts);
     } catch (error) {
       log.warn({ namespace, name, error }, "cannot create a prober");
-      tenant.tries.set(name, { ...tries, refusal: sayRefusal(error) });
+      tenant.attempts.set(name, { ...attempts, refusal: formatRefusal(error) });
     }
   }
 
-  #keepSecret(namespace: string, tenant: Tenant, owners: readonly OwnerReference[]): Promise<string> {
+  #reconcileSecret(namespace: string, tenant: Tenant, owners: readonly OwnerReference[]): Promise<string> {
     const { certificates, nowMs } = this.#options;
     tenant.secret = { atMs: nowMs(), owners: JSON.stringify(owners) };
     const identity = { service: "prober", name: namespace } as const;
-    return certificates.keepLeaf({ secret: PROBER_SECRET, namespace, owners, identity });
+    return certificates.reconcileLeaf({ secret: PROBER_SECRET, namespace, owners, identity });
   }
 }
 
 /** Other errors can name addresses and files of the installation, which are not for tenants. */
-function sayRefusal(error: unknown): string {
-  const isVerdict = hasKubeCode(error, "Refused", "Forbidden", "AlreadyExists", "NotFound");
-  return isVerdict && "says" in error.detail ? error.detail.says : "the operator's log has the error";
+function formatRefusal(error: unknown): string {
+  const isRejection = hasKubeCode(error, "Refused", "Forbidden", "AlreadyExists", "NotFound");
+  return isRejection && "says" in error.detail ? error.detail.says : "the operator's log has the error";
 }

@@ -1,23 +1,23 @@
 /** Cache transform for pods with prober labels. Nothing in them is trusted, because a tenant may have created the pod. */
 import { isTrue } from "../../api/conditions.ts";
-import { type ProberPod, RECIPE_ANNOTATION } from "../core/probing/prober-pod.ts";
+import { type ProberPod, SPEC_HASH_ANNOTATION } from "../core/probing/prober-pod.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
 import { findGuestAddress } from "../../cluster/informers/cache-transforms.ts";
 
-export type GivenProber = KubeObject & {
+export type RawProberPod = KubeObject & {
   readonly status?: Json & { readonly conditions?: readonly { readonly type: string; readonly status: string }[] };
 };
 
 const NETWORK_STATUS = "k8s.v1.cni.cncf.io/network-status";
 const ERROR_LENGTH_MAX = 300;
 
-export function keepProber({ metadata, status = {} }: GivenProber): ProberPod {
+export function transformProberPod({ metadata, status = {} }: RawProberPod): ProberPod {
   const { namespace, name, uid, deletionTimestamp, annotations = {} } = metadata;
   const hasEnded = status["phase"] === "Failed" || status["phase"] === "Succeeded";
   return {
     metadata: { namespace, name, uid, deletionTimestamp },
-    recipe: annotations[RECIPE_ANNOTATION]?.slice(0, 64),
+    specHash: annotations[SPEC_HASH_ANNOTATION]?.slice(0, 64),
     hasEnded,
     host: !hasEnded && isTrue(status.conditions, "Ready") ? readText(status, "podIP") : undefined,
     addresses: parseNetworkStatus(annotations[NETWORK_STATUS], namespace ?? ""),
@@ -47,13 +47,13 @@ function parseNetworkStatus(text: string | undefined, namespace: string): Prober
 /** The termination message of a crashing container is more informative than the kubelet's CrashLoopBackOff. */
 function findError(status: Json): string | undefined {
   const [container] = readObjects(status, "containerStatuses");
-  const places = [
+  const candidates = [
     [status],
     [container, "state", "terminated"],
     [container, "lastState", "terminated"],
     [container, "state", "waiting"],
   ] as const;
-  return places
+  return candidates
     .map(([value, ...path]) => ["reason", "message"].flatMap((field) => readText(value, ...path, field)?.trim() ?? []))
     .find(([reason]) => reason !== undefined && reason !== "ContainerCreating")
     ?.join(": ");

@@ -18,24 +18,24 @@ const serviceKind = kindOf("v1", "Service");
 
 export class ServiceAddresses {
   readonly #options: ServiceAddressesOptions;
-  readonly #known = new Map<string, { readonly atMs: number; readonly found: ServiceAddress }>();
+  readonly #cache = new Map<string, { readonly atMs: number; readonly found: ServiceAddress }>();
 
   constructor(options: ServiceAddressesOptions) {
     this.#options = options;
   }
 
   find(namespace: string, name: string): ServiceAddress {
-    return this.#known.get(keyOf({ namespace, name }))?.found ?? { trouble: `Service ${name} has not been read yet` };
+    return this.#cache.get(keyOf({ namespace, name }))?.found ?? { problem: `Service ${name} has not been read yet` };
   }
 
   /** Reads those that are due. Never rejects: while the API server is unavailable, the cached addresses are used. */
-  async keep(guests: readonly ProbedGuest[], signal: AbortSignal): Promise<void> {
+  async refresh(guests: readonly ProbedGuest[], signal: AbortSignal): Promise<void> {
     const { cluster, nowMs, log } = this.#options;
     const names = guests.flatMap((guest) => listServices(guest).map((name) => ({ namespace: guest.namespace, name })));
-    const wanted = new Map(names.map((each) => [keyOf(each), each]));
-    [...this.#known.keys()].filter((key) => !wanted.has(key)).forEach((key) => this.#known.delete(key));
-    for (const [key, { namespace, name }] of wanted) {
-      if (signal.aborted || elapsedSince(this.#known.get(key)?.atMs ?? -Infinity, nowMs()) < READ_EVERY_MS) {
+    const desired = new Map(names.map((each) => [keyOf(each), each]));
+    [...this.#cache.keys()].filter((key) => !desired.has(key)).forEach((key) => this.#cache.delete(key));
+    for (const [key, { namespace, name }] of desired) {
+      if (signal.aborted || elapsedSince(this.#cache.get(key)?.atMs ?? -Infinity, nowMs()) < READ_EVERY_MS) {
         continue;
       }
       const found = await cluster
@@ -47,7 +47,7 @@ export class ServiceAddresses {
             return this.find(namespace, name);
           },
         );
-      this.#known.set(key, { atMs: nowMs(), found });
+      this.#cache.set(key, { atMs: nowMs(), found });
     }
   }
 }

@@ -10,7 +10,7 @@ import { type Stopwatch } from "./stopwatch.ts";
 
 const REQUEST_BYTES_MAX = 1024 * 1024;
 /** All connections read into this buffer; each read is copied out at once. */
-const LANDING = Buffer.allocUnsafe(64 * 1024);
+const READ_BUFFER = Buffer.allocUnsafe(64 * 1024);
 /**
  * Node's TLS 1.3 ClientHello has key shares for these groups. A server that needs another group costs an extra round trip.
  */
@@ -20,29 +20,29 @@ let guestContext: SecureContext | undefined;
 
 export class GuestConnection {
   /** Sent before an orderly close, where the protocol has a message for that. */
-  farewell: Buffer | undefined;
+  closeMessage: Buffer | undefined;
   readonly #port: number;
   #socket: Socket;
-  #watch: Stopwatch | undefined;
+  #stopwatch: Stopwatch | undefined;
   #unread = "";
   #receivedBytes = 0;
-  #isOwedAnswer = false;
+  #isAwaitingResponse = false;
   #failure: ProbeFailure | undefined;
   #hasEnded = false;
   #wake: (() => void) | undefined;
 
-  /** Starts connecting; `watch` times the first request. */
-  constructor(address: string, port: number, watch: Stopwatch) {
+  /** Starts connecting; `stopwatch` times the first request. */
+  constructor(address: string, port: number, stopwatch: Stopwatch) {
     this.#port = port;
-    this.#watch = watch;
+    this.#stopwatch = stopwatch;
     const callback = (length: number): boolean => {
-      this.#take(LANDING.toString("latin1", 0, length));
+      this.#receive(READ_BUFFER.toString("latin1", 0, length));
       return true;
     };
-    this.#socket = connect({ host: address, port, noDelay: true, onread: { buffer: LANDING, callback } });
+    this.#socket = connect({ host: address, port, noDelay: true, onread: { buffer: READ_BUFFER, callback } });
     this.#listen(this.#socket);
-    watch.enter("connect");
-    watch.roundTripsCount += 1;
+    stopwatch.enter("connect");
+    stopwatch.roundTripsCount += 1;
   }
 
   get isOpen(): boolean {
@@ -54,9 +54,9 @@ export class GuestConnection {
     return this.#unread !== "";
   }
 
-  /** True if nothing has been received since the last {@link ask}. */
-  get isOwedAnswer(): boolean {
-    return this.#isOwedAnswer;
+  /** True if nothing has been received since the last {@link startRoundTrip}. */
+  get isAwaitingResponse(): boolean {
+    return this.#isAwaitingResponse;
   }
 
   async awaitConnected(): Promise<void> {
@@ -66,8 +66,8 @@ export class GuestConnection {
   /** The certificate is not verified: guests have certificates from any CA, and the address is known to be the guest's. */
   async startTls(serverName: string | undefined): Promise<void> {
     guestContext ??= createSecureContext({ ca: [] });
-    const watch = this.#watch;
-    watch?.enter("tls");
+    const stopwatch = this.#stopwatch;
+    stopwatch?.enter("tls");
     const name = serverName === undefined || isIP(serverName) !== 0 ? {} : { servername: serverName };
     const socket = connectTls({
       ...name,
@@ -79,39 +79,39 @@ export class GuestConnection {
     this.#unread = "";
     this.#listen(socket);
     socket.on("data", (part: Buffer) => {
-      this.#take(part.toString("latin1"));
+      this.#receive(part.toString("latin1"));
     });
     this.#count(1);
     await this.#awaitEvent("secureConnect");
-    this.#count(hasShakenTwice(socket) ? 1 : 0);
+    this.#count(tookTwoRoundTrips(socket) ? 1 : 0);
   }
 
   /** Ends a request. Until the next one, only the fact that data has arrived is recorded. */
-  rest(): void {
-    this.#watch = undefined;
+  markIdle(): void {
+    this.#stopwatch = undefined;
     this.#unread = this.#unread.slice(0, 1);
   }
 
   /** Starts another request, and discards unsolicited data. */
-  reuse(watch: Stopwatch): void {
-    this.#watch = watch;
+  reuse(stopwatch: Stopwatch): void {
+    this.#stopwatch = stopwatch;
     this.#unread = "";
     this.#receivedBytes = 0;
   }
 
   /** Starts a round trip. In the phase `processing`, the first byte received starts `transfer`. */
-  ask(phase: "tls" | "login" | "processing", bytes?: Buffer): void {
-    this.#watch?.enter(phase);
+  startRoundTrip(phase: "tls" | "login" | "processing", bytes?: Buffer): void {
+    this.#stopwatch?.enter(phase);
     this.#count(1);
-    this.#isOwedAnswer = true;
+    this.#isAwaitingResponse = true;
     if (bytes !== undefined && !this.#hasEnded) {
       this.#socket.write(bytes);
     }
   }
 
   /** Runs work of the prober itself, whose time is not charged to the guest. */
-  async leaveOut<T>(work: () => Promise<T>): Promise<T> {
-    this.#watch?.enter(undefined);
+  async runUntimed<T>(work: () => Promise<T>): Promise<T> {
+    this.#stopwatch?.enter(undefined);
     return await work();
   }
 
@@ -156,8 +156,8 @@ export class GuestConnection {
     }
     this.#hasEnded = true;
     this.#failure = failure;
-    if (this.farewell !== undefined && this.#socket.writable) {
-      this.#socket.write(this.farewell);
+    if (this.closeMessage !== undefined && this.#socket.writable) {
+      this.#socket.write(this.closeMessage);
     }
     this.#socket.destroy();
     this.#wake?.();
@@ -176,22 +176,22 @@ export class GuestConnection {
   }
 
   #count(roundTrips: number): void {
-    if (this.#watch !== undefined) {
-      this.#watch.roundTripsCount += roundTrips;
+    if (this.#stopwatch !== undefined) {
+      this.#stopwatch.roundTripsCount += roundTrips;
     }
   }
 
-  #take(text: string): void {
-    if (this.#isOwedAnswer && this.#watch?.phase === "processing") {
-      this.#watch.enter("transfer");
+  #receive(text: string): void {
+    if (this.#isAwaitingResponse && this.#stopwatch?.phase === "processing") {
+      this.#stopwatch.enter("transfer");
     }
-    this.#isOwedAnswer = false;
+    this.#isAwaitingResponse = false;
     this.#receivedBytes += text.length;
     if (this.#receivedBytes > REQUEST_BYTES_MAX) {
       this.close(new ProbeFailure("WrongAnswer", "the response is longer than 1 MiB: request something smaller"));
       return;
     }
-    this.#unread = this.#watch === undefined ? text.slice(0, 1) : this.#unread + text;
+    this.#unread = this.#stopwatch === undefined ? text.slice(0, 1) : this.#unread + text;
     this.#wake?.();
   }
 
@@ -226,7 +226,7 @@ export class GuestConnection {
   }
 }
 
-function hasShakenTwice(socket: TLSSocket): boolean {
+function tookTwoRoundTrips(socket: TLSSocket): boolean {
   const { name = "X25519" } = (socket.getEphemeralKeyInfo() ?? {}) as { readonly name?: string };
   return socket.getProtocol() !== "TLSv1.3" || !GROUPS_OFFERED.test(name);
 }

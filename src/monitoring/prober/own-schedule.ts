@@ -16,7 +16,7 @@ export class OwnSchedule {
     if (last === undefined || now === undefined) {
       return undefined;
     }
-    const since = (figure: keyof Totals): number => toMicroseconds(now[figure] - last[figure]);
+    const since = (field: keyof Totals): number => toMicroseconds(now[field] - last[field]);
     return { waitMs: since("waitMs"), runMs: since("runMs"), sinceMs: since("atMs") };
   }
 }

@@ -7,7 +7,7 @@ import { SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { hasErrorCode } from "../../lib/failure.ts";
 import { type HostPort } from "../../lib/host-port.ts";
 import { toMicroseconds } from "./stopwatch.ts";
-import { WORK } from "./timetable.ts";
+import { WORK } from "./probe-scheduler.ts";
 
 export class PathTarget {
   readonly work = WORK.newConnection;
@@ -31,16 +31,16 @@ export class PathTarget {
     const socket = connect(this.#endpoint);
     this.#socket = socket;
     this.#startedAtMs = performance.now();
-    const note = (): void => {
+    const record = (): void => {
       this.#roundTripsMs.push(toMicroseconds(performance.now() - this.#startedAtMs));
       this.#roundTripsMs = this.#roundTripsMs.slice(-SAMPLES_MAX);
       socket.destroy();
     };
     // A refusal is timed by "connectionAttemptFailed", because "error" comes only after the socket has been closed.
-    socket.once("connect", note).on("error", () => undefined);
+    socket.once("connect", record).on("error", () => undefined);
     socket.once("connectionAttemptFailed", (_address, _port, _family, error) => {
       if (hasErrorCode(error, "ECONNREFUSED")) {
-        note();
+        record();
       }
     });
   }

@@ -9,14 +9,14 @@ import {
   type PostgresMessage,
   readPostgresMessage,
 } from "./postgres-messages.ts";
-import { notSpoken, ProbeFailure } from "./probe-failure.ts";
+import { protocolMismatch, ProbeFailure } from "./probe-failure.ts";
 import { type ScramClient } from "./scram.ts";
 
 type Account = { readonly username: string; readonly password: string; readonly database: string };
 
 const TLS_REQUEST = encodePostgresMessage("", encodeInt32(80_877_103));
 const PROTOCOL_3 = encodeInt32(3 << 16);
-const DEMANDS = { nothing: 0, password: 3, md5: 5, sasl: 10, saslContinue: 11, saslFinal: 12 };
+const AUTH_CODES = { nothing: 0, password: 3, md5: 5, sasl: 10, saslContinue: 11, saslFinal: 12 };
 
 /** Resolves with the key by which statements of this connection are cancelled. Rejects with a ProbeFailure. */
 export async function logInToPostgres(
@@ -26,11 +26,11 @@ export async function logInToPostgres(
 ): Promise<string | undefined> {
   await negotiateTls(connection);
   const settings = `user\0${account.username}\0database\0${account.database}\0application_name\0twinrun-prober\0\0`;
-  connection.ask("login", encodePostgresMessage("", PROTOCOL_3, settings));
-  const demand = await readLoginStep(connection);
-  if (decodeInt32(demand, 0) !== DEMANDS.nothing) {
-    await authenticate(connection, demand, account, scram);
-    await readDemand(connection, DEMANDS.nothing);
+  connection.startRoundTrip("login", encodePostgresMessage("", PROTOCOL_3, settings));
+  const authRequest = await readLoginStep(connection);
+  if (decodeInt32(authRequest, 0) !== AUTH_CODES.nothing) {
+    await authenticate(connection, authRequest, account, scram);
+    await readAuthRequest(connection, AUTH_CODES.nothing);
   }
   let cancelKey: string | undefined;
   for (;;) {
@@ -43,35 +43,35 @@ export async function logInToPostgres(
 }
 
 async function negotiateTls(connection: GuestConnection): Promise<void> {
-  connection.ask("login", TLS_REQUEST);
+  connection.startRoundTrip("login", TLS_REQUEST);
   const offer = await connection.read(1);
   if (offer === "S") {
     await connection.startTls(undefined);
   } else if (offer !== "N") {
-    throw notSpoken("the PostgreSQL protocol");
+    throw protocolMismatch("the PostgreSQL protocol");
   }
 }
 
 async function authenticate(
   connection: GuestConnection,
-  demand: string,
+  authRequest: string,
   { username, password }: Account,
   scram: ScramClient,
 ): Promise<void> {
-  const [method, data] = [decodeInt32(demand, 0), demand.slice(4)];
-  if (method === DEMANDS.password) {
-    connection.ask("login", encodePostgresMessage("p", `${password}\0`));
-  } else if (method === DEMANDS.md5) {
+  const [method, data] = [decodeInt32(authRequest, 0), authRequest.slice(4)];
+  if (method === AUTH_CODES.password) {
+    connection.startRoundTrip("login", encodePostgresMessage("p", `${password}\0`));
+  } else if (method === AUTH_CODES.md5) {
     const stored = createHash("md5").update(`${password}${username}`).digest("hex");
     const salted = createHash("md5").update(`${stored}${data}`, "latin1").digest("hex");
-    connection.ask("login", encodePostgresMessage("p", `md5${salted}\0`));
-  } else if (method === DEMANDS.sasl && data.split("\0").includes("SCRAM-SHA-256")) {
-    const first = scram.writeFirst();
-    connection.ask("login", encodePostgresMessage("p", "SCRAM-SHA-256\0", encodeInt32(first.length), first));
-    const challenge = await readDemand(connection, DEMANDS.saslContinue);
-    const { final, proof } = await connection.leaveOut(() => scram.writeFinal(challenge, password));
-    connection.ask("login", encodePostgresMessage("p", final));
-    if ((await readDemand(connection, DEMANDS.saslFinal)) !== proof) {
+    connection.startRoundTrip("login", encodePostgresMessage("p", `md5${salted}\0`));
+  } else if (method === AUTH_CODES.sasl && data.split("\0").includes("SCRAM-SHA-256")) {
+    const first = scram.encodeFirst();
+    connection.startRoundTrip("login", encodePostgresMessage("p", "SCRAM-SHA-256\0", encodeInt32(first.length), first));
+    const challenge = await readAuthRequest(connection, AUTH_CODES.saslContinue);
+    const { final, proof } = await connection.runUntimed(() => scram.encodeFinal(challenge, password));
+    connection.startRoundTrip("login", encodePostgresMessage("p", final));
+    if ((await readAuthRequest(connection, AUTH_CODES.saslFinal)) !== proof) {
       throw new ProbeFailure("LoginFailed", "the server does not know the password: check what listens on the port");
     }
   } else {
@@ -83,10 +83,10 @@ async function authenticate(
   }
 }
 
-async function readDemand(connection: GuestConnection, expected: number): Promise<string> {
+async function readAuthRequest(connection: GuestConnection, expected: number): Promise<string> {
   const body = await readLoginStep(connection);
   if (decodeInt32(body, 0) !== expected) {
-    throw notSpoken("the PostgreSQL protocol");
+    throw protocolMismatch("the PostgreSQL protocol");
   }
   return body.slice(4);
 }
@@ -97,7 +97,7 @@ async function readLoginStep(connection: GuestConnection): Promise<string> {
     message = await readUnlessError(connection);
   }
   if (message.type !== "R" || message.body.length < 4) {
-    throw notSpoken("the PostgreSQL protocol");
+    throw protocolMismatch("the PostgreSQL protocol");
   }
   return message.body;
 }

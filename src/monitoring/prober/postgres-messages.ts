@@ -1,10 +1,10 @@
 /** Messages of PostgreSQL's protocol 3.0: a letter, a length of four bytes that counts itself, and the body. */
 import { type GuestConnection } from "./guest-connection.ts";
-import { notSpoken } from "./probe-failure.ts";
+import { protocolMismatch } from "./probe-failure.ts";
 
 /** Only authentication, error, cancellation key and ReadyForQuery bodies are buffered; rows are skipped. */
-const KEPT_TYPES = "REKZ";
-const KEPT_BYTES_MAX = 64 * 1024;
+const BUFFERED_TYPES = "REKZ";
+const BUFFERED_BYTES_MAX = 64 * 1024;
 
 /** `body` has one character for each byte. */
 export type PostgresMessage = { readonly type: string; readonly body: string };
@@ -30,11 +30,11 @@ export function encodePostgresMessage(type: string, ...parts: readonly (Buffer |
 export async function readPostgresMessage(connection: GuestConnection): Promise<PostgresMessage> {
   const head = await connection.read(5);
   const [type, length] = [head.charAt(0), decodeInt32(head, 1) - 4];
-  const isKept = KEPT_TYPES.includes(type);
-  if (length < 0 || (isKept && length > KEPT_BYTES_MAX)) {
-    throw notSpoken("the PostgreSQL protocol");
+  const isBuffered = BUFFERED_TYPES.includes(type);
+  if (length < 0 || (isBuffered && length > BUFFERED_BYTES_MAX)) {
+    throw protocolMismatch("the PostgreSQL protocol");
   }
-  if (isKept) {
+  if (isBuffered) {
     return { type, body: await connection.read(length) };
   }
   await connection.skip(length);

@@ -5,7 +5,7 @@
  * nor its round trips.
  */
 import { type ProbeSpec } from "../../api/monitoring.ts";
-import { type Dialogue, type Reply } from "./probe-protocol.ts";
+import { type ProbeProtocol, type Reply } from "./probe-protocol.ts";
 import { type GuestConnection } from "./guest-connection.ts";
 import { logInToPostgres } from "./postgres-login.ts";
 import { encodeInt32, encodePostgresMessage, parseSqlState, readPostgresMessage } from "./postgres-messages.ts";
@@ -16,24 +16,24 @@ const TERMINATE = encodePostgresMessage("X");
 const CANCEL_REQUEST = encodeInt32(80_877_102);
 const IDLE_SESSION_TIMEOUT = "57P05";
 
-export function createPostgresProbe(postgres: NonNullable<ProbeSpec["postgres"]>): Dialogue {
+export function createPostgresProbe(postgres: NonNullable<ProbeSpec["postgres"]>): ProbeProtocol {
   const { credentialsSecretRef, database, query } = postgres;
-  const question = encodePostgresMessage("Q", `${query}\0`);
+  const request = encodePostgresMessage("Q", `${query}\0`);
   const scram = new ScramClient();
   let cancelKey: string | undefined;
   return {
     secretName: credentialsSecretRef.name,
-    async begin(connection, login) {
+    async setUp(connection, login) {
       cancelKey = undefined;
       if (login?.username === undefined) {
         throw new ProbeFailure("NoCredentials", "the probe's Secret has no entry username: add it");
       }
       const { username, password } = login;
       cancelKey = await logInToPostgres(connection, { username, password, database }, scram);
-      connection.farewell = TERMINATE;
+      connection.closeMessage = TERMINATE;
     },
-    ask(connection) {
-      connection.ask("processing", question);
+    request(connection) {
+      connection.startRoundTrip("processing", request);
       return readResult(connection);
     },
     // A backend that waits for a lock does not notice that its client has left, and would use up one of max_connections.
@@ -52,10 +52,10 @@ async function readResult(connection: GuestConnection): Promise<Reply> {
     }
     if (type === "E") {
       const state = parseSqlState(body);
-      const says = `the statement fails (${state}): see PostgreSQL's log, or correct query`;
-      failure = new ProbeFailure("WrongAnswer", says);
+      const message = `the statement fails (${state}): see PostgreSQL's log, or correct query`;
+      failure = new ProbeFailure("WrongAnswer", message);
       if (body.includes("\0VFATAL\0")) {
-        throw state === IDLE_SESSION_TIMEOUT ? new IdleFailure("Closed", says) : failure;
+        throw state === IDLE_SESSION_TIMEOUT ? new IdleFailure("Closed", message) : failure;
       }
     }
   }

@@ -15,7 +15,7 @@ import { type ProberOptions } from "./prober.ts";
 const [initdb] = globSync(["/usr/lib/postgresql/*/bin/initdb", "/usr/libexec/postgresql*/initdb"]);
 const run = promisify(execFile);
 const PASSWORD = "pa ss,wörd\u00a0ﬁ";
-const KEPT = "processing transfer, 1";
+const REUSED = "processing transfer, 1";
 /** PostgreSQL refuses to run as root. */
 const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
 
@@ -79,7 +79,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     ["hashed", 5],
     ["salted", 6],
   ])("the user %s logs in once, and the first request has %d round trips", async (user, count) => {
-    expect((await probe(user).take(2)).map(outline)).toEqual([`connect login processing transfer, ${count}`, KEPT]);
+    expect((await probe(user).take(2)).map(outline)).toEqual([`connect login processing transfer, ${count}`, REUSED]);
   });
 
   test.each(["plain", "hashed", "salted"])("a wrong password of the user %s is LoginFailed", async (user) => {
@@ -125,7 +125,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     const query = "SELECT 1 / ssl::int FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     expect((await probe("salted", { query }).take(2)).map(outline)).toEqual([
       "connect login tls processing transfer, 8",
-      KEPT,
+      REUSED,
     ]);
   });
 });

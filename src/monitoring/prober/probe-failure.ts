@@ -19,7 +19,7 @@ export class ProbeFailure extends Failure<{ readonly code: Code }> {
 export class IdleFailure extends ProbeFailure {}
 
 /** The guest's response violates `protocol`. */
-export const notSpoken = (protocol: string): ProbeFailure =>
+export const protocolMismatch = (protocol: string): ProbeFailure =>
   new ProbeFailure("WrongAnswer", `the response does not follow ${protocol}: correct the probe's port or its protocol`);
 
 export const closedEarly = (): ProbeFailure =>

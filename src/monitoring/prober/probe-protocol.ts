@@ -8,14 +8,14 @@ export type ProbeLogin = { readonly username: string | undefined; readonly passw
 export type Reply = { readonly isReusable: boolean; readonly failure?: ProbeFailure | undefined };
 
 /** Protocol implementation of one probe. A step that rejects with a ProbeFailure ends the connection. */
-export type Dialogue = {
-  /** The Secret that `begin` logs in with. */
+export type ProbeProtocol = {
+  /** The Secret that `setUp` logs in with. */
   readonly secretName?: string | undefined;
   /** True if the guest may send unsolicited data. Otherwise that prevents reuse of the connection. */
-  readonly ignoresUnasked?: boolean;
+  readonly ignoresUnsolicited?: boolean;
   /** Runs once on a new connection: TLS and login. */
-  begin(connection: GuestConnection, login: ProbeLogin | undefined): Promise<void>;
-  ask(connection: GuestConnection): Promise<Reply>;
+  setUp(connection: GuestConnection, login: ProbeLogin | undefined): Promise<void>;
+  request(connection: GuestConnection): Promise<Reply>;
   /** The message, sent on a separate connection, that cancels an aborted request in the guest. */
   encodeCancel?(): Buffer | undefined;
 };

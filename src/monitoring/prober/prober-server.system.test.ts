@@ -10,12 +10,12 @@ import { connect } from "node:tls";
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
 import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
-import { createTalker } from "../../../test/fixtures/monitoring/fake-services.ts";
-import { openProber, orderProbe, serveAsGuest } from "../../../test/fixtures/monitoring/probing.ts";
+import { createScriptedServer } from "../../../test/fixtures/monitoring/fake-services.ts";
+import { openProber, buildProbeAssignment, serveAsGuest } from "../../../test/fixtures/monitoring/probing.ts";
 import { parseProbeResults } from "../api/prober-protocol.ts";
 import { PEER_SERVICES } from "../../platform/net/peer-identity.ts";
-import { createAuthority, issueCertificate } from "../../platform/net/pki.ts";
-import { KeptClient, type KeptClientOptions } from "../operator/prober-client.ts";
+import { ensureCaDirectory, issueCertificate } from "../../platform/net/pki.ts";
+import { KeepAliveClient, type KeepAliveClientOptions } from "../operator/prober-client.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { type TlsFiles } from "../../lib/endpoint.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
@@ -34,7 +34,7 @@ async function openCredentials(files: TlsFiles | Promise<TlsFiles>): Promise<Tls
   return credentials;
 }
 
-function makeDirectory(): string {
+function createDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-prober-"));
   endings.push(() => {
     rmSync(directory, { recursive: true });
@@ -42,10 +42,10 @@ function makeDirectory(): string {
   return directory;
 }
 
-async function openClient(port: number, options: Partial<KeptClientOptions> = {}): Promise<KeptClient> {
+async function openClient(port: number, options: Partial<KeepAliveClientOptions> = {}): Promise<KeepAliveClient> {
   const credentials = await openCredentials(issueShared("main", "operator"));
   const [endpoint, expected] = [{ host: "127.0.0.1", port }, { service: "prober", name: "shop" } as const];
-  const client = new KeptClient({ endpoint, credentials, expected, timeoutMs: 50_000, ...options });
+  const client = new KeepAliveClient({ endpoint, credentials, expected, timeoutMs: 50_000, ...options });
   endings.push(client.close.bind(client));
   return client;
 }
@@ -62,16 +62,16 @@ async function openServer(files: TlsFiles | Promise<TlsFiles> = issueShared("sho
   return { port: server.port, credentials, round: jest.spyOn(prober, "round") };
 }
 
-async function playPeer(listener: RequestListener, files = issueShared("shop", "prober")) {
+async function startFakePeer(listener: RequestListener, files = issueShared("shop", "prober")) {
   return serveAsGuest(createServer({ ...(await openCredentials(files)).material(), keepAliveTimeout: 0 }, listener));
 }
 
 describe("the prober's server", () => {
   test("accepts the operator's assignment and responds with samples", async () => {
-    const guest = await serveAsGuest(createTalker((socket) => socket.write("+PONG\r\n")));
+    const guest = await serveAsGuest(createScriptedServer((socket) => socket.write("+PONG\r\n")));
     const client = await openClient((await openServer()).port);
-    const ask = async () => parseProbeResults(await client.post("/round", orderProbe(guest.port, { redis: {} })), "it");
-    const sample = await until("there is a sample", async () => (await ask()).targets[0]?.samples[0]);
+    const query = async () => parseProbeResults(await client.post("/round", buildProbeAssignment(guest.port, { redis: {} })), "it");
+    const sample = await until("there is a sample", async () => (await query()).targets[0]?.samples[0]);
     expect([sample.failure, sample.roundTripsCount]).toEqual([undefined, 2]);
   });
 
@@ -89,31 +89,31 @@ describe("the prober's server", () => {
   async function orderAs(port: number, certificate: object): Promise<string> {
     const body = JSON.stringify(NOTHING);
     const socket = connect({ host: "127.0.0.1", port, ...certificate, rejectUnauthorized: false });
-    let heard = "";
-    socket.on("data", (part: Buffer) => (heard += part.toString())).on("error", () => undefined);
+    let received = "";
+    socket.on("data", (part: Buffer) => (received += part.toString())).on("error", () => undefined);
     socket.write(
       `POST /round HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
     );
     await new Promise((resolve) => socket.once("close", resolve));
-    return heard.slice(0, 12);
+    return received.slice(0, 12);
   }
   const readPair = ({ certPath, keyPath }: TlsFiles) => ({ cert: readFileSync(certPath), key: readFileSync(keyPath) });
 
   test.each(PEER_SERVICES)("accepts an assignment from a %s only if that is the operator", async (service) => {
     const { port, round } = await openServer();
-    const answer = await orderAs(port, readPair(await issueShared("shop", service)));
-    expect([answer, round.mock.calls.length]).toEqual(service === "operator" ? ["HTTP/1.1 200", 1] : ["", 0]);
+    const response = await orderAs(port, readPair(await issueShared("shop", service)));
+    expect([response, round.mock.calls.length]).toEqual(service === "operator" ? ["HTTP/1.1 200", 1] : ["", 0]);
   });
 
   test("accepts no assignment without a certificate, or with an operator certificate from another CA", async () => {
-    const [{ port, round }, directory] = [await openServer(), makeDirectory()];
-    await createAuthority(directory);
+    const [{ port, round }, directory] = [await openServer(), createDirectory()];
+    await ensureCaDirectory(directory);
     const foreign = await issueCertificate(directory, { identity: { service: "operator", name: "main" } });
     expect([await orderAs(port, {}), await orderAs(port, readPair(foreign)), round.mock.calls]).toEqual(["", "", []]);
   });
 
   test("presents a new certificate without a restart", async () => {
-    const [directory, next] = [makeDirectory(), await issueShared("shop", "prober")];
+    const [directory, next] = [createDirectory(), await issueShared("shop", "prober")];
     const files = { certPath: join(directory, "cert"), keyPath: join(directory, "key"), caPath: next.caPath };
     const install = ({ certPath, keyPath }: TlsFiles): void => {
       copyFileSync(certPath, files.certPath);
@@ -133,7 +133,7 @@ describe("the prober's server", () => {
 
 describe("the operator's client", () => {
   test("keeps one connection to an agent, and replaces it if it closes as a request is sent", async () => {
-    const agent = await playPeer(({ url, socket }, response) => {
+    const agent = await startFakePeer(({ url, socket }, response) => {
       const isCut = url === "/cut" && agent.sockets.length === 1;
       return isCut ? socket.destroy() : response.end(JSON.stringify(url));
     }, issueShared("node-a"));
@@ -153,19 +153,19 @@ describe("the operator's client", () => {
     ["the agent of a node with the namespace's name", { service: "node", name: "shop" }],
   ] as const)("sends nothing to a prober when it expects %s", async (_name, expected) => {
     const listener = jest.fn<RequestListener>();
-    const client = await openClient((await playPeer(listener)).port, { expected });
+    const client = await openClient((await startFakePeer(listener)).port, { expected });
     await expect(client.post("/round", NOTHING)).rejects.toMatchObject({ detail: { code: "WrongCertificate" } });
     expect(listener).not.toHaveBeenCalled();
   });
 
-  test.each<[string, RequestListener, Partial<KeptClientOptions>]>([
-    ["AnswerTooLong", (_request, response) => response.write("PRIVATE".repeat(999)), { answerBytesMax: 4_096 }],
+  test.each<[string, RequestListener, Partial<KeepAliveClientOptions>]>([
+    ["AnswerTooLong", (_request, response) => response.write("PRIVATE".repeat(999)), { responseBytesMax: 4_096 }],
     ["AnswerNotJson", (_request, response) => response.end("PRIVATE"), {}],
     ["AnswerRefused", (_request, response) => response.writeHead(500, "PRIVATE").end("PRIVATE"), {}],
     ["AnswerLate|ConnectTimedOut", (_request, response) => response.write("PRIVATE"), { timeoutMs: 300 }],
     ["ConnectionLost", ({ socket }) => socket.end("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nPRIVATE"), {}],
   ])("fails with %s, and quotes nothing", async (code, listener, options) => {
-    const client = await openClient((await playPeer(listener)).port, options);
+    const client = await openClient((await startFakePeer(listener)).port, options);
     await expect(client.get("/")).rejects.toMatchObject({
       detail: { code: expect.stringMatching(code) },
       message: expect.not.stringContaining("PRIVATE"),
@@ -185,8 +185,8 @@ describe("twinrun prober", () => {
     ],
     [["--listen", "[::]:7800", ...tls.slice(2)], "--cert"],
     [["--listen", "[::]:7800", ...tls, "--log-level", "loud"], "--log-level"],
-  ])("refuses %j", (args, says) => {
-    expect(() => parseProberFlags(args)).toThrow(failureWith("BadFlag", says));
+  ])("refuses %j", (args, message) => {
+    expect(() => parseProberFlags(args)).toThrow(failureWith("BadFlag", message));
   });
 
   test("ends with status 2 and its usage for an unknown flag", () => {
@@ -211,9 +211,9 @@ describe("twinrun prober", () => {
     endings.push(() => child.kill("SIGKILL"));
     const [started] = (await once(child.stdout, "data")) as [Buffer];
     const client = await openClient((JSON.parse(started.toString()) as { port: number }).port);
-    const guest = await serveAsGuest(createTalker(() => undefined));
-    const ask = async () => parseProbeResults(await client.post("/round", orderProbe(guest.port, {})), "it");
-    const sample = await until("there is a sample", async () => (await ask()).targets[0]?.samples[0]);
+    const guest = await serveAsGuest(createScriptedServer(() => undefined));
+    const query = async () => parseProbeResults(await client.post("/round", buildProbeAssignment(guest.port, {})), "it");
+    const sample = await until("there is a sample", async () => (await query()).targets[0]?.samples[0]);
     expect([sample.failure?.message, guest.sockets]).toEqual([textWith("loopback"), []]);
     child.kill("SIGTERM");
     expect(await once(child, "exit")).toEqual([0, null]);

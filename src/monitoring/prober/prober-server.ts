@@ -6,7 +6,7 @@
 import { type IncomingMessage } from "node:http";
 import { createServer } from "node:https";
 import { InputFailure } from "../../api/checked-input.ts";
-import { parseProbeOrder, type ProbeOrder } from "../api/prober-protocol.ts";
+import { parseProbeAssignment, type ProbeAssignment } from "../api/prober-protocol.ts";
 import { type HostPort } from "../../lib/host-port.ts";
 import { readBoundedBody } from "../../platform/net/bounded-body.ts";
 import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
@@ -22,26 +22,26 @@ type ServerOptions = {
   readonly prober: Prober;
   readonly log: Log;
 };
-type Answer = { readonly status: number; readonly body: unknown };
+type HttpReply = { readonly status: number; readonly body: unknown };
 
-const ORDER_BYTES_MAX = 4 * 1024 * 1024;
+const ASSIGNMENT_BYTES_MAX = 4 * 1024 * 1024;
 const TIMEOUT_MS = 10_000;
 const IDLE_MS = 60_000;
 const CONNECTIONS_MAX = 64;
 
 export function openProberServer({ listen, credentials, prober, log }: ServerOptions): Promise<HttpsListener> {
   // Assignments rarely change, and validating one costs more than responding to it.
-  let last: { readonly text: string; readonly order: ProbeOrder } | undefined;
-  const answer = (text: string): Answer => {
+  let last: { readonly text: string; readonly assignment: ProbeAssignment } | undefined;
+  const respond = (text: string): HttpReply => {
     try {
-      last = last?.text === text ? last : { text, order: parseProbeOrder(JSON.parse(text)) };
+      last = last?.text === text ? last : { text, assignment: parseProbeAssignment(JSON.parse(text)) };
     } catch (error) {
-      const says =
+      const message =
         error instanceof InputFailure ? error.message.slice(0, 2_048) : "the operator's probe assignment is not JSON";
-      log.warn({}, says);
-      return { status: 400, body: says };
+      log.warn({}, message);
+      return { status: 400, body: message };
     }
-    return { status: 200, body: prober.round(last.order) };
+    return { status: 200, body: prober.round(last.assignment) };
   };
   const settings = { requestCert: true, rejectUnauthorized: true };
   const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
@@ -49,13 +49,13 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
     if (request.socket.destroyed) {
       return;
     }
-    const reply = (text: string | Answer): void => {
-      const { status, body } = typeof text === "string" ? answer(text) : text;
+    const reply = (text: string | HttpReply): void => {
+      const { status, body } = typeof text === "string" ? respond(text) : text;
       response.statusCode = status;
       response.shouldKeepAlive &&= status === 200;
       response.setHeader("content-type", "application/json").end(JSON.stringify(body));
     };
-    readOrder(request).then(reply, () => response.destroy());
+    readAssignment(request).then(reply, () => response.destroy());
   });
   server.requestTimeout = TIMEOUT_MS;
   server.headersTimeout = TIMEOUT_MS;
@@ -70,10 +70,10 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
 }
 
 /** Returns the request body, or the error response. */
-async function readOrder(request: IncomingMessage): Promise<string | Answer> {
+async function readAssignment(request: IncomingMessage): Promise<string | HttpReply> {
   if (request.method !== "POST" || request.url !== "/round") {
     return { status: 404, body: "only POST /round is supported" };
   }
-  const text = await readBoundedBody(request, ORDER_BYTES_MAX);
-  return text ?? { status: 413, body: `a probe assignment has at most ${ORDER_BYTES_MAX} bytes` };
+  const text = await readBoundedBody(request, ASSIGNMENT_BYTES_MAX);
+  return text ?? { status: 413, body: `a probe assignment has at most ${ASSIGNMENT_BYTES_MAX} bytes` };
 }

@@ -3,20 +3,20 @@ import { join } from "node:path";
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
 import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
-import { createTalker } from "../../../test/fixtures/monitoring/fake-services.ts";
+import { createScriptedServer } from "../../../test/fixtures/monitoring/fake-services.ts";
 import {
   createSecret,
   openProber,
-  orderProbe,
+  buildProbeAssignment,
   outline,
   serveAsGuest,
   startProbing,
 } from "../../../test/fixtures/monitoring/probing.ts";
-import { parseProbeOrder, SAMPLES_MAX } from "../api/prober-protocol.ts";
+import { parseProbeAssignment, SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { decideAddressRefusal } from "./address-guard.ts";
 import { parseSocketFailure } from "./probe-failure.ts";
 import { SecretFiles } from "./secret-files.ts";
-import { Timetable, WORK } from "./timetable.ts";
+import { ProbeScheduler, WORK } from "./probe-scheduler.ts";
 
 const line = { tcp: { send: "ping" } };
 const serveEcho = () => serveAsGuest(createServer((socket) => socket.pipe(socket)));
@@ -46,7 +46,7 @@ describe("failures", () => {
   });
 
   test("a request without a response times out, and the next one has a new connection", async () => {
-    const { port, sockets } = await serveAsGuest(createTalker(() => undefined));
+    const { port, sockets } = await serveAsGuest(createScriptedServer(() => undefined));
     const samples = await startProbing(port, line, { timing: { timeoutMs: 100 } }).take(2);
     expect(samples.map(({ failure, phases }) => [failure?.code, "connect" in phases])).toEqual([
       ["TimedOut", true],
@@ -56,12 +56,12 @@ describe("failures", () => {
   });
 
   test("a pending request appears in each response, is the only one in flight, and may still succeed", async () => {
-    const heard: string[] = [];
-    const { port, sockets } = await serveAsGuest(createTalker((_socket, said) => heard.push(said)));
+    const requests: string[] = [];
+    const { port, sockets } = await serveAsGuest(createScriptedServer((_socket, received) => requests.push(received)));
     const probing = startProbing(port, line, { timing: { hangingMs: 50 } });
-    await until("the request has come", () => heard[0]);
+    await until("the request has come", () => requests[0]);
     const hanging = await probing.find(({ ms }) => ms > 200);
-    expect([hanging.isPending, hanging.failure?.code, heard, sockets.length]).toEqual([
+    expect([hanging.isPending, hanging.failure?.code, requests, sockets.length]).toEqual([
       true,
       "TimedOut",
       ["ping\n"],
@@ -73,13 +73,13 @@ describe("failures", () => {
   });
 
   test("a target that hangs does not hold up another one of the same guest", async () => {
-    const ports = [(await serveAsGuest(createTalker(() => undefined))).port, (await serveEcho()).port];
+    const ports = [(await serveAsGuest(createScriptedServer(() => undefined))).port, (await serveEcho()).port];
     const targets = ports.map((port) => ({
       id: String(port),
       address: "127.0.0.1",
       probe: { name: "a", port, ...line },
     }));
-    const [prober, order] = [openProber(), parseProbeOrder({ targets, paths: [] })];
+    const [prober, order] = [openProber(), parseProbeAssignment({ targets, paths: [] })];
     const sample = await until("the second target answers", () => prober.round(order).targets[1]?.samples[0]);
     expect(sample.failure).toBeUndefined();
   });
@@ -89,12 +89,12 @@ describe("assignments", () => {
   test("an equal assignment keeps the connection, a changed probe gets a new one, and a dropped one is closed", async () => {
     const { port, sockets } = await serveEcho();
     const prober = openProber();
-    const awaitSample = (probe: object, wanted: string) =>
-      until(wanted, () =>
+    const awaitSample = (probe: object, desired: string) =>
+      until(desired, () =>
         prober
-          .round(orderProbe(port, probe))
+          .round(buildProbeAssignment(port, probe))
           .targets[0]?.samples.map(outline)
-          .find((each) => each === wanted),
+          .find((each) => each === desired),
       );
     await awaitSample(line, "processing transfer, 1");
     expect(sockets).toHaveLength(1);
@@ -106,8 +106,8 @@ describe("assignments", () => {
 
   test("only the newest samples are kept, the oldest of them first", async () => {
     let count = 0;
-    const { port } = await serveAsGuest(createTalker((socket) => socket.write(`${(count += 1)}\n`)));
-    const [prober, order] = [openProber({ timing: { everyMs: 1 } }), orderProbe(port, line)];
+    const { port } = await serveAsGuest(createScriptedServer((socket) => socket.write(`${(count += 1)}\n`)));
+    const [prober, order] = [openProber({ timing: { everyMs: 1 } }), buildProbeAssignment(port, line)];
     prober.round(order);
     await until("many requests were made", () => count > SAMPLES_MAX + 2 || undefined);
     const { targets, own } = prober.round(order);
@@ -119,7 +119,7 @@ describe("assignments", () => {
 
   test("probing stops without assignments, and resumes with the next one", async () => {
     const { port, sockets } = await serveEcho();
-    const [prober, order] = [openProber({ timing: { orderLastsMs: 200 } }), orderProbe(port, line)];
+    const [prober, order] = [openProber({ timing: { assignmentTtlMs: 200 } }), buildProbeAssignment(port, line)];
     await until("the prober has connected", () => prober.round(order).targets[0]?.samples[0]);
     await until("all is closed", () => sockets.every(({ destroyed }) => destroyed) || undefined);
     const sample = await until("there is a sample", () => prober.round(order).targets[0]?.samples[0]);
@@ -128,7 +128,7 @@ describe("assignments", () => {
 
   test("a refused connection to a path is a round trip", async () => {
     const prober = openProber({ pathPort: await holdClosedPort() });
-    const order = parseProbeOrder({ targets: [], paths: ["127.0.0.1"] });
+    const order = parseProbeAssignment({ targets: [], paths: ["127.0.0.1"] });
     expect(await until("there is a round trip", () => prober.round(order).paths[0]?.roundTripsMs[0])).toBeGreaterThan(
       0,
     );
@@ -169,7 +169,7 @@ describe("addresses", () => {
   test("a refused address is neither a target nor a path", async () => {
     const { port, sockets } = await serveEcho();
     const prober = openProber({ allowsLoopback: false, pathPort: port });
-    const order = { ...orderProbe(port, line), paths: ["127.0.0.1"] };
+    const order = { ...buildProbeAssignment(port, line), paths: ["127.0.0.1"] };
     const sample = await until("there is a sample", () => prober.round(order).targets[0]?.samples[0]);
     expect([outline(sample), prober.round(order).paths, sockets]).toEqual(["Unreachable, 0", [], []]);
   });
@@ -204,7 +204,7 @@ describe("the scheduler", () => {
   /** The moments at which each target is fired within ten seconds. */
   function play(addresses: readonly string[], work: number): number[][] {
     jest.useFakeTimers();
-    const timetable = new Timetable(1_000);
+    const timetable = new ProbeScheduler(1_000);
     const moments = addresses.map((address) => {
       const fired: number[] = [];
       timetable.add({ work, fire: () => fired.push(performance.now()) }, address);
@@ -221,7 +221,7 @@ describe("the scheduler", () => {
       .map((atMs, at, all) => atMs - (all[at - 1] ?? -Infinity));
 
   test("50 persistent connections are each probed once a second, in two wake-ups", () => {
-    const moments = play(guests, WORK.keptConnection);
+    const moments = play(guests, WORK.reusedConnection);
     expect(moments.filter(({ length }) => length < 9 || length > 11)).toEqual([]);
     expect(new Set(moments.map((fired) => fired[3])).size).toBe(2);
   });
@@ -233,6 +233,6 @@ describe("the scheduler", () => {
   });
 
   test("the eight probes of one guest are far apart", () => {
-    expect(Math.min(...listGaps(play(Array<string>(8).fill("10.0.0.1"), WORK.keptConnection)))).toBeGreaterThan(70);
+    expect(Math.min(...listGaps(play(Array<string>(8).fill("10.0.0.1"), WORK.reusedConnection)))).toBeGreaterThan(70);
   });
 });

@@ -6,11 +6,11 @@ import { createServer as createTlsServer } from "node:tls";
 import { beforeAll, describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
-import { createTalker, playPostgres, POSTGRES_READY } from "../../../test/fixtures/monitoring/fake-services.ts";
+import { createScriptedServer, fakePostgresResponse, POSTGRES_READY } from "../../../test/fixtures/monitoring/fake-services.ts";
 import { createSecret, outline, serveAsGuest, startProbing } from "../../../test/fixtures/monitoring/probing.ts";
 import { encodeInt32, encodePostgresMessage } from "./postgres-messages.ts";
 
-const [FIRST, KEPT] = ["connect processing transfer, 2", "processing transfer, 1"];
+const [FIRST, REUSED] = ["connect processing transfer, 2", "processing transfer, 1"];
 const credentialsSecretRef = { name: "login" };
 const OK = "HTTP/1.1 200 OK\r\n";
 const EMPTY = `${OK}Content-Length: 0\r\n\r\n`;
@@ -26,7 +26,7 @@ async function outlineProbe(port: number, probe: object, count = 2): Promise<str
 }
 
 const serverNameOf = (socket: Socket): string => String(Reflect.get(socket, "servername"));
-const answerWith = (answer: string | Buffer) => serveAsGuest(createTalker((socket) => socket.write(answer)));
+const respondWith = (response: string | Buffer) => serveAsGuest(createScriptedServer((socket) => socket.write(response)));
 
 function flood(socket: Socket, beginning: string | Buffer, filler: string | Buffer): void {
   const write = (error?: Error | null): void => {
@@ -46,7 +46,7 @@ describe("tcp and tls", () => {
   test("lines are exchanged on one connection, or on a new one each with reconnect", async () => {
     const { port } = await serveAsGuest(createServer((socket) => socket.pipe(socket)));
     const tcp = { send: "grüß dich", expect: "üß" };
-    expect(await outlineProbe(port, { tcp }, 3)).toEqual([FIRST, KEPT, KEPT]);
+    expect(await outlineProbe(port, { tcp }, 3)).toEqual([FIRST, REUSED, REUSED]);
     expect(await outlineProbe(port, { tcp, reconnect: true })).toEqual([FIRST, FIRST]);
   });
 
@@ -57,8 +57,8 @@ describe("tcp and tls", () => {
   });
 
   test("extra lines of a response are not mistaken for the next response", async () => {
-    const { port } = await answerWith("pong\nand more\n");
-    expect(await outlineProbe(port, { tcp: { send: "ping", expect: "pong" } }, 3)).toEqual([FIRST, KEPT, KEPT]);
+    const { port } = await respondWith("pong\nand more\n");
+    expect(await outlineProbe(port, { tcp: { send: "ping", expect: "pong" } }, 3)).toEqual([FIRST, REUSED, REUSED]);
   });
 
   test.each([
@@ -80,28 +80,28 @@ describe("tcp and tls", () => {
     const tls = { serverName: "shop.example", send: "who", expect: "shop.example" };
     expect(await outlineProbe((await serveAsGuest(server)).port, { tls })).toEqual([
       "connect tls processing transfer, 3",
-      KEPT,
+      REUSED,
     ]);
   });
 
   test("a port without TLS is a wrong response", async () => {
-    const [sample] = await startProbing((await answerWith("this is no TLS\n")).port, { tls: {} }).take(1);
+    const [sample] = await startProbing((await respondWith("this is no TLS\n")).port, { tls: {} }).take(1);
     expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith("TLS", "ERR_SSL_") });
   });
 });
 
 describe("http and https", () => {
   test("requests the path at the named site, on one connection", async () => {
-    const asked = new Set<string>();
+    const requested = new Set<string>();
     const server = createHttpServer({ keepAliveTimeout: 0 }, ({ method, headers, url }, response) => {
-      asked.add(`${method} ${headers.host} ${url}`);
+      requested.add(`${method} ${headers.host} ${url}`);
       response.write("in ");
       response.end("chunks");
     });
     const { port, sockets } = await serveAsGuest(server);
     const http = { path: "/health?deep=1", serverName: "shop.example" };
-    expect(await outlineProbe(port, { http }, 3)).toEqual([FIRST, KEPT, KEPT]);
-    expect([[...asked], sockets.length]).toEqual([["GET shop.example /health?deep=1"], 1]);
+    expect(await outlineProbe(port, { http }, 3)).toEqual([FIRST, REUSED, REUSED]);
+    expect([[...requested], sockets.length]).toEqual([["GET shop.example /health?deep=1"], 1]);
   });
 
   test("over TLS a new connection has three round trips", async () => {
@@ -112,7 +112,7 @@ describe("http and https", () => {
     const { port } = await serveAsGuest(server);
     expect(await outlineProbe(port, { https: { serverName: "shop.example" } })).toEqual([
       "connect tls processing transfer, 3",
-      KEPT,
+      REUSED,
     ]);
   });
 
@@ -121,10 +121,10 @@ describe("http and https", () => {
     [401, 401, undefined],
     [503, undefined, textWith("503", "200", "399")],
     [200, 204, textWith("200", "204")],
-  ])("status %d where %s is expected", async (status, expectStatus, says) => {
-    const { port } = await answerWith(`HTTP/1.1 ${status} Private\r\nContent-Length: 7\r\n\r\nprivate`);
+  ])("status %d where %s is expected", async (status, expectStatus, message) => {
+    const { port } = await respondWith(`HTTP/1.1 ${status} Private\r\nContent-Length: 7\r\n\r\nprivate`);
     const [, sample] = await startProbing(port, { http: { expectStatus } }).take(2);
-    expect([sample?.failure?.message, sample?.roundTripsCount]).toEqual([says, 1]);
+    expect([sample?.failure?.message, sample?.roundTripsCount]).toEqual([message, 1]);
     expect(JSON.stringify(sample)).not.toMatch(/private/i);
   });
 
@@ -138,31 +138,31 @@ describe("http and https", () => {
     ["a length but no body", "HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"],
     ["early hints", `HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n${EMPTY}`],
     ["HTTP/1.0 and keep-alive", "HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 1\r\n\r\nx"],
-  ])("finds the end of a response with %s that comes byte by byte", async (_name, answer) => {
+  ])("finds the end of a response with %s that comes byte by byte", async (_name, response) => {
     const drip = (socket: Socket, rest: string): void => {
       if (rest !== "") {
         socket.write(rest.charAt(0), () => setImmediate(drip, socket, rest.slice(1)));
       }
     };
-    const talker = createTalker((socket) => {
-      drip(socket, answer);
+    const talker = createScriptedServer((socket) => {
+      drip(socket, response);
     });
-    expect(await outlineProbe((await serveAsGuest(talker)).port, { http: {} })).toEqual([FIRST, KEPT]);
+    expect(await outlineProbe((await serveAsGuest(talker)).port, { http: {} })).toEqual([FIRST, REUSED]);
   });
 
   test.each<[string, (socket: Socket) => void]>([
     ["HTTP/1.0 that ends its body by closing", (socket) => socket.end("HTTP/1.0 200 OK\r\n\r\nhello")],
     ["Connection: close", (socket) => socket.write(`${OK}Connection: close\r\nContent-Length: 0\r\n\r\n`)],
     ["a 408 on the idle connection", (socket) => socket.write(`${EMPTY}HTTP/1.1 408 Timeout\r\n\r\n`)],
-  ])("%s is no failure, and the next request connects", async (_name, answer) => {
-    const { port } = await serveAsGuest(createTalker(answer));
+  ])("%s is no failure, and the next request connects", async (_name, response) => {
+    const { port } = await serveAsGuest(createScriptedServer(response));
     expect(await outlineProbe(port, { http: {} })).toEqual([FIRST, FIRST]);
   });
 
   test.each(["end", "resetAndDestroy"] as const)(
     "a reused connection that meets its %s as a request is sent is replaced",
     async (ending) => {
-      const talker = createTalker((socket, _said, turn) => (turn === 0 ? socket.write(EMPTY) : socket[ending]()));
+      const talker = createScriptedServer((socket, _received, turn) => (turn === 0 ? socket.write(EMPTY) : socket[ending]()));
       const { port } = await serveAsGuest(talker);
       expect(await outlineProbe(port, { http: {} })).toEqual([FIRST, "processing connect transfer, 3"]);
     },
@@ -171,8 +171,8 @@ describe("http and https", () => {
   test.each([
     ["before its response", ""],
     ["in its body", `${OK}Content-Length: 10\r\n\r\nhalf`],
-  ])("a server that closes %s has failed", async (_name, answer) => {
-    const { port } = await serveAsGuest(createTalker((socket) => socket.end(answer)));
+  ])("a server that closes %s has failed", async (_name, response) => {
+    const { port } = await serveAsGuest(createScriptedServer((socket) => socket.end(response)));
     expect(await outlineProbe(port, { http: {} })).toEqual(["Closed, 2", "Closed, 2"]);
   });
 });
@@ -182,8 +182,8 @@ describe("redis", () => {
   async function playRedis(): Promise<{ port: number; logins: string[] }> {
     const logins: string[] = [];
     const admitted = new Set<Socket>();
-    const talker = createTalker((socket, said) => {
-      const [command, ...words] = said.split("\r\n").filter((_line, at) => at > 0 && at % 2 === 0);
+    const talker = createScriptedServer((socket, received) => {
+      const [command, ...words] = received.split("\r\n").filter((_line, at) => at > 0 && at % 2 === 0);
       if (command !== "AUTH") {
         socket.write(admitted.has(socket) ? "+PONG\r\n" : "-NOAUTH Authentication required.\r\n");
         return;
@@ -196,7 +196,7 @@ describe("redis", () => {
   }
 
   test("PING needs no login", async () => {
-    expect(await outlineProbe((await answerWith("+PONG\r\n")).port, { redis: {} })).toEqual([FIRST, KEPT]);
+    expect(await outlineProbe((await respondWith("+PONG\r\n")).port, { redis: {} })).toEqual([FIRST, REUSED]);
   });
 
   test.each([{ password: "right\n" }, { username: "probe\r\n", password: "right" }])(
@@ -204,7 +204,7 @@ describe("redis", () => {
     async (entries) => {
       const { port, logins } = await playRedis();
       const samples = await startProbing(port, { redis: { credentialsSecretRef } }, createSecret(entries)).take(2);
-      expect([samples.map(outline), logins.length]).toEqual([["connect login processing transfer, 3", KEPT], 1]);
+      expect([samples.map(outline), logins.length]).toEqual([["connect login processing transfer, 3", REUSED], 1]);
     },
   );
 
@@ -214,7 +214,7 @@ describe("redis", () => {
     const probing = startProbing(
       port,
       { redis: { credentialsSecretRef } },
-      { ...secret, timing: { loginPauseMs: 600_000 } },
+      { ...secret, timing: { loginBackoffMs: 600_000 } },
     );
     const samples = await probing.take(15);
     expect(new Set(samples.map(outline))).toEqual(new Set(["LoginFailed, 2", "LoginFailed, 0"]));
@@ -231,7 +231,7 @@ describe("redis", () => {
     startProbing(
       port,
       { redis: { credentialsSecretRef } },
-      { ...createSecret({ password: "late" }), timing: { loginPauseMs: 50 } },
+      { ...createSecret({ password: "late" }), timing: { loginBackoffMs: 50 } },
     );
     expect(await until("the third login", () => logins[2])).toBe("late");
   });
@@ -266,12 +266,12 @@ describe("a hostile guest", () => {
     ["another protocol than Redis", { redis: {} }, "", filler, "Redis"],
     ["an error of its own making", { redis: {} }, "-PRIVATE words\r\n", filler, ["PING", "ERR"]],
     ["another protocol than PostgreSQL", postgres, "", filler, "PostgreSQL"],
-  ])("%s is a wrong response that quotes nothing", async (...[, probe, beginning, rest, says]) => {
-    const talker = createTalker((socket) => {
+  ])("%s is a wrong response that quotes nothing", async (...[, probe, beginning, rest, message]) => {
+    const talker = createScriptedServer((socket) => {
       flood(socket, beginning, rest);
     });
     const [sample] = await startProbing((await serveAsGuest(talker)).port, probe, createSecret(secret)).take(1);
-    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(says) });
+    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(message) });
     expect(sample?.failure?.message).not.toContain("PRIVATE");
   });
 
@@ -284,27 +284,27 @@ describe("a hostile guest", () => {
       Buffer.concat([encodePostgresMessage("E", "CPRIVATE\0MPRIVATE\0\0"), POSTGRES_READY]),
       "SQLSTATE",
     ],
-  ])("PostgreSQL that sends %s gives a wrong response", async (_name, result, says) => {
-    const talker = createTalker((socket, _said, turn) => {
-      socket.write(playPostgres(turn, result));
+  ])("PostgreSQL that sends %s gives a wrong response", async (_name, result, message) => {
+    const talker = createScriptedServer((socket, _received, turn) => {
+      socket.write(fakePostgresResponse(turn, result));
       if (turn === 2) {
         flood(socket, "", filler);
       }
     });
     const [sample] = await startProbing((await serveAsGuest(talker)).port, postgres, createSecret(secret)).take(1);
-    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(says) });
+    expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(message) });
   });
 
   test.each([
     ["asks for endless computing", 2_000_000_000, "iterations"],
     ["cannot prove that it knows the password", 1, []],
-  ])("a SCRAM server that %s is not logged in to", async (_name, iterations, says) => {
+  ])("a SCRAM server that %s is not logged in to", async (_name, iterations, message) => {
     const demand = (code: number, data: string): Buffer => encodePostgresMessage("R", encodeInt32(code), data);
-    const talker = createTalker((socket, said, turn) => {
-      const challenge = `r=${said.split("r=").slice(1).join("r=")}more,s=c2FsdA==,i=${iterations}`;
+    const talker = createScriptedServer((socket, received, turn) => {
+      const challenge = `r=${received.split("r=").slice(1).join("r=")}more,s=c2FsdA==,i=${iterations}`;
       socket.write(["N", demand(10, "SCRAM-SHA-256\0\0"), demand(11, challenge)][turn] ?? demand(12, "v=AAAA"));
     });
     const [sample] = await startProbing((await serveAsGuest(talker)).port, postgres, createSecret(secret)).take(1);
-    expect(sample?.failure).toEqual({ code: "LoginFailed", message: textWith(says) });
+    expect(sample?.failure).toEqual({ code: "LoginFailed", message: textWith(message) });
   });
 });

@@ -1,7 +1,7 @@
 /** Probe `redis`: AUTH once for a connection if there is a Secret, then PING. */
-import { type Dialogue } from "./probe-protocol.ts";
+import { type ProbeProtocol } from "./probe-protocol.ts";
 import { type GuestConnection } from "./guest-connection.ts";
-import { notSpoken, ProbeFailure } from "./probe-failure.ts";
+import { protocolMismatch, ProbeFailure } from "./probe-failure.ts";
 
 const LINE_BYTES_MAX = 4_096;
 /** The guest controls the first word of an error, so only these codes are passed on. */
@@ -21,22 +21,22 @@ const encodeCommand = (words: readonly string[]): Buffer =>
   Buffer.from(`*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join("")}`);
 const PING = encodeCommand(["PING"]);
 
-export function createRedisProbe(secretName: string | undefined): Dialogue {
+export function createRedisProbe(secretName: string | undefined): ProbeProtocol {
   return {
     secretName,
-    async begin(connection, login) {
+    async setUp(connection, login) {
       if (login === undefined) {
         return;
       }
       const { username, password } = login;
-      connection.ask("login", encodeCommand(["AUTH", ...(username === undefined ? [] : [username]), password]));
+      connection.startRoundTrip("login", encodeCommand(["AUTH", ...(username === undefined ? [] : [username]), password]));
       const code = await readErrorCode(connection, "+OK");
       if (code !== undefined) {
         throw new ProbeFailure("LoginFailed", `Redis refuses the login (${code}): correct the probe's Secret`);
       }
     },
-    async ask(connection) {
-      connection.ask("processing", PING);
+    async request(connection) {
+      connection.startRoundTrip("processing", PING);
       const code = await readErrorCode(connection, "+PONG");
       if (code === "NOAUTH") {
         throw new ProbeFailure(
@@ -51,14 +51,14 @@ export function createRedisProbe(secretName: string | undefined): Dialogue {
   };
 }
 
-/** Undefined if the response is `right`. */
-async function readErrorCode(connection: GuestConnection, right: string): Promise<string | undefined> {
+/** Undefined if the response is `expected`. */
+async function readErrorCode(connection: GuestConnection, expected: string): Promise<string | undefined> {
   const line = await connection.readUntil("\r\n", LINE_BYTES_MAX);
-  if (line === right) {
+  if (line === expected) {
     return undefined;
   }
   if (line?.startsWith("-") !== true) {
-    throw notSpoken("the Redis protocol");
+    throw protocolMismatch("the Redis protocol");
   }
   return ERROR_CODES.find((code) => line.startsWith(`-${code} `)) ?? "ERR";
 }

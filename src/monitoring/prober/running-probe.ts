@@ -2,7 +2,7 @@
 import { connect } from "node:net";
 import { type ProbeSpec } from "../../api/monitoring.ts";
 import { type ProbeSample, SAMPLES_MAX } from "../api/prober-protocol.ts";
-import { type Dialogue, type ProbeLogin, type Reply } from "./probe-protocol.ts";
+import { type ProbeProtocol, type ProbeLogin, type Reply } from "./probe-protocol.ts";
 import { GuestConnection } from "./guest-connection.ts";
 import { createHttpProbe } from "./http-probe.ts";
 import { createLineProbe } from "./line-probe.ts";
@@ -11,7 +11,7 @@ import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
 import { createRedisProbe } from "./redis-probe.ts";
 import { type SecretFiles } from "./secret-files.ts";
 import { type Measured, Stopwatch, toMicroseconds } from "./stopwatch.ts";
-import { WORK } from "./timetable.ts";
+import { WORK } from "./probe-scheduler.ts";
 
 export type ProbeTiming = {
   /** Interval between the requests to a target. */
@@ -20,7 +20,7 @@ export type ProbeTiming = {
   /** A request that has been in flight for this long is reported as pending. */
   readonly hangingMs: number;
   /** The backoff after a refused login. It doubles with each further refusal, four times. */
-  readonly loginPauseMs: number;
+  readonly loginBackoffMs: number;
 };
 
 type TargetOptions = {
@@ -41,31 +41,31 @@ type RefusedLogin = {
 
 export class RunningProbe {
   readonly #options: TargetOptions;
-  readonly #dialogue: Dialogue;
+  readonly #protocol: ProbeProtocol;
   #samples: Measured[] = [];
   #connection: GuestConnection | undefined;
   #login: ProbeLogin | undefined;
   #refused: RefusedLogin | undefined;
   /** The stopwatch of the in-flight request. */
-  #watch: Stopwatch | undefined;
+  #stopwatch: Stopwatch | undefined;
   #deadline: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: TargetOptions) {
     this.#options = options;
-    this.#dialogue = createDialogue(options.address, options.probe);
+    this.#protocol = createProtocol(options.address, options.probe);
   }
 
   get secretName(): string | undefined {
-    return this.#dialogue.secretName;
+    return this.#protocol.secretName;
   }
 
   get work(): number {
-    if (this.#watch !== undefined) {
+    if (this.#stopwatch !== undefined) {
       return WORK.nothing;
     }
     if (this.#connection?.isOpen === true) {
-      return WORK.keptConnection;
+      return WORK.reusedConnection;
     }
     const { tls, https, postgres } = this.#options.probe;
     return (tls ?? https ?? postgres) === undefined ? WORK.newConnection : WORK.handshake;
@@ -73,16 +73,16 @@ export class RunningProbe {
 
   /** Sends a request unless one is in flight. */
   fire(): void {
-    if (this.#watch === undefined) {
+    if (this.#stopwatch === undefined) {
       void this.#measure();
       return;
     }
     // Most requests end before their next turn, and so never need a timer.
-    const { startedAtMs } = this.#watch;
+    const { startedAtMs } = this.#stopwatch;
     const { timeoutMs } = this.#options.timing;
     this.#deadline ??= setTimeout(
       () => {
-        this.#giveUp(timedOut(this.#watch, timeoutMs));
+        this.#abort(timedOut(this.#stopwatch, timeoutMs));
       },
       Math.max(0, startedAtMs + timeoutMs - performance.now()),
     );
@@ -99,61 +99,61 @@ export class RunningProbe {
 
   close(): void {
     this.#isClosed = true;
-    this.#giveUp(undefined);
+    this.#abort(undefined);
   }
 
   #readHanging(nowMs: number): Measured[] {
     const { probe, timing } = this.#options;
-    const watch = this.#watch;
-    const waitedMs = nowMs - (watch?.startedAtMs ?? nowMs);
-    if (watch === undefined || waitedMs < timing.hangingMs) {
+    const stopwatch = this.#stopwatch;
+    const waitedMs = nowMs - (stopwatch?.startedAtMs ?? nowMs);
+    if (stopwatch === undefined || waitedMs < timing.hangingMs) {
       return [];
     }
     const isLate = waitedMs > (probe.objective?.latencyMs ?? 0);
-    return [{ ...watch.read(isLate ? summarize(timedOut(watch, waitedMs)) : undefined), isPending: true }];
+    return [{ ...stopwatch.read(isLate ? summarize(timedOut(stopwatch, waitedMs)) : undefined), isPending: true }];
   }
 
   async #measure(): Promise<void> {
-    const watch = new Stopwatch();
-    this.#watch = watch;
+    const stopwatch = new Stopwatch();
+    this.#stopwatch = stopwatch;
     let reply: Reply;
     try {
-      reply = await this.#request(watch);
+      reply = await this.#request(stopwatch);
     } catch (error) {
       if (!(error instanceof ProbeFailure)) {
         throw error;
       }
       reply = { isReusable: false, failure: error };
     }
-    if (this.#samples.push(watch.read(reply.failure && summarize(reply.failure))) > SAMPLES_MAX) {
+    if (this.#samples.push(stopwatch.read(reply.failure && summarize(reply.failure))) > SAMPLES_MAX) {
       this.#samples.shift();
     }
     clearTimeout(this.#deadline);
     this.#deadline = undefined;
-    this.#watch = undefined;
-    this.#connection?.rest();
+    this.#stopwatch = undefined;
+    this.#connection?.markIdle();
     if (!reply.isReusable || this.#options.probe.reconnect) {
       this.#connection?.close();
     }
   }
 
-  async #request(watch: Stopwatch): Promise<Reply> {
-    const login = this.#admit(watch.startedAtMs);
-    const kept = this.#findKept(login);
-    if (kept !== undefined) {
-      kept.reuse(watch);
+  async #request(stopwatch: Stopwatch): Promise<Reply> {
+    const login = this.#admit(stopwatch.startedAtMs);
+    const existing = this.#findReusable(login);
+    if (existing !== undefined) {
+      existing.reuse(stopwatch);
       try {
-        return await this.#dialogue.ask(kept);
+        return await this.#protocol.request(existing);
       } catch (error) {
         // A server may close an idle connection just as a request is sent. Clients then retry on a new one.
-        const isUnanswered = error instanceof ProbeFailure && error.detail.code === "Closed" && kept.isOwedAnswer;
-        const isStale = isUnanswered || error instanceof IdleFailure;
+        const closedWithoutResponse = error instanceof ProbeFailure && error.detail.code === "Closed" && existing.isAwaitingResponse;
+        const isStale = closedWithoutResponse || error instanceof IdleFailure;
         if (!isStale || this.#isClosed) {
           throw error;
         }
       }
     }
-    return await this.#dialogue.ask(await this.#connect(watch, login));
+    return await this.#protocol.request(await this.#connect(stopwatch, login));
   }
 
   /** The login for a request. Throws a ProbeFailure if no request may be sent now. */
@@ -172,26 +172,26 @@ export class RunningProbe {
     return login;
   }
 
-  #findKept(login: ProbeLogin | undefined): GuestConnection | undefined {
-    const kept = this.#connection;
-    const isInStep = kept?.hasUnread === false || this.#dialogue.ignoresUnasked === true;
-    return kept?.isOpen === true && isInStep && login === this.#login ? kept : undefined;
+  #findReusable(login: ProbeLogin | undefined): GuestConnection | undefined {
+    const existing = this.#connection;
+    const isInSync = existing?.hasUnread === false || this.#protocol.ignoresUnsolicited === true;
+    return existing?.isOpen === true && isInSync && login === this.#login ? existing : undefined;
   }
 
-  async #connect(watch: Stopwatch, login: ProbeLogin | undefined): Promise<GuestConnection> {
+  async #connect(stopwatch: Stopwatch, login: ProbeLogin | undefined): Promise<GuestConnection> {
     const { address, probe, timing } = this.#options;
     this.#connection?.close();
-    const connection = new GuestConnection(address, probe.port, watch);
+    const connection = new GuestConnection(address, probe.port, stopwatch);
     this.#connection = connection;
     this.#login = login;
     await connection.awaitConnected();
     try {
-      await this.#dialogue.begin(connection, login);
+      await this.#protocol.setUp(connection, login);
     } catch (failure) {
       // Servers lock an account after some wrong passwords.
       if (failure instanceof ProbeFailure && failure.detail.code === "LoginFailed") {
         const count = this.#refused?.count ?? 0;
-        const untilMs = performance.now() + timing.loginPauseMs * 2 ** Math.min(count, 4);
+        const untilMs = performance.now() + timing.loginBackoffMs * 2 ** Math.min(count, 4);
         this.#refused = { login, failure, count: count + 1, untilMs };
       }
       throw failure;
@@ -200,9 +200,9 @@ export class RunningProbe {
     return connection;
   }
 
-  #giveUp(failure: ProbeFailure | undefined): void {
-    const phase = this.#watch?.phase;
-    const cancel = phase === "processing" || phase === "transfer" ? this.#dialogue.encodeCancel?.() : undefined;
+  #abort(failure: ProbeFailure | undefined): void {
+    const phase = this.#stopwatch?.phase;
+    const cancel = phase === "processing" || phase === "transfer" ? this.#protocol.encodeCancel?.() : undefined;
     this.#connection?.close(failure);
     if (cancel !== undefined) {
       const { address, probe, timing } = this.#options;
@@ -212,10 +212,10 @@ export class RunningProbe {
   }
 }
 
-function createDialogue(address: string, probe: ProbeSpec): Dialogue {
-  const page = probe.http ?? probe.https;
-  if (page !== undefined) {
-    return createHttpProbe(address, probe, page);
+function createProtocol(address: string, probe: ProbeSpec): ProbeProtocol {
+  const http = probe.http ?? probe.https;
+  if (http !== undefined) {
+    return createHttpProbe(address, probe, http);
   }
   if (probe.postgres !== undefined) {
     return createPostgresProbe(probe.postgres);
@@ -225,11 +225,11 @@ function createDialogue(address: string, probe: ProbeSpec): Dialogue {
 
 const summarize = ({ detail, message }: ProbeFailure): ProbeSample["failure"] => ({ code: detail.code, message });
 
-function timedOut(watch: Stopwatch | undefined, afterMs: number): ProbeFailure {
+function timedOut(stopwatch: Stopwatch | undefined, afterMs: number): ProbeFailure {
   const seconds = Math.round(afterMs / 100) / 10;
   return new ProbeFailure(
     "TimedOut",
-    watch?.phase === "connect"
+    stopwatch?.phase === "connect"
       ? `no connection within ${seconds} s: check that the VM is running, and that firewalls and NetworkPolicies admit the prober`
       : `no complete response within ${seconds} s: check whether the service hangs, and whether it speaks the probe's protocol`,
   );

@@ -11,20 +11,20 @@ const sign = (key: Buffer, text: string): Buffer => createHmac("sha256", key).up
 /** One per probe. It caches the salted password, whose derivation costs more than the rest of a login. */
 export class ScramClient {
   #nonce = "";
-  #salted: { readonly of: string; readonly key: Buffer } | undefined;
+  #salted: { readonly cacheKey: string; readonly key: Buffer } | undefined;
 
   /** Starts a login. The user name is empty, because PostgreSQL takes it from the startup message. */
-  writeFirst(): string {
+  encodeFirst(): string {
     this.#nonce = randomBytes(18).toString("base64");
     return `n,,n=,r=${this.#nonce}`;
   }
 
   /** Returns the response to the server's challenge, and the expected server signature. Rejects with a ProbeFailure. */
-  async writeFinal(challenge: string, password: string): Promise<{ readonly final: string; readonly proof: string }> {
+  async encodeFinal(challenge: string, password: string): Promise<{ readonly final: string; readonly proof: string }> {
     const [, nonce = "", salt = "", count] = /^r=([!-+\--~]+),s=([A-Za-z0-9+/=]+),i=([1-9]\d*)$/.exec(challenge) ?? [];
     if (!nonce.startsWith(this.#nonce) || !(Number(count) <= ITERATIONS_MAX)) {
-      const says = `the SCRAM challenge is malformed or has over ${ITERATIONS_MAX} iterations: check scram_iterations`;
-      throw new ProbeFailure("LoginFailed", says);
+      const message = `the SCRAM challenge is malformed or has over ${ITERATIONS_MAX} iterations: check scram_iterations`;
+      throw new ProbeFailure("LoginFailed", message);
     }
     const salted = await this.#salt(password, salt, Number(count));
     const unproven = `c=biws,r=${nonce}`;
@@ -39,12 +39,12 @@ export class ScramClient {
   }
 
   async #salt(password: string, salt: string, iterations: number): Promise<Buffer> {
-    const of = `${iterations},${salt},${password}`;
-    if (this.#salted?.of !== of) {
+    const cacheKey = `${iterations},${salt},${password}`;
+    if (this.#salted?.cacheKey !== cacheKey) {
       // SASLprep (RFC 4013) reduces to this for passwords without control characters.
       const prepared = password.replaceAll(/\p{Zs}/gu, " ").normalize("NFKC");
       const key = await promisify(pbkdf2)(prepared, Buffer.from(salt, "base64"), iterations, 32, "sha256");
-      this.#salted = { of, key };
+      this.#salted = { cacheKey, key };
     }
     return this.#salted.key;
   }

@@ -8,56 +8,56 @@ const ENTRY_BYTES_MAX = 1_024;
 /** A name of this form cannot lead out of the directory. */
 const SECRET_NAME = /^[a-z0-9][-a-z0-9.]{0,252}$/;
 
-type Known = { readonly login: ProbeLogin | ProbeFailure; readonly readAtMs: number };
+type CacheEntry = { readonly login: ProbeLogin | ProbeFailure; readonly readAtMs: number };
 
 export class SecretFiles {
   readonly #directory: string | undefined;
-  readonly #freshMs: number;
-  readonly #known = new Map<string, Known>();
+  readonly #ttlMs: number;
+  readonly #cached = new Map<string, CacheEntry>();
 
-  /** The files of a Secret are read again when they were last read `freshMs` ago. */
-  constructor(directory: string | undefined, freshMs: number) {
+  /** The files of a Secret are read again when they were last read `ttlMs` ago. */
+  constructor(directory: string | undefined, ttlMs: number) {
     this.#directory = directory;
-    this.#freshMs = freshMs;
+    this.#ttlMs = ttlMs;
   }
 
   /** Returns the same object for as long as the entries stay the same. Throws a ProbeFailure if there is no password. */
   read(name: string, nowMs: number): ProbeLogin {
-    let known = this.#known.get(name);
-    if (known === undefined || nowMs - known.readAtMs >= this.#freshMs) {
+    let cached = this.#cached.get(name);
+    if (cached === undefined || nowMs - cached.readAtMs >= this.#ttlMs) {
       const login = this.#load(name);
-      known = { login: known !== undefined && isSame(known.login, login) ? known.login : login, readAtMs: nowMs };
-      this.#known.set(name, known);
+      cached = { login: cached !== undefined && isSame(cached.login, login) ? cached.login : login, readAtMs: nowMs };
+      this.#cached.set(name, cached);
     }
-    if (known.login instanceof ProbeFailure) {
-      throw known.login;
+    if (cached.login instanceof ProbeFailure) {
+      throw cached.login;
     }
-    return known.login;
+    return cached.login;
   }
 
   /** Evicts all other Secrets. */
-  keepOnly(names: ReadonlySet<string | undefined>): void {
-    for (const name of this.#known.keys()) {
+  retainOnly(names: ReadonlySet<string | undefined>): void {
+    for (const name of this.#cached.keys()) {
       if (!names.has(name)) {
-        this.#known.delete(name);
+        this.#cached.delete(name);
       }
     }
   }
 
-  #load(name: string): Known["login"] {
+  #load(name: string): CacheEntry["login"] {
     const directory = SECRET_NAME.test(name) ? this.#directory : undefined;
     const [username, password] = ["username", "password"].map((entry) =>
       directory === undefined ? undefined : readEntry(join(directory, name, entry)),
     );
     if (password === undefined) {
-      const says = `the prober finds no password of at most ${ENTRY_BYTES_MAX} bytes in Secret ${name.slice(0, 63)}`;
-      return new ProbeFailure("NoCredentials", `${says}: create it with the entries username and password`);
+      const message = `the prober finds no password of at most ${ENTRY_BYTES_MAX} bytes in Secret ${name.slice(0, 63)}`;
+      return new ProbeFailure("NoCredentials", `${message}: create it with the entries username and password`);
     }
     return { username: username === "" ? undefined : username, password };
   }
 }
 
-const isSame = (one: Known["login"], other: Known["login"]): boolean =>
+const isSame = (one: CacheEntry["login"], other: CacheEntry["login"]): boolean =>
   "password" in one && "password" in other && one.password === other.password && one.username === other.username;
 
 /** Undefined if the file is missing, too long, or has a zero byte, which would end a field of PostgreSQL's protocol. */

@@ -5,26 +5,26 @@
  */
 import { type WatchdogConfig } from "../api/watchdog-config.ts";
 import { type Alert, encodeAlert, encodeSilence, encodeTest, parseAlert } from "./core/alerts.ts";
-import { type Notified } from "./core/notices.ts";
+import { type QueuedNotification } from "./core/notification-queue.ts";
 import { type Incident } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { askWeb, readTargetUrl, WebFailure } from "../../platform/net/web-request.ts";
+import { sendWebRequest, readTargetUrl, WebFailure } from "../../platform/net/web-request.ts";
 
 type DeliveryConfig = Pick<WatchdogConfig, "alertmanagers" | "webhook" | "details" | "runbookUrl">;
 /** `problems` has a message for each target that did not accept the delivery. */
-export type DeliveryOutcome = { readonly takenBy: readonly string[]; readonly problems: readonly string[] };
+export type DeliveryOutcome = { readonly acceptedBy: readonly string[]; readonly problems: readonly string[] };
 
 const ALERTS_PATH = "/api/v2/alerts";
 
-export function deliverNotices(
+export function deliverNotifications(
   config: DeliveryConfig,
-  notices: readonly Notified[],
+  notifications: readonly QueuedNotification[],
   nowMs: number,
 ): Promise<DeliveryOutcome> {
-  const isToSay = ({ isTaken }: Notified): boolean => config.webhook === undefined || !isTaken;
+  const shouldSend = ({ isTaken }: QueuedNotification): boolean => config.webhook === undefined || !isTaken;
   return deliver(
     config,
-    notices.filter(isToSay).map(({ incident }) => encodeAlert(incident, config, nowMs)),
+    notifications.filter(shouldSend).map(({ incident }) => encodeAlert(incident, config, nowMs)),
   );
 }
 
@@ -34,7 +34,7 @@ export const deliverTest = (config: DeliveryConfig, nowMs: number): Promise<Deli
 /** Posts to Alertmanagers even without alerts, so that a delivery failure is detected in advance. */
 async function deliver({ alertmanagers, webhook }: DeliveryConfig, alerts: readonly Alert[]): Promise<DeliveryOutcome> {
   if (webhook !== undefined) {
-    return alerts.length === 0 ? { takenBy: [], problems: [] } : sendAll([webhook], "", alerts);
+    return alerts.length === 0 ? { acceptedBy: [], problems: [] } : sendAll([webhook], "", alerts);
   }
   return sendAll(alertmanagers, ALERTS_PATH, alerts);
 }
@@ -45,7 +45,7 @@ export async function findOpenIncidents({ alertmanagers }: DeliveryConfig): Prom
   const found = await Promise.all(
     alertmanagers.map(async (target) => {
       try {
-        return (JSON.parse(await askWeb(target, path)) as readonly Alert[]).map(parseAlert);
+        return (JSON.parse(await sendWebRequest(target, path)) as readonly Alert[]).map(parseAlert);
       } catch {
         return [];
       }
@@ -58,13 +58,13 @@ export async function findOpenIncidents({ alertmanagers }: DeliveryConfig): Prom
 export async function silence(
   config: DeliveryConfig,
   subject: string,
-  wish: { readonly by: string; readonly forMs: number },
+  options: { readonly by: string; readonly forMs: number },
 ): Promise<DeliveryOutcome> {
   if (config.webhook !== undefined) {
-    const says = "a webhook gets each change once, so there is nothing to silence: silences need an Alertmanager";
-    throw new WebFailure({ code: "NotTaken" }, says);
+    const message = "a webhook gets each change once, so there is nothing to silence: silences need an Alertmanager";
+    throw new WebFailure({ code: "NotTaken" }, message);
   }
-  return sendAll(config.alertmanagers, "/api/v2/silences", encodeSilence(subject, wish, Date.now()));
+  return sendAll(config.alertmanagers, "/api/v2/silences", encodeSilence(subject, options, Date.now()));
 }
 
 async function sendAll(
@@ -75,7 +75,7 @@ async function sendAll(
   const outcomes = await Promise.all(
     targets.map(async (target) => {
       try {
-        await askWeb(target, path, body);
+        await sendWebRequest(target, path, body);
         return { name: readTargetUrl(target).origin };
       } catch (error) {
         return { problem: messageOf(error) };
@@ -83,7 +83,7 @@ async function sendAll(
     }),
   );
   return {
-    takenBy: outcomes.flatMap(({ name }) => name ?? []),
+    acceptedBy: outcomes.flatMap(({ name }) => name ?? []),
     problems: outcomes.flatMap(({ problem }) => problem ?? []),
   };
 }

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { WebReceiver } from "../../../test/fixtures/monitoring/web-receiver.ts";
-import { plainPaint } from "../../lib/colors.ts";
+import { plainPalette } from "../../lib/colors.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { parseWatchdogConfig, type WatchdogConfig } from "../api/watchdog-config.ts";
 import { type Incident, startWatch } from "./core/watch-state.ts";
@@ -47,12 +47,12 @@ function configure(target: object = { alertmanagers: [{ url: receiver.url }] }):
 async function run(verb: Parameters<typeof runWatchdogVerb>[0], config = configure()) {
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
-  const status = await runWatchdogVerb(verb, config, { paint: plainPaint, print, say: print });
+  const status = await runWatchdogVerb(verb, config, { paint: plainPalette, print, warn: print });
   return { status, text: lines.join("\n") };
 }
 
 const ack = (name: string) => run({ tag: "ack", configPath: "", incident: name, forMs: 60_000, by: "me" });
-const listIncidents = () => run({ tag: "incidents", configPath: "", isForPrograms: true });
+const listIncidents = () => run({ tag: "incidents", configPath: "", isJson: true });
 
 async function restart(): Promise<void> {
   const watchdog = new Watchdog(configure({ webhook: { url: receiver.url } }), silentLog);

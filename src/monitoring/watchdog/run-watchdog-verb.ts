@@ -3,9 +3,9 @@
  * the state file has the open incidents, and the configuration has the receivers.
  */
 import { type WatchdogConfig } from "../api/watchdog-config.ts";
-import { buildIncidentReport, findStaleness, writeIncidents } from "./core/incident-report.ts";
+import { buildIncidentReport, findStaleness, formatIncidents } from "./core/incident-report.ts";
 import { Failure } from "../../lib/failure.ts";
-import { type Paint } from "../../lib/colors.ts";
+import { type Palette } from "../../lib/colors.ts";
 import { type DeliveryOutcome, deliverTest, silence } from "./delivery.ts";
 import { readWatchFile, type StoredWatch } from "./watch-file.ts";
 import { type WatchdogCommand } from "./watchdog-command.ts";
@@ -17,9 +17,9 @@ export class NoWatchdogFailure extends Failure<{ readonly code: "NotRunning" }> 
 class WatchdogVerbFailure extends Failure<{ readonly code: "NoSuchIncident" | "StateUnreadable" }> {}
 
 export type VerbOutput = {
-  readonly paint: Paint;
+  readonly paint: Palette;
   readonly print: (line: string) => void;
-  readonly say: (line: string) => void;
+  readonly warn: (line: string) => void;
 };
 
 type Verb = Exclude<WatchdogCommand, { readonly tag: "serve" }>;
@@ -28,7 +28,7 @@ type Verb = Exclude<WatchdogCommand, { readonly tag: "serve" }>;
 export async function runWatchdogVerb(verb: Verb, config: WatchdogConfig, output: VerbOutput): Promise<number> {
   switch (verb.tag) {
     case "incidents":
-      return showIncidents(config, verb.isForPrograms, output);
+      return showIncidents(config, verb.isJson, output);
     case "ack": {
       const { incident, forMs, by } = verb;
       if (config.webhook === undefined) {
@@ -36,12 +36,12 @@ export async function runWatchdogVerb(verb: Verb, config: WatchdogConfig, output
       }
       const outcome = await silence(config, incident, { by, forMs });
       const until = new Date(Date.now() + forMs).toISOString().slice(0, 16).replace("T", " ");
-      return tell(outcome, `no notifications for ${incident} until ${until} UTC`, output);
+      return printOutcome(outcome, `no notifications for ${incident} until ${until} UTC`, output);
     }
     case "notifyTest": {
-      const status = tell(await deliverTest(config, Date.now()), "a test notification is on its way", output);
+      const status = printOutcome(await deliverTest(config, Date.now()), "a test notification is on its way", output);
       if (status !== 0 && config.webhook !== undefined) {
-        output.say(
+        output.warn(
           "note: a webhook must accept a JSON list of alerts; to notify a chat, configure alertmanagers instead",
         );
       }
@@ -61,7 +61,7 @@ function readState({ stateDirectory }: WatchdogConfig): StoredWatch["found"] {
 }
 
 /** An Alertmanager accepts a silence for any name, so a typing error would look like a success. */
-function assertKnown(config: WatchdogConfig, incident: string, { say }: VerbOutput): void {
+function assertKnown(config: WatchdogConfig, incident: string, { warn }: VerbOutput): void {
   const state = readState(config)?.record.state ?? startWatch(0);
   const open = state.incidents.filter(({ openedAtMs }) => openedAtMs !== undefined).map(({ subject }) => subject);
   if (!listKnownSubjects(state, config.sites).includes(incident)) {
@@ -70,33 +70,33 @@ function assertKnown(config: WatchdogConfig, incident: string, { say }: VerbOutp
     throw new WatchdogVerbFailure({ code: "NoSuchIncident" }, message);
   }
   if (!open.includes(incident)) {
-    say(`no incident ${incident} is open; it is silenced in advance`);
+    warn(`no incident ${incident} is open; it is silenced in advance`);
   }
 }
 
-function showIncidents(config: WatchdogConfig, isForPrograms: boolean, { paint, print, say }: VerbOutput): number {
+function showIncidents(config: WatchdogConfig, isJson: boolean, { paint, print, warn }: VerbOutput): number {
   const found = readState(config);
   if (found === undefined) {
-    const says = `there is nothing in ${config.stateDirectory}: start the watchdog, or name its own configuration`;
-    throw new NoWatchdogFailure({ code: "NotRunning" }, says);
+    const message = `there is nothing in ${config.stateDirectory}: start the watchdog, or name its own configuration`;
+    throw new NoWatchdogFailure({ code: "NotRunning" }, message);
   }
   const report = buildIncidentReport(found.record.state, found.writtenAtMs);
-  if (isForPrograms) {
+  if (isJson) {
     print(JSON.stringify(report));
     return 0;
   }
   const stale = findStaleness(report, Date.now());
   if (stale !== undefined) {
-    say(stale);
+    warn(stale);
   }
-  writeIncidents(report, paint, Date.now()).forEach(print);
+  formatIncidents(report, paint, Date.now()).forEach(print);
   return 0;
 }
 
-function tell({ takenBy, problems }: DeliveryOutcome, says: string, { print, say }: VerbOutput): number {
-  problems.forEach(say);
-  if (takenBy.length > 0) {
-    print(`${takenBy.join(" and ")} accepted it: ${says}`);
+function printOutcome({ acceptedBy, problems }: DeliveryOutcome, message: string, { print, warn }: VerbOutput): number {
+  problems.forEach(warn);
+  if (acceptedBy.length > 0) {
+    print(`${acceptedBy.join(" and ")} accepted it: ${message}`);
   }
   return problems.length === 0 ? 0 : 1;
 }

@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, statSync } from "node:
 import { join } from "node:path";
 import { z } from "zod";
 import { replaceFileSync } from "../../platform/linux/atomic-file.ts";
-import { type Notified } from "./core/notices.ts";
+import { type QueuedNotification } from "./core/notification-queue.ts";
 import { type WatchState } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
 
@@ -15,7 +15,7 @@ export type WatchRecord = {
   readonly version: 1;
   readonly state: WatchState;
   /** The notification queue: open and recently resolved incidents. */
-  readonly notices: readonly Notified[];
+  readonly notices: readonly QueuedNotification[];
 };
 
 export type StoredWatch = {

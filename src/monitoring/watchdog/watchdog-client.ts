@@ -12,13 +12,13 @@ export type WatchdogClientOptions = {
   readonly endpoints: readonly Endpoint[];
   readonly credentials: TlsCredentials;
   /** Returns the current report as JSON; undefined if there is none. */
-  readonly write: () => string | undefined;
+  readonly encodeReport: () => string | undefined;
   readonly log: Log;
   readonly everyMs?: number | undefined;
 };
 
-const TELL_EVERY_MS = 10_000;
-const LOOK_EVERY_MS = 1_000;
+const REPORT_INTERVAL_MS = 10_000;
+const POLL_INTERVAL_MS = 1_000;
 const TIMEOUT_MS = 5_000;
 
 export class WatchdogClient {
@@ -26,16 +26,16 @@ export class WatchdogClient {
   readonly #timer: NodeJS.Timeout;
   /** By `HOST:PORT`: true if the watchdog accepted the last report; absent before the first report. */
   readonly #reached = new Map<string, boolean>();
-  #told = "";
-  #toldAtMs = -Infinity;
-  #telling: Promise<void> | undefined;
+  #lastSent = "";
+  #lastSentAtMs = -Infinity;
+  #sending: Promise<void> | undefined;
 
   constructor(options: WatchdogClientOptions) {
     this.#options = options;
     this.#timer = setInterval(() => {
-      this.#look();
-    }, LOOK_EVERY_MS);
-    this.#look();
+      this.#poll();
+    }, POLL_INTERVAL_MS);
+    this.#poll();
   }
 
   /** Lists for each watchdog whether it accepted the last report. */
@@ -46,39 +46,39 @@ export class WatchdogClient {
   /** Sends a final report, and stops. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    await this.#telling;
-    await this.#tell(this.#options.write());
+    await this.#sending;
+    await this.#send(this.#options.encodeReport());
   }
 
-  #look(): void {
-    if (this.#telling !== undefined) {
+  #poll(): void {
+    if (this.#sending !== undefined) {
       return;
     }
-    const { write, everyMs = TELL_EVERY_MS } = this.#options;
-    const news = write();
+    const { encodeReport, everyMs = REPORT_INTERVAL_MS } = this.#options;
+    const report = encodeReport();
     const nowMs = performance.now();
-    if (news !== undefined && (news !== this.#told || nowMs - this.#toldAtMs >= everyMs)) {
-      this.#toldAtMs = nowMs;
-      this.#told = news;
-      this.#telling = this.#tell(news).finally(() => {
-        this.#telling = undefined;
+    if (report !== undefined && (report !== this.#lastSent || nowMs - this.#lastSentAtMs >= everyMs)) {
+      this.#lastSentAtMs = nowMs;
+      this.#lastSent = report;
+      this.#sending = this.#send(report).finally(() => {
+        this.#sending = undefined;
       });
     }
   }
 
-  async #tell(news: string | undefined): Promise<void> {
+  async #send(report: string | undefined): Promise<void> {
     const { endpoints, credentials, log } = this.#options;
     await Promise.all(
-      (news === undefined ? [] : endpoints).map(async (endpoint) => {
+      (report === undefined ? [] : endpoints).map(async (endpoint) => {
         const name = `${endpoint.host}:${endpoint.port}`;
-        const problem = await post(endpoint, credentials, news ?? "");
+        const problem = await post(endpoint, credentials, report ?? "");
         const isReached = problem === undefined;
         if (this.#reached.get(name) !== isReached) {
           this.#reached.set(name, isReached);
-          const says = isReached
+          const message = isReached
             ? "the watchdog receives this process's reports"
             : `cannot report to the watchdog: ${problem}`;
-          log[isReached ? "info" : "warn"]({ watchdog: name }, says);
+          log[isReached ? "info" : "warn"]({ watchdog: name }, message);
         }
       }),
     );

@@ -6,8 +6,8 @@ const configPath = "/etc/twinrun/watchdog.yaml";
 
 test.each([
   ["--config w.yaml", { tag: "serve", configPath: "w.yaml" }],
-  ["incidents", { tag: "incidents", configPath, isForPrograms: false }],
-  ["incidents -o json", { tag: "incidents", configPath, isForPrograms: true }],
+  ["incidents", { tag: "incidents", configPath, isJson: false }],
+  ["incidents -o json", { tag: "incidents", configPath, isJson: true }],
   ["notify test", { tag: "notifyTest", configPath }],
   ["ack node/node-a", { tag: "ack", configPath, incident: "node/node-a", forMs: 7_200_000, by: "somebody" }],
   ["ack quorum --for 1d --by me", { tag: "ack", configPath, incident: "quorum", forMs: 86_400_000, by: "me" }],
@@ -25,6 +25,6 @@ test.each([
   ["ack node/a --for 31d", "30d"],
   ["incidents --for 2h", "--for"],
   ["incidents -o yaml", "json"],
-])("twinrun watchdog %s is refused", (line, says) => {
-  expect(() => parseWatchdogCommand(line === "" ? [] : line.split(" "))).toThrow(failureWith("BadFlag", says));
+])("twinrun watchdog %s is refused", (line, message) => {
+  expect(() => parseWatchdogCommand(line === "" ? [] : line.split(" "))).toThrow(failureWith("BadFlag", message));
 });

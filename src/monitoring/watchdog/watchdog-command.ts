@@ -24,7 +24,7 @@ export const WATCHDOG_PROGRAM = {
 export type WatchdogCommand = { readonly configPath: string } & (
   | { readonly tag: "serve" }
   | { readonly tag: "notifyTest" }
-  | { readonly tag: "incidents"; readonly isForPrograms: boolean }
+  | { readonly tag: "incidents"; readonly isJson: boolean }
   | { readonly tag: "ack"; readonly incident: string; readonly forMs: number; readonly by: string }
 );
 
@@ -41,7 +41,7 @@ export function parseWatchdogCommand(args: readonly string[], user = "twinrun"):
     case "":
       return { tag: "serve", configPath };
     case "incidents":
-      return { tag: "incidents", configPath, isForPrograms: flags.output === "json" };
+      return { tag: "incidents", configPath, isJson: flags.output === "json" };
     case "ack":
       return { tag: "ack", configPath, by: flags.by ?? user, ...parseAck(name, flags.for) };
     case "notify":

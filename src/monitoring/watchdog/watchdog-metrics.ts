@@ -4,7 +4,7 @@ import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
 export class WatchdogMetrics {
   readonly #registry = new MetricsRegistry();
-  readonly #lastHeard = this.#registry.gauge({
+  readonly #lastSeen = this.#registry.gauge({
     name: "twinrun_watchdog_last_heard_timestamp_seconds",
     help: "Unix time of the last report from an agent (node/NAME), the operator or the monitoring; absent before the first.",
     labelNames: ["source"],
@@ -19,7 +19,7 @@ export class WatchdogMetrics {
     help: "Messages to Alertmanagers or the webhook, by whether they were accepted.",
     labelNames: ["result"],
   });
-  readonly #outside = this.#registry.counter({
+  readonly #heartbeats = this.#registry.counter({
     name: "twinrun_watchdog_outside_heartbeats_total",
     help: "Heartbeats to the external service, by whether it responded.",
     labelNames: ["result"],
@@ -28,30 +28,30 @@ export class WatchdogMetrics {
   constructor() {
     for (const result of ["taken", "failed"]) {
       this.#notifications.add(0, { result });
-      this.#outside.add(0, { result });
+      this.#heartbeats.add(0, { result });
     }
   }
 
   delivered({
-    takenBy,
+    acceptedBy,
     problems,
   }: {
-    readonly takenBy: readonly string[];
+    readonly acceptedBy: readonly string[];
     readonly problems: readonly string[];
   }): void {
-    this.#notifications.add(takenBy.length, { result: "taken" });
+    this.#notifications.add(acceptedBy.length, { result: "taken" });
     this.#notifications.add(problems.length, { result: "failed" });
   }
 
-  beat(isAnswered: boolean): void {
-    this.#outside.add(1, { result: isAnswered ? "taken" : "failed" });
+  recordHeartbeat(isSuccess: boolean): void {
+    this.#heartbeats.add(1, { result: isSuccess ? "taken" : "failed" });
   }
 
-  write({ sources, incidents }: WatchState): string {
-    this.#lastHeard.remove({});
-    for (const { name, news, heardAtMs } of sources) {
-      if (news !== undefined) {
-        this.#lastHeard.set(Math.round(heardAtMs / 1_000), { source: name });
+  format({ sources, incidents }: WatchState): string {
+    this.#lastSeen.remove({});
+    for (const { name, news: report, heardAtMs } of sources) {
+      if (report !== undefined) {
+        this.#lastSeen.set(Math.round(heardAtMs / 1_000), { source: name });
       }
     }
     const open = incidents.filter(({ openedAtMs }) => openedAtMs !== undefined);

@@ -9,22 +9,22 @@
 import { type IncomingMessage } from "node:http";
 import { createServer } from "node:https";
 import { TLSSocket } from "node:tls";
-import { NEWS_BYTES_MAX, parseWatchdogNews, type WatchdogReport } from "../api/watchdog-report.ts";
+import { WATCHDOG_REPORT_BYTES_MAX, parseWatchdogReport, type WatchdogReport } from "../api/watchdog-report.ts";
 import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
 import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { readPeerIdentity, type TlsCredentials } from "../../platform/net/tls.ts";
 import { limitConnections } from "../../platform/net/connection-limit.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
-export type NewsTaker = {
-  heard(source: string, news: WatchdogReport): void;
-  heardMonitoring(): void;
+export type ReportReceiver = {
+  receiveReport(source: string, report: WatchdogReport): void;
+  receiveMonitoringHeartbeat(): void;
 };
 
 type ServerOptions = {
   readonly listen: { readonly host: string; readonly port: number };
   readonly credentials: TlsCredentials;
-  readonly watchdog: NewsTaker;
+  readonly watchdog: ReportReceiver;
   readonly log: Log;
 };
 
@@ -39,9 +39,9 @@ export async function openWatchdogServer({
 }: ServerOptions): Promise<HttpsListener> {
   const settings = { requestCert: true, rejectUnauthorized: true };
   const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
-    answer(request, watchdog).then(
-      ({ code, says }) => {
-        response.writeHead(code, { "content-type": "text/plain", connection: "close" }).end(says);
+    respond(request, watchdog).then(
+      ({ code, message }) => {
+        response.writeHead(code, { "content-type": "text/plain", connection: "close" }).end(message);
       },
       (error: unknown) => {
         log.debug({ error }, "a request was not read completely");
@@ -62,48 +62,48 @@ export async function openWatchdogServer({
   return listenHttps(server, listen, credentials);
 }
 
-type Answer = { readonly code: number; readonly says: string };
+type HttpReply = { readonly code: number; readonly message: string };
 
-async function answer(request: IncomingMessage, watchdog: NewsTaker): Promise<Answer> {
+async function respond(request: IncomingMessage, watchdog: ReportReceiver): Promise<HttpReply> {
   const { method, url = "" } = request;
   if (method !== "POST" || !["/news", "/monitoring"].includes(url)) {
-    return { code: 404, says: "only POST /news and POST /monitoring are supported\n" };
+    return { code: 404, message: "only POST /news and POST /monitoring are supported\n" };
   }
   const source = findSource(request);
   if (source === undefined || (source === "monitoring") !== (url === "/monitoring")) {
-    return { code: 403, says: "this certificate is not allowed to send this request\n" };
+    return { code: 403, message: "this certificate is not allowed to send this request\n" };
   }
   const body = await readBody(request);
   if (body === undefined) {
-    return { code: 413, says: `at most ${NEWS_BYTES_MAX} bytes\n` };
+    return { code: 413, message: `at most ${WATCHDOG_REPORT_BYTES_MAX} bytes\n` };
   }
   if (source === "monitoring") {
-    watchdog.heardMonitoring();
-    return { code: 204, says: "" };
+    watchdog.receiveMonitoringHeartbeat();
+    return { code: 204, message: "" };
   }
-  return takeNews(source, parseWatchdogNews(body), watchdog);
+  return acceptReport(source, parseWatchdogReport(body), watchdog);
 }
 
-function takeNews(source: string, news: WatchdogReport | undefined, watchdog: NewsTaker): Answer {
-  if (news === undefined) {
-    return { code: 400, says: "invalid report; see src/monitoring/api/watchdog-report.ts\n" };
+function acceptReport(source: string, report: WatchdogReport | undefined, watchdog: ReportReceiver): HttpReply {
+  if (report === undefined) {
+    return { code: 400, message: "invalid report; see src/monitoring/api/watchdog-report.ts\n" };
   }
   // Only the operator may report the list of nodes.
-  watchdog.heard(source, source === "operator" ? news : { ...news, nodes: undefined });
-  return { code: 204, says: "" };
+  watchdog.receiveReport(source, source === "operator" ? report : { ...report, nodes: undefined });
+  return { code: 204, message: "" };
 }
 
 /** Names the sender by its certificate; undefined if that certificate may not report here. */
 function findSource({ socket }: Pick<IncomingMessage, "socket">): string | undefined {
   try {
     // A request may arrive together with the handshake of a connection that was closed for its certificate.
-    return socket instanceof TLSSocket && !socket.destroyed ? nameSource(readPeerIdentity(socket)) : undefined;
+    return socket instanceof TLSSocket && !socket.destroyed ? toSourceName(readPeerIdentity(socket)) : undefined;
   } catch {
     return undefined;
   }
 }
 
-function nameSource({ service, name }: PeerIdentity): string | undefined {
+function toSourceName({ service, name }: PeerIdentity): string | undefined {
   const sources: { readonly [Service in PeerIdentity["service"]]?: string } = {
     node: `node/${name}`,
     operator: "operator",
@@ -117,7 +117,7 @@ async function readBody(request: IncomingMessage): Promise<string | undefined> {
   let length = 0;
   for await (const part of request as AsyncIterable<Buffer>) {
     length += part.length;
-    if (length > NEWS_BYTES_MAX) {
+    if (length > WATCHDOG_REPORT_BYTES_MAX) {
       return undefined;
     }
     parts.push(part);

@@ -11,10 +11,10 @@ import {
 import { type ServerProcess } from "../../../test/fixtures/server-process.ts";
 import { waitToSee, WebReceiver } from "../../../test/fixtures/monitoring/web-receiver.ts";
 import { parseWatchdogConfig, type WatchdogConfig } from "../api/watchdog-config.ts";
-import { NEWS_BYTES_MAX, parseWatchdogNews } from "../api/watchdog-report.ts";
+import { WATCHDOG_REPORT_BYTES_MAX, parseWatchdogReport } from "../api/watchdog-report.ts";
 import { type Alert } from "./core/alerts.ts";
 import { present } from "../../lib/assert.ts";
-import { createAuthority, issueCertificate } from "../../platform/net/pki.ts";
+import { ensureCaDirectory, issueCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { WatchdogClient } from "./watchdog-client.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
@@ -43,36 +43,36 @@ function startFastClock(): () => number {
 }
 const fast = () => ({
   stepMs: 1_000 / SPEED,
-  sayMs: 30_000 / SPEED,
+  resendMs: 30_000 / SPEED,
   failedMs: 120_000 / SPEED,
   nowMs: startFastClock(),
 });
 
 /** Reports for nodes as agents do, while they are up. */
-class PlayedNodes {
+class FakeNodes {
   readonly #watchdog: Watchdog;
   readonly #timer: NodeJS.Timeout;
   readonly lost = new Set<string>();
 
   constructor(watchdog: Watchdog, pairs: Readonly<Record<string, number>>) {
     this.#watchdog = watchdog;
-    const tellAll = (): void => {
+    const reportAll = (): void => {
       for (const [node, guestsCount] of Object.entries(pairs)) {
         const guests = Array.from({ length: guestsCount }, (_, index) => `${node}-${index}`);
         const isLost = this.lost.has(node);
         const standby = isLost ? { runsAlone: guests, peersSilent: [node] } : { standsBy: guests, peersHeard: [node] };
-        this.#tell(`${node}-peer`, standby);
+        this.#report(`${node}-peer`, standby);
         if (!isLost) {
-          this.#tell(node, { runs: guests, peersHeard: [`${node}-peer`] });
+          this.#report(node, { runs: guests, peersHeard: [`${node}-peer`] });
         }
       }
     };
-    tellAll();
-    this.#timer = setInterval(tellAll, 5_000 / SPEED);
+    reportAll();
+    this.#timer = setInterval(reportAll, 5_000 / SPEED);
   }
 
-  #tell(node: string, news: object): void {
-    this.#watchdog.heard(`node/${node}`, present(parseWatchdogNews(JSON.stringify(news)), "the news are valid"));
+  #report(node: string, report: object): void {
+    this.#watchdog.receiveReport(`node/${node}`, present(parseWatchdogReport(JSON.stringify(report)), "the news are valid"));
   }
 
   close(): void {
@@ -107,7 +107,7 @@ if (!hasAlertmanager()) {
       const config = configure({ alertmanagers: [{ url: `http://127.0.0.1:${alertmanager.port}` }] });
       const watchdog = new Watchdog(config, silentLog, fast());
       await watchdog.start();
-      const nodes = new PlayedNodes(watchdog, { small: 10, large: 100 });
+      const nodes = new FakeNodes(watchdog, { small: 10, large: 100 });
       type Notice = { readonly status: string; readonly alerts: readonly Alert[] };
       const listNotices = (): readonly string[] =>
         person.posts.map(({ body }) => {
@@ -145,7 +145,7 @@ test(
     const quick = { ...config, outside: { ...present(config.outside, "it is configured"), everySeconds: 0.2 } };
     const watchdog = new Watchdog(quick, silentLog, fast());
     await watchdog.start();
-    const nodes = new PlayedNodes(watchdog, { web: 1 });
+    const nodes = new FakeNodes(watchdog, { web: 1 });
     nodes.lost.add("web");
     await waitToSee("the heartbeat is one", () => outside.posts.find(({ path }) => path === "/beat"));
     await waitToSee("the heartbeat becomes a failure", () => outside.posts.find(({ path }) => path === "/beat/fail"));
@@ -158,8 +158,8 @@ test(
     [hook, outside].forEach((receiver) => {
       receiver.close();
     });
-    const told = hook.posts.flatMap(({ body }) => JSON.parse(body) as readonly Alert[]);
-    expect(told.map(({ labels, annotations }) => [labels["incident"], annotations["summary"]?.split(" ")[0]])).toEqual([
+    const reported = hook.posts.flatMap(({ body }) => JSON.parse(body) as readonly Alert[]);
+    expect(reported.map(({ labels, annotations }) => [labels["incident"], annotations["summary"]?.split(" ")[0]])).toEqual([
       ["node/web", "Its"],
       ["node/web", "Resolved"],
     ]);
@@ -171,7 +171,7 @@ test(
   "agents and the operator are identified by their certificates, and others are rejected",
   async () => {
     const pki = join(directory, "pki");
-    await createAuthority(pki);
+    await ensureCaDirectory(pki);
     const open = async (service: "node" | "watchdog" | "site" | "monitor", name: string): Promise<TlsCredentials> =>
       TlsCredentials.open(await issueCertificate(pki, { identity: { service, name } }));
     const [own, agent, site, monitor] = await Promise.all([
@@ -180,30 +180,30 @@ test(
       open("site", "hamburg"),
       open("monitor", "m"),
     ]);
-    const heard: string[] = [];
+    const received: string[] = [];
     const watchdog = {
-      heard: (source: string) => void heard.push(source),
-      heardMonitoring: () => void heard.push("monitoring"),
+      receiveReport: (source: string) => void received.push(source),
+      receiveMonitoringHeartbeat: () => void received.push("monitoring"),
     };
     const listen = { host: "127.0.0.1", port: 0 };
     const server = await openWatchdogServer({ listen, credentials: own, watchdog, log: silentLog });
     const endpoints = [{ host: "127.0.0.1", port: server.port }];
-    const isReached = async (credentials: TlsCredentials, news: string): Promise<boolean> => {
-      const teller = new WatchdogClient({ endpoints, credentials, write: () => news, log: silentLog });
+    const isReached = async (credentials: TlsCredentials, report: string): Promise<boolean> => {
+      const client = new WatchdogClient({ endpoints, credentials, encodeReport: () => report, log: silentLog });
       const [reached] = await waitToSee("it was tried", () =>
-        teller.listReached().length > 0 ? teller.listReached() : undefined,
+        client.listReached().length > 0 ? client.listReached() : undefined,
       );
-      await teller.close();
+      await client.close();
       return reached?.isReached === true;
     };
     expect(await isReached(agent, '{"runs":["web"]}')).toBe(true);
-    expect(new Set(heard)).toEqual(new Set(["node/node-a"]));
-    heard.length = 0;
+    expect(new Set(received)).toEqual(new Set(["node/node-a"]));
+    received.length = 0;
     expect(await isReached(agent, '{"runs":[7]}')).toBe(false);
-    expect(await isReached(agent, JSON.stringify({ pad: "x".repeat(NEWS_BYTES_MAX) }))).toBe(false);
+    expect(await isReached(agent, JSON.stringify({ pad: "x".repeat(WATCHDOG_REPORT_BYTES_MAX) }))).toBe(false);
     expect(await isReached(site, "{}")).toBe(false);
     expect(await isReached(monitor, "{}")).toBe(false); // It may only send the monitoring heartbeat.
-    expect(heard).toEqual([]);
+    expect(received).toEqual([]);
     await server.close();
     expect(await isReached(agent, "{}")).toBe(false);
     [own, agent, site, monitor].forEach((credentials) => {

@@ -4,33 +4,33 @@ import {
   AGENT_SETTLE_MS,
   type AgentPod,
   planAgentRoll,
-  ROLL_PATIENCE_MS,
+  ROLLOUT_TIMEOUT_MS,
   SUCCESSOR_LOAD_MS,
-  SUCCESSOR_PLACING_MS,
+  SUCCESSOR_SCHEDULING_MS,
 } from "./agent-roll.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
-import { type PairBrief, summarizePair } from "../../cluster/core/objects/pair-brief.ts";
+import { type PairSummary, summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 
 const nowMs = 10_000_000;
 const agent = (letter: string, difference: Partial<AgentPod> = {}): AgentPod => ({
   name: `agent-${letter}`,
   node: `node-${letter}`,
   isOutdated: true,
-  isGoing: false,
+  isTerminating: false,
   isReady: true,
   sinceMs: 0,
   runsSinceMs: 0,
   ...difference,
 });
 const whole = {
-  isWhole: true,
-  isDivided: false,
+  isRedundant: true,
+  hasProtocolSkew: false,
   syncChangedAt: undefined,
   turnAt: undefined,
-  lacks: undefined,
-  lacksToMove: undefined,
+  failoverBlocker: undefined,
+  switchoverBlocker: undefined,
 };
-const pair = (guest: string, nodes: string, difference: Partial<PairBrief> = {}): PairBrief => {
+const pair = (guest: string, nodes: string, difference: Partial<PairSummary> = {}): PairSummary => {
   const names = nodes.split(" ").map((letter) => `node-${letter}`);
   return { guest, nodes: names, primary: names[0], ...whole, ...difference };
 };
@@ -43,18 +43,18 @@ type Rest = {
 };
 const plan = (
   agents: readonly AgentPod[],
-  pairs: readonly PairBrief[],
+  pairs: readonly PairSummary[],
   { resting = [], waitedMs = 0, isQuorumChanging = false, isSurging = false }: Rest = {},
 ) => {
   const lastStepMs = nowMs - waitedMs;
   return planAgentRoll({
     agents,
     pairs,
-    restingNodes: new Set(resting),
+    outOfServiceNodes: new Set(resting),
     isQuorumChanging,
     isSurging,
     nowMs,
-    beganMs: lastStepMs,
+    startedAtMs: lastStepMs,
     lastStepMs,
   });
 };
@@ -63,7 +63,7 @@ const replaced = (letter: string) => ({ tag: "replace", pod: `agent-${letter}`, 
 describe("agents are replaced", () => {
   test("not at all while all are up to date", () => {
     expect(plan([agent("a", { isOutdated: false })], [pair("web", "a b")])).toEqual({ tag: "done" });
-    expect(plan([agent("a", { isGoing: true })], [])).toEqual({ tag: "done" });
+    expect(plan([agent("a", { isTerminating: true })], [])).toEqual({ tag: "done" });
   });
 
   test("where fewest guests run first", () => {
@@ -74,39 +74,39 @@ describe("agents are replaced", () => {
 
   test("only while every guest is in sync, waiting at most 15 minutes for guests of other nodes", () => {
     const agents = [agent("a"), agent("b"), agent("c")];
-    const pairs = [pair("web", "a b", { isWhole: false })];
+    const pairs = [pair("web", "a b", { isRedundant: false })];
     expect(plan(agents, pairs)).toEqual({ tag: "wait", until: textWith("web") });
-    expect(plan(agents, pairs, { waitedMs: ROLL_PATIENCE_MS })).toEqual(replaced("b"));
+    expect(plan(agents, pairs, { waitedMs: ROLLOUT_TIMEOUT_MS })).toEqual(replaced("b"));
   });
 
   test("never where a guest has its only complete copy, or may have", () => {
-    const alone = [pair("web", "a b", { isWhole: false })];
-    const says = { tag: "wait", until: textWith("web") };
-    expect(plan([agent("a")], alone, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
-    const unknown = [pair("web", "a b", { isWhole: false, primary: undefined })];
-    expect(plan([agent("b")], unknown, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
+    const alone = [pair("web", "a b", { isRedundant: false })];
+    const message = { tag: "wait", until: textWith("web") };
+    expect(plan([agent("a")], alone, { waitedMs: ROLLOUT_TIMEOUT_MS })).toEqual(message);
+    const unknown = [pair("web", "a b", { isRedundant: false, primary: undefined })];
+    expect(plan([agent("b")], unknown, { waitedMs: ROLLOUT_TIMEOUT_MS })).toEqual(message);
   });
 
   test("not while a guest could not survive the loss of its side there", () => {
     const [quorum, way] = ["a response from the quorum", "a working uplink on node-b"];
-    const unheard = [pair("web", "a b", { lacks: quorum, lacksToMove: quorum })];
-    expect(plan([agent("a"), agent("b")], unheard)).toEqual({ tag: "wait", until: textWith("web", quorum) });
-    expect(plan([agent("a"), agent("c")], unheard)).toEqual(replaced("c"));
-    const unreachable = [pair("web", "a b", { lacksToMove: way })];
+    const unreported = [pair("web", "a b", { failoverBlocker: quorum, switchoverBlocker: quorum })];
+    expect(plan([agent("a"), agent("b")], unreported)).toEqual({ tag: "wait", until: textWith("web", quorum) });
+    expect(plan([agent("a"), agent("c")], unreported)).toEqual(replaced("c"));
+    const unreachable = [pair("web", "a b", { switchoverBlocker: way })];
     expect(plan([agent("a")], unreachable)).toEqual({ tag: "wait", until: textWith("web", way) });
     expect(plan([agent("a"), agent("b")], unreachable)).toEqual(replaced("b"));
   });
 
   test("after the quorum, waiting at most 15 minutes: a guest whose agent stops is paused until the quorum responds", () => {
     const pairs = [pair("web", "a b")];
-    const says = { tag: "wait", until: textWith("etcd") };
-    expect(plan([agent("a"), agent("b")], pairs, { isQuorumChanging: true })).toEqual(says);
-    const waited = { isQuorumChanging: true, waitedMs: ROLL_PATIENCE_MS };
+    const message = { tag: "wait", until: textWith("etcd") };
+    expect(plan([agent("a"), agent("b")], pairs, { isQuorumChanging: true })).toEqual(message);
+    const waited = { isQuorumChanging: true, waitedMs: ROLLOUT_TIMEOUT_MS };
     expect(plan([agent("a"), agent("b")], pairs, waited)).toEqual(replaced("b"));
   });
 
   test("though a guest's other node is away or in maintenance, but not where it runs", () => {
-    const alone = [pair("web", "a b", { isWhole: false })];
+    const alone = [pair("web", "a b", { isRedundant: false })];
     expect(plan([agent("a"), agent("c")], alone, { resting: ["node-b"] })).toEqual(replaced("c"));
     expect(plan([agent("a")], alone, { resting: ["node-b"] })).toMatchObject({ tag: "wait" });
   });
@@ -118,7 +118,7 @@ describe("agents are replaced", () => {
       until: textWith("node-a", "10 s"),
     });
     expect(plan([{ ...fresh, sinceMs: nowMs - AGENT_SETTLE_MS }, agent("b")], [])).toEqual(replaced("b"));
-    expect(plan([agent("a", { isGoing: true }), agent("b")], [])).toMatchObject({ tag: "wait" });
+    expect(plan([agent("a", { isTerminating: true }), agent("b")], [])).toMatchObject({ tag: "wait" });
     expect(plan([agent("a", { isReady: false, sinceMs: nowMs - 5_000 }), agent("b")], [])).toMatchObject({
       tag: "wait",
     });
@@ -126,7 +126,7 @@ describe("agents are replaced", () => {
 
   test("at once where it does not become ready: the new version may fix that", () => {
     const broken = agent("b", { isReady: false, sinceMs: nowMs - 60_000 });
-    expect(plan([agent("a"), broken], [pair("web", "a b", { isWhole: false })])).toEqual(replaced("b"));
+    expect(plan([agent("a"), broken], [pair("web", "a b", { isRedundant: false })])).toEqual(replaced("b"));
   });
 });
 
@@ -148,7 +148,7 @@ describe("an agent with a successor beside it is replaced", () => {
   });
 
   test("never if its successor does not run, as with an image that is missing; the others after a quarter of an hour", () => {
-    const waited = { ...surging, waitedMs: ROLL_PATIENCE_MS };
+    const waited = { ...surging, waitedMs: ROLLOUT_TIMEOUT_MS };
     expect(plan([...old, successor("a", "never"), successor("b")], [], surging)).toEqual(awaited("a"));
     expect(plan([...old, successor("a", "never"), successor("b")], [], waited)).toEqual(replaced("b"));
     expect(plan([...old, successor("a", "never"), successor("b", "never")], [], waited)).toEqual(awaited("a"));
@@ -156,29 +156,29 @@ describe("an agent with a successor beside it is replaced", () => {
 
   test("also without one, if that could not be scheduled for a minute", () => {
     expect(plan([...old, successor("b")], [], surging)).toEqual(awaited("a"));
-    expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_PLACING_MS })).toEqual(replaced("a"));
+    expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_SCHEDULING_MS })).toEqual(replaced("a"));
   });
 
   test("not while its successor is being deleted: that one was scheduled, so the next will be", () => {
-    const deleted = { ...successor("a", "never"), isGoing: true };
-    expect(plan([agent("a"), deleted], [], { ...surging, waitedMs: ROLL_PATIENCE_MS })).toEqual(awaited("a"));
+    const deleted = { ...successor("a", "never"), isTerminating: true };
+    expect(plan([agent("a"), deleted], [], { ...surging, waitedMs: ROLLOUT_TIMEOUT_MS })).toEqual(awaited("a"));
   });
 
   test("only when the successor before it has taken its turn and settled", () => {
     const rest = [agent("b"), successor("b")];
-    const says = { tag: "wait", until: textWith("node-a", "10 s") };
-    expect(plan([agent("a", { isGoing: true }), successor("a"), ...rest], [], surging)).toEqual(says);
-    expect(plan([successor("a"), ...rest], [], surging)).toEqual(says);
+    const message = { tag: "wait", until: textWith("node-a", "10 s") };
+    expect(plan([agent("a", { isTerminating: true }), successor("a"), ...rest], [], surging)).toEqual(message);
+    expect(plan([successor("a"), ...rest], [], surging)).toEqual(message);
     expect(plan([{ ...successor("a"), isReady: true }, ...rest], [], surging)).toEqual(replaced("b"));
   });
 });
 
 describe("between releases whose engines are incompatible", () => {
-  const divided = { isWhole: false, isDivided: true };
+  const divided = { isRedundant: false, hasProtocolSkew: true };
 
   test("the outdated agent of a guest is replaced next, also where the guest runs, whatever is copied elsewhere", () => {
     const agents = [agent("a", { isOutdated: false }), agent("b"), agent("c")];
-    expect(plan(agents, [pair("web", "b a", divided), pair("db", "a d", { isWhole: false })])).toEqual(replaced("b"));
+    expect(plan(agents, [pair("web", "b a", divided), pair("db", "a d", { isRedundant: false })])).toEqual(replaced("b"));
     expect(plan(agents, [pair("web", "a c", divided)])).toEqual(replaced("c"));
     expect(plan(agents, [pair("web", "a c", divided)], { isQuorumChanging: true })).toEqual(replaced("c"));
   });
@@ -192,9 +192,9 @@ describe("between releases whose engines are incompatible", () => {
 
   test("but not while that would end another guest's only copy, nor while the guest could not continue alone", () => {
     const agents = [agent("a", { isOutdated: false }), agent("b")];
-    const alone = pair("db", "b c", { isWhole: false });
+    const alone = pair("db", "b c", { isRedundant: false });
     expect(plan(agents, [pair("web", "b a", divided), alone])).toMatchObject({ tag: "wait" });
-    expect(plan(agents, [pair("web", "b a", { ...divided, lacks: "a response from the quorum" })]).tag).toBe("wait");
+    expect(plan(agents, [pair("web", "b a", { ...divided, failoverBlocker: "a response from the quorum" })]).tag).toBe("wait");
     expect(plan(agents, [pair("web", "b a", { ...divided, primary: undefined })]).tag).toBe("wait");
   });
 

@@ -12,14 +12,14 @@
  * Waiting would leave it unprotected forever, so the outdated agent is replaced next. The guest keeps running, and the
  * new agent adopts it.
  */
-import { type PairBrief } from "../../cluster/core/objects/pair-brief.ts";
+import { type PairSummary } from "../../cluster/core/objects/pair-summary.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type AgentPod = {
   readonly name: string;
   readonly node: string;
   readonly isOutdated: boolean;
-  readonly isGoing: boolean;
+  readonly isTerminating: boolean;
   readonly isReady: boolean;
   /** When the pod's readiness last changed; undefined if the pod does not say. */
   readonly sinceMs: number | undefined;
@@ -32,15 +32,15 @@ export type AgentRollView = {
   readonly agents: readonly AgentPod[];
   /** Whether the DaemonSet starts successors beside outdated agents. */
   readonly isSurging: boolean;
-  readonly pairs: readonly PairBrief[];
+  readonly pairs: readonly PairSummary[];
   /** Nodes whose guests cannot get in sync, because the node is NotReady, cordoned or in maintenance. */
-  readonly restingNodes: ReadonlySet<string>;
+  readonly outOfServiceNodes: ReadonlySet<string>;
   /** Replicas of the quorum or members of its etcd are being replaced. */
   readonly isQuorumChanging: boolean;
   readonly nowMs: number;
   /** When the rollout to the current desired version was first observed. */
-  readonly beganMs: number;
-  /** When an agent was replaced last in this roll; `beganMs` before the first. */
+  readonly startedAtMs: number;
+  /** When an agent was replaced last in this roll; `startedAtMs` before the first. */
   readonly lastStepMs: number;
 };
 
@@ -54,14 +54,14 @@ export const AGENT_SETTLE_MS = 10_000;
 /** A successor that has run for this long has loaded its code and started its engines. */
 export const SUCCESSOR_LOAD_MS = 20_000;
 /** A successor that is still unscheduled after this time does not fit beside the outdated agent. */
-export const SUCCESSOR_PLACING_MS = 60_000;
+export const SUCCESSOR_SCHEDULING_MS = 60_000;
 /** An agent that is not ready for this long does not become ready by itself. */
 const BROKEN_AFTER_MS = 60_000;
 /** How long guests that have no side on a node may delay the replacement of its agent. */
-export const ROLL_PATIENCE_MS = 900_000;
+export const ROLLOUT_TIMEOUT_MS = 900_000;
 
 export function planAgentRoll(view: AgentRollView): AgentRoll {
-  const outdated = view.agents.filter(({ isOutdated, isGoing }) => isOutdated && !isGoing);
+  const outdated = view.agents.filter(({ isOutdated, isTerminating }) => isOutdated && !isTerminating);
   if (outdated.length === 0) {
     return { tag: "done" };
   }
@@ -70,17 +70,17 @@ export function planAgentRoll(view: AgentRollView): AgentRoll {
     return replace(broken);
   }
   // A guest with a protocol mismatch is unprotected while it waits, so the quorum only has to be responsive.
-  const isAnyDivided = view.pairs.some(({ isDivided }) => isDivided);
-  if (view.isQuorumChanging && !isAnyDivided && elapsedSince(view.lastStepMs, view.nowMs) < ROLL_PATIENCE_MS) {
+  const hasAnyMismatch = view.pairs.some(({ hasProtocolSkew }) => hasProtocolSkew);
+  if (view.isQuorumChanging && !hasAnyMismatch && elapsedSince(view.lastStepMs, view.nowMs) < ROLLOUT_TIMEOUT_MS) {
     return { tag: "wait", until: "the quorum and its etcd are replaced" };
   }
   const isWaiting = ({ node, isOutdated }: AgentPod): boolean =>
     !isOutdated && outdated.some((old) => old.node === node);
   const unsettled = view.agents.filter((agent) => !isWaiting(agent) && !isSettled(agent, view.nowMs));
   const prepared = outdated.filter((agent) => isSuccessorPrepared(agent, view));
-  const dividing = sortByGuests(prepared, view).find(({ node }) => isToEndDivision(node, unsettled, view.pairs));
-  if (dividing !== undefined) {
-    return replace(dividing);
+  const mismatched = sortByGuests(prepared, view).find(({ node }) => resolvesProtocolMismatch(node, unsettled, view.pairs));
+  if (mismatched !== undefined) {
+    return replace(mismatched);
   }
   if (unsettled[0] !== undefined) {
     return { tag: "wait", until: `the agent on ${unsettled[0].node} has been ready for ${AGENT_SETTLE_MS / 1_000} s` };
@@ -91,11 +91,11 @@ export function planAgentRoll(view: AgentRollView): AgentRoll {
 function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
   const { agents, pairs, isSurging, nowMs, lastStepMs } = view;
   const successors = agents.filter((agent) => agent.node === node && !agent.isOutdated);
-  const successor = successors.find(({ isGoing }) => !isGoing);
+  const successor = successors.find(({ isTerminating }) => !isTerminating);
   if (successor === undefined) {
     // A terminating successor was schedulable, and the DaemonSet is about to create another.
-    const hasNoRoom = successors.length === 0 && elapsedSince(lastStepMs, nowMs) >= SUCCESSOR_PLACING_MS;
-    return !isSurging || hasNoRoom || pairs.some(({ isDivided }) => isDivided);
+    const isUnschedulable = successors.length === 0 && elapsedSince(lastStepMs, nowMs) >= SUCCESSOR_SCHEDULING_MS;
+    return !isSurging || isUnschedulable || pairs.some(({ hasProtocolSkew }) => hasProtocolSkew);
   }
   return successor.runsSinceMs !== undefined && elapsedSince(successor.runsSinceMs, nowMs) >= SUCCESSOR_LOAD_MS;
 }
@@ -104,11 +104,11 @@ function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
 function awaitSuccessors(
   outdated: readonly AgentPod[],
   prepared: readonly AgentPod[],
-  { nowMs, beganMs }: AgentRollView,
+  { nowMs, startedAtMs }: AgentRollView,
 ): AgentRoll | undefined {
   const late = outdated.find((agent) => !prepared.includes(agent));
-  const isPassedOver = prepared.length > 0 && elapsedSince(beganMs, nowMs) >= ROLL_PATIENCE_MS;
-  return late === undefined || isPassedOver
+  const isSkipped = prepared.length > 0 && elapsedSince(startedAtMs, nowMs) >= ROLLOUT_TIMEOUT_MS;
+  return late === undefined || isSkipped
     ? undefined
     : { tag: "wait", until: `the next agent on ${late.node} has run for ${SUCCESSOR_LOAD_MS / 1_000} s` };
 }
@@ -118,15 +118,15 @@ function awaitSuccessors(
  * node need not have settled if it has reported every guest that the two nodes share: only its report reveals a
  * mismatch.
  */
-function isToEndDivision(node: string, unsettled: readonly AgentPod[], pairs: readonly PairBrief[]): boolean {
+function resolvesProtocolMismatch(node: string, unsettled: readonly AgentPod[], pairs: readonly PairSummary[]): boolean {
   const own = pairs.filter(({ nodes }) => nodes.includes(node));
-  const isReported = ({ isDivided, nodes }: PairBrief): boolean =>
-    isDivided || !unsettled.some((agent) => nodes.includes(agent.node));
-  return own.some(({ isDivided }) => isDivided) && own.every(isReported) && findNeed(node, pairs) === undefined;
+  const isReported = ({ hasProtocolSkew, nodes }: PairSummary): boolean =>
+    hasProtocolSkew || !unsettled.some((agent) => nodes.includes(agent.node));
+  return own.some(({ hasProtocolSkew }) => hasProtocolSkew) && own.every(isReported) && findPrerequisite(node, pairs) === undefined;
 }
 
 /** Whether a pod is being replaced by another one, or was a moment ago. One that does not get ready for a minute is neither. */
-export const isBeingReplaced = (pod: Pick<AgentPod, "isGoing" | "isReady" | "sinceMs">, nowMs: number): boolean =>
+export const isBeingReplaced = (pod: Pick<AgentPod, "isTerminating" | "isReady" | "sinceMs">, nowMs: number): boolean =>
   !isSettled(pod, nowMs) && !isBroken(pod, nowMs);
 
 const replace = ({ name, node }: AgentPod): AgentRoll => ({ tag: "replace", pod: name, node });
@@ -135,9 +135,9 @@ const isBroken = ({ isReady, sinceMs }: Pick<AgentPod, "isReady" | "sinceMs">, n
   !isReady && sinceMs !== undefined && nowMs - sinceMs >= BROKEN_AFTER_MS;
 
 const isSettled = (
-  { isReady, isGoing, sinceMs }: Pick<AgentPod, "isGoing" | "isReady" | "sinceMs">,
+  { isReady, isTerminating, sinceMs }: Pick<AgentPod, "isTerminating" | "isReady" | "sinceMs">,
   nowMs: number,
-): boolean => isReady && !isGoing && (sinceMs === undefined || elapsedSince(sinceMs, nowMs) >= AGENT_SETTLE_MS);
+): boolean => isReady && !isTerminating && (sinceMs === undefined || elapsedSince(sinceMs, nowMs) >= AGENT_SETTLE_MS);
 
 /** The node where the fewest guests run comes first, because these guests need a copy of all their memory. */
 function sortByGuests(agents: readonly AgentPod[], { pairs }: AgentRollView): readonly AgentPod[] {
@@ -146,34 +146,34 @@ function sortByGuests(agents: readonly AgentPod[], { pairs }: AgentRollView): re
 }
 
 function chooseAmong(outdated: readonly AgentPod[], view: AgentRollView): AgentRoll {
-  const { pairs, nowMs, lastStepMs, restingNodes } = view;
+  const { pairs, nowMs, lastStepMs, outOfServiceNodes } = view;
   const ordered = sortByGuests(outdated, view);
-  const coming = pairs.find(({ isWhole, nodes }) => !isWhole && !nodes.some((node) => restingNodes.has(node)));
-  if (coming !== undefined && elapsedSince(lastStepMs, nowMs) < ROLL_PATIENCE_MS) {
-    return { tag: "wait", until: `${coming.guest} is in sync` };
+  const resyncing = pairs.find(({ isRedundant, nodes }) => !isRedundant && !nodes.some((node) => outOfServiceNodes.has(node)));
+  if (resyncing !== undefined && elapsedSince(lastStepMs, nowMs) < ROLLOUT_TIMEOUT_MS) {
+    return { tag: "wait", until: `${resyncing.guest} is in sync` };
   }
-  const first = ordered.find(({ node }) => findNeed(node, pairs) === undefined);
-  return first === undefined ? { tag: "wait", until: findNeed(ordered[0]?.node ?? "", pairs) ?? "" } : replace(first);
+  const first = ordered.find(({ node }) => findPrerequisite(node, pairs) === undefined);
+  return first === undefined ? { tag: "wait", until: findPrerequisite(ordered[0]?.node ?? "", pairs) ?? "" } : replace(first);
 }
 
 /** Finds an unmet prerequisite for replacing the agent, without which a guest would be paused or unreachable. */
-function findNeed(node: string, pairs: readonly PairBrief[]): string | undefined {
-  const needs = pairs
+function findPrerequisite(node: string, pairs: readonly PairSummary[]): string | undefined {
+  const prerequisites = pairs
     .filter(({ nodes }) => nodes.includes(node))
     .flatMap((pair) => {
-      const need = findNeedOf(pair, node);
-      return need === undefined ? [] : [`${pair.guest} has ${need}`];
+      const prerequisite = findPrerequisiteOf(pair, node);
+      return prerequisite === undefined ? [] : [`${pair.guest} has ${prerequisite}`];
     });
-  return needs[0];
+  return prerequisites[0];
 }
 
-function findNeedOf(pair: PairBrief, node: string): string | undefined {
-  const { isWhole, isDivided, primary, lacks, lacksToMove } = pair;
-  if (isWhole) {
-    return primary === node ? lacksToMove : lacks;
+function findPrerequisiteOf(pair: PairSummary, node: string): string | undefined {
+  const { isRedundant, hasProtocolSkew, primary, failoverBlocker, switchoverBlocker } = pair;
+  if (isRedundant) {
+    return primary === node ? switchoverBlocker : failoverBlocker;
   }
-  if (isDivided && primary !== undefined) {
-    return lacks;
+  if (hasProtocolSkew && primary !== undefined) {
+    return failoverBlocker;
   }
   // It runs here, or nobody knows where.
   return primary === undefined || primary === node ? "a second complete copy" : undefined;

@@ -4,27 +4,27 @@
  * the VirtualMachine is reserved first, and placed afterwards.
  */
 import {
-  findStranger,
+  findUnmanagedVmi,
   isReserved,
   mayHaveGuest,
   mayRestart,
   planReservation,
-  planReturn,
+  planVmRestore,
 } from "../../cluster/core/sides/adoption.ts";
 import { type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
-import { decideLiveBeginning, recallRestartNeeded } from "../../live-protection/core/plan/live-beginning.ts";
+import { decideLiveStart, findPreviousRestartNeeded } from "../../live-protection/core/plan/live-start.ts";
 import { viewGroup } from "../../cluster/core/pair/guest-group.ts";
-import { listFullLinks } from "../../cluster/core/objects/link-capacity.ts";
-import { encodeNewPair, type Placed, sayNoPort, type Subject } from "../../cluster/core/pair/pair-spec.ts";
+import { listSaturatedLinks } from "../../cluster/core/objects/link-capacity.ts";
+import { encodeNewPair, type Placed, describePortExhaustion, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listOwnQuorums, listQuorumsOf } from "../../cluster/core/pair/pair-quorum.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
 import { listFaults } from "../../cluster/core/guest/pair-view.ts";
-import { planRemains } from "../../cluster/core/sides/rebound-volume.ts";
+import { planLeftoverCleanup } from "../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../cluster/core/pair/placement.ts";
 import { encodePlacementInput } from "../../cluster/core/pair/placement-input.ts";
 import { type Action, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { type Findings } from "./plan-findings.ts";
-import { findLastNode, findUnreachable, listOriginalClaims } from "../../cluster/core/pair/volume-places.ts";
+import { findLastNode, findUnreachable, listOriginalClaims } from "../../cluster/core/pair/volume-affinity.ts";
 
 export type PartialPlan = {
   readonly actions: readonly Action[];
@@ -32,48 +32,48 @@ export type PartialPlan = {
   readonly events: readonly PlannedEvent[];
 };
 
-export function planCreation(subject: Subject): PartialPlan {
+export function planCreation(subject: GuestContext): PartialPlan {
   const { observed, source, identity } = subject;
-  const stranger = findStranger(observed, source, identity.guest);
-  if (stranger !== undefined && mayHaveGuest(stranger) && !mayRestart(observed)) {
-    const unasked = recallRestartNeeded(observed, stranger);
-    return unasked === undefined ? planLive(subject, stranger) : stall(unasked, planRelinquish(subject));
+  const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
+  if (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && !mayRestart(observed)) {
+    const restartNeeded = findPreviousRestartNeeded(observed, unmanagedVmi);
+    return restartNeeded === undefined ? planLive(subject, unmanagedVmi) : stall(restartNeeded, planUnreserve(subject));
   }
-  const plan = planStart(subject, stranger);
+  const plan = planStart(subject, unmanagedVmi);
   return { ...plan, findings: { ...plan.findings, liveProtection: undefined } };
 }
 
-function planLive(subject: Subject, stranger: Vmi): PartialPlan {
-  const beginning = decideLiveBeginning(subject, stranger, encodeFirstPlacement(subject, stranger));
-  if (beginning.tag === "waiting") {
-    return beginning.plan;
+function planLive(subject: GuestContext, unmanagedVmi: Vmi): PartialPlan {
+  const start = decideLiveStart(subject, unmanagedVmi, encodeFirstPlacement(subject, unmanagedVmi));
+  if (start.tag === "waiting") {
+    return start.plan;
   }
-  const { findings } = beginning;
-  if (beginning.tag === "refused") {
-    return { actions: planRelinquish(subject), findings, events: [] };
+  const { findings } = start;
+  if (start.tag === "refused") {
+    return { actions: planUnreserve(subject), findings, events: [] };
   }
   // A record that an earlier pair has left may name the target as the owner, which would then boot its empty disks.
-  const { pair } = beginning;
-  const forget: Action = {
+  const { pair } = start;
+  const recordDeletion: Action = {
     tag: "deleteRecord",
     guest: subject.identity.guest,
     quorums: listQuorumsOf(pair.spec.quorum),
   };
-  return { actions: [forget, { tag: "applyPair", pair }], findings, events: [] };
+  return { actions: [recordDeletion, { tag: "applyPair", pair }], findings, events: [] };
 }
 
 /** The guest is started under protection, after a restart if it runs. */
-function planStart(subject: Subject, stranger: Vmi | undefined): PartialPlan {
+function planStart(subject: GuestContext, unmanagedVmi: Vmi | undefined): PartialPlan {
   const { observed, source } = subject;
-  const placement = decidePlacement(encodeFirstPlacement(subject, stranger));
+  const placement = decidePlacement(encodeFirstPlacement(subject, unmanagedVmi));
   if (placement.tag === "stalled") {
-    return stall(placement, planRelinquish(subject));
+    return stall(placement, planUnreserve(subject));
   }
-  const remains = planRemains(subject);
-  if (remains !== undefined) {
-    return { actions: remains.actions, findings: { waitsFor: remains.waitsFor }, events: [] };
+  const leftovers = planLeftoverCleanup(subject);
+  if (leftovers !== undefined) {
+    return { actions: leftovers.actions, findings: { waitsFor: leftovers.waitsFor }, events: [] };
   }
-  const { actions, waitsFor, settlesInMs } = planReservation(observed, source, stranger);
+  const { actions, waitsFor, settlesInMs } = planReservation(observed, source, unmanagedVmi);
   return waitsFor === undefined
     ? planPair(subject, placement)
     : { actions, findings: { waitsFor, settlesInMs }, events: [] };
@@ -86,19 +86,19 @@ const stall = (stalled: NonNullable<Findings["stalled"]>, actions: readonly Acti
 });
 
 /** For a guest without a pair that cannot be protected. Its VirtualMachine may have been held for a migration before. */
-export function planUnprotectable(subject: Subject, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
+export function planUnprotectable(subject: GuestContext, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
   const before = subject.observed.previous?.liveProtection;
   const liveProtection = before?.phase === "Preparing" ? undefined : before;
-  return { actions: planRelinquish(subject), findings: { stalled, liveProtection }, events: [] };
+  return { actions: planUnreserve(subject), findings: { stalled, liveProtection }, events: [] };
 }
 
 /** Releases an unneeded reservation of a VirtualMachine, so that its owner can start it. */
-function planRelinquish({ observed, source, identity }: Subject): readonly Action[] {
+function planUnreserve({ observed, source, identity }: GuestContext): readonly Action[] {
   const isChanged = source.virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION] !== undefined;
-  return isChanged ? planReturn(observed, identity.guest) : [];
+  return isChanged ? planVmRestore(observed, identity.guest) : [];
 }
 
-function encodeFirstPlacement(subject: Subject, stranger: Vmi | undefined): PlacementInput {
+function encodeFirstPlacement(subject: GuestContext, unmanagedVmi: Vmi | undefined): PlacementInput {
   const { observed, source } = subject;
   const group = viewGroup(observed);
   const hasCheckpoints = observed.protectedVm.spec.mode === "FaultTolerant";
@@ -109,30 +109,30 @@ function encodeFirstPlacement(subject: Subject, stranger: Vmi | undefined): Plac
   });
   return encodePlacementInput(subject, {
     faults: listFaults(observed, []),
-    current: stranger?.status?.nodeName ?? findLastNode(claims),
+    current: unmanagedVmi?.status?.nodeName ?? findLastNode(claims),
     unreachable: new Map(unreachable),
     group: group?.nodes && { name: group.name, nodes: group.nodes, first: group.node ?? "" },
-    fullLinks: hasCheckpoints ? listFullLinks(observed.linkUses, observed.nodes) : new Map(),
+    saturatedLinks: hasCheckpoints ? listSaturatedLinks(observed.linkUsage, observed.nodes) : new Map(),
   });
 }
 
-function planPair(subject: Subject, placement: Placed): PartialPlan {
+function planPair(subject: GuestContext, placement: Placed): PartialPlan {
   const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
   const pair = encodeNewPair(subject, placement);
   if (pair === undefined) {
-    return stall(sayNoPort(subject, placement));
+    return stall(describePortExhaustion(subject, placement));
   }
   // If an earlier pair was abandoned, the quorum may still have its record, which names another node as the owner.
   const hadPair = isReserved(subject.source) || subject.observed.previous?.liveProtection?.attempt !== undefined;
-  const forgets = hadPair ? [forgetRecord(subject)] : [];
+  const recordDeletions = hadPair ? [planRecordDeletion(subject)] : [];
   return {
-    actions: [...forgets, { tag: "applyPair", pair }],
+    actions: [...recordDeletions, { tag: "applyPair", pair }],
     findings: { waitsFor: "the GuestPair" },
     events: [{ type: "Normal", reason: "Placed", message: `the VM starts on ${first}, its standby on ${second}` }],
   };
 }
 
-const forgetRecord = ({ observed, identity }: Subject): Action => ({
+const planRecordDeletion = ({ observed, identity }: GuestContext): Action => ({
   tag: "deleteRecord",
   guest: identity.guest,
   quorums: listOwnQuorums(observed),

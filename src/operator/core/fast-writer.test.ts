@@ -26,8 +26,8 @@ test.each([
     message,
     lastTransitionTime: at,
   } as const;
-  const said = buildReport({ state, primaryNode: "node-a", outputMode: "leased" });
-  const primary = { ...buildReportedSide("node-a", said), reportedAt: at, conditions: [found] };
+  const reported = buildReport({ state, primaryNode: "node-a", outputMode: "leased" });
+  const primary = { ...buildReportedSide("node-a", reported), reportedAt: at, conditions: [found] };
   const standby = buildReportedSide("node-b", buildReport({ role: "standby", primaryNode: "node-a" }));
   const pair = parseGuestPair(buildGuestPair({}, { sides: [primary, { ...standby, reportedAt: at }] }), "pair");
   const spec = { mode: "FaultTolerant", failover: { isolateAfterFaults: 3 }, placement: {} };

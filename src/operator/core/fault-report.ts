@@ -3,7 +3,7 @@ import { type FaultStatus } from "../../api/fault.ts";
 import { type ComponentsReason } from "../../api/conditions.ts";
 import { type ProtectedVm } from "../../api/protected-vm.ts";
 import { requestAnnotations } from "../../api/requests.ts";
-import { isMeantBy, listWeighty } from "../../cluster/core/faults/component-faults.ts";
+import { matchesClearRequest, listCountedIncidents } from "../../cluster/core/faults/component-faults.ts";
 import { type Action, type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
 
@@ -11,25 +11,25 @@ import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
 const MESSAGE_MAX = 4_096;
 
 /** Not based on `state`: an isolated component may work, and only needs a user to clear it. */
-const isOut = ({ repairedAt }: FaultStatus): boolean => repairedAt === undefined;
+const isOutOfService = ({ repairedAt }: FaultStatus): boolean => repairedAt === undefined;
 
-const sayComponent = ({ component, node }: FaultStatus): string => `${component} of ${node}`;
+const formatComponent = ({ component, node }: FaultStatus): string => `${component} of ${node}`;
 
 /** Formats the isolation message, with the fix. */
-export function sayIsolated(record: FaultStatus, { metadata, spec }: ProtectedVm): string {
+export function formatIsolation(record: FaultStatus, { metadata, spec }: ProtectedVm): string {
   const { name, namespace = "" } = metadata;
-  const often = `failed at least ${spec.failover.isolateAfterFaults} times within an hour and is isolated`;
-  return `${sayComponent(record)} ${often}: ${record.remedy}; then kubectl twinrun faults clear ${name} -n ${namespace}`;
+  const summary = `failed at least ${spec.failover.isolateAfterFaults} times within an hour and is isolated`;
+  return `${formatComponent(record)} ${summary}: ${record.remedy}; then kubectl twinrun faults clear ${name} -n ${namespace}`;
 }
 
-export function judgeComponents(faults: readonly FaultStatus[], protectedVm: ProtectedVm): Verdict<ComponentsReason> {
+export function evaluateComponents(faults: readonly FaultStatus[], protectedVm: ProtectedVm): Verdict<ComponentsReason> {
   const isolated = faults.filter(({ state }) => state === "Isolated");
   if (isolated.length > 0) {
-    const message = isolated.map((record) => sayIsolated(record, protectedVm)).join("; ");
+    const message = isolated.map((record) => formatIsolation(record, protectedVm)).join("; ");
     return { status: "False", reason: "Isolated", message: message.slice(0, MESSAGE_MAX) };
   }
-  const out = faults.filter(isOut);
-  const message = out.map((record) => `${sayComponent(record)}: ${record.message}; ${record.remedy}`).join("; ");
+  const out = faults.filter(isOutOfService);
+  const message = out.map((record) => `${formatComponent(record)}: ${record.message}; ${record.remedy}`).join("; ");
   return out.length > 0
     ? { status: "False", reason: "OutOfService", message: message.slice(0, MESSAGE_MAX) }
     : { status: "True", reason: "Healthy", message: "nothing is out of service" };
@@ -42,20 +42,20 @@ export function listFaultEvents(before: readonly FaultStatus[], now: readonly Fa
       ({ node, component, code }) => node === record.node && component === record.component && code === record.code,
     );
     const others = now.filter(({ node, component }) => node === record.node && component === record.component);
-    return [...listChange(known, record, others.some(isOut)), ...listIsolation(known, record)];
+    return [...listChange(known, record, others.some(isOutOfService)), ...listIsolation(known, record)];
   });
 }
 
 /** `isStillOut` says that this fault, or another fault, still keeps the component out of service. */
 function listChange(known: FaultStatus | undefined, record: FaultStatus, isStillOut: boolean): readonly PlannedEvent[] {
-  const what = sayComponent(record);
-  if (isOut(record)) {
+  const what = formatComponent(record);
+  if (isOutOfService(record)) {
     const message = `${what}: ${record.message}; ${record.done}`;
-    return known === undefined || !isOut(known) ? [{ type: "Warning", reason: "FaultDetected", message }] : [];
+    return known === undefined || !isOutOfService(known) ? [{ type: "Warning", reason: "FaultDetected", message }] : [];
   }
-  if (known === undefined || !isOut(known)) {
+  if (known === undefined || !isOutOfService(known)) {
     // The component failed and was repaired between two reconciles.
-    const isMissed = listWeighty(record).some((at) => known?.incidents.includes(at) !== true);
+    const isMissed = listCountedIncidents(record).some((at) => known?.incidents.includes(at) !== true);
     return isMissed
       ? [{ type: "Warning", reason: "FaultDetected", message: `${what}: ${record.message}; it works again` }]
       : [];
@@ -65,10 +65,10 @@ function listChange(known: FaultStatus | undefined, record: FaultStatus, isStill
 }
 
 function listIsolation(known: FaultStatus | undefined, record: FaultStatus): readonly PlannedEvent[] {
-  const isNews = record.state === "Isolated" && known?.state !== "Isolated";
+  const isNew = record.state === "Isolated" && known?.state !== "Isolated";
   const use = record.component.startsWith("link/") ? "while there is another" : "for a new replica";
-  const message = `${sayComponent(record)} failed too often within an hour: it is not used ${use} until a user clears it`;
-  return isNews ? [{ type: "Warning", reason: "ComponentIsolated", message }] : [];
+  const message = `${formatComponent(record)} failed too often within an hour: it is not used ${use} until a user clears it`;
+  return isNew ? [{ type: "Warning", reason: "ComponentIsolated", message }] : [];
 }
 
 type ClearPlan = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
@@ -79,10 +79,10 @@ export function planClear({ protectedVm }: Observed, faults: readonly FaultStatu
   if (clear === undefined) {
     return { actions: [], events: [] };
   }
-  const meant = [...new Set(faults.filter((record) => isMeantBy(clear, record)).map(sayComponent))];
+  const matched = [...new Set(faults.filter((record) => matchesClearRequest(clear, record)).map(formatComponent))];
   const event: PlannedEvent =
-    meant.length === 0
+    matched.length === 0
       ? { type: "Warning", reason: "ClearRefused", message: `nothing called ${clear} has failed; see status.faults` }
-      : { type: "Normal", reason: "FaultsCleared", message: `returned to service: ${meant.join(", ")}` };
+      : { type: "Normal", reason: "FaultsCleared", message: `returned to service: ${matched.join(", ")}` };
   return { actions: [{ tag: "clearRequest", annotation: requestAnnotations.clearFaults }], events: [event] };
 }

@@ -1,19 +1,19 @@
 /** Reconciliation plan for a ProtectedVM that has a GuestPair: roles, instances, planned moves and garbage collection. */
-import { isGoing, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
-import { findStranger, mayHaveGuest, mayRestart, planAdoption, sayRestart } from "../../cluster/core/sides/adoption.ts";
+import { isTerminating, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
+import { findUnmanagedVmi, mayHaveGuest, mayRestart, planAdoption, describeRestartNeeded } from "../../cluster/core/sides/adoption.ts";
 import { type PartialPlan } from "./creation.ts";
 import { type GuestSource } from "../../cluster/core/guest/guest-source.ts";
-import { isStandbyShunned } from "../../cluster/core/pair/degraded-nodes.ts";
-import { findWhyToFollow, type Group, viewGroup } from "../../cluster/core/pair/guest-group.ts";
+import { shouldAvoidStandby } from "../../cluster/core/pair/degraded-nodes.ts";
+import { findGroupSwitchoverReason, type Group, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts";
-import { planMarks } from "../../cluster/core/sides/object-labels.ts";
+import { planMetadataRepair } from "../../cluster/core/sides/object-labels.ts";
 import { findMisplacement } from "../../cluster/core/pair/misplacement.ts";
-import { noWork, planWork, type Work } from "../../cluster/core/pair/planned-work.ts";
-import { type Leaving, planRoles } from "../../cluster/core/pair/pair-roles.ts";
-import { encodePair, isApplied, type Replacement, type Subject } from "../../cluster/core/pair/pair-spec.ts";
-import { isCopyWhole, isUnderWay, type PairView, type PairSide } from "../../cluster/core/guest/pair-view.ts";
+import { noWork, planWork, type WorkPlan } from "../../cluster/core/pair/planned-work.ts";
+import { type PlannedSwitchover, planRoles } from "../../cluster/core/pair/pair-roles.ts";
+import { encodePair, isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import { isCurrentStandbyInSync, isSwitchingOver, type PairView, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import { planClaimNotes } from "../../cluster/core/sides/owner-volumes.ts";
-import { planGivingUp } from "../../cluster/core/sides/rebound-volume.ts";
+import { planPairTeardown } from "../../cluster/core/sides/rebound-volume.ts";
 import {
   type Action,
   deleteInstance,
@@ -39,13 +39,13 @@ import {
   findMissingNode,
 } from "./side-replacement.ts";
 
-export function planPaired(subject: Subject, view: PairView): PartialPlan {
-  const givingUp = planGivingUp(subject, view);
-  if (givingUp !== undefined) {
-    return { actions: givingUp.actions, findings: { waitsFor: givingUp.waitsFor }, events: [] };
+export function planPaired(subject: GuestContext, view: PairView): PartialPlan {
+  const abandonment = planPairTeardown(subject, view);
+  if (abandonment !== undefined) {
+    return { actions: abandonment.actions, findings: { waitsFor: abandonment.waitsFor }, events: [] };
   }
   // A VM in conflict keeps its standby, because it may be the right one.
-  const plan = planUpkeep(subject, view);
+  const plan = planSteadyState(subject, view);
   const stalled = findIdentityConflict(subject.observed) ?? findGenerationConflict(view);
   if (stalled === undefined) {
     return plan;
@@ -55,14 +55,14 @@ export function planPaired(subject: Subject, view: PairView): PartialPlan {
 }
 
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */
-export function planUpkeep(subject: Subject, view: PairView, handBackTo?: string): PartialPlan {
+export function planSteadyState(subject: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
   const { observed } = subject;
-  const { work, replacement, leaves, move } = handBackTo === undefined ? planMoves(subject, view) : noMoves;
-  const rolePlan = planRoles(observed, view, { handBackTo, leaves });
+  const { work, replacement, leaves: switchover, move } = handBackTo === undefined ? planMoves(subject, view) : noMoves;
+  const rolePlan = planRoles(observed, view, { handBackTo, switchover });
   const renewal = planRenewal(work);
   const thaw = planThaw(view, observed.nowMs);
-  const kept = view.sides.filter(({ node }) => node !== replacement?.lost.node);
-  const claims = planClaimNotes(subject, view, kept);
+  const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
+  const claims = planClaimNotes(subject, view, retained);
   const desired = encodePair(subject, view, {
     rolePlan,
     intent: "Protect",
@@ -71,30 +71,30 @@ export function planUpkeep(subject: Subject, view: PairView, handBackTo?: string
     work,
     claims,
   });
-  const sides = kept.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(subject, view, side));
-  const trouble = sides.find((side) => side.trouble !== undefined)?.trouble;
+  const sides = retained.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(subject, view, side));
+  const error = sides.find((side) => side.problem !== undefined)?.problem;
   const missing = (): Findings["stalled"] =>
-    isUnderWay(view)
+    isSwitchingOver(view)
       ? undefined
       : (findIsolatedSide(subject, view, replacement) ?? findMissingNode(subject, view, replacement));
-  const stalled = trouble ?? missing();
+  const stalled = error ?? missing();
   return {
     actions: [
       ...rolePlan.actions, // First: a request that was answered must not be taken for a new one.
       ...planCopyGarbage(subject, view, desired),
       ...(isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired } as const]),
       ...sides.flatMap(({ actions }) => actions),
-      ...kept.flatMap((side) => [...planMarks(subject, side), ...planDrainCancelled(side)]),
+      ...retained.flatMap((side) => [...planMetadataRepair(subject, side), ...planDrainCancelled(side)]),
       ...renewal.actions,
-      ...planLeftovers(subject, view, desired, move),
+      ...planGarbageCollection(subject, view, desired, move),
       ...thaw.actions,
       ...listMoveActions(work, move), // Last, because a quota may refuse them.
     ],
     findings: {
       stalled,
       waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
-      moving: rolePlan.says,
-      work: work.says,
+      moving: rolePlan.message,
+      work: work.message,
       deferred: move.deferred,
     },
     events: [
@@ -106,10 +106,10 @@ export function planUpkeep(subject: Subject, view: PairView, handBackTo?: string
   };
 }
 
-function planSide(subject: Subject, view: PairView, side: PairSide): SidePlan {
+function planSide(subject: GuestContext, view: PairView, side: PairSide): SidePlan {
   const { observed, source, identity } = subject;
-  const stranger = side.isVirtualMachine ? findStranger(observed, source, identity.guest) : undefined;
-  return stranger === undefined ? planSideInstance(subject, view, side) : planRestart(subject, view, stranger);
+  const unmanagedVmi = side.isVirtualMachine ? findUnmanagedVmi(observed, source, identity.guest) : undefined;
+  return unmanagedVmi === undefined ? planSideInstance(subject, view, side) : planRestart(subject, view, unmanagedVmi);
 }
 
 /**
@@ -117,37 +117,37 @@ function planSide(subject: Subject, view: PairView, side: PairSide): SidePlan {
  * also have started it since from a stale spec, in which case the user has not consented to stopping it yet. After a
  * migration no consent is needed: such a VMI is the dead source, or a second guest on stale disks.
  */
-function planRestart(subject: Subject, view: PairView, stranger: Vmi): SidePlan {
+function planRestart(subject: GuestContext, view: PairView, unmanagedVmi: Vmi): SidePlan {
   const preparation = planAdoption(subject, view);
   if (view.notes.running !== undefined) {
-    const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, "the VM has migrated to its other replica")];
+    const deletions = isTerminating(unmanagedVmi) ? [] : [deleteInstance(unmanagedVmi, "the VM has migrated to its other replica")];
     return {
-      actions: [...preparation, ...ends],
-      waitsFor: `the end of ${stranger.metadata.name}, which the VM has left`,
+      actions: [...preparation, ...deletions],
+      waitsFor: `the end of ${unmanagedVmi.metadata.name}, which the VM has left`,
     };
   }
-  const waitsFor = `the end of ${stranger.metadata.name}, which is restarted once`;
-  if (preparation.length > 0 || isGoing(stranger)) {
+  const waitsFor = `the end of ${unmanagedVmi.metadata.name}, which is restarted once`;
+  if (preparation.length > 0 || isTerminating(unmanagedVmi)) {
     return { actions: preparation, waitsFor };
   }
-  const hasGuest = mayHaveGuest(stranger);
+  const hasGuest = mayHaveGuest(unmanagedVmi);
   if (hasGuest && !mayRestart(subject.observed)) {
-    return { actions: [], waitsFor, trouble: sayRestart(stranger) };
+    return { actions: [], waitsFor, problem: describeRestartNeeded(unmanagedVmi) };
   }
   // The VMI may be starting its guest right now. Its resourceVersion then changes, and the deletion fails.
-  const version = hasGuest ? undefined : stranger.metadata.resourceVersion;
-  return { actions: [deleteInstance(stranger, "it is restarted once, with Twinrun's hook", version)], waitsFor };
+  const version = hasGuest ? undefined : unmanagedVmi.metadata.resourceVersion;
+  return { actions: [deleteInstance(unmanagedVmi, "it is restarted once, with Twinrun's hook", version)], waitsFor };
 }
 
 type Moves = {
-  readonly work: Work;
+  readonly work: WorkPlan;
   readonly replacement: Replacement | undefined;
-  readonly leaves: Leaving | undefined;
+  readonly leaves: PlannedSwitchover | undefined;
   readonly move: NamespaceMove;
 };
 const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined, move: {} };
 
-function planMoves(subject: Subject, view: PairView): Moves {
+function planMoves(subject: GuestContext, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
   if (findGenerationConflict(view) !== undefined || findOutdatedRecord(view) !== undefined) {
     return noMoves;
@@ -157,58 +157,58 @@ function planMoves(subject: Subject, view: PairView): Moves {
   const misplaced = findMisplacement(observed, view, group);
   const move = planNamespaceMove(subject, view);
   const substitute = findSubstitute(subject, view, misplaced);
-  const work = planWork(observed, view, { substitute, misplaced, move: move.wish });
+  const work = planWork(observed, view, { substitute, misplaced, move: move.request });
   const replacement = findReplacement(subject, view, work);
   return {
     work,
     replacement,
     move: replacement === undefined ? move : {},
-    leaves: findWhyToLeave(observed, work, group, view),
+    leaves: findSwitchoverReason(observed, work, group, view),
   };
 }
 
-function listMoveActions({ wish }: Work, { actions = [] }: NamespaceMove): readonly Action[] {
-  if (wish === undefined) {
+function listMoveActions({ request }: WorkPlan, { actions = [] }: NamespaceMove): readonly Action[] {
+  if (request === undefined) {
     return actions;
   }
-  return wish.tag === "prepare" ? wish.actions : [];
+  return request.tag === "prepare" ? request.actions : [];
 }
 
 /** Comes before the pair leaves the shared namespace, because nothing shows afterwards that there are copies. */
-function planCopyGarbage({ identity }: Subject, { pair }: PairView, desired: DesiredPair): readonly Action[] {
+function planCopyGarbage({ identity }: GuestContext, { pair }: PairView, desired: DesiredPair): readonly Action[] {
   const isShared = ({ spec }: DesiredPair): boolean =>
     spec.sides.some(({ vmi }) => vmi.namespace !== identity.namespace);
   return isShared(pair) && !isShared(desired) ? [{ tag: "deleteCopies", guest: identity.guest }] : [];
 }
 
 /** A group changes sides at once; planned work waits for its turn. */
-function findWhyToLeave(
+function findSwitchoverReason(
   observed: Observed,
-  { wish }: Work,
+  { request }: WorkPlan,
   group: Group | undefined,
   view: PairView,
-): Leaving | undefined {
-  const follows = isStandbyShunned(observed, view) ? undefined : findWhyToFollow(group, view);
+): PlannedSwitchover | undefined {
+  const follows = shouldAvoidStandby(observed, view) ? undefined : findGroupSwitchoverReason(group, view);
   if (follows !== undefined) {
-    return { why: follows, reason: "Following" };
+    return { cause: follows, reason: "Following" };
   }
-  return wish?.tag === "leave" ? { why: wish.why, reason: "Evacuating" } : undefined;
+  return request?.tag === "leave" ? { cause: request.reason, reason: "Evacuating" } : undefined;
 }
 
-function planRenewal({ wish }: Work): {
+function planRenewal({ request }: WorkPlan): {
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
 } {
-  if (wish?.tag !== "renew") {
+  if (request?.tag !== "renew") {
     return { actions: [], events: [] };
   }
-  const message = `${wish.why}: it is recreated and resynced`;
-  return { actions: [deleteInstance(wish.vmi, wish.why)], events: [{ type: "Normal", reason: "Renewing", message }] };
+  const message = `${request.reason}: it is recreated and resynced`;
+  return { actions: [deleteInstance(request.vmi, request.reason)], events: [{ type: "Normal", reason: "Renewing", message }] };
 }
 
 /** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are in sync. */
-function planLeftovers(
-  { observed, source, identity }: Subject,
+function planGarbageCollection(
+  { observed, source, identity }: GuestContext,
   view: PairView,
   desired: DesiredPair,
   { successor }: NamespaceMove,
@@ -222,13 +222,13 @@ function planLeftovers(
     (vmi) => !names.includes(`${vmi.metadata.namespace ?? ""}/${vmi.metadata.name}`) && isOurs(vmi, source, identity),
   );
   const reports = (view.pair.status?.sides ?? []).map(({ node }) => node).filter((node) => !nodes.includes(node));
-  const isWhole = isCopyWhole(view) && view.sides.every(({ node }) => nodes.includes(node));
+  const isComplete = isCurrentStandbyInSync(view) && view.sides.every(({ node }) => nodes.includes(node));
   return [
     ...(reports.length === 0 ? [] : [{ tag: "forgetReports", nodes: reports } as const]),
     ...instances
       .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
       .map((vmi) => deleteInstance(vmi, "its node has no replica of the VM any more")),
-    ...(isWhole ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
+    ...(isComplete ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
   ];
 }
 

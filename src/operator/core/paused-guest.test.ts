@@ -12,15 +12,15 @@ import { planStatus } from "./protected-vm-status.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");
 
-test.each<{ guestState: GuestState | undefined; says: Names }>([
-  { guestState: undefined, says: ["node-a", "node-b"] },
+test.each<{ guestState: GuestState | undefined; message: Names }>([
+  { guestState: undefined, message: ["node-a", "node-b"] },
   {
     guestState: "Paused",
-    says: ["node-a", "virtctl unpause vmi", "node-b"],
+    message: ["node-a", "virtctl unpause vmi", "node-b"],
   },
-  { guestState: "Asleep", says: ["node-a", "node-b"] },
-])("[paused-status] a guest stays protected while it is not executing: $guestState", ({ guestState, says }) => {
-  const said = { primaryNode: "node-a", guestState };
+  { guestState: "Asleep", message: ["node-a", "node-b"] },
+])("[paused-status] a guest stays protected while it is not executing: $guestState", ({ guestState, message }) => {
+  const reported = { primaryNode: "node-a", guestState };
   const inSync = {
     type: "InSync",
     status: "True",
@@ -29,7 +29,7 @@ test.each<{ guestState: GuestState | undefined; says: Names }>([
     lastTransitionTime: new Date(nowMs).toISOString(),
   } as const;
   const sides = [
-    { ...buildReportedSide("node-a", buildReport(said)), conditions: [inSync] },
+    { ...buildReportedSide("node-a", buildReport(reported)), conditions: [inSync] },
     buildReportedSide("node-b", buildReport({ primaryNode: "node-a", role: "standby", state: "holding" })),
   ].map((side) => ({ ...side, reportedAt: new Date(nowMs).toISOString() }));
   const nodes = ["node-a", "node-b"].map((name) => ({ metadata: { name }, status: { conditions: [] } }));
@@ -47,7 +47,7 @@ test.each<{ guestState: GuestState | undefined; says: Names }>([
   expect(status.conditions?.find(({ type }) => type === "Ready")).toMatchObject({
     status: "True",
     reason: "Protected",
-    message: textWith(says),
+    message: textWith(message),
   });
   expect(status.guestState).toBe(guestState);
 });

@@ -11,17 +11,17 @@ import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { type ProtectedVmSpec, type ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { isSameJson, readText } from "../../lib/json-merge.ts";
 import { type PairReport } from "../../cluster/core/objects/cluster-objects.ts";
-import { judgeComponents, listFaultEvents } from "./fault-report.ts";
+import { evaluateComponents, listFaultEvents } from "./fault-report.ts";
 import { addHardwareVerdict, listHardwareEvents } from "../../monitoring/hardware/core/hardware-report.ts";
 import { listLiveEvents, reportMoved } from "../../live-protection/core/plan/live-status.ts";
 import { viewMigration } from "../../live-protection/core/plan/migration-view.ts";
 import { reportMonitoring } from "../../monitoring/core/monitoring-report.ts";
 import { encodeGroup, viewGroup } from "../../cluster/core/pair/guest-group.ts";
-import { judgePlacement } from "../../cluster/core/pair/misplacement.ts";
+import { evaluatePlacement } from "../../cluster/core/pair/misplacement.ts";
 import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import { type EventReason, type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
-import { keepRecovery } from "../../recovery/core/plan/plan-recovery.ts";
-import { recordTurn } from "./turn-history.ts";
+import { readCompletedRecovery } from "../../recovery/core/plan/plan-recovery.ts";
+import { recordRoleChange } from "./role-history.ts";
 import { findRoundTrip, isTooFar } from "./split-sites.ts";
 import { PLANNED } from "../../cluster/core/faults/takeover-track.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
@@ -51,8 +51,8 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     Reconciling: decideReconciling(given, ready.reason),
     Stalled: decideStalled(given),
     ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
-    ComponentsHealthy: addHardwareVerdict(judgeComponents(faults, observed.protectedVm), hardwareFaults),
-    PlacementMet: judgePlacement(observed, view, group),
+    ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, observed.protectedVm), hardwareFaults),
+    PlacementMet: evaluatePlacement(observed, view, group),
   };
   const { generation } = observed.protectedVm.metadata;
   const { previous, nowMs } = observed;
@@ -93,8 +93,8 @@ function encodeHistory(
   view: PairView | undefined,
   status: ProtectedVmStatus,
 ): Pick<ProtectedVmStatus, "history"> {
-  const [news] = listSideEvents(previous, status, protectedVm.spec.mode);
-  const history = recordTurn(previous?.history, status, { view, nodes, news: news?.message, nowMs });
+  const [event] = listSideEvents(previous, status, protectedVm.spec.mode);
+  const history = recordRoleChange(previous?.history, status, { view, nodes, eventMessage: event?.message, nowMs });
   return history.length === 0 ? {} : { history };
 }
 
@@ -107,7 +107,7 @@ function encodeLiveProtection(observed: Observed, findings: Findings): Pick<Prot
 }
 
 function encodeRecovery(observed: Observed, findings: Findings): Pick<ProtectedVmStatus, "recovery"> {
-  const recovery = "recovery" in findings ? findings.recovery : keepRecovery(observed);
+  const recovery = "recovery" in findings ? findings.recovery : readCompletedRecovery(observed);
   return recovery === undefined ? {} : { recovery };
 }
 
@@ -130,13 +130,13 @@ function listGuestVerdicts(view: PairView | undefined, observed: Observed): Gues
   const verdicts = Object.fromEntries(entries) as GuestVerdicts;
   return {
     ...verdicts,
-    DisksHealthy: judgePeerDisks(verdicts.DisksHealthy, view),
-    LinksHealthy: judgeDistance(verdicts.LinksHealthy, report, observed),
+    DisksHealthy: evaluatePeerDisks(verdicts.DisksHealthy, view),
+    LinksHealthy: evaluateRoundTrip(verdicts.LinksHealthy, report, observed),
   };
 }
 
 /** Disks of the standby count as disks of the guest, too. */
-function judgePeerDisks(
+function evaluatePeerDisks(
   verdict: GuestVerdicts["DisksHealthy"],
   view: PairView | undefined,
 ): GuestVerdicts["DisksHealthy"] {
@@ -152,7 +152,7 @@ function judgePeerDisks(
 }
 
 /** Working links may still be too slow. The message omits the fluctuating value; the SplitSitePair's status has it. */
-function judgeDistance(
+function evaluateRoundTrip(
   verdict: GuestVerdicts["LinksHealthy"],
   report: PairReport | undefined,
   { splitSitePair: sites, previous }: Observed,
@@ -213,9 +213,9 @@ export function encodeVerification(
 function encodeReport(
   report: PairReport,
 ): Pick<ProtectedVmStatus, "guestState" | "checkpoint" | "disks" | "links" | "resync"> {
-  const checkpoint = encodeFigures(report);
+  const checkpoint = encodeCheckpointStats(report);
   const { resync, syncPercent, guestState } = report;
-  const disks = report.disks.map(({ id, syncPercent }) => ({ name: nameDisk(id), syncPercent }));
+  const disks = report.disks.map(({ id, syncPercent }) => ({ name: diskNameOf(id), syncPercent }));
   return {
     ...(guestState === undefined ? {} : { guestState }),
     ...(checkpoint === undefined ? {} : { checkpoint }),
@@ -237,9 +237,9 @@ const encodeLinks = ({ links, checkpoint }: PairReport): NonNullable<ProtectedVm
 const encodeSide = ({ node, vmiName }: PairSide): NonNullable<ProtectedVmStatus["primary"]> => ({ node, vmi: vmiName });
 
 /** Agents may name a disk by QEMU's device. */
-const nameDisk = (id: string): string => id.replace(/^ua-/, "");
+const diskNameOf = (id: string): string => id.replace(/^ua-/, "");
 
-function encodeFigures({ checkpoint, addedLatency, epoch }: PairReport): ProtectedVmStatus["checkpoint"] {
+function encodeCheckpointStats({ checkpoint, addedLatency, epoch }: PairReport): ProtectedVmStatus["checkpoint"] {
   if (checkpoint === undefined) {
     return undefined;
   }
@@ -312,15 +312,15 @@ function listReadyEvents(before: Condition | undefined, now: Condition | undefin
   const type = reason === undefined ? undefined : READY_EVENTS[reason];
   const reasonBefore = before?.reason ?? "Creating";
   // A guest that is being created runs alone for a moment.
-  const isNews = reasonBefore !== reason && !(reasonBefore === "Creating" && reason === "Unprotected");
-  return now !== undefined && type !== undefined && isNews
+  const isNew = reasonBefore !== reason && !(reasonBefore === "Creating" && reason === "Unprotected");
+  return now !== undefined && type !== undefined && isNew
     ? [{ type, reason: now.reason as EventReason, message: now.message }]
     : [];
 }
 
 function listStalledEvents(before: Condition | undefined, now: Condition | undefined): readonly PlannedEvent[] {
-  const isNews = before?.reason !== now?.reason || before?.message !== now?.message;
-  return now?.status === "True" && isNews
+  const isNew = before?.reason !== now?.reason || before?.message !== now?.message;
+  return now?.status === "True" && isNew
     ? [{ type: "Warning", reason: "Stalled", message: `${now.reason}: ${now.message}` }]
     : [];
 }
@@ -346,7 +346,7 @@ function listSideEvents(
   mode: ProtectedVmSpec["mode"],
 ): readonly PlannedEvent[] {
   if (lastFailover !== undefined && !isSameJson(lastFailover, previous?.lastFailover)) {
-    const message = sayFailover(lastFailover, primary?.node ?? "the standby", mode);
+    const message = formatFailover(lastFailover, primary?.node ?? "the standby", mode);
     return [{ type: "Warning", reason: "TookOver", message }];
   }
   const [before, now] = [readText(previous, "primary", "node"), primary?.node];
@@ -354,7 +354,7 @@ function listSideEvents(
   return hasMoved ? [{ type: "Normal", reason: "ChangedSides", message: `the VM runs on ${now} now` }] : [];
 }
 
-function sayFailover(
+function formatFailover(
   { durationMs, cause }: NonNullable<ProtectedVmStatus["lastFailover"]>,
   node: string,
   mode: ProtectedVmSpec["mode"],
@@ -362,6 +362,6 @@ function sayFailover(
   if (rebootsOnFailover(mode)) {
     return `${node} boots the VM from its disks: ${cause}`;
   }
-  const stood = durationMs === undefined ? "" : `, after the VM was paused for ${durationMs} ms`;
-  return `${node} took over${stood}: ${cause}`;
+  const pauseSuffix = durationMs === undefined ? "" : `, after the VM was paused for ${durationMs} ms`;
+  return `${node} took over${pauseSuffix}: ${cause}`;
 }

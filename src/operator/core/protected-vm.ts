@@ -13,7 +13,7 @@
  * their resources: two nodes, two sets of volumes, two VMIs, and replacements for lost ones.
  */
 import { type ObjectMeta } from "../../api/object-meta.ts";
-import { isGoing } from "../../cluster/core/objects/cluster-objects.ts";
+import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { isReserved } from "../../cluster/core/sides/adoption.ts";
 import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts";
 import {
@@ -22,17 +22,17 @@ import {
   type GuestSource,
   type SourceChoice,
 } from "../../cluster/core/guest/guest-source.ts";
-import { hasJustLostPair, isPairLost, sayPairLost } from "../../cluster/core/guest/lost-pair.ts";
+import { hasJustLostPair, isPairLost, describePairLoss } from "../../cluster/core/guest/lost-pair.ts";
 import { pinRunningMachine } from "../../cluster/core/guest/running-twin.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
 import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
-import { encodePair, isApplied, type Subject } from "../../cluster/core/pair/pair-spec.ts";
+import { encodePair, isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
 import { planClear } from "./fault-report.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
-import { planReturnHome, type ReturnPlan } from "../../recovery/core/plan/plan-return.ts";
+import { planFailback, type FailbackPlan } from "../../recovery/core/plan/plan-failback.ts";
 import { planDeletion, FINALIZER } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import {
   type Action,
@@ -48,11 +48,11 @@ import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
-import { planPaired, planUpkeep } from "./pair-reconciliation.ts";
+import { planPaired, planSteadyState } from "./pair-reconciliation.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
-const TURN_RECHECK_MS = 1_000;
+const QUEUED_RECHECK_MS = 1_000;
 const STALLED_RECHECK_MS = 30_000;
 
 export function planProtectedVm(observed: Observed): Plan {
@@ -61,7 +61,7 @@ export function planProtectedVm(observed: Observed): Plan {
   if (restore !== undefined) {
     // The pair's reports are left out, because they may be those of the backup.
     const findings = { guest: observed.guest, view: undefined, faults: [], ...restore.findings };
-    return conclude(observed, restore.actions, findings, restore.events);
+    return buildPlan(observed, restore.actions, findings, restore.events);
   }
   const migration = view && viewMigration(view);
   return migration === undefined || hasArrived(migration)
@@ -75,17 +75,17 @@ function planMigrating(observed: Observed, migration: Migration): Plan {
   const choice = findSource(observed);
   const source = choice.tag === "found" ? pinRunningMachine(choice.source, migration.view.notes.running) : undefined;
   const { actions, findings, events } = planMigration({ observed, identity, migration }, source);
-  const says = `waiting for ${findings.waitsFor ?? "the end of the migration"}`;
-  const deleting = isGoing(observed.protectedVm) ? says : undefined;
+  const message = `waiting for ${findings.waitsFor ?? "the end of the migration"}`;
+  const deleting = isTerminating(observed.protectedVm) ? message : undefined;
   const all = { guest: identity.guest, view: undefined, faults: listFaults(observed, []), deleting, ...findings };
-  const plan = conclude(observed, [...planFinalizer(observed.protectedVm.metadata, identity), ...actions], all, events);
+  const plan = buildPlan(observed, [...planFinalizer(observed.protectedVm.metadata, identity), ...actions], all, events);
   return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, RECHECK_MS) };
 }
 
 function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const { metadata } = observed.protectedVm;
   const identity = identify(observed);
-  const subjectOf = (source: GuestSource): Subject => ({
+  const subjectOf = (source: GuestSource): GuestContext => ({
     observed,
     source: pinRunningMachine(source, view?.notes.running),
     identity,
@@ -95,24 +95,24 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const recovery = planRecovery(observed, identity);
   if (recovery !== undefined) {
     const findings = { guest: identity.guest, view, faults, ...recovery.findings };
-    return conclude(observed, [...finalizer, ...recovery.actions], findings, recovery.events);
+    return buildPlan(observed, [...finalizer, ...recovery.actions], findings, recovery.events);
   }
-  const back = planReturnHome(observed, view);
-  if (isToEnd(observed, back)) {
+  const failback = planFailback(observed, view);
+  if (shouldFinalize(observed, failback)) {
     const known = findAnySource(observed);
-    return planEnd(observed, view, known.tag === "found" ? subjectOf(known.source) : undefined);
+    return planFinalization(observed, view, known.tag === "found" ? subjectOf(known.source) : undefined);
   }
   const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
   if (choice.tag === "stalled") {
     const plan = planStalled(observed, identity, { reason: choice.reason, message: choice.message });
-    return concludeWithReturn(observed, { ...plan, findings: { ...base, ...plan.findings } }, back);
+    return buildPlanWithFailback(observed, { ...plan, findings: { ...base, ...plan.findings } }, failback);
   }
   const subject = subjectOf(choice.source);
   const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
   const warning = findNetworkProblem(observed, choice.source.spec);
   const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings, warning }];
-  return concludeWithReturn(observed, { actions, findings, events: plan.events }, back);
+  return buildPlanWithFailback(observed, { actions, findings, events: plan.events }, failback);
 }
 
 function planStalled(
@@ -127,33 +127,33 @@ function planStalled(
 }
 
 /** Deletion depends on the status, so it also waits until the status has the outcome of a failback. */
-function isToEnd({ protectedVm, previous }: Observed, back: ReturnPlan | undefined): boolean {
-  const isHeld =
-    back !== undefined &&
-    (back.holdsDeletion || back.findings.recovery.return?.phase !== previous?.recovery?.return?.phase);
-  return protectedVm.metadata.deletionTimestamp !== undefined && !isHeld;
+function shouldFinalize({ protectedVm, previous }: Observed, failback: FailbackPlan | undefined): boolean {
+  const isDeletionBlocked =
+    failback !== undefined &&
+    (failback.blocksDeletion || failback.findings.recovery.return?.phase !== previous?.recovery?.return?.phase);
+  return protectedVm.metadata.deletionTimestamp !== undefined && !isDeletionBlocked;
 }
 
 /** Vault requests come last, because they may block. */
-function concludeWithReturn(
+function buildPlanWithFailback(
   observed: Observed,
   { actions, findings, events }: Pick<Plan, "actions" | "events"> & { readonly findings: Findings },
-  back: ReturnPlan | undefined,
+  failback: FailbackPlan | undefined,
 ): Plan {
-  if (back === undefined) {
-    return conclude(observed, actions, findings, events);
+  if (failback === undefined) {
+    return buildPlan(observed, actions, findings, events);
   }
-  const isHeld = observed.protectedVm.metadata.deletionTimestamp !== undefined;
-  const deleting = isHeld ? { deleting: "waiting for the vault to cancel the VM's failback" } : {};
-  const all = { ...findings, ...back.findings, ...deleting };
-  const plan = conclude(observed, [...actions, ...back.actions], all, [...events, ...back.events]);
-  return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, back.recheckAfterMs) };
+  const isDeletionBlocked = observed.protectedVm.metadata.deletionTimestamp !== undefined;
+  const deleting = isDeletionBlocked ? { deleting: "waiting for the vault to cancel the VM's failback" } : {};
+  const all = { ...findings, ...failback.findings, ...deleting };
+  const plan = buildPlan(observed, [...actions, ...failback.actions], all, [...events, ...failback.events]);
+  return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, failback.recheckAfterMs) };
 }
 
 /** The operator itself deletes the pair of a reserved VirtualMachine, which has never run; see rebound-volume.ts. */
 function findLostPair(observed: Observed, guest: string): SourceChoice | undefined {
   const isGone = isPairLost(observed, guest) || hasJustLostPair(observed, guest);
-  return isGone && !isReserved(observed) ? { tag: "stalled", ...sayPairLost(observed, guest) } : undefined;
+  return isGone && !isReserved(observed) ? { tag: "stalled", ...describePairLoss(observed, guest) } : undefined;
 }
 
 /** No finalizer can be added to an object that is being deleted. */
@@ -173,7 +173,7 @@ function identify({ protectedVm: { metadata }, pair, guest }: Observed): GuestId
   return { name, namespace, uid, objectUid, guest, series: findRestoredSeries(pair, metadata) };
 }
 
-function conclude(
+function buildPlan(
   observed: Observed,
   actions: readonly Action[],
   findings: Findings,
@@ -204,11 +204,11 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
     return STALLED_RECHECK_MS;
   }
   if (work !== undefined) {
-    return TURN_RECHECK_MS;
+    return QUEUED_RECHECK_MS;
   }
   const isWaiting = [waitsFor, moving, deleting, findings.deferred].some((each) => each !== undefined);
-  const isAway = view?.sides.some(({ state }) => state.awaySinceMs !== undefined) === true;
-  if (isWaiting || isAway || view?.isBetween === true) {
+  const isAway = view?.sides.some(({ state }) => state.unavailableSinceMs !== undefined) === true;
+  if (isWaiting || isAway || view?.isInTransition === true) {
     return RECHECK_MS;
   }
   // No event signals the recovery of a node that no longer hosts a side.
@@ -216,28 +216,28 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
 }
 
 /** Whatever blocks the guest's move back also blocks the deletion. A stopped guest waits only for its start. */
-function sayHandBack(
-  says: string,
+function handBackFindings(
+  message: string,
   view: PairView,
   { stalled, waitsFor }: PartialPlan["findings"],
 ): Pick<Findings, "stalled" | "deleting"> {
-  return { stalled, deleting: waitsFor === undefined || view.hasEnded ? says : `${says} (waiting for ${waitsFor})` };
+  return { stalled, deleting: waitsFor === undefined || view.hasShutDown ? message : `${message} (waiting for ${waitsFor})` };
 }
 
 /** `subject` is undefined if the guest's source no longer exists. */
-function planEnd(observed: Observed, view: PairView | undefined, subject: Subject | undefined): Plan {
+function planFinalization(observed: Observed, view: PairView | undefined, subject: GuestContext | undefined): Plan {
   const { guest } = identify(observed);
   const step = planDeletion(observed, guest, view, subject);
-  const findings = { guest, view, faults: view?.faults ?? listFaults(observed, []), deleting: step.says };
+  const findings = { guest, view, faults: view?.faults ?? listFaults(observed, []), deleting: step.message };
   if (step.tag === "remove") {
-    return conclude(observed, step.actions, { ...findings, stalled: step.stalled }, step.events);
+    return buildPlan(observed, step.actions, { ...findings, stalled: step.stalled }, step.events);
   }
   if (view === undefined || subject === undefined) {
-    return conclude(observed, [], findings);
+    return buildPlan(observed, [], findings);
   }
   if (step.tag === "handBack") {
-    const { actions, events, findings: found } = planUpkeep(subject, view, step.node);
-    return conclude(observed, actions, { ...findings, ...sayHandBack(step.says, view, found) }, events);
+    const { actions, events, findings: found } = planSteadyState(subject, view, step.node);
+    return buildPlan(observed, actions, { ...findings, ...handBackFindings(step.message, view, found) }, events);
   }
   const desired = encodePair(subject, view, {
     rolePlan: planRoles(observed, view, { handBackTo: view.primary?.node ?? "" }),
@@ -247,5 +247,5 @@ function planEnd(observed: Observed, view: PairView | undefined, subject: Subjec
     claims: view.notes.claims,
   });
   const actions: readonly Action[] = isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired }];
-  return conclude(observed, actions, findings);
+  return buildPlan(observed, actions, findings);
 }

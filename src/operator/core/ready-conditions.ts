@@ -1,7 +1,7 @@
 /** The conditions Ready, Reconciling and Stalled of a ProtectedVM, which tools that follow kstatus read. */
 import { type ProtectedVmReason, type ReadyReason, type StalledReason } from "../../api/conditions.ts";
 import { type ProtectedVmSpec } from "../../api/protected-vm.ts";
-import { hasLeft } from "../../api/recovery-return.ts";
+import { hasLeft } from "../../api/failback.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { type RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
@@ -67,7 +67,7 @@ function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict
   if (deleting !== undefined) {
     return { status: "False", reason: "Deleting", message: deleting };
   }
-  if (view?.hasEnded === true) {
+  if (view?.hasShutDown === true) {
     const message = "the VM shut itself down; to start it again annotate the ProtectedVM with twinrun.dev/start=true";
     return { status: "False", reason: "NotRunning", message };
   }
@@ -82,12 +82,12 @@ function decideUnready(findings: Findings): Verdict<ReadyReason> {
   if (stalled !== undefined) {
     return { status: "False", reason: "Stalled", message: stalled.message };
   }
-  if (view?.isBetween === true) {
-    return { status: "False", reason: "ChangingSides", message: `the engines are changing (${saySides(view)})` };
+  if (view?.isInTransition === true) {
+    return { status: "False", reason: "ChangingSides", message: `the engines are changing (${formatSides(view)})` };
   }
   return view === undefined || view.isNew
-    ? { status: "False", reason: "Creating", message: sayWaiting(findings) ?? "being created" }
-    : { status: "False", reason: "NotRunning", message: sayNotRunning(view) };
+    ? { status: "False", reason: "Creating", message: formatWaiting(findings) ?? "being created" }
+    : { status: "False", reason: "NotRunning", message: formatNotRunning(view) };
 }
 
 /** The mode is that of the spec: the pair learns of it a moment later. */
@@ -100,7 +100,7 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
   const found = primary.report?.conditions.find(({ type }) => type === "InSync");
   if (found?.reason === "NotConverging") {
     const how = view.isInSync ? "as in HighAvailability" : "alone";
-    const message = `${sayWhere(primary)} ${how}: ${found.message}`;
+    const message = `${formatLocation(primary)} ${how}: ${found.message}`;
     return { status: "False", reason: "NotConverging", message };
   }
   if (view.isInSync) {
@@ -108,25 +108,25 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
   }
   if (found?.reason === "Synchronising") {
     // The message has no percentage, because an event would be sent with every change.
-    const message = `${sayWhere(primary)}; its standby is receiving a full copy`;
+    const message = `${formatLocation(primary)}; its standby is receiving a full copy`;
     return { status: "False", reason: "Synchronising", message };
   }
   return decideAlone(primary, findings, found?.message);
 }
 
 function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {
-  if (isBeingRaised(view, primary)) {
-    const message = `${sayWhere(primary)}; its standby has its disks and receives its memory as well`;
+  if (isUpgradingMode(view, primary)) {
+    const message = `${formatLocation(primary)}; its standby has its disks and receives its memory as well`;
     return { status: "False", reason: "Synchronising", message };
   }
   const could = rebootsOnFailover(view.mode) ? "boot it from its disks" : "take over";
-  const message = `${sayWhere(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
+  const message = `${formatLocation(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
   const caveat = warning === undefined ? "" : `; but ${warning}`;
-  return { status: "True", reason: "Protected", message: `${message}${sayBlankDisks(view)}${caveat}` };
+  return { status: "True", reason: "Protected", message: `${message}${formatBlankDisks(view)}${caveat}` };
 }
 
 /** A user who only applies a ProtectedVM never sees doctor's warning, and would find out after a takeover. */
-function sayBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
+function formatBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
   const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
   return blank.length === 0
     ? ""
@@ -134,7 +134,7 @@ function sayBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
 }
 
 /** Formats where the guest runs and, if it is paused, how to resume it. */
-function sayWhere({ node, vmiName, report }: PairSide): string {
+function formatLocation({ node, vmiName, report }: PairSide): string {
   switch (report?.guestState) {
     case "Paused":
       return `the VM is paused on ${node} (virtctl unpause vmi ${vmiName.name} -n ${vmiName.namespace})`;
@@ -146,7 +146,7 @@ function sayWhere({ node, vmiName, report }: PairSide): string {
 }
 
 /** FaultTolerant is requested, but output is still handled as in HighAvailability. */
-const isBeingRaised = ({ mode }: ModeView, { report }: PairSide): boolean =>
+const isUpgradingMode = ({ mode }: ModeView, { report }: PairSide): boolean =>
   !rebootsOnFailover(mode) && report?.outputMode === "leased";
 
 /** Whether the guest boots again after the loss of its side, or resumes with its memory. */
@@ -164,16 +164,16 @@ function decideAlone(primary: PairSide, findings: Findings, found: string | unde
   // The engine's message begins with its state, which this message already names.
   const why =
     findings.stalled?.message ??
-    sayWaiting(findings) ??
+    formatWaiting(findings) ??
     found?.replace(/^this (?:side|replica) is alone(: |$)/, "") ??
     "";
-  const message = `${sayWhere(primary)} alone${why === "" ? "" : `: ${why}`}`;
+  const message = `${formatLocation(primary)} alone${why === "" ? "" : `: ${why}`}`;
   return { status: "False", reason: "Unprotected", message };
 }
 
 function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Findings): Verdict<ReadyReason> {
   if (notes.inSyncTerm === undefined) {
-    return { status: "False", reason: "Creating", message: sayWaiting(findings) ?? `the VM starts on ${node}` };
+    return { status: "False", reason: "Creating", message: formatWaiting(findings) ?? `the VM starts on ${node}` };
   }
   const next =
     findings.stalled?.reason === "VolumeLost" ? findings.stalled.message : `${node} restarts it from its disks`;
@@ -181,17 +181,17 @@ function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Find
   return { status: "False", reason: "NotRunning", message };
 }
 
-const sayWaiting = ({ waitsFor }: Findings): string | undefined =>
+const formatWaiting = ({ waitsFor }: Findings): string | undefined =>
   waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
 
-const sayNotRunning = (view: PairView): string => `no replica runs the VM (${saySides(view)})`;
+const formatNotRunning = (view: PairView): string => `no replica runs the VM (${formatSides(view)})`;
 
-function saySides({ sides }: PairView): string {
-  const says = sides.map(({ node, isSilent, report, state }) => {
-    const why = isSilent ? (state.obstacle ?? "unavailable") : (report?.trouble ?? report?.state ?? "no report");
+function formatSides({ sides }: PairView): string {
+  const messages = sides.map(({ node, isUnresponsive: isSilent, report, state }) => {
+    const why = isSilent ? (state.blocker ?? "unavailable") : (report?.trouble ?? report?.state ?? "no report");
     return `${node}: ${why}`;
   });
-  return says.join("; ");
+  return messages.join("; ");
 }
 
 export function decideReconciling(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
@@ -214,10 +214,10 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
     : decideProgress(findings, ready);
 }
 
-const describeSettled = ({ deferred }: Findings): string => deferred ?? "the cluster matches the spec";
+const formatSettled = ({ deferred }: Findings): string => deferred ?? "the cluster matches the spec";
 
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
-  const waiting = sayWaiting(findings);
+  const waiting = formatWaiting(findings);
   if (ready === "Synchronising") {
     return { status: "True", reason: "Synchronising", message: "the standby is receiving a full copy" };
   }
@@ -227,9 +227,9 @@ function decideProgress(findings: Findings, ready: ReadyReason): Verdict<Protect
   if (waiting !== undefined || ready === "Creating") {
     return { status: "True", reason: "Creating", message: waiting ?? "being created" };
   }
-  return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasEnded === false
+  return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasShutDown === false
     ? { status: "True", reason: "ChangingSides", message: "waiting for a replica to run the VM" }
-    : { status: "False", reason: "Settled", message: describeSettled(findings) };
+    : { status: "False", reason: "Settled", message: formatSettled(findings) };
 }
 
 export function decideStalled({ stalled }: Findings): Verdict<StalledReason> {

@@ -14,14 +14,14 @@ import {
   type OverrideRequest,
 } from "../../api/requests.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { findAnySource, listCopiedDisks } from "../../cluster/core/guest/guest-source.ts";
+import { findAnySource, listReplicatedDisks } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/guest/lost-pair.ts";
-import { readAdoptingGuest } from "../../cluster/core/guest/other-machine.ts";
+import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
 import { type PairView } from "../../cluster/core/guest/pair-view.ts";
 import { type Action, type Observed } from "../../cluster/core/guest/plan-types.ts";
 import { pinRunningMachine } from "../../cluster/core/guest/running-twin.ts";
 import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
-import { type ClusterObject, isGoing } from "../../cluster/core/objects/cluster-objects.ts";
+import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import {
   awaitsResume,
@@ -30,16 +30,16 @@ import {
   ID_ANNOTATION,
   readAnnotatedId,
 } from "../../cluster/core/objects/vm-identity.ts";
-import { keepRoles, planRoles, type RolePlan } from "../../cluster/core/pair/pair-roles.ts";
-import { encodePair, isApplied, ownPort, type Subject } from "../../cluster/core/pair/pair-spec.ts";
+import { retainRoles, planRoles, type RolePlan } from "../../cluster/core/pair/pair-roles.ts";
+import { encodePair, isApplied, ownPort, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
 import { planHalt } from "../../cluster/core/sides/adoption.ts";
-import { listWrittenClaims, sayForceOwner } from "../../cluster/core/sides/owner-volumes.ts";
+import { listWritableClaims, formatForceOwnerCommand } from "../../cluster/core/sides/owner-volumes.ts";
 import {
   deletePair,
   FINALIZER,
   isDiscarded,
-  planRemovalAndReturn,
+  planRemovalAndRestore,
 } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import { isReplicaVolume } from "../../cluster/core/sides/volumes.ts";
 import { type PartialPlan } from "./creation.ts";
@@ -60,7 +60,7 @@ export function planRestore(
   if (view !== undefined && !awaitsResume(view.pair, protectedVm.metadata)) {
     return undefined;
   }
-  if (isGoing(protectedVm)) {
+  if (isTerminating(protectedVm)) {
     const isRestoring = view !== undefined || wasStalled(observed, "RestoreIncomplete", "RestoreUnconfirmed");
     return isRestoring ? planAbort(observed, view) : undefined;
   }
@@ -72,7 +72,7 @@ export function planRestore(
 }
 
 function findMissingPair(observed: Observed): RestoreStall | undefined {
-  const { guest, namesakes, settings } = observed;
+  const { guest, sameName: namesakes, settings } = observed;
   if (isPairLost(observed, guest) || hasJustLostPair(observed, guest)) {
     return undefined;
   }
@@ -87,12 +87,12 @@ function findMissingPair(observed: Observed): RestoreStall | undefined {
     );
   }
   return looksRestored(observed)
-    ? incomplete(`this VM was protected before, and its disks here may be stale: ${fix} ${sayNewId(observed)}`)
+    ? incomplete(`this VM was protected before, and its disks here may be stale: ${fix} ${formatNewIdHint(observed)}`)
     : undefined;
 }
 
 function looksRestored(observed: Observed): boolean {
-  const { protectedVm, virtualMachine, rivals, guest } = observed;
+  const { protectedVm, virtualMachine, conflictingVms: rivals, guest } = observed;
   const id = readAnnotatedId(protectedVm.metadata);
   if (id !== undefined) {
     return id !== protectedVm.metadata.uid;
@@ -108,15 +108,15 @@ function hasRestoredFinalizer(observed: Observed): boolean {
   return annotations[ID_ANNOTATION] === undefined && finalizers.includes(FINALIZER) && cameWithoutStatus;
 }
 
-const sayNewId = ({ protectedVm: { metadata } }: Observed): string =>
+const formatNewIdHint = ({ protectedVm: { metadata } }: Observed): string =>
   `annotate the ProtectedVM with ${ID_ANNOTATION}=${encodeId(metadata, metadata.uid ?? "")}`;
 
 const listOtherVolumes = (observed: Observed): readonly ClusterObject[] =>
-  observed.namesakes.volumes.filter(
+  observed.sameName.volumes.filter(
     (volume) =>
       (volume.metadata.labels?.[GUEST_LABEL] ?? observed.guest) !== observed.guest &&
       isReplicaVolume(observed, volume) &&
-      !isGoing(volume),
+      !isTerminating(volume),
   );
 
 const NAMES_MAX = 8;
@@ -128,7 +128,7 @@ function listNames(objects: readonly Pick<ClusterObject, "metadata">[]): string 
 
 /** A VM that was created from its manifest, for example by GitOps, before the backup of its predecessor was restored. */
 export function findIdentityConflict(observed: Observed): RestoreStall | undefined {
-  const { namesakes, guest } = observed;
+  const { sameName: namesakes, guest } = observed;
   const others = [...namesakes.pairs.filter(({ metadata }) => metadata.name !== guest), ...listOtherVolumes(observed)];
   return others.length === 0
     ? undefined
@@ -147,16 +147,16 @@ function planWithPair(observed: Observed, identity: GuestIdentity, view: PairVie
     return stall(isMissing ? incomplete(`VirtualMachine ${name} is missing: restore it`) : choice);
   }
   const subject = { observed, identity, source: pinRunningMachine(choice.source, view.notes.running) };
-  const obstacle = findMismatch(subject, view) ?? findUnknownId(subject, view);
-  return obstacle === undefined ? planConfirmation(subject, view) : stall(obstacle);
+  const blocker = findMismatch(subject, view) ?? findUnknownId(subject, view);
+  return blocker === undefined ? planConfirmation(subject, view) : stall(blocker);
 }
 
-function findMismatch({ source }: Subject, { pair, notes, sides }: PairView): RestoreStall | undefined {
+function findMismatch({ source }: GuestContext, { pair, notes, sides }: PairView): RestoreStall | undefined {
   const name = `GuestPair ${listNames([pair])}`;
   if (pair.spec.liveProtection !== undefined) {
     return incomplete(`${name} was backed up while the VM migrated into its protection: restore another backup`);
   }
-  const disks = listCopiedDisks(source).map((disk) => disk.name);
+  const disks = listReplicatedDisks(source).map((disk) => disk.name);
   const machine = source.virtualMachine?.metadata.name;
   const isSameMachine =
     machine === undefined ? notes.virtualMachineUid === undefined : sides[0].vmiName.name === machine;
@@ -169,7 +169,7 @@ function findMismatch({ source }: Subject, { pair, notes, sides }: PairView): Re
 }
 
 /** An adopted VirtualMachine needs no id: its MAC addresses and its UUID are in its own spec. */
-function findUnknownId({ observed, source }: Subject, { pair }: PairView): RestoreStall | undefined {
+function findUnknownId({ observed, source }: GuestContext, { pair }: PairView): RestoreStall | undefined {
   const { metadata } = observed.protectedVm;
   const isKnown = findVmId(pair, metadata) !== undefined || readAnnotatedId(metadata) === metadata.uid;
   return isKnown || source.virtualMachine !== undefined
@@ -177,70 +177,70 @@ function findUnknownId({ observed, source }: Subject, { pair }: PairView): Resto
     : incomplete(
         `the backup is from a release that stored no id: annotate the ProtectedVM with ${ID_ANNOTATION}=` +
           `${encodeId(metadata, "UID")}, where UID is its metadata.uid in the backup. To accept new MAC addresses and a ` +
-          `new firmware UUID instead, ${sayNewId(observed)}`,
+          `new firmware UUID instead, ${formatNewIdHint(observed)}`,
       );
 }
 
-const isCarriedOut = ({ sides }: PairView, override: OverrideRequest | undefined): boolean =>
+const isOverrideApplied = ({ sides }: PairView, override: OverrideRequest | undefined): boolean =>
   override !== undefined && sides.some(({ report }) => report?.override?.at === override.at);
 
-function planConfirmation(subject: Subject, view: PairView): PartialPlan {
+function planConfirmation(subject: GuestContext, view: PairView): PartialPlan {
   const { observed } = subject;
   const { annotations = {}, uid } = observed.protectedVm.metadata;
   const override = parseOverrideRequest(annotations[requestAnnotations.forceOwner]);
-  if (isCarriedOut(view, override) || isUntouched(subject, view)) {
+  if (isOverrideApplied(view, override) || isUntouched(subject, view)) {
     // The request is closed by the next plan, so that an operator that dies in between does not lose the confirmation.
-    const actions = planPairUpdate(subject, view, keepRoles(view), uid);
+    const actions = planPairUpdate(subject, view, retainRoles(view), uid);
     return { actions, findings: { waitsFor: "the restored VM to resume" }, events: [] };
   }
   const missing = findMissingClaims(subject, view, override?.node ?? view.notes.owner?.node);
-  const rolePlan = override === undefined || missing !== undefined ? keepRoles(view) : planRoles(observed, view);
+  const rolePlan = override === undefined || missing !== undefined ? retainRoles(view) : planRoles(observed, view);
   return {
     actions: [...rolePlan.actions, ...planPairUpdate(subject, view, rolePlan, undefined)],
-    findings: { stalled: missing ?? sayUnconfirmed(subject, view) },
+    findings: { stalled: missing ?? unconfirmedStall(subject, view) },
     events: rolePlan.events,
   };
 }
 
 /** Only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are the ones that the VM wrote to. */
-function isUntouched(subject: Subject, { term, notes, sides }: PairView): boolean {
+function isUntouched(subject: GuestContext, { term, notes, sides }: PairView): boolean {
   return (
     term > 0 &&
     sides.every((side) =>
-      listWrittenClaims(subject, side).every(
+      listWritableClaims(subject, side).every(
         ({ volume, uid }) => uid !== undefined && uid === notes.claims?.[side.node]?.[volume],
       ),
     )
   );
 }
 
-function findMissingClaims(subject: Subject, { sides }: PairView, node: string | undefined): RestoreStall | undefined {
-  const claims = sides.filter((side) => side.node === node).flatMap((side) => listWrittenClaims(subject, side));
+function findMissingClaims(subject: GuestContext, { sides }: PairView, node: string | undefined): RestoreStall | undefined {
+  const claims = sides.filter((side) => side.node === node).flatMap((side) => listWritableClaims(subject, side));
   const missing = claims.find(({ uid }) => uid === undefined);
   const other = sides.find((side) => side.node !== node)?.node ?? "";
   return (
     missing &&
     incomplete(
       `PersistentVolumeClaim ${missing.name} of the replica on ${node ?? ""} is missing: restore it. To boot the ` +
-        `other replica instead, which may be stale: ${sayForceOwner(subject.identity, other)}`,
+        `other replica instead, which may be stale: ${formatForceOwnerCommand(subject.identity, other)}`,
     )
   );
 }
 
-function sayUnconfirmed({ identity }: Subject, { notes: { owner }, sides }: PairView): RestoreStall {
+function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides }: PairView): RestoreStall {
   const where =
     owner === undefined
       ? `It last ran on ${sides.map(({ node }) => node).join(" or ")}: see status.primary.node in the backup`
       : `It last ran on ${owner.node}`;
   const message =
     `the VM was restored from a backup. ${where}. When its volumes have their data and the original VM is off, boot it ` +
-    `there, which overwrites the other replica: ${sayForceOwner(identity, owner?.node ?? "NODE")}`;
+    `there, which overwrites the other replica: ${formatForceOwnerCommand(identity, owner?.node ?? "NODE")}`;
   return { reason: "RestoreUnconfirmed", message };
 }
 
 /** The engines must run to carry out the confirmation, so they need the nodes' present addresses and a free port. */
 function planPairUpdate(
-  subject: Subject,
+  subject: GuestContext,
   view: PairView,
   rolePlan: RolePlan,
   resumedBy: string | undefined,
@@ -264,9 +264,9 @@ function planAbort(observed: Observed, view: PairView | undefined): PartialPlan 
 }
 
 function planDiscard(observed: Observed, view: PairView | undefined): readonly Action[] {
-  const halting = observed.rivals.length > 0 ? [] : planHalt(observed, "its restored disks may be stale");
+  const halting = observed.conflictingVms.length > 0 ? [] : planHalt(observed, "its restored disks may be stale");
   if (halting.length > 0) {
     return halting;
   }
-  return view === undefined ? planRemovalAndReturn(observed, observed.guest).actions : [deletePair(view)];
+  return view === undefined ? planRemovalAndRestore(observed, observed.guest).actions : [deletePair(view)];
 }

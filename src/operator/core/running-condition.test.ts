@@ -9,7 +9,7 @@ test.each([
 ] as const)("with silent agents on nodes whose Ready is %s, the VM is %s", (nodeReady, reason) => {
   const sides = ["node-a", "node-b"].map((node) => ({
     node,
-    isSilent: true,
+    isUnresponsive: true,
     state: { node: buildNode(node, { ready: nodeReady }) },
   }));
   const view = { sides } as unknown as PairView;

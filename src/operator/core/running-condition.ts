@@ -2,7 +2,7 @@
 import { type ProtectedVmReason, type ReadyReason } from "../../api/conditions.ts";
 import { isCold, type PairView } from "../../cluster/core/guest/pair-view.ts";
 import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
-import { isNodeReady } from "../../cluster/core/objects/node-fitness.ts";
+import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 
 type Running = Verdict<ProtectedVmReason["Running"]>;
 
@@ -25,7 +25,7 @@ const UNMANAGED: Running = {
 };
 
 export function decideRunning({ view, ready, unreported, isElsewhere }: RunningFacts): Running {
-  if (isElsewhere || view?.hasEnded === true) {
+  if (isElsewhere || view?.hasShutDown === true) {
     return { status: "False", reason: "Stopped", message: ready.message };
   }
   if (unreported !== undefined) {
@@ -45,13 +45,13 @@ function decideStarted(view: PairView, ready: Verdict<ReadyReason>): Running {
   return primary === undefined ? decideWithoutPrimary(view, ready.message) : down(ready.message);
 }
 
-function decideWithoutPrimary({ sides, isBetween }: PairView, message: string): Running {
+function decideWithoutPrimary({ sides, isInTransition: isBetween }: PairView, message: string): Running {
   if (isBetween) {
     return unknown("the VM is moving to its other node, or its engine is restarting");
   }
   // A VM outlives the agent of its node, so a missing agent does not prove that the VM is down.
-  const unheard = sides.find(({ isSilent, state }) => isSilent && isNodeReady(state.node));
-  return unheard === undefined
+  const silent = sides.find(({ isUnresponsive: isSilent, state }) => isSilent && isNodeReady(state.node));
+  return silent === undefined
     ? down(message)
-    : unknown(`${unheard.node} is Ready and may run the VM, but its agent does not report; check the agent's pod`);
+    : unknown(`${silent.node} is Ready and may run the VM, but its agent does not report; check the agent's pod`);
 }

@@ -1,18 +1,18 @@
 /** Replica replacement: chooses a new node for a side that is lost or has to move, and explains when there is none. */
-import { type ClusterNode, isGoing } from "../../cluster/core/objects/cluster-objects.ts";
+import { type ClusterNode, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
-import { isAilingSide, listAilingNodes } from "../../cluster/core/pair/degraded-nodes.ts";
-import { listNodesBeside, viewGroup } from "../../cluster/core/pair/guest-group.ts";
+import { isDegradedSide, listDegradedNodes } from "../../cluster/core/pair/degraded-nodes.ts";
+import { listGroupReplacementNodes, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { type Misplacement } from "../../cluster/core/pair/misplacement.ts";
-import { LOSS_GRACE_MS } from "../../cluster/core/objects/node-fitness.ts";
-import { type Work } from "../../cluster/core/pair/planned-work.ts";
-import { findReplaceable, ownPort, type Replacement, type Subject } from "../../cluster/core/pair/pair-spec.ts";
-import { isLost, isMaintained, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
+import { LOSS_GRACE_MS } from "../../cluster/core/objects/node-eligibility.ts";
+import { type WorkPlan } from "../../cluster/core/pair/planned-work.ts";
+import { findReplaceable, ownPort, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import { isLost, isSideInMaintenance, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import { findIsolation } from "../../cluster/core/faults/component-faults.ts";
-import { sayIsolated } from "./fault-report.ts";
-import { decideReplacement, sayPairUnknown } from "../../cluster/core/pair/placement.ts";
+import { formatIsolation } from "./fault-report.ts";
+import { decideReplacement, describeMissingSitePair } from "../../cluster/core/pair/placement.ts";
 import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
-import { isMeant } from "../../cluster/core/objects/placement-rule.ts";
+import { satisfiesPlacement } from "../../cluster/core/objects/placement-rule.ts";
 import { type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { type Findings } from "./plan-findings.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
@@ -20,66 +20,66 @@ import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-m
 
 /** Finds a node for the side that is on a node in maintenance, or violates its placement. */
 export function findSubstitute(
-  subject: Subject,
+  subject: GuestContext,
   view: PairView,
   misplaced: Misplacement | undefined,
 ): ClusterNode | undefined {
-  const isWanted = misplaced !== undefined && !view.sides.some(isMaintained);
-  if (isWanted && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
-    return findPlaceFor(subject, view, view.primary)?.node; // The side moves once it has become the standby.
+  const isMisplaced = misplaced !== undefined && !view.sides.some(isSideInMaintenance);
+  if (isMisplaced && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
+    return findPlacementFor(subject, view, view.primary)?.node; // The side moves once it has become the standby.
   }
-  return findOtherPlace(subject, view, isWanted ? (): boolean => misplaced.side === "standby" : isMaintained)?.node;
+  return findOtherPlacement(subject, view, isMisplaced ? (): boolean => misplaced.side === "standby" : isSideInMaintenance)?.node;
 }
 
-export const findReplacement = (subject: Subject, view: PairView, { wish }: Work): Replacement | undefined =>
-  findOtherPlace(subject, view, (side) => wish?.tag === "giveUp" || isGivenUp(subject.observed, view, side)) ??
-  findSounderPlace(subject, view);
+export const findReplacement = (subject: GuestContext, view: PairView, { request }: WorkPlan): Replacement | undefined =>
+  findOtherPlacement(subject, view, (side) => request?.tag === "giveUp" || needsReplacement(subject.observed, view, side)) ??
+  findHealthierPlacement(subject, view);
 
 /** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
-function findSounderPlace(subject: Subject, view: PairView): Replacement | undefined {
+function findHealthierPlacement(subject: GuestContext, view: PairView): Replacement | undefined {
   const { observed } = subject;
-  const lost = findReplaceable(view, (side) => !view.isInSync && isAilingSide(observed, side));
-  return lost && findPlaceWithout(subject, view, lost, listAilingNodes(observed, view));
+  const lost = findReplaceable(view, (side) => !view.isInSync && isDegradedSide(observed, side));
+  return lost && findPlacementExcluding(subject, view, lost, listDegradedNodes(observed, view));
 }
 
-function findOtherPlace(
-  subject: Subject,
+function findOtherPlacement(
+  subject: GuestContext,
   view: PairView,
-  isToGo: (side: PairSide) => boolean,
+  shouldReplace: (side: PairSide) => boolean,
 ): Replacement | undefined {
-  const lost = findReplaceable(view, isToGo);
-  return lost === undefined ? undefined : findPlaceFor(subject, view, lost);
+  const lost = findReplaceable(view, shouldReplace);
+  return lost === undefined ? undefined : findPlacementFor(subject, view, lost);
 }
 
 /** A standby on a degraded node is better than none. */
-function findPlaceFor(subject: Subject, view: PairView, lost: PairSide): Replacement | undefined {
-  const ailing = listAilingNodes(subject.observed, view);
-  const sound = ailing.length === 0 ? undefined : findPlaceWithout(subject, view, lost, ailing);
-  return sound ?? findPlaceWithout(subject, view, lost, []);
+function findPlacementFor(subject: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
+  const degraded = listDegradedNodes(subject.observed, view);
+  const healthy = degraded.length === 0 ? undefined : findPlacementExcluding(subject, view, lost, degraded);
+  return healthy ?? findPlacementExcluding(subject, view, lost, []);
 }
 
-function findPlaceWithout(
-  subject: Subject,
+function findPlacementExcluding(
+  subject: GuestContext,
   view: PairView,
   lost: PairSide,
-  shunned: readonly string[],
+  excluded: readonly string[],
 ): Replacement | undefined {
   const { observed } = subject;
   if (observed.protectedVm.spec.failover.reprotect === "Manual") {
     return undefined;
   }
-  const places = { lost: lost.node, stays: peerOf(view, lost).node };
+  const places = { lost: lost.node, survivor: peerOf(view, lost).node };
   const group = viewGroup(observed);
-  const beside = listNodesBeside(group, subject.identity.guest, places);
+  const beside = listGroupReplacementNodes(group, subject.identity.guest, places);
   const input = encodePlacementInput(subject, {
     faults: view.faults,
     current: undefined,
     unreachable: new Map(),
     group: group && beside && { name: group.name, nodes: beside, first: "" },
-    fullLinks: new Map(),
+    saturatedLinks: new Map(),
   });
-  const node = decideReplacement(input, places, view.notes.machine, shunned);
-  const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.stays, node.metadata.name]);
+  const node = decideReplacement(input, places, view.notes.machine, excluded);
+  const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.survivor, node.metadata.name]);
   const namespace = chooseReplacementNamespace(subject, view, lost);
   return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
 }
@@ -93,12 +93,12 @@ function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonl
 }
 
 /** A side that is in sync is alive, whatever its node's conditions say. */
-function isGivenUp(observed: Observed, view: PairView, side: PairSide): boolean {
+function needsReplacement(observed: Observed, view: PairView, side: PairSide): boolean {
   const find = (name: string): ClusterNode | undefined => observed.nodes.find(({ metadata }) => metadata.name === name);
   const place = { name: side.node, node: find(side.node) };
-  const isElsewhere = !isMeant(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
+  const isElsewhere = !satisfiesPlacement(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
   const isFaulty = findIsolation(view.faults, side.node) !== undefined;
-  const isUnfit = isLost(side, observed.nowMs) || isFaulty || isMaintained(side);
+  const isUnfit = isLost(side, observed.nowMs) || isFaulty || isSideInMaintenance(side);
   return isElsewhere || (!view.isInSync && isUnfit);
 }
 
@@ -109,7 +109,7 @@ export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent
 
 /** Finds a side whose node is isolated while no other node can take its place. */
 export function findIsolatedSide(
-  { observed }: Subject,
+  { observed }: GuestContext,
   view: PairView,
   replacement: Replacement | undefined,
 ): Findings["stalled"] {
@@ -118,33 +118,33 @@ export function findIsolatedSide(
     return undefined;
   }
   const isolation = findIsolation(faults, peerOf(view, primary).node);
-  return isolation && { reason: "Isolated", message: sayIsolated(isolation, observed.protectedVm) };
+  return isolation && { reason: "Isolated", message: formatIsolation(isolation, observed.protectedVm) };
 }
 
 /** Finds a lost side that no other node can replace: a person has to bring its node back, or add another one. */
 export function findMissingNode(
-  { observed }: Subject,
+  { observed }: GuestContext,
   view: PairView,
   replacement: Replacement | undefined,
 ): Findings["stalled"] {
-  const { primary, isInSync, hasEnded } = view;
+  const { primary, isInSync, hasShutDown: hasEnded } = view;
   const rule = ruleOf(observed);
   if (rule.tag === "unknown") {
-    return sayPairUnknown(rule.pair);
+    return describeMissingSitePair(rule.pair);
   }
   if (replacement !== undefined || isInSync || hasEnded) {
     return undefined;
   }
   const waiting = primary === undefined ? view.sides : [peerOf(view, primary)];
   // If a person took the node out of service, that person knows when it comes back.
-  const lost = waiting.filter((side) => isLost(side, observed.nowMs) && !isMaintained(side));
+  const lost = waiting.filter((side) => isLost(side, observed.nowMs) && !isSideInMaintenance(side));
   if (lost.length === 0 || lost.length < waiting.length) {
     return undefined;
   }
-  const says = lost.map(({ node, state }) => `${node}: ${state.obstacle ?? "unavailable"}`).join("; ");
+  const details = lost.map(({ node, state }) => `${node}: ${state.blocker ?? "unavailable"}`).join("; ");
   // No side is replaced while the guest waits to move back.
-  const isFixed = rule.tag === "nodes" || isGoing(observed.protectedVm);
+  const isFixed = rule.tag === "nodes" || isTerminating(observed.protectedVm);
   const remedy = isFixed ? "bring it back" : "bring it back, or add the labels to another node";
-  const message = `unavailable for more than ${LOSS_GRACE_MS / 1000} s: ${says}; ${remedy}`;
+  const message = `unavailable for more than ${LOSS_GRACE_MS / 1000} s: ${details}; ${remedy}`;
   return { reason: "NodesMissing", message };
 }

@@ -46,11 +46,11 @@ function observe(difference: Partial<ObservedSites> = {}): ObservedSites {
   };
 }
 
-const sayConditions = (observed: ObservedSites): readonly string[] =>
+const formatConditions = (observed: ObservedSites): readonly string[] =>
   (planSplitSiteStatus(observed).conditions ?? []).map(({ type, status, reason }) => `${type} ${status} ${reason}`);
 
 test("two sites with a node each are ready; without a guest nothing is measured", () => {
-  expect(sayConditions(observe())).toEqual([
+  expect(formatConditions(observe())).toEqual([
     "Ready True SitesFit",
     "Reconciling False Settled",
     "Stalled False NotStalled",
@@ -81,7 +81,7 @@ test("a node with the labels of both sites belongs to neither, and the resource 
     splitSitePair: parseSplitSitePair(buildSplitSitePair(spec), "campus"),
     nodes: [buildNode("node-a", labels), buildNode("node-b", { hall: "south" })],
   });
-  expect(sayConditions(observed)).toEqual(
+  expect(formatConditions(observed)).toEqual(
     expect.arrayContaining(["Ready False NodesMissing", "Stalled True SitesOverlap"]),
   );
 });
@@ -93,19 +93,19 @@ test("the round trip is the maximum over each guest's best working link", () => 
   ];
   const status = planSplitSiteStatus(observe({ pairs }));
   expect(status).toMatchObject({ guestsCount: 2, roundTripMs: 4.3 });
-  expect(sayConditions(observe({ pairs }))).toContain("RoundTripWithinBound True WithinBound");
-  expect(sayConditions(observe({ pairs: [...pairs, buildPair({ alive: true, rttMs: 5.1 })] }))).toContain(
+  expect(formatConditions(observe({ pairs }))).toContain("RoundTripWithinBound True WithinBound");
+  expect(formatConditions(observe({ pairs: [...pairs, buildPair({ alive: true, rttMs: 5.1 })] }))).toContain(
     "RoundTripWithinBound False BoundExceeded",
   );
 });
 
 test("an exceeded bound is met again only well below it", () => {
-  const judge = (rttMs: number, previous?: ObservedSites["previous"]): ObservedSites["previous"] =>
+  const evaluate = (rttMs: number, previous?: ObservedSites["previous"]): ObservedSites["previous"] =>
     planSplitSiteStatus(observe({ previous, pairs: [buildPair({ alive: true, rttMs })] }));
   const statusOf = (status: ObservedSites["previous"]): string | undefined =>
     status?.conditions?.find(({ type }) => type === "RoundTripWithinBound")?.status;
-  const beyond = judge(5.1);
-  expect([judge(4.9), beyond, judge(4.9, beyond), judge(4.4, beyond)].map(statusOf)).toEqual([
+  const beyond = evaluate(5.1);
+  expect([evaluate(4.9), beyond, evaluate(4.9, beyond), evaluate(4.4, beyond)].map(statusOf)).toEqual([
     "True",
     "False",
     "False",
@@ -155,28 +155,28 @@ describe("link and quorum status", () => {
     ]);
   });
 
-  test.each<{ when: string; north: Sight; south: Sight; says: string }>([
+  test.each<{ when: string; north: Sight; south: Sight; message: string }>([
     {
       when: "both reach both",
       north: { preferred: true },
       south: { preferred: true },
-      says: "QuorumReachable True Reachable",
+      message: "QuorumReachable True Reachable",
     },
     {
       when: "a site misses the one in force",
       north: { preferred: true },
       south: { preferred: false },
-      says: "QuorumReachable False Unreachable",
+      message: "QuorumReachable False Unreachable",
     },
     {
       when: "it misses one that no guest needs",
       north: { preferred: true, inForce: "alternate" },
       south: { preferred: false, inForce: "alternate" },
-      says: "QuorumReachable True Reachable",
+      message: "QuorumReachable True Reachable",
     },
-  ])("$when => $says", ({ north, south, says }) => {
-    const conditions = sayConditions(observe({ pairs: [build(north, south)] }));
-    expect(conditions).toEqual(expect.arrayContaining([says, "LinksHealthy False LinkDown"]));
+  ])("$when => $says", ({ north, south, message }) => {
+    const conditions = formatConditions(observe({ pairs: [build(north, south)] }));
+    expect(conditions).toEqual(expect.arrayContaining([message, "LinksHealthy False LinkDown"]));
   });
 
   test("reports of an unavailable node are ignored", () => {
@@ -191,7 +191,7 @@ describe("link and quorum status", () => {
 });
 
 test("the last report of a dead primary does not keep links and round trip healthy", () => {
-  const conditions = sayConditions(observe({ pairs: [buildPair({ alive: true, rttMs: 1 })], nodes: [] }));
+  const conditions = formatConditions(observe({ pairs: [buildPair({ alive: true, rttMs: 1 })], nodes: [] }));
   expect(conditions).toContain("LinksHealthy Unknown NotReported");
   expect(conditions).toContain("RoundTripWithinBound Unknown NotMeasured");
 });

@@ -6,7 +6,7 @@ import { type SplitSitePairConditionType, type SplitSitePairReason } from "../..
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type SplitSitePair, type SplitSitePairStatus } from "../../api/split-site-pair.ts";
 import { type ClusterNode, type PairReport, type Pod } from "../../cluster/core/objects/cluster-objects.ts";
-import { readNodeState, isNodeReady } from "../../cluster/core/objects/node-fitness.ts";
+import { readNodeState, isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import { findSite, hasLabels } from "../../cluster/core/objects/placement-rule.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 
@@ -32,14 +32,14 @@ export function planSplitSiteStatus(observed: ObservedSites): SplitSitePairStatu
   const primaries = listPrimaryReports(observed);
   const roundTripMs = findLongestRoundTrip(primaries);
   const links = listLinks(primaries);
-  const wasBeyond = isBeyond(previous?.conditions, "RoundTripWithinBound");
+  const wasExceeded = isExceeded(previous?.conditions, "RoundTripWithinBound");
   const verdicts: Verdicts = {
-    Ready: judgeFitness(sites),
+    Ready: evaluateEligibility(sites),
     Reconciling: { status: "False", reason: "Settled", message: "there is nothing to reconcile" },
-    Stalled: judgeOverlap(observed),
-    RoundTripWithinBound: judgeRoundTrip(roundTripMs, splitSitePair.spec.maxRoundTripMs, wasBeyond),
-    QuorumReachable: judgeQuorums(sites),
-    LinksHealthy: judgeLinks(links),
+    Stalled: evaluateOverlap(observed),
+    RoundTripWithinBound: evaluateRoundTrip(roundTripMs, splitSitePair.spec.maxRoundTripMs, wasExceeded),
+    QuorumReachable: evaluateQuorums(sites),
+    LinksHealthy: evaluateLinks(links),
   };
   const { generation } = splitSitePair.metadata;
   return {
@@ -53,7 +53,7 @@ export function planSplitSiteStatus(observed: ObservedSites): SplitSitePairStatu
 }
 
 /** The part of a status whose changes are written at once. */
-export const withoutSiteFigures = ({ roundTripMs, links, sites, ...others }: SplitSitePairStatus): unknown => ({
+export const withoutSiteMetrics = ({ roundTripMs, links, sites, ...others }: SplitSitePairStatus): unknown => ({
   ...others,
   isMeasured: roundTripMs !== undefined,
   links: links?.map(({ roundTrip, ...link }) => [link, roundTrip !== undefined]),
@@ -76,13 +76,13 @@ export function findRoundTrip(report: PairReport | undefined): number | undefine
 }
 
 /** An exceeded bound counts as met again only below this fraction of it, to avoid flapping. */
-const BACK_WITHIN = 0.9;
+const HYSTERESIS_RATIO = 0.9;
 
 /** Checks the round trip against its bound, with hysteresis. */
 export const isTooFar = (roundTripMs: number, maxMs: number, wasTooFar: boolean): boolean =>
-  roundTripMs > (wasTooFar ? BACK_WITHIN * maxMs : maxMs);
+  roundTripMs > (wasTooFar ? HYSTERESIS_RATIO * maxMs : maxMs);
 
-const isBeyond = (conditions: SplitSitePairStatus["conditions"], type: SplitSitePairConditionType): boolean =>
+const isExceeded = (conditions: SplitSitePairStatus["conditions"], type: SplitSitePairConditionType): boolean =>
   conditions?.find((condition) => condition.type === type)?.status === "False";
 
 /** A dead node's last report stays in the GuestPair, and would show its links as healthy indefinitely. */
@@ -101,9 +101,9 @@ function findLongestRoundTrip(primaries: readonly PairReport[]): number | undefi
 function encodeSite({ splitSitePair, nodes, agents, pairs }: ObservedSites, name: string): SiteStatus {
   const own = nodes.filter((node) => findSite(node, splitSitePair.spec.sites)?.name === name);
   const states = own.map(({ metadata }) => readNodeState(metadata.name, nodes, agents));
-  const fit = states.filter(({ obstacle }) => obstacle === undefined);
+  const fit = states.filter(({ blocker }) => blocker === undefined);
   // If a node is away, the last report of its agent is not true any more.
-  const present = states.filter(({ awaySinceMs }) => awaySinceMs === undefined);
+  const present = states.filter(({ unavailableSinceMs: awaySinceMs }) => awaySinceMs === undefined);
   const quorums = listQuorums(pairs, new Set(present.map((state) => state.name)));
   return {
     name,
@@ -165,29 +165,29 @@ const encodeLongest = (trips: readonly NonNullable<SiteLink["roundTrip"]>[]): No
   p99Ms: toTenths(Math.max(...trips.map(({ p99Ms }) => p99Ms))),
 });
 
-function judgeQuorums(sites: readonly SiteStatus[]): Verdicts["QuorumReachable"] {
+function evaluateQuorums(sites: readonly SiteStatus[]): Verdicts["QuorumReachable"] {
   const seen = sites.flatMap(({ name, quorums = [] }) => quorums.map((quorum) => ({ name, ...quorum })));
   if (seen.length === 0) {
     return { status: "Unknown", reason: "NotReported", message: "no VM of these sites has reported" };
   }
-  const missed = seen.filter(({ reachable }) => !reachable);
-  const says = missed.map(({ name, seat }) => `the ${seat} one from ${name}`).join(", ");
-  if (missed.every(({ guestsCount }) => guestsCount === 0)) {
+  const unreachable = seen.filter(({ reachable }) => !reachable);
+  const details = unreachable.map(({ name, seat }) => `the ${seat} one from ${name}`).join(", ");
+  if (unreachable.every(({ guestsCount }) => guestsCount === 0)) {
     const message =
-      missed.length === 0 ? "every quorum is reached from both sites" : `not needed and not reached: ${says}`;
+      unreachable.length === 0 ? "every quorum is reached from both sites" : `not needed and not reached: ${details}`;
     return { status: "True", reason: "Reachable", message };
   }
   const remedy =
     "healthy VMs keep running, but no failover is possible; fix the quorum server or the network path to it";
-  return { status: "False", reason: "Unreachable", message: `not reached: ${says}; ${remedy}` };
+  return { status: "False", reason: "Unreachable", message: `not reached: ${details}; ${remedy}` };
 }
 
-function judgeLinks(links: readonly SiteLink[]): Verdicts["LinksHealthy"] {
+function evaluateLinks(links: readonly SiteLink[]): Verdicts["LinksHealthy"] {
   if (links.length === 0) {
     return { status: "Unknown", reason: "NotReported", message: "no VM of these sites runs with a link yet" };
   }
   const down = links.filter(({ aliveCount, guestsCount }) => aliveCount < guestsCount);
-  const says = down.map(
+  const details = down.map(
     ({ name, aliveCount, guestsCount }) => `${name}: ${guestsCount - aliveCount} of ${guestsCount} VMs`,
   );
   return down.length === 0
@@ -195,22 +195,22 @@ function judgeLinks(links: readonly SiteLink[]): Verdicts["LinksHealthy"] {
     : {
         status: "False",
         reason: "LinkDown",
-        message: `down for ${says.join("; ")}: fix it; the other links carry the data meanwhile`,
+        message: `down for ${details.join("; ")}: fix it; the other links carry the data meanwhile`,
       };
 }
 
-function judgeFitness(sites: readonly SiteStatus[]): Verdicts["Ready"] {
-  const lacking = sites.filter(({ fitNodesCount }) => fitNodesCount === 0);
-  if (lacking.length === 0) {
+function evaluateEligibility(sites: readonly SiteStatus[]): Verdicts["Ready"] {
+  const withoutNodes = sites.filter(({ fitNodesCount }) => fitNodesCount === 0);
+  if (withoutNodes.length === 0) {
     return { status: "True", reason: "SitesFit", message: "each site has a node that could host a replica of a VM" };
   }
-  const says = lacking.map(({ name, nodesCount }) =>
+  const details = withoutNodes.map(({ name, nodesCount }) =>
     nodesCount === 0 ? `${name}: no node has its labels` : `${name}: none of its ${nodesCount} nodes is ready for VMs`,
   );
-  return { status: "False", reason: "NodesMissing", message: `${says.join("; ")}; kubectl twinrun doctor says why` };
+  return { status: "False", reason: "NodesMissing", message: `${details.join("; ")}; kubectl twinrun doctor says why` };
 }
 
-function judgeOverlap({ splitSitePair, nodes }: ObservedSites): Verdicts["Stalled"] {
+function evaluateOverlap({ splitSitePair, nodes }: ObservedSites): Verdicts["Stalled"] {
   const [one, other] = splitSitePair.spec.sites;
   const both = nodes.filter(
     (node) => hasLabels(node, one?.nodeSelector ?? {}) && hasLabels(node, other?.nodeSelector ?? {}),
@@ -223,7 +223,7 @@ function judgeOverlap({ splitSitePair, nodes }: ObservedSites): Verdicts["Stalle
   return { status: "True", reason: "SitesOverlap", message };
 }
 
-function judgeRoundTrip(
+function evaluateRoundTrip(
   roundTripMs: number | undefined,
   maxMs: number,
   wasTooFar: boolean,

@@ -3,7 +3,7 @@
  * failover does not wait for the reconciliation of other VMs.
  */
 import { type GuestPair } from "../../api/guest-pair.ts";
-import { hasPodNetwork } from "../../api/network-obstacles.ts";
+import { hasPodNetwork } from "../../api/network-blockers.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import { isFinal } from "../../cluster/core/objects/cluster-objects.ts";
@@ -62,14 +62,14 @@ export class ServiceRouter {
       cluster,
       kind: cachedKinds.pod,
       scope: { labelSelector: `${GUEST_LABEL},kubevirt.io=virt-launcher` },
-      keep: trimPod,
+      toEntry: trimPod,
       indexes: { guest: listGuests, namespace: listNamespaces },
       log,
     });
     this.#services = new Reflector<KubeObject, SelectingService>({
       cluster,
       kind: serviceKind,
-      keep: trimService,
+      toEntry: trimService,
       indexes: { namespace: listNamespaces },
       log,
     });
@@ -217,8 +217,8 @@ const listGuests = ({ metadata }: Named): readonly string[] => [metadata.labels?
 
 const listNamespaces = ({ metadata }: Named): readonly string[] => [metadata.namespace ?? ""];
 
-const readCondition = (pod: KubeObject, wanted: string): unknown =>
-  readObjects(pod, "status", "conditions").find(({ type }) => type === wanted)?.["status"];
+const readCondition = (pod: KubeObject, conditionType: string): unknown =>
+  readObjects(pod, "status", "conditions").find(({ type }) => type === conditionType)?.["status"];
 
 function trimPod(pod: KubeObject): ReplicaPod {
   const { namespace, name, resourceVersion, labels, annotations = {} } = pod.metadata;

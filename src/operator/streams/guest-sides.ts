@@ -1,11 +1,11 @@
 /** Lookup of a guest's current primary in the informer caches, which every operator replica maintains. */
 import { type GuestPair } from "../../api/guest-pair.ts";
-import { summarizePair } from "../../cluster/core/objects/pair-brief.ts";
-import { type StreamSide } from "./core/stream-course.ts";
+import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
+import { type StreamSide } from "./core/stream-state.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { type ObjectCaches, findCachedPair } from "../../cluster/informers/object-caches.ts";
 
-export type GuestPlace =
+export type PrimaryLookup =
   | { readonly tag: "missing" }
   /** The guest is being made or is off, or this process has only just started. */
   | { readonly tag: "nowhere" }
@@ -27,7 +27,7 @@ export class GuestSides {
     this.#namespace = namespace;
   }
 
-  find(namespace: string, name: string): GuestPlace {
+  find(namespace: string, name: string): PrimaryLookup {
     const protectedVm = this.#caches.protectedVms.get(keyOf({ namespace, name }));
     if (protectedVm === undefined) {
       return this.#caches.protectedVms.isSynced ? { tag: "missing" } : { tag: "nowhere" };
@@ -39,22 +39,22 @@ export class GuestSides {
   }
 
   /** Calls back when the result of {@link GuestSides.find} may have changed. Returns an unsubscribe function. */
-  onChange({ metadata: { name } }: Pick<GuestPair, "metadata">, look: () => void): () => void {
+  onChange({ metadata: { name } }: Pick<GuestPair, "metadata">, listener: () => void): () => void {
     const key = keyOf({ namespace: this.#namespace, name });
-    const forgetPairs = this.#caches.pairs.onChange((change) => {
+    const unsubscribePairs = this.#caches.pairs.onChange((change) => {
       if (change.key === key) {
-        look();
+        listener();
       }
     });
-    const forgetVmis = this.#caches.vmis.onChange((change) => {
+    const unsubscribeVmis = this.#caches.vmis.onChange((change) => {
       const sides = this.#caches.pairs.get(key)?.spec.sides ?? [];
       if (sides.some(({ vmi }) => keyOf(vmi) === change.key)) {
-        look();
+        listener();
       }
     });
     return () => {
-      forgetPairs();
-      forgetVmis();
+      unsubscribePairs();
+      unsubscribeVmis();
     };
   }
 

@@ -5,7 +5,7 @@ import { type WebSocket } from "ws";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { parseRefusal, timedOut } from "../../platform/kube/kube-failure.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { type StreamSide } from "./core/stream-course.ts";
+import { type StreamSide } from "./core/stream-state.ts";
 import { GuestStream } from "./guest-stream.ts";
 import { openSideStream } from "./side-stream.ts";
 
@@ -58,7 +58,7 @@ describe("a serial console that takes a second to open", () => {
       },
       renewClaim: async () => ({ tag: "ours", hadSession: false }),
       releaseClaim: async () => {},
-      mayStay: async () => true,
+      isAuthorized: async () => true,
       log: silentLog,
     });
     const reportOn = (next: string): void => {

@@ -1,23 +1,23 @@
 /**
  * Console stream proxy: connects a client's WebSocket to that of the guest's primary. It runs the effects of
- * src/operator/streams/core/stream-course.ts when the primary changes or a connection drops.
+ * src/operator/streams/core/stream-state.ts when the primary changes or a connection drops.
  */
 import { type RawData, type WebSocket } from "ws";
 import { STREAM_CLOSES, type StreamClose, type StreamKind } from "../../api/guest-streams.ts";
 import {
-  advanceCourse,
-  beginCourse,
-  type StreamCourse,
+  stepConsoleStream,
+  initConsoleStream,
+  type ConsoleStreamState,
   type StreamEffect,
   type StreamEvent,
   type StreamSide,
-} from "./core/stream-course.ts";
+} from "./core/stream-state.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { keepPulse } from "../../platform/kube/keepalive.ts";
-import { cutCloseReason, relayMessage } from "../../platform/kube/socket-relay.ts";
-import { type ClaimAnswer } from "./stream-claims.ts";
+import { startKeepalive } from "../../platform/kube/keepalive.ts";
+import { truncateCloseReason, relayMessage } from "../../platform/kube/socket-relay.ts";
+import { type ClaimResult } from "./stream-claims.ts";
 
-export type GuestStreamParts = {
+export type GuestStreamOptions = {
   readonly kind: StreamKind;
   readonly client: WebSocket;
   /** The connection to the first side, already open and paused. */
@@ -27,85 +27,85 @@ export type GuestStreamParts = {
   /** The side that runs the guest now; undefined while none does. */
   readonly findSide: () => StreamSide | undefined;
   /** Calls back when the result of {@link findSide} may have changed. Returns an unsubscribe function. */
-  readonly onSideChange: (look: () => void) => () => void;
-  readonly renewClaim: () => Promise<ClaimAnswer>;
+  readonly onSideChange: (checkSide: () => void) => () => void;
+  readonly renewClaim: () => Promise<ClaimResult>;
   readonly releaseClaim: () => Promise<void>;
-  readonly mayStay: () => Promise<boolean>;
+  readonly isAuthorized: () => Promise<boolean>;
   readonly log: Log;
 };
 
 const CLAIM_EVERY_MS = 10_000;
-const RIGHT_EVERY_MS = 60_000;
+const AUTHORIZE_EVERY_MS = 60_000;
 /** Limit for input that is buffered while a serial console changes sides. */
-const TYPED_BYTES_MAX = 64 * 1024;
+const PENDING_INPUT_BYTES_MAX = 64 * 1024;
 /** Timeout for the client's close handshake. */
-const GOODBYE_MS = 3_000;
+const CLOSE_TIMEOUT_MS = 3_000;
 
 export class GuestStream {
-  readonly #parts: GuestStreamParts;
+  readonly #options: GuestStreamOptions;
   readonly #timers: readonly NodeJS.Timeout[];
-  readonly #unfollow: () => void;
-  #course: StreamCourse;
+  readonly #unsubscribe: () => void;
+  #state: ConsoleStreamState;
   /** The stream of the side; undefined while there is none. */
   #side: WebSocket | undefined;
   /** The latest attempt to open a stream. */
   #opening: AbortController | undefined;
   #wake: NodeJS.Timeout | undefined;
-  #typed: RawData[] = [];
-  #typedBytes = 0;
-  #isOver = false;
+  #pendingInput: RawData[] = [];
+  #pendingInputBytes = 0;
+  #isClosed = false;
   #renewing: Promise<void> = Promise.resolve();
-  #leaving: Promise<void> | undefined;
+  #releasing: Promise<void> | undefined;
   /** Resolves when the client is gone and the claim is released. */
   readonly ended: Promise<void>;
-  #tellEnded: () => void = () => undefined;
+  #resolveEnded: () => void = () => undefined;
 
-  constructor(parts: GuestStreamParts) {
-    const { kind, client, first } = parts;
-    this.#parts = parts;
-    this.#course = beginCourse(kind, first.side);
+  constructor(options: GuestStreamOptions) {
+    const { kind, client, first } = options;
+    this.#options = options;
+    this.#state = initConsoleStream(kind, first.side);
     this.ended = new Promise((resolve) => {
-      this.#tellEnded = resolve;
+      this.#resolveEnded = resolve;
     });
     client.on("error", () => undefined); // A close event follows every error.
     client.on("close", () => void this.#end());
     client.on("message", (data, isBinary) => {
-      this.#type(data, isBinary);
+      this.#onInput(data, isBinary);
     });
-    keepPulse(client);
+    startKeepalive(client);
     this.#attach(first.socket);
     this.#timers = [
       setInterval(() => void this.#renewClaim(), CLAIM_EVERY_MS),
-      setInterval(() => void this.#checkRight(), RIGHT_EVERY_MS),
+      setInterval(() => void this.#checkPermission(), AUTHORIZE_EVERY_MS),
     ];
-    this.#unfollow = parts.onSideChange(() => {
-      this.#look();
+    this.#unsubscribe = options.onSideChange(() => {
+      this.#checkSide();
     });
     // It may have changed sides while the stream was opened.
-    this.#look();
+    this.#checkSide();
   }
 
   /** Tells the client to connect again, to another replica. */
   async stop(): Promise<void> {
-    const { client } = this.#parts;
+    const { client } = this.#options;
     const timer = setTimeout(() => {
       client.terminate();
-    }, GOODBYE_MS);
+    }, CLOSE_TIMEOUT_MS);
     void this.#close("stops", "this replica of the operator stops: connect again");
     await this.ended;
     clearTimeout(timer);
   }
 
-  #look(): void {
-    const side = this.#parts.findSide();
+  #checkSide(): void {
+    const side = this.#options.findSide();
     if (side !== undefined) {
-      this.#take({ tag: "runs", side });
+      this.#dispatch({ tag: "runs", side });
     }
   }
 
-  #take(event: StreamEvent): void {
-    const { course, effects } = advanceCourse(this.#course, event);
-    this.#course = course;
+  #dispatch(event: StreamEvent): void {
+    const { stream: state, effects } = stepConsoleStream(this.#state, event);
+    this.#state = state;
     effects.forEach((effect) => {
       this.#perform(effect);
     });
@@ -117,15 +117,15 @@ export class GuestStream {
         void this.#open(effect.side);
         return;
       case "tell":
-        this.#parts.client.send(effect.says);
+        this.#options.client.send(effect.message);
         return;
       case "close":
-        void this.#close(effect.why, effect.says);
+        void this.#close(effect.why, effect.message);
         return;
       case "wake":
         clearTimeout(this.#wake);
         this.#wake = setTimeout(() => {
-          this.#take({ tag: "woke" });
+          this.#dispatch({ tag: "woke" });
         }, effect.afterMs);
     }
   }
@@ -135,23 +135,23 @@ export class GuestStream {
     this.#opening = new AbortController();
     const { signal } = this.#opening;
     try {
-      const socket = await this.#parts.openSide(side, signal);
+      const socket = await this.#options.openSide(side, signal);
       if (signal.aborted) {
         socket.terminate();
         return;
       }
       this.#attach(socket);
-      this.#take({ tag: "opened" });
+      this.#dispatch({ tag: "opened" });
     } catch (error) {
-      this.#parts.log.debug({ error, node: side.node }, "the stream of the replica is not open yet");
+      this.#options.log.debug({ error, node: side.node }, "the stream of the replica is not open yet");
       if (!signal.aborted) {
-        this.#take({ tag: "refused" });
+        this.#dispatch({ tag: "refused" });
       }
     }
   }
 
   #attach(socket: WebSocket): void {
-    const { client } = this.#parts;
+    const { client } = this.#options;
     this.#side = socket;
     socket.on("error", () => undefined); // A close event follows every error.
     socket.on("message", (data) => {
@@ -160,17 +160,17 @@ export class GuestStream {
     socket.once("close", () => {
       if (this.#side === socket) {
         this.#side = undefined;
-        this.#take({ tag: "brokeOff" });
+        this.#dispatch({ tag: "brokeOff" });
         // KubeVirt ends the stream at once when another client has taken it over.
         void this.#renewClaim();
       }
     });
-    keepPulse(socket);
+    startKeepalive(socket);
     socket.resume();
-    const typed = this.#typed;
-    this.#typed = [];
-    this.#typedBytes = 0;
-    typed.forEach((data) => {
+    const pendingInput = this.#pendingInput;
+    this.#pendingInput = [];
+    this.#pendingInputBytes = 0;
+    pendingInput.forEach((data) => {
       relayMessage(data, client, socket);
     });
   }
@@ -185,71 +185,71 @@ export class GuestStream {
   }
 
   /** Ignores text messages, which only the server sends. */
-  #type(data: RawData, isBinary: boolean): void {
+  #onInput(data: RawData, isBinary: boolean): void {
     if (!isBinary) {
       return;
     }
     if (this.#side !== undefined) {
-      relayMessage(data, this.#parts.client, this.#side);
-    } else if (this.#typedBytes + lengthOf(data) <= TYPED_BYTES_MAX) {
-      this.#typed.push(data);
-      this.#typedBytes += lengthOf(data);
+      relayMessage(data, this.#options.client, this.#side);
+    } else if (this.#pendingInputBytes + lengthOf(data) <= PENDING_INPUT_BYTES_MAX) {
+      this.#pendingInput.push(data);
+      this.#pendingInputBytes += lengthOf(data);
     }
   }
 
   /** One after the other: a renewal that came after the release would take the stream again. */
   #renewClaim(): Promise<void> {
     this.#renewing = this.#renewing.then(async () => {
-      const answer = await this.#ask(this.#parts.renewClaim);
-      if (answer?.tag === "taken") {
-        this.#take({ tag: "claimed", by: answer.by });
+      const result = await this.#tryRequest(this.#options.renewClaim);
+      if (result?.tag === "taken") {
+        this.#dispatch({ tag: "claimed", by: result.by });
       }
     });
     return this.#renewing;
   }
 
-  async #checkRight(): Promise<void> {
-    if ((await this.#ask(this.#parts.mayStay)) === false) {
-      this.#take({ tag: "rightLost" });
+  async #checkPermission(): Promise<void> {
+    if ((await this.#tryRequest(this.#options.isAuthorized)) === false) {
+      this.#dispatch({ tag: "rightLost" });
     }
   }
 
   /** Returns undefined if the API server does not answer, because an outage must not end open streams. */
-  async #ask<Answer>(question: () => Promise<Answer>): Promise<Answer | undefined> {
+  async #tryRequest<Result>(request: () => Promise<Result>): Promise<Result | undefined> {
     try {
-      return this.#isOver ? undefined : await question();
+      return this.#isClosed ? undefined : await request();
     } catch (error) {
-      this.#parts.log.debug({ error }, "an open stream could not be checked now");
+      this.#options.log.debug({ error }, "an open stream could not be checked now");
       return undefined;
     }
   }
 
   /** The claim is released first, so that a client that connects again finds the stream free. */
-  async #close(why: StreamClose, says: string): Promise<void> {
-    const { client, log } = this.#parts;
-    log.info({ why, says }, "a stream is closed");
-    await this.#leave();
-    client.close(STREAM_CLOSES[why], cutCloseReason(says));
+  async #close(why: StreamClose, message: string): Promise<void> {
+    const { client, log } = this.#options;
+    log.info({ why, says: message }, "a stream is closed");
+    await this.#release();
+    client.close(STREAM_CLOSES[why], truncateCloseReason(message));
   }
 
   async #end(): Promise<void> {
-    await this.#leave();
-    this.#tellEnded();
+    await this.#release();
+    this.#resolveEnded();
   }
 
-  #leave(): Promise<void> {
-    this.#leaving ??= this.#leaveOnce();
-    return this.#leaving;
+  #release(): Promise<void> {
+    this.#releasing ??= this.#releaseOnce();
+    return this.#releasing;
   }
 
-  async #leaveOnce(): Promise<void> {
-    this.#isOver = true;
+  async #releaseOnce(): Promise<void> {
+    this.#isClosed = true;
     this.#timers.forEach(clearInterval);
-    this.#unfollow();
+    this.#unsubscribe();
     this.#detach();
     await this.#renewing;
-    await this.#parts.releaseClaim().catch((error: unknown) => {
-      this.#parts.log.warn({ error }, "cannot release a stream's Lease; it expires in 30 s");
+    await this.#options.releaseClaim().catch((error: unknown) => {
+      this.#options.log.warn({ error }, "cannot release a stream's Lease; it expires in 30 s");
     });
   }
 }

@@ -1,7 +1,7 @@
 /** Client for KubeVirt's console subresources of one side's VMI. It uses the operator's own permissions. */
 import { type WebSocket } from "ws";
 import { type StreamKind } from "../../api/guest-streams.ts";
-import { type StreamSide } from "./core/stream-course.ts";
+import { type StreamSide } from "./core/stream-state.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { kindOf } from "../../platform/kube/kube-object.ts";
@@ -34,15 +34,15 @@ export async function openSideStream(
 ): Promise<WebSocket> {
   const query: Readonly<Record<string, string>> =
     kind === "screen" ? { preserveSession: String(preservesSession) } : {};
-  const wish = { query, protocol: PROTOCOL };
+  const request = { query, protocol: PROTOCOL };
   const timeouts: unknown[] = [];
   const refusals: unknown[] = [];
   while (timeouts.length < TIMEOUTS_MS.length && refusals.length < IN_USE_ATTEMPTS) {
     try {
       const options = { signal, timeoutMs: TIMEOUTS_MS[timeouts.length] };
-      return await cluster.openStream({ kind: instances, ...vmi }, SUBRESOURCES[kind], wish, options);
+      return await cluster.openStream({ kind: instances, ...vmi }, SUBRESOURCES[kind], request, options);
     } catch (error) {
-      if (isScreenInUse(error)) {
+      if (isVncInUse(error)) {
         refusals.push(error);
         await sleep(IN_USE_RETRY_MS, signal);
       } else if (hasKubeCode(error, "TimedOut")) {
@@ -57,5 +57,5 @@ export async function openSideStream(
 }
 
 /** KubeVirt has no code for it, only these words of virt-handler. */
-export const isScreenInUse = (error: unknown): boolean =>
+export const isVncInUse = (error: unknown): boolean =>
   error instanceof KubeFailure && /active vnc connection/i.test(error.message);

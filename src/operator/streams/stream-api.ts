@@ -5,33 +5,33 @@
 import { randomUUID } from "node:crypto";
 import { type WebSocket } from "ws";
 import { type GuestStreamRequest } from "../../api/guest-streams.ts";
-import { type StreamSide } from "./core/stream-course.ts";
+import { type StreamSide } from "./core/stream-state.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type ApiUser } from "./front-proxy.ts";
-import { type GuestPlace, type GuestSides } from "./guest-sides.ts";
+import { type PrimaryLookup, type GuestSides } from "./guest-sides.ts";
 import { GuestStream } from "./guest-stream.ts";
 import { type StreamRefusal } from "./refusal.ts";
-import { isScreenInUse, openSideStream } from "./side-stream.ts";
+import { isVncInUse, openSideStream } from "./side-stream.ts";
 import { type StreamClaim, type StreamClaims } from "./stream-claims.ts";
-import { mayOpen } from "./stream-right.ts";
+import { mayOpen } from "./stream-authorization.ts";
 
-export type StreamApiParts = {
+export type StreamApiOptions = {
   readonly cluster: Pick<Cluster, "create" | "openStream">;
   readonly sides: Pick<GuestSides, "find" | "onChange">;
   readonly claims: StreamClaims;
   readonly log: Log;
 };
 
-export type Asked = { readonly user: ApiUser; readonly request: GuestStreamRequest; readonly signal: AbortSignal };
+export type StreamCall = { readonly user: ApiUser; readonly request: GuestStreamRequest; readonly signal: AbortSignal };
 
-export type Opening =
+export type StreamOpenResult =
   | { readonly tag: "refused"; readonly refusal: StreamRefusal }
-  /** `join` takes the client's WebSocket; `leave` is for a client that has gone meanwhile. */
+  /** `join` takes the client's WebSocket; `release` is for a client that has gone meanwhile. */
   | {
       readonly tag: "open";
       readonly join: (client: WebSocket) => GuestStream;
-      readonly leave: () => Promise<void>;
+      readonly release: () => Promise<void>;
     };
 
 /** A stream costs two connections and up to two megabytes. */
@@ -39,48 +39,48 @@ const STREAMS_MAX = 128;
 const STREAMS_PER_USER_MAX = 16;
 const RETRY_SECONDS = 1;
 
-type Runs = Extract<GuestPlace, { tag: "runs" }>;
+type RunningGuest = Extract<PrimaryLookup, { tag: "runs" }>;
 
 export class StreamApi {
-  readonly #parts: StreamApiParts;
+  readonly #options: StreamApiOptions;
   /** The users of streams that are open or being opened. */
   readonly #users = new Map<symbol, string>();
   readonly #streams = new Set<GuestStream>();
 
-  constructor(parts: StreamApiParts) {
-    this.#parts = parts;
+  constructor(options: StreamApiOptions) {
+    this.#options = options;
   }
 
-  async open(asked: Asked): Promise<Opening> {
-    const { user, request } = asked;
+  async open(call: StreamCall): Promise<StreamOpenResult> {
+    const { user, request } = call;
     const { kind, namespace, name } = request;
-    if (!(await mayOpen(this.#parts.cluster, user, request))) {
+    if (!(await mayOpen(this.#options.cluster, user, request))) {
       const message = `${user.name} may not get protectedvms/${kind} in group subresources.twinrun.dev in namespace ${namespace}`;
       return refuse({ reason: "Forbidden", message });
     }
-    const found = this.#parts.sides.find(namespace, name);
+    const found = this.#options.sides.find(namespace, name);
     if (found.tag === "missing") {
       return refuse({ reason: "NotFound", message: `there is no ProtectedVM ${name} in namespace ${namespace}` });
     }
     if (found.tag === "nowhere") {
-      return refuse(later(`no replica runs ${name} now; kubectl twinrun status ${name} says why`));
+      return refuse(unavailable(`no replica runs ${name} now; kubectl twinrun status ${name} says why`));
     }
-    const seat = this.#seat(user.name);
-    if (seat === undefined) {
+    const reserveSlot = this.#reserveSlot(user.name);
+    if (reserveSlot === undefined) {
       return refuse({
         reason: "TooManyRequests",
         message: `${user.name} or this replica of the operator has too many open VNC and serial consoles: close some`,
         retryAfterSeconds: RETRY_SECONDS,
       });
     }
-    const opening = await this.#claim(asked, found, seat).catch((error: unknown) => {
-      seat.free();
+    const result = await this.#claim(call, found, reserveSlot).catch((error: unknown) => {
+      reserveSlot.free();
       throw error;
     });
-    if (opening.tag === "refused") {
-      seat.free();
+    if (result.tag === "refused") {
+      reserveSlot.free();
     }
-    return opening;
+    return result;
   }
 
   /** Ends every stream; the clients connect again to another replica. */
@@ -88,7 +88,7 @@ export class StreamApi {
     await Promise.all([...this.#streams].map((stream) => stream.stop()));
   }
 
-  #seat(user: string): { readonly free: () => void } | undefined {
+  #reserveSlot(user: string): { readonly free: () => void } | undefined {
     const ofUser = [...this.#users.values()].filter((each) => each === user).length;
     if (this.#users.size >= STREAMS_MAX || ofUser >= STREAMS_PER_USER_MAX) {
       return undefined;
@@ -98,48 +98,48 @@ export class StreamApi {
     return { free: () => this.#users.delete(id) };
   }
 
-  async #claim(asked: Asked, { pair, side }: Runs, seat: { readonly free: () => void }): Promise<Opening> {
-    const { user, request } = asked;
-    const { claims } = this.#parts;
+  async #claim(call: StreamCall, { pair, side }: RunningGuest, reserveSlot: { readonly free: () => void }): Promise<StreamOpenResult> {
+    const { user, request } = call;
+    const { claims } = this.#options;
     const claim: StreamClaim = {
       kind: request.kind,
       pair,
       user: user.name,
       session: request.session ?? randomUUID(),
     };
-    const answer = await claims.take(claim, request.takesOver);
-    if (answer.tag === "taken") {
-      return refuse(inUse(request, answer.by));
+    const claimResult = await claims.take(claim, request.takesOver);
+    if (claimResult.tag === "taken") {
+      return refuse(inUse(request, claimResult.by));
     }
     try {
       // KubeVirt may count a session of ours as active for minutes after its connection was lost.
-      const options = { preservesSession: !request.takesOver && !answer.hadSession, signal: asked.signal };
-      const socket = await openSideStream(this.#parts.cluster, request.kind, side, options);
+      const options = { preservesSession: !request.takesOver && !claimResult.hadSession, signal: call.signal };
+      const socket = await openSideStream(this.#options.cluster, request.kind, side, options);
       return {
         tag: "open",
-        join: (client) => this.#join(client, { asked, claim, first: { side, socket } }, seat),
-        leave: async () => {
-          seat.free();
+        join: (client) => this.#join(client, { call, claim, first: { side, socket } }, reserveSlot),
+        release: async () => {
+          reserveSlot.free();
           socket.terminate();
           await claims.release(claim);
         },
       };
     } catch (error) {
       await claims.release(claim).catch(() => undefined);
-      this.#parts.log.info({ error, user: user.name, ...request }, "a stream cannot be opened");
+      this.#options.log.info({ error, user: user.name, ...request }, "a stream cannot be opened");
       return refuse(
-        isScreenInUse(error)
+        isVncInUse(error)
           ? inUse(request, "somebody who opened it with another program")
-          : later(`${side.node} runs ${request.name}, but KubeVirt does not open its ${request.kind} now`),
+          : unavailable(`${side.node} runs ${request.name}, but KubeVirt does not open its ${request.kind} now`),
       );
     }
   }
 
-  #join(client: WebSocket, { asked, claim, first }: Joined, seat: { readonly free: () => void }): GuestStream {
-    const { cluster, sides, claims } = this.#parts;
-    const { user, request } = asked;
+  #join(client: WebSocket, { call, claim, first }: Joined, reserveSlot: { readonly free: () => void }): GuestStream {
+    const { cluster, sides, claims } = this.#options;
+    const { user, request } = call;
     const { kind, namespace, name } = request;
-    const log = this.#parts.log.child({ user: user.name, protectedVm: `${namespace}/${name}`, stream: kind });
+    const log = this.#options.log.child({ user: user.name, protectedVm: `${namespace}/${name}`, stream: kind });
     log.info({ node: first.side.node }, "a stream is opened");
     const stream = new GuestStream({
       kind,
@@ -150,16 +150,16 @@ export class StreamApi {
         const found = sides.find(namespace, name);
         return found.tag === "runs" ? found.side : undefined;
       },
-      onSideChange: (look) => sides.onChange(claim.pair, look),
+      onSideChange: (listener) => sides.onChange(claim.pair, listener),
       renewClaim: () => claims.renew(claim),
       releaseClaim: () => claims.release(claim),
-      mayStay: () => mayOpen(cluster, user, request),
+      isAuthorized: () => mayOpen(cluster, user, request),
       log,
     });
     this.#streams.add(stream);
     void stream.ended.then(() => {
       this.#streams.delete(stream);
-      seat.free();
+      reserveSlot.free();
       log.info({}, "a stream has ended");
     });
     return stream;
@@ -167,14 +167,14 @@ export class StreamApi {
 }
 
 type Joined = {
-  readonly asked: Asked;
+  readonly call: StreamCall;
   readonly claim: StreamClaim;
   readonly first: { readonly side: StreamSide; readonly socket: WebSocket };
 };
 
-const refuse = (refusal: StreamRefusal): Opening => ({ tag: "refused", refusal });
+const refuse = (refusal: StreamRefusal): StreamOpenResult => ({ tag: "refused", refusal });
 
-const later = (message: string): StreamRefusal => ({
+const unavailable = (message: string): StreamRefusal => ({
   reason: "ServiceUnavailable",
   message,
   retryAfterSeconds: RETRY_SECONDS,

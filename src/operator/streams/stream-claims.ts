@@ -24,7 +24,7 @@ export type StreamClaim = {
   readonly session: string;
 };
 
-export type ClaimAnswer =
+export type ClaimResult =
   /** `hadSession`: the same session, or one that is over, had the stream before; KubeVirt may not have noticed its end yet. */
   { readonly tag: "ours"; readonly hadSession: boolean } | { readonly tag: "taken"; readonly by: string };
 
@@ -48,12 +48,12 @@ export class StreamClaims {
   }
 
   /** Takes the stream if it is free, or if the user asks to take it over. */
-  async take(claim: StreamClaim, takesOver: boolean): Promise<ClaimAnswer> {
+  async take(claim: StreamClaim, takesOver: boolean): Promise<ClaimResult> {
     return this.#write(claim, (lease) => takesOver || this.#isFree(lease, claim));
   }
 
   /** Renews the claim, or reports who has taken it. Every ten seconds is often enough. */
-  async renew(claim: StreamClaim): Promise<ClaimAnswer> {
+  async renew(claim: StreamClaim): Promise<ClaimResult> {
     return this.#write(claim, (lease) => lease?.spec?.holderIdentity === claim.session || this.#isFree(lease, claim));
   }
 
@@ -77,7 +77,7 @@ export class StreamClaims {
     return holderIdentity === "" || holderIdentity === session || silentForMs >= LEASE_MS;
   }
 
-  async #write(claim: StreamClaim, mayTake: (lease: ClaimLease | undefined) => boolean): Promise<ClaimAnswer> {
+  async #write(claim: StreamClaim, mayTake: (lease: ClaimLease | undefined) => boolean): Promise<ClaimResult> {
     for (let attempt = 1; ; attempt += 1) {
       const lease = await this.#read(claim);
       if (!mayTake(lease)) {

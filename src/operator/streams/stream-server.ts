@@ -50,7 +50,7 @@ export class StreamServer {
     this.#frontProxy = frontProxy;
     const settings = { requestCert: true, rejectUnauthorized: true };
     this.#server = createServer({ ...certificate, ca: frontProxy.caPem, ...settings }, (request, response) => {
-      this.#answer(request, response);
+      this.#respond(request, response);
     });
     this.#server.requestTimeout = TIMEOUT_MS;
     this.#server.headersTimeout = TIMEOUT_MS;
@@ -86,7 +86,7 @@ export class StreamServer {
     await closing;
   }
 
-  #answer({ method, url = "" }: IncomingMessage, response: ServerResponse): void {
+  #respond({ method, url = "" }: IncomingMessage, response: ServerResponse): void {
     const { path, query } = splitUrl(url);
     if (method === "GET" && path === `/apis/${STREAM_API_VERSION}`) {
       response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(resourceList));
@@ -97,20 +97,20 @@ export class StreamServer {
   }
 
   async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
-    const leaving = new AbortController();
-    const leave = (): void => {
-      leaving.abort();
+    const disconnect = new AbortController();
+    const onDisconnect = (): void => {
+      disconnect.abort();
     };
-    socket.on("error", leave).on("close", leave);
+    socket.on("error", onDisconnect).on("close", onDisconnect);
     try {
       const parsed = this.#parse(request);
-      const opening = parsed.tag === "refused" ? parsed : await this.#api.open({ ...parsed, signal: leaving.signal });
-      if (opening.tag === "refused") {
-        refuseUpgrade(socket, opening.refusal);
+      const result = parsed.tag === "refused" ? parsed : await this.#api.open({ ...parsed, signal: disconnect.signal });
+      if (result.tag === "refused") {
+        refuseUpgrade(socket, result.refusal);
         return;
       }
-      if (leaving.signal.aborted) {
-        await opening.leave();
+      if (disconnect.signal.aborted) {
+        await result.release();
         return;
       }
       // The first one is selected, and others may have been offered beside ours.
@@ -121,9 +121,9 @@ export class StreamServer {
       });
       const [client] = clients;
       if (client === undefined) {
-        await opening.leave(); // The handshake was invalid and has been rejected.
+        await result.release(); // The handshake was invalid and has been rejected.
       } else {
-        opening.join(client);
+        result.join(client);
       }
     } catch (error) {
       this.#log.error({ error }, "a stream cannot be opened");
@@ -142,7 +142,7 @@ export class StreamServer {
       return { tag: "refused", refusal: notFound(path) };
     }
     if (parsed.tag === "wrong") {
-      return { tag: "refused", refusal: { reason: "BadRequest", message: parsed.says } };
+      return { tag: "refused", refusal: { reason: "BadRequest", message: parsed.message } };
     }
     const protocols = (headers["sec-websocket-protocol"] ?? "").split(",").map((protocol) => protocol.trim());
     if (headers.upgrade?.toLowerCase() !== "websocket" || !protocols.includes(STREAM_PROTOCOL)) {

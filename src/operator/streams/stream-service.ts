@@ -28,7 +28,7 @@ const RETRY_MS = 5_000;
 
 export class StreamService {
   readonly #options: StreamServiceOptions;
-  #told = "";
+  #lastError = "";
 
   constructor(options: StreamServiceOptions) {
     this.#options = options;
@@ -40,7 +40,7 @@ export class StreamService {
       try {
         await this.#serve(address, stop);
       } catch (error) {
-        this.#tell(error, stop);
+        this.#logOnce(error, stop);
         await sleep(RETRY_MS, stop);
       }
     }
@@ -54,32 +54,32 @@ export class StreamService {
     const server = new StreamServer(api, certificateOf(credentials), frontProxy, log);
     const port = await server.listen(address);
     log.info({ port }, "serving VNC and serial consoles");
-    const forget = credentials.onReloaded(() => {
+    const unsubscribe = credentials.onReloaded(() => {
       server.renew(certificateOf(credentials), frontProxy);
     });
     while (!stop.aborted) {
       await sleep(CHECK_EVERY_MS, stop);
-      frontProxy = await this.#readAgain(frontProxy, stop);
+      frontProxy = await this.#reloadFrontProxy(frontProxy, stop);
       server.renew(certificateOf(credentials), frontProxy);
     }
-    forget();
+    unsubscribe();
     await server.close();
   }
 
   /** Keeps the known settings while the API server does not answer. */
-  async #readAgain(known: FrontProxy, stop: AbortSignal): Promise<FrontProxy> {
+  async #reloadFrontProxy(known: FrontProxy, stop: AbortSignal): Promise<FrontProxy> {
     try {
       return stop.aborted ? known : await readFrontProxy(this.#options.cluster);
     } catch (error) {
-      this.#tell(error, stop);
+      this.#logOnce(error, stop);
       return known;
     }
   }
 
-  #tell(error: unknown, stop: AbortSignal): void {
-    const says = messageOf(error);
-    if (!stop.aborted && says !== this.#told) {
-      this.#told = says;
+  #logOnce(error: unknown, stop: AbortSignal): void {
+    const message = messageOf(error);
+    if (!stop.aborted && message !== this.#lastError) {
+      this.#lastError = message;
       this.#options.log.error({ error }, "the VNC and serial console service has an error");
     }
   }

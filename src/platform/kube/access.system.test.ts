@@ -59,7 +59,7 @@ describe("a pod's service account", () => {
     nowMs.mockReturnValue(62_000);
     expect(await readToken()).toBe("Bearer t2");
     write("token", "t3");
-    source.forget();
+    source.invalidate();
     expect(await readToken()).toBe("Bearer t3");
   });
 
@@ -146,9 +146,9 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     const later = await source.read();
     expect(later.headers).toEqual({ authorization: "Bearer t1" });
     // Two requests were refused with the same token: the plug-in is asked once.
-    source.forget(later);
+    source.invalidate(later);
     const again = source.read();
-    source.forget(later);
+    source.invalidate(later);
     expect((await again).headers).toEqual({ authorization: "Bearer t2" });
     expect(await source.read()).toBe(await again);
     nowMs.mockRestore();
@@ -180,9 +180,9 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     expect((await openKubeconfigs([write("config", config({ exec }, cluster))]).read()).headers).toEqual({
       authorization: "Bearer t",
     });
-    const [, told = "", own] = /^(.*) (\w+)$/.exec(readFileSync(join(directory, "told"), "utf8")) ?? [];
+    const [, reported = "", own] = /^(.*) (\w+)$/.exec(readFileSync(join(directory, "told"), "utf8")) ?? [];
     expect(own).toBe("own");
-    expect(JSON.parse(told)).toEqual({
+    expect(JSON.parse(reported)).toEqual({
       kind: "ExecCredential",
       apiVersion: "client.authentication.k8s.io/v1beta1",
       spec: {
@@ -250,9 +250,9 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     ],
     ["one that says nothing", { command: "true" }, "AccessUnusable/NoToken"],
     ["none", {}, ["AccessUnusable", "command"]],
-  ])("whose plug-in is %s", async (_what, exec, says) => {
+  ])("whose plug-in is %s", async (_what, exec, message) => {
     const path = write("config", config({ exec: { apiVersion: "client.authentication.k8s.io/v1", ...exec } }));
-    await expect(openKubeconfigs([path]).read()).rejects.toThrow(failureWith(says));
+    await expect(openKubeconfigs([path]).read()).rejects.toThrow(failureWith(message));
   });
 
   test("[kubeconfig-missing] an emptied or missing file does not hide the next one", async () => {
@@ -323,13 +323,13 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     ["no token's file", config({ tokenFile: "gone" }), "gone"],
     ["no list", { contexts: "c" }, []],
     ["no certificate", config({ "client-certificate": "c", "client-key": "k" }), []],
-  ])("%s is AccessUnusable", async (_when, content, says) => {
+  ])("%s is AccessUnusable", async (_when, content, message) => {
     const path = content === undefined ? join(directory, "missing") : write("config", content);
     const failure: unknown = await openKubeconfigs([path])
       .read()
       .catch((error: unknown) => error);
     expect(failure).toBeInstanceOf(KubeFailure);
-    expect(failure).toEqual(failureWith("AccessUnusable", says));
+    expect(failure).toEqual(failureWith("AccessUnusable", message));
   });
 
   test("of another context is chosen by name", async () => {

@@ -15,7 +15,7 @@ import { delimiter, join } from "node:path";
 import type { Access } from "./server-access.ts";
 import { openKubeconfig } from "./kubeconfig.ts";
 import { accessUnusable } from "./kube-failure.ts";
-import { SignIn } from "./exec-credentials.ts";
+import { ExecCredentialProvider } from "./exec-credentials.ts";
 
 export type { Access } from "./server-access.ts";
 
@@ -26,11 +26,11 @@ export type AccessSource = {
    * Invalidates credentials that the server rejected, so that the next call reloads them. Concurrent requests are
    * rejected one after another, so credentials that were already replaced are ignored.
    */
-  forget(refused?: Access): void;
+  invalidate(refused?: Access): void;
 };
 
 const serviceAccount = "/var/run/secrets/kubernetes.io/serviceaccount";
-const readAgainAfterMs = 60_000;
+const reloadIntervalMs = 60_000;
 
 /** Uses KUBECONFIG, else `~/.kube/config`, else the service account of the pod, in the same order as kubectl. */
 export function findAccess(environment: NodeJS.ProcessEnv = process.env): AccessSource {
@@ -38,23 +38,23 @@ export function findAccess(environment: NodeJS.ProcessEnv = process.env): Access
   if (named.length > 0) {
     return openKubeconfigs(named);
   }
-  const own = join(homedir(), ".kube", "config");
-  return existsSync(own) ? openKubeconfigs([own]) : openServiceAccount(serviceAccount, environment);
+  const defaultPath = join(homedir(), ".kube", "config");
+  return existsSync(defaultPath) ? openKubeconfigs([defaultPath]) : openServiceAccount(serviceAccount, environment);
 }
 
 export function openKubeconfigs(paths: readonly string[], context?: string): AccessSource {
-  const signIn = new SignIn();
-  return remember(
+  const signIn = new ExecCredentialProvider();
+  return cacheAccess(
     () => openKubeconfig(paths, context, signIn),
     () => {
-      signIn.forget();
+      signIn.invalidate();
     },
   );
 }
 
 /** Opens the pod's own service account; `directory` holds `token`, `ca.crt` and `namespace`. */
 export function openServiceAccount(directory: string, environment: NodeJS.ProcessEnv = process.env): AccessSource {
-  return remember(() => Promise.resolve().then(() => readServiceAccount(directory, environment)));
+  return cacheAccess(() => Promise.resolve().then(() => readServiceAccount(directory, environment)));
 }
 
 function readServiceAccount(directory: string, environment: NodeJS.ProcessEnv): Access {
@@ -83,13 +83,13 @@ function readServiceAccount(directory: string, environment: NodeJS.ProcessEnv): 
 }
 
 /** Caches the result for a minute. The kubelet rotates a token when a fifth of its lifetime is left. */
-function remember(read: () => Promise<Access>, onForget: () => void = () => undefined): AccessSource {
+function cacheAccess(read: () => Promise<Access>, onInvalidate: () => void = () => undefined): AccessSource {
   let access: Promise<Access> | undefined;
   let latest: Access | undefined;
   let readAtMs = 0;
   return {
     read: () => {
-      if (access === undefined || performance.now() - readAtMs > readAgainAfterMs) {
+      if (access === undefined || performance.now() - readAtMs > reloadIntervalMs) {
         readAtMs = performance.now();
         const reading = read();
         access = reading;
@@ -105,10 +105,10 @@ function remember(read: () => Promise<Access>, onForget: () => void = () => unde
       }
       return access;
     },
-    forget: (refused) => {
+    invalidate: (refused) => {
       if (refused === undefined || refused === latest) {
         access = undefined;
-        onForget();
+        onInvalidate();
       }
     },
   };

@@ -11,7 +11,7 @@ import { assert } from "../../lib/assert.ts";
 import { type AccessSource, findAccess, openKubeconfigs } from "./access.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { type HttpRequest } from "./http-exchange.ts";
-import { badAnswer, hasKubeCode, KubeFailure, parseRefusal } from "./kube-failure.ts";
+import { badResponse, hasKubeCode, KubeFailure, parseRefusal } from "./kube-failure.ts";
 import { type PodCommand, type PodStream } from "./pod-stream.ts";
 import {
   findKnownKind,
@@ -56,7 +56,7 @@ export type RemoveOptions = CallOptions & {
   readonly propagation?: "Background" | "Foreground" | "Orphan" | undefined;
 };
 
-export type StreamWish = {
+export type StreamOptions = {
   readonly query?: Readonly<Record<string, string>>;
   /** The subprotocol that the server has to speak. */
   readonly protocol: string;
@@ -74,9 +74,9 @@ export type WatchOptions = ListScope & {
   /** The server ends the watch after it. */
   readonly timeoutSeconds: number;
   /** Timeout for the response headers, which a healthy server sends immediately. */
-  readonly answerMs: number;
+  readonly responseTimeoutMs: number;
   /** The watch also ends when nothing was received for this long, bookmarks included (the server sends one a minute). */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 };
 
@@ -117,16 +117,16 @@ export class Cluster {
     options: CallOptions = {},
   ): Promise<ListResult<T>> {
     const items: T[] = [];
-    const take = (page: ListPage<T>): void => {
+    const onPage = (page: ListPage<T>): void => {
       items.push(...page.items);
     };
-    const resourceVersion = await this.listPages<T>({ kind, ...scope }, take, options).catch((error: unknown) => {
+    const resourceVersion = await this.listPages<T>({ kind, ...scope }, onPage, options).catch((error: unknown) => {
       if (!hasKubeCode(error, "Expired")) {
         throw error;
       }
       // etcd compacted the revision between two pages. An unpaginated list cannot expire.
       items.length = 0;
-      return this.listPages<T>({ kind, ...scope, pageSize: 0 }, take, options);
+      return this.listPages<T>({ kind, ...scope, pageSize: 0 }, onPage, options);
     });
     return { items, resourceVersion };
   }
@@ -135,31 +135,31 @@ export class Cluster {
    * Lists the objects page by page, so that they need not all be in memory. Throws Expired when the continue token has expired.
    */
   async listPages<T extends KubeObject>(
-    what: ListScope & {
+    request: ListScope & {
       readonly kind: ResourceKind;
       readonly pageSize?: number;
       /** Backpressure: awaited before each page is requested. */
-      readonly whenReady?: () => Promise<void>;
+      readonly waitUntilReady?: () => Promise<void>;
     },
-    take: (page: ListPage<T>) => void,
+    onPage: (page: ListPage<T>) => void,
     options: CallOptions = {},
   ): Promise<string> {
-    const { kind, namespace, labelSelector, fieldSelector, pageSize: limit = pageSize } = what;
+    const { kind, namespace, labelSelector, fieldSelector, pageSize: limit = pageSize } = request;
     const path = pathOfKind(kind, namespace);
     // A function of its own, because the loop would keep the last page in memory while it waits for the next.
     const readPage = async (next: string): Promise<{ resourceVersion: string; continueToken: string }> => {
       const query = { labelSelector, fieldSelector, limit, continue: next === "" ? undefined : next };
-      const answer = await this.#send<ListAnswer<T>>(
+      const response = await this.#send<ListResponse<T>>(
         { method: "GET", path, query },
         { timeoutMs: listTimeoutMs, ...options },
       );
-      const { items, resourceVersion, continueToken } = parseListAnswer(answer, path);
-      take({ items: items.map((item) => withKind(item, kind)), resourceVersion });
+      const { items, resourceVersion, continueToken } = parseListResponse(response, path);
+      onPage({ items: items.map((item) => withKind(item, kind)), resourceVersion });
       return { resourceVersion, continueToken };
     };
     for (let next = ""; ;) {
-      if (what.whenReady !== undefined) {
-        await what.whenReady();
+      if (request.waitUntilReady !== undefined) {
+        await request.waitUntilReady();
       }
       const { resourceVersion, continueToken } = await readPage(next);
       next = continueToken;
@@ -293,7 +293,7 @@ export class Cluster {
     onEvent: (event: WatchEvent<T>) => void,
   ): Promise<void> {
     const { namespace, labelSelector, fieldSelector, resourceVersion, timeoutSeconds } = options;
-    const { answerMs, silenceMs, signal } = options;
+    const { responseTimeoutMs, idleTimeoutMs, signal } = options;
     const path = pathOfKind(kind, namespace);
     const query = {
       watch: true,
@@ -303,7 +303,7 @@ export class Cluster {
       resourceVersion,
       timeoutSeconds,
     };
-    const request = { method: "GET", path, query, timeoutMs: answerMs, silenceMs, signal } as const;
+    const request = { method: "GET", path, query, timeoutMs: responseTimeoutMs, idleTimeoutMs, signal } as const;
     await this.#connection.stream(request, (line) => {
       onEvent(parseEvent<T>(line, kind, path));
     });
@@ -316,7 +316,7 @@ export class Cluster {
   async openStream(
     ref: ObjectRef,
     subresource: string,
-    { query = {}, protocol }: StreamWish,
+    { query = {}, protocol }: StreamOptions,
     { signal, timeoutMs = callTimeoutMs }: CallOptions = {},
   ): Promise<WebSocket> {
     const [{ openWebSocket }, { access, agent }] = await Promise.all([
@@ -328,12 +328,12 @@ export class Cluster {
   }
 
   /** Starts a command in a pod. */
-  async openPodStream(what: PodCommand, { signal, timeoutMs }: CallOptions = {}): Promise<PodStream> {
+  async openPodStream(request: PodCommand, { signal, timeoutMs }: CallOptions = {}): Promise<PodStream> {
     const [{ PodStream }, { access, agent }] = await Promise.all([
       import("./pod-stream.ts"),
       this.#connection.readTransport(),
     ]);
-    return PodStream.open(access, agent, what, { signal, timeoutMs: timeoutMs ?? callTimeoutMs });
+    return PodStream.open(access, agent, request, { signal, timeoutMs: timeoutMs ?? callTimeoutMs });
   }
 
   /** Ends all calls and watches. */
@@ -358,10 +358,10 @@ export class Cluster {
 
   async #kindOf({ apiVersion, kind }: KubeObject): Promise<ResourceKind> {
     const found =
-      findKnownKind(apiVersion, kind) ?? (await this.#listKinds(apiVersion)).find((asked) => asked.kind === kind);
+      findKnownKind(apiVersion, kind) ?? (await this.#listKinds(apiVersion)).find((discovered) => discovered.kind === kind);
     if (found === undefined) {
-      const says = `the server has no ${kind} in ${apiVersion}: install its CustomResourceDefinition`;
-      throw new KubeFailure({ code: "NotFound", says }, says);
+      const message = `the server has no ${kind} in ${apiVersion}: install its CustomResourceDefinition`;
+      throw new KubeFailure({ code: "NotFound", says: message }, message);
     }
     return found;
   }
@@ -373,21 +373,21 @@ export class Cluster {
       return known;
     }
     type Resources = { resources?: { name: string; kind: string; namespaced: boolean }[] };
-    const asked = undefinedIfMissing(this.readPath<Resources>(path)).then((answer) =>
-      (answer?.resources ?? [])
+    const discovered = undefinedIfMissing(this.readPath<Resources>(path)).then((response) =>
+      (response?.resources ?? [])
         .filter(({ name }) => !name.includes("/"))
         .map(({ name, kind, namespaced }) => ({ apiVersion, kind, plural: name, namespaced })),
     );
-    this.#kinds.set(apiVersion, asked);
-    const forget = (): void => {
+    this.#kinds.set(apiVersion, discovered);
+    const evict = (): void => {
       this.#kinds.delete(apiVersion);
     };
-    asked.then((kinds) => {
+    discovered.then((kinds) => {
       if (kinds.length === 0) {
-        forget();
+        evict();
       }
-    }, forget);
-    return asked;
+    }, evict);
+    return discovered;
   }
 
   async #send<T>(request: Call, options: CallOptions): Promise<T> {
@@ -395,7 +395,7 @@ export class Cluster {
     try {
       return (text === "" ? undefined : JSON.parse(text)) as T;
     } catch (cause) {
-      throw badAnswer(`${request.method} ${request.path}`, "the response is not JSON", cause);
+      throw badResponse(`${request.method} ${request.path}`, "the response is not JSON", cause);
     }
   }
 
@@ -416,9 +416,9 @@ const queryOf = ({ dryRun, fieldManager }: WriteOptions): Record<string, string 
   fieldManager,
 });
 
-async function undefinedIfMissing<T>(answer: Promise<T>): Promise<T | undefined> {
+async function undefinedIfMissing<T>(response: Promise<T>): Promise<T | undefined> {
   try {
-    return await answer;
+    return await response;
   } catch (error) {
     if (hasKubeCode(error, "NotFound")) {
       return undefined;
@@ -461,23 +461,23 @@ function parseLine(line: string, request: string): { readonly type: string; read
       return { type, object };
     }
   } catch (cause) {
-    throw badAnswer(request, "an event is not JSON", cause);
+    throw badResponse(request, "an event is not JSON", cause);
   }
-  throw badAnswer(request, "an event has no type or no object");
+  throw badResponse(request, "an event has no type or no object");
 }
 
-type ListAnswer<T> = {
+type ListResponse<T> = {
   readonly metadata?: { readonly resourceVersion?: string; readonly continue?: string };
   readonly items?: readonly T[] | null;
 };
 
 /** `continueToken` is empty on the last page. Throws BadAnswer if the response is not a list. */
-function parseListAnswer<T extends KubeObject>(
-  { metadata, items }: ListAnswer<T>,
+function parseListResponse<T extends KubeObject>(
+  { metadata, items }: ListResponse<T>,
   path: string,
 ): ListPage<T> & { readonly continueToken: string } {
   if (metadata?.resourceVersion === undefined) {
-    throw badAnswer(`GET ${path}`, "the response is not a list");
+    throw badResponse(`GET ${path}`, "the response is not a list");
   }
   return { items: items ?? [], resourceVersion: metadata.resourceVersion, continueToken: metadata.continue ?? "" };
 }

@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { silentLog } from "../telemetry/log.ts";
 import { parseRefusal } from "./kube-failure.ts";
-import { SchemaFit } from "./crd-compatibility.ts";
+import { CrdCompatibility } from "./crd-compatibility.ts";
 
 const head = { apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", metadata: { name: "web" } };
 const intent = { ...head, status: { sides: [{ node: "a.example", protocol: 1 }] } };
@@ -14,7 +14,7 @@ const undeclared = (path: string): Error =>
 
 test("what the server refused is left out for a minute, and then tried again", async () => {
   let [nowMs, isDeclared] = [0, false];
-  const fit = new SchemaFit(silentLog, () => nowMs);
+  const fit = new CrdCompatibility(silentLog, () => nowMs);
   const sent: boolean[] = [];
   const send = async (object: object): Promise<object> => {
     const hasField = JSON.stringify(object).includes("protocol");
@@ -47,6 +47,6 @@ test.each([
     sentCount += 1;
     return Promise.reject(error);
   };
-  await expect(new SchemaFit(silentLog).apply(intent, send)).rejects.toBe(error);
+  await expect(new CrdCompatibility(silentLog).apply(intent, send)).rejects.toBe(error);
   expect(sentCount).toBe(1);
 });

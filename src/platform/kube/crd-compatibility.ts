@@ -17,16 +17,16 @@ type Omission = {
   readonly item?: { readonly field: string; readonly value: string };
 };
 
-type Learned = { readonly sinceMs: number; readonly omissions: Map<string, Omission> };
+type CachedOmissions = { readonly sinceMs: number; readonly omissions: Map<string, Omission> };
 
 /** After this time the full object is tried again, because CRD updates are not watched. */
-const LEAVE_OUT_FOR_MS = 60_000;
+const OMISSION_TTL_MS = 60_000;
 
-export class SchemaFit {
+export class CrdCompatibility {
   readonly #log: Log;
   readonly #nowMs: () => number;
   /** By kind. */
-  readonly #learned = new Map<string, Learned>();
+  readonly #cached = new Map<string, CachedOmissions>();
 
   constructor(log: Log, nowMs: () => number = monotonicMs) {
     this.#log = log;
@@ -34,36 +34,36 @@ export class SchemaFit {
   }
 
   /** Calls `send` until the server accepts the pruned `intent`. Other errors are rethrown. */
-  async apply<T extends KubeObject, Answer>(intent: T, send: (fitted: T) => Promise<Answer>): Promise<Answer> {
-    let fitted = leaveOutAll(intent, [...(this.#recall(intent.kind)?.omissions.values() ?? [])]);
+  async apply<T extends KubeObject, Result>(intent: T, send: (pruned: T) => Promise<Result>): Promise<Result> {
+    let pruned = omitAll(intent, [...(this.#getCached(intent.kind)?.omissions.values() ?? [])]);
     for (;;) {
       try {
-        return await send(fitted);
+        return await send(pruned);
       } catch (error) {
         const omissions = parseOmissions(error);
-        const smaller = leaveOutAll(fitted, omissions);
-        if (isSameJson(smaller, fitted)) {
+        const smaller = omitAll(pruned, omissions);
+        if (isSameJson(smaller, pruned)) {
           throw error;
         }
-        this.#learn(intent.kind, omissions);
-        fitted = smaller;
+        this.#recordOmissions(intent.kind, omissions);
+        pruned = smaller;
       }
     }
   }
 
-  #recall(kind: string): Learned | undefined {
-    const learned = this.#learned.get(kind);
-    return learned !== undefined && this.#nowMs() - learned.sinceMs < LEAVE_OUT_FOR_MS ? learned : undefined;
+  #getCached(kind: string): CachedOmissions | undefined {
+    const cached = this.#cached.get(kind);
+    return cached !== undefined && this.#nowMs() - cached.sinceMs < OMISSION_TTL_MS ? cached : undefined;
   }
 
-  #learn(kind: string, omissions: readonly Omission[]): void {
-    const learned = this.#recall(kind) ?? { sinceMs: this.#nowMs(), omissions: new Map<string, Omission>() };
-    this.#learned.set(kind, learned);
+  #recordOmissions(kind: string, omissions: readonly Omission[]): void {
+    const cached = this.#getCached(kind) ?? { sinceMs: this.#nowMs(), omissions: new Map<string, Omission>() };
+    this.#cached.set(kind, cached);
     for (const omission of omissions) {
       const { path, item } = omission;
       const field = `${path.join(".")}${item === undefined ? "" : `[${item.field}=${item.value}]`}`;
-      if (!learned.omissions.has(field)) {
-        learned.omissions.set(field, omission);
+      if (!cached.omissions.has(field)) {
+        cached.omissions.set(field, omission);
         this.#log.warn({ kind, field }, "the CustomResourceDefinition is of an earlier release; a field is left out");
       }
     }
@@ -77,7 +77,7 @@ const UNDECLARED = /(?:^|\s)\.([\w.]+): field not declared in schema/g;
  * Later releases know more kinds of faults, and a status is still true without one of them. That does not hold for other values
  * that a definition refuses, such as a role.
  */
-const OF_FAULT = /^(status\.(?:\w+\.)*faults)\.(\w+)$/;
+const FAULT_FIELD = /^(status\.(?:\w+\.)*faults)\.(\w+)$/;
 const REFUSED_VALUE = /^(?:Invalid|Unsupported) value: "([^"]*)"/;
 
 /** The server names only the first undeclared field of each object, in the message, with status 500. */
@@ -87,32 +87,32 @@ function parseOmissions(error: unknown): readonly Omission[] {
   }
   const { detail } = error;
   const undeclared = [...detail.says.replaceAll(SELECTOR, "").matchAll(UNDECLARED)];
-  const faults = (detail.code === "Refused" ? detail.fields : []).flatMap(({ field: place, message }) => {
-    const [, list, field = ""] = OF_FAULT.exec(place.replaceAll(SELECTOR, "")) ?? [];
+  const faults = (detail.code === "Refused" ? detail.fields : []).flatMap(({ field: fieldPath, message }) => {
+    const [, list, field = ""] = FAULT_FIELD.exec(fieldPath.replaceAll(SELECTOR, "")) ?? [];
     const value = REFUSED_VALUE.exec(message)?.[1];
     return list === undefined || value === undefined ? [] : [{ path: list.split("."), item: { field, value } }];
   });
   return [...undeclared.map(([, path = ""]) => ({ path: path.split(".") })), ...faults];
 }
 
-const leaveOutAll = <T>(object: T, omissions: readonly Omission[]): T =>
-  omissions.reduce((left, omission) => leaveOut(left, omission) as T, object);
+const omitAll = <T>(object: T, omissions: readonly Omission[]): T =>
+  omissions.reduce((left, omission) => omit(left, omission) as T, object);
 
-function leaveOut(value: unknown, omission: Omission): unknown {
+function omit(value: unknown, omission: Omission): unknown {
   if (Array.isArray(value)) {
-    return value.map((each) => leaveOut(each, omission));
+    return value.map((each) => omit(each, omission));
   }
-  return isJson(value) ? leaveOutOfObject(value, omission) : value;
+  return isJson(value) ? omitFromObject(value, omission) : value;
 }
 
-function leaveOutOfObject(object: Json, { path: [name = "", ...below], ...rest }: Omission): Json {
+function omitFromObject(object: Json, { path: [name = "", ...below], ...rest }: Omission): Json {
   const { [name]: found, ...others } = object;
   const { item } = rest;
   if (found === undefined) {
     return object;
   }
   if (below.length > 0) {
-    return { ...object, [name]: leaveOut(found, { ...rest, path: below }) };
+    return { ...object, [name]: omit(found, { ...rest, path: below }) };
   }
   return item === undefined || !Array.isArray(found)
     ? others

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { claim, disclaim, type LeaseSpec, mayClaim, observe } from "./election-state.ts";
+import { claim, releaseLeaseSpec, type LeaseSpec, mayClaim, observe } from "./election-state.ts";
 
 const timing = { leaseMs: 15_000, renewMs: 10_000, retryMs: 2_000 };
 const others: LeaseSpec = { holderIdentity: "b", leaseDurationSeconds: 15, acquireTime: "then", leaseTransitions: 3 };
@@ -30,6 +30,6 @@ describe("a lease", () => {
     });
     const ours = claim(others, candidate, "now");
     expect(claim(ours, candidate, "later")).toEqual({ ...ours, renewTime: "later" });
-    expect(disclaim(ours, "end")).toMatchObject({ holderIdentity: "", leaseTransitions: 4 });
+    expect(releaseLeaseSpec(ours, "end")).toMatchObject({ holderIdentity: "", leaseTransitions: 4 });
   });
 });

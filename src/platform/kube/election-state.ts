@@ -71,6 +71,6 @@ export function claim(
 }
 
 /** Names no holder, so that the next candidate need not wait. */
-export function disclaim(spec: LeaseSpec, wallTime: string): LeaseSpec {
+export function releaseLeaseSpec(spec: LeaseSpec, wallTime: string): LeaseSpec {
   return { ...spec, holderIdentity: "", leaseDurationSeconds: 1, renewTime: wallTime };
 }

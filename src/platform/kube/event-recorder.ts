@@ -38,25 +38,25 @@ export type RecordedEvent = {
   readonly note: string;
 };
 
-type Sending =
+type PendingWrite =
   | { readonly tag: "create"; readonly key: string; readonly object: KubeObject }
   | ({ readonly tag: "count"; readonly at: string } & SeriesCount);
 
 const events = kindOf("events.k8s.io/v1", "Event");
-const waitingMax = 500;
-const triesMax = 6;
+const queueLengthMax = 500;
+const attemptsMax = 6;
 /** The API server takes 1,024 bytes. */
 const noteBytesMax = 1_000;
-const countEveryMs = 15_000;
+const flushIntervalMs = 15_000;
 
 export class EventRecorder {
   readonly #options: EventRecorderOptions;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #series: EventSeries;
-  readonly #waiting: Sending[] = [];
+  readonly #queue: PendingWrite[] = [];
   readonly #stopping = new AbortController();
-  #sending: Promise<void> | undefined;
+  #pending: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #droppedCount = 0;
 
@@ -76,7 +76,7 @@ export class EventRecorder {
     const { regarding, related, type = "Normal", reason, action, note } = event;
     const subject = subjectOf(regarding);
     const key = [subject.uid, related?.metadata.uid ?? related?.metadata.name, type, reason, action, note].join("\n");
-    const decision = this.#series.note(key, subject, this.#clock.nowMs());
+    const decision = this.#series.record(key, subject, this.#clock.nowMs());
     switch (decision.tag) {
       case "create":
         this.#send({ tag: "create", key, object: this.#encode(event, decision.name) });
@@ -92,13 +92,13 @@ export class EventRecorder {
     }
   }
 
-  /** Flushes the queue for up to `withinMs`, then stops accepting events. */
-  async stop(withinMs = 2_000): Promise<void> {
+  /** Flushes the queue for up to `timeoutMs`, then stops accepting events. */
+  async stop(timeoutMs = 2_000): Promise<void> {
     clearTimeout(this.#timer);
     const timer = setTimeout(() => {
       this.#stopping.abort();
-    }, withinMs);
-    await this.#sending;
+    }, timeoutMs);
+    await this.#pending;
     clearTimeout(timer);
     this.#stopping.abort();
   }
@@ -113,7 +113,7 @@ export class EventRecorder {
       type,
       reason,
       action,
-      note: cut(note, noteBytesMax),
+      note: truncate(note, noteBytesMax),
       regarding: referenceTo(regarding),
       ...(related === undefined ? {} : { related: referenceTo(related) }),
       reportingController: controller,
@@ -122,56 +122,56 @@ export class EventRecorder {
     return object;
   }
 
-  #send(sending: Sending): void {
+  #send(pending: PendingWrite): void {
     if (this.#stopping.signal.aborted) {
       return;
     }
-    if (this.#waiting.length >= waitingMax) {
+    if (this.#queue.length >= queueLengthMax) {
       this.#drop("the queue is full");
       return;
     }
-    this.#waiting.push(sending);
-    this.#sending ??= this.#sendAll().finally(() => {
-      this.#sending = undefined;
+    this.#queue.push(pending);
+    this.#pending ??= this.#sendAll().finally(() => {
+      this.#pending = undefined;
     });
   }
 
   async #sendAll(): Promise<void> {
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       await this.#sendOne(next);
     }
   }
 
-  async #sendOne(sending: Sending): Promise<void> {
+  async #sendOne(pending: PendingWrite): Promise<void> {
     const { signal } = this.#stopping;
-    for (let tries = 1; !signal.aborted; tries += 1) {
+    for (let attempt = 1; !signal.aborted; attempt += 1) {
       try {
-        await this.#write(sending, signal);
+        await this.#write(pending, signal);
         return;
       } catch (error) {
-        const mayPass = hasKubeCode(error, "Unreachable", "TimedOut", "ServerTrouble", "TooManyRequests");
-        if (!mayPass || tries === triesMax) {
+        const isTransient = hasKubeCode(error, "Unreachable", "TimedOut", "ServerTrouble", "TooManyRequests");
+        if (!isTransient || attempt === attemptsMax) {
           // A series' event expires after an hour by default, and a terminating namespace rejects new events.
-          this.#series.forget(sending.key);
+          this.#series.forget(pending.key);
           this.#drop("the API server did not accept it", error);
           return;
         }
-        await sleep(500 * 2 ** tries, signal);
+        await sleep(500 * 2 ** attempt, signal);
       }
     }
   }
 
-  async #write(sending: Sending, signal: AbortSignal): Promise<void> {
+  async #write(pending: PendingWrite, signal: AbortSignal): Promise<void> {
     const { cluster } = this.#options;
-    if (sending.tag === "create") {
-      await cluster.create(sending.object, { signal }).catch((error: unknown) => {
+    if (pending.tag === "create") {
+      await cluster.create(pending.object, { signal }).catch((error: unknown) => {
         if (!hasKubeCode(error, "AlreadyExists")) {
           throw error; // Otherwise an earlier try got through.
         }
       });
       return;
     }
-    const { namespace, name, count, at } = sending;
+    const { namespace, name, count, at } = pending;
     await cluster.patch({ kind: events, namespace, name }, { series: { count, lastObservedTime: at } }, { signal });
   }
 
@@ -192,7 +192,7 @@ export class EventRecorder {
       if (this.#series.hasUnwritten()) {
         this.#setTimer();
       }
-    }, countEveryMs);
+    }, flushIntervalMs);
     this.#timer.unref();
   }
 }
@@ -208,7 +208,7 @@ function referenceTo({ apiVersion, kind, metadata: { namespace, name, uid, resou
   return { apiVersion, kind, namespace, name, uid, resourceVersion };
 }
 
-function cut(text: string, bytesMax: number): string {
+function truncate(text: string, bytesMax: number): string {
   const bytes = Buffer.from(text, "utf8");
   // Drop a partial UTF-8 character.
   return bytes.length <= bytesMax ? text : `${bytes.toString("utf8", 0, bytesMax - 3).replace(/\uFFFD+$/, "")}…`;

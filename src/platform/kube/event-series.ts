@@ -9,14 +9,14 @@ export type SeriesTiming = {
   readonly seriesMs: number;
   readonly countEveryMs: number;
   readonly burst: number;
-  readonly oneEveryMs: number;
+  readonly refillIntervalMs: number;
 };
 
 const defaultSeriesTiming: SeriesTiming = {
   seriesMs: 360_000,
   countEveryMs: 60_000,
   burst: 25,
-  oneEveryMs: 30_000,
+  refillIntervalMs: 30_000,
 };
 
 /** The object an event is about; `namespace` is where the event goes. */
@@ -45,16 +45,16 @@ type Series = {
   writtenAtMs: number;
   seenAtMs: number;
 };
-type Allowance = { left: number; atMs: number };
+type TokenBucket = { tokens: number; atMs: number };
 
 /** Beyond this, the least recently seen series is evicted. */
-const rememberedMax = 1_000;
+const cacheSizeMax = 1_000;
 
 export class EventSeries {
   readonly #timing: SeriesTiming;
   readonly #newName: (subject: EventSubject) => string;
   readonly #series = new Map<string, Series>();
-  readonly #allowances = new Map<string, Allowance>();
+  readonly #buckets = new Map<string, TokenBucket>();
 
   /** `newName` generates a unique event name. */
   constructor(newName: (subject: EventSubject) => string, timing: SeriesTiming = defaultSeriesTiming) {
@@ -63,12 +63,12 @@ export class EventSeries {
   }
 
   /** Events with the same `key` are duplicates. */
-  note(key: string, subject: EventSubject, nowMs: number): EventDecision {
+  record(key: string, subject: EventSubject, nowMs: number): EventDecision {
     const known = this.#series.get(key);
     if (known !== undefined && nowMs - known.seenAtMs < this.#timing.seriesMs) {
       known.count += 1;
       known.seenAtMs = nowMs;
-      remember(this.#series, key, known);
+      setLru(this.#series, key, known);
       return known.writtenCount === 1 || this.#isDue(known, nowMs) ? countOf(known, nowMs) : { tag: "later" };
     }
     if (!this.#mayCreate(subject.uid, nowMs)) {
@@ -76,7 +76,7 @@ export class EventSeries {
     }
     const name = this.#newName(subject);
     const written = { count: 1, writtenCount: 1, writtenAtMs: nowMs, seenAtMs: nowMs };
-    remember(this.#series, key, { key, namespace: subject.namespace, name, ...written });
+    setLru(this.#series, key, { key, namespace: subject.namespace, name, ...written });
     return { tag: "create", name };
   }
 
@@ -102,11 +102,11 @@ export class EventSeries {
   }
 
   #mayCreate(uid: string, nowMs: number): boolean {
-    const { burst, oneEveryMs } = this.#timing;
-    const before = this.#allowances.get(uid) ?? { left: burst, atMs: nowMs };
-    const left = Math.min(burst, before.left + (nowMs - before.atMs) / oneEveryMs);
-    remember(this.#allowances, uid, { left: left >= 1 ? left - 1 : left, atMs: nowMs });
-    return left >= 1;
+    const { burst, refillIntervalMs } = this.#timing;
+    const before = this.#buckets.get(uid) ?? { tokens: burst, atMs: nowMs };
+    const tokens = Math.min(burst, before.tokens + (nowMs - before.atMs) / refillIntervalMs);
+    setLru(this.#buckets, uid, { tokens: tokens >= 1 ? tokens - 1 : tokens, atMs: nowMs });
+    return tokens >= 1;
   }
 }
 
@@ -118,10 +118,10 @@ function countOf(series: Series, nowMs: number): { readonly tag: "count" } & Ser
 }
 
 /** A Map iterates in insertion order, so its first key is the least recently used. */
-function remember<Value>(values: Map<string, Value>, key: string, value: Value): void {
+function setLru<Value>(values: Map<string, Value>, key: string, value: Value): void {
   values.delete(key);
   values.set(key, value);
-  if (values.size > rememberedMax) {
+  if (values.size > cacheSizeMax) {
     for (const oldest of values.keys()) {
       values.delete(oldest);
       return;

@@ -11,29 +11,29 @@ export type Credential = {
   readonly certificate: { readonly cert: string; readonly key: string } | undefined;
 };
 
-type Kept = { readonly key: string; readonly credential: Credential; readonly expiresAtMs: number };
+type CachedCredential = { readonly key: string; readonly credential: Credential; readonly expiresAtMs: number };
 
 const API_GROUP = "client.authentication.k8s.io/";
 
 /** Caches the plug-in's credential until it expires or the server rejects it. */
-export class SignIn {
-  #kept: Kept | undefined;
+export class ExecCredentialProvider {
+  #cached: CachedCredential | undefined;
 
-  forget(): void {
-    this.#kept = undefined;
+  invalidate(): void {
+    this.#cached = undefined;
   }
 
   /** `cluster` is the cluster info for the plug-in. Throws AccessUnusable. */
-  async ask(exec: Json, cluster: Json): Promise<Credential> {
+  async getCredential(exec: Json, cluster: Json): Promise<Credential> {
     const key = JSON.stringify([exec, cluster]);
-    if (this.#kept?.key !== key || Date.now() >= this.#kept.expiresAtMs) {
-      this.#kept = { key, ...(await askProgram(exec, cluster)) };
+    if (this.#cached?.key !== key || Date.now() >= this.#cached.expiresAtMs) {
+      this.#cached = { key, ...(await fetchCredential(exec, cluster)) };
     }
-    return this.#kept.credential;
+    return this.#cached.credential;
   }
 }
 
-async function askProgram(exec: Json, cluster: Json): Promise<Omit<Kept, "key">> {
+async function fetchCredential(exec: Json, cluster: Json): Promise<Omit<CachedCredential, "key">> {
   const command = readText(exec, "command") ?? "";
   const apiVersion = readText(exec, "apiVersion") ?? "";
   if (command === "" || !apiVersion.startsWith(API_GROUP)) {
@@ -44,16 +44,16 @@ async function askProgram(exec: Json, cluster: Json): Promise<Omit<Kept, "key">>
   }
   const interactive = decideInteractive(command, readText(exec, "interactiveMode"));
   const spec = { interactive, ...(exec["provideClusterInfo"] === true ? { cluster } : {}) };
-  const own = readObjects(exec, "env").map((each) => [readText(each, "name") ?? "", readText(each, "value") ?? ""]);
-  const answer = await runProgram(exec, command, {
+  const pluginEnv = readObjects(exec, "env").map((each) => [readText(each, "name") ?? "", readText(each, "value") ?? ""]);
+  const response = await runPlugin(exec, command, {
     interactive,
     env: {
       ...process.env,
-      ...(Object.fromEntries(own) as NodeJS.ProcessEnv),
+      ...(Object.fromEntries(pluginEnv) as NodeJS.ProcessEnv),
       KUBERNETES_EXEC_INFO: JSON.stringify({ kind: "ExecCredential", apiVersion, spec }),
     },
   });
-  return parseCredential(answer, command, apiVersion);
+  return parseCredential(response, command, apiVersion);
 }
 
 function decideInteractive(command: string, mode: string | undefined): boolean {
@@ -69,7 +69,7 @@ function decideInteractive(command: string, mode: string | undefined): boolean {
 
 type Run = { readonly interactive: boolean; readonly env: NodeJS.ProcessEnv };
 
-function runProgram(exec: Json, command: string, { interactive, env }: Run): Promise<string> {
+function runPlugin(exec: Json, command: string, { interactive, env }: Run): Promise<string> {
   const args = exec["args"];
   const child = spawn(command, Array.isArray(args) ? args.map(String) : [], {
     env,
@@ -94,19 +94,19 @@ function runProgram(exec: Json, command: string, { interactive, env }: Run): Pro
   });
 }
 
-function parseCredential(text: string, command: string, apiVersion: string): Omit<Kept, "key"> {
-  const answer = parseJson(text);
+function parseCredential(text: string, command: string, apiVersion: string): Omit<CachedCredential, "key"> {
+  const response = parseJson(text);
   const [token, cert, key] = ["token", "clientCertificateData", "clientKeyData"].map((name) =>
-    readText(answer, "status", name),
+    readText(response, "status", name),
   );
-  const isWhole = (cert === undefined) === (key === undefined) && (token ?? cert) !== undefined;
-  if (!isWhole || readText(answer, "apiVersion") !== apiVersion) {
+  const isComplete = (cert === undefined) === (key === undefined) && (token ?? cert) !== undefined;
+  if (!isComplete || readText(response, "apiVersion") !== apiVersion) {
     throw accessUnusable(
       `the credential plug-in ${command} returned neither a token nor a certificate and key as ${apiVersion}`,
       "update it, or correct exec.apiVersion in the kubeconfig",
     ).withSubcode("NoToken");
   }
-  const expires = Date.parse(readText(answer, "status", "expirationTimestamp") ?? "");
+  const expires = Date.parse(readText(response, "status", "expirationTimestamp") ?? "");
   return {
     credential: { token, certificate: cert === undefined || key === undefined ? undefined : { cert, key } },
     expiresAtMs: Number.isNaN(expires) ? Infinity : expires,

@@ -5,7 +5,7 @@ import { type AccessSource } from "./access.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { KubeFailure } from "./kube-failure.ts";
 
-type Answer = (request: IncomingMessage, response: ServerResponse, count: number) => void;
+type Responder = (request: IncomingMessage, response: ServerResponse, count: number) => void;
 
 const opened: { close(): void }[] = [];
 
@@ -14,12 +14,12 @@ afterEach(() => {
 });
 
 /** A scripted server, and a connection to it whose token counts its invalidations. */
-async function serve(answer: Answer, path = ""): Promise<{ connection: HttpConnection; sockets: Set<Socket> }> {
+async function serve(respond: Responder, path = ""): Promise<{ connection: HttpConnection; sockets: Set<Socket> }> {
   let count = 0;
   const sockets = new Set<Socket>();
   const server: Server = createServer((request, response) => {
     count += 1;
-    answer(request, response, count);
+    respond(request, response, count);
   });
   server.on("connection", (socket) => sockets.add(socket));
   await new Promise<void>((resolve) => {
@@ -29,7 +29,7 @@ async function serve(answer: Answer, path = ""): Promise<{ connection: HttpConne
   const url = new URL(`http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`);
   const source: AccessSource = {
     read: async () => ({ server: url, tls: {}, headers: { authorization: `Bearer ${token}` } }),
-    forget: () => {
+    invalidate: () => {
       token += 1;
     },
   };
@@ -107,7 +107,7 @@ describe("a request", () => {
     expect(await codeOf(connection.send({ ...get, method: "POST" }))).toBe("Unreachable");
     const nowhere = new HttpConnection({
       read: async () => ({ server: new URL("http://127.0.0.1:1"), tls: {}, headers: {} }),
-      forget: () => undefined,
+      invalidate: () => undefined,
     });
     expect(await codeOf(nowhere.send(get))).toBe("Unreachable");
   });
@@ -143,7 +143,7 @@ describe("with a proxy in the environment", () => {
   });
 
   test("[socks-proxy] a SOCKS proxy is used, and looks up the server's name", async () => {
-    const asked: string[] = [];
+    const requested: string[] = [];
     const socks = createTcpServer((socket) => {
       let step = 0;
       socket.on("error", () => undefined);
@@ -152,7 +152,7 @@ describe("with a proxy in the environment", () => {
         if (step === 1) {
           socket.write(Buffer.of(5, 0));
         } else if (step === 2) {
-          asked.push(data.subarray(5, 5 + (data[4] ?? 0)).toString());
+          requested.push(data.subarray(5, 5 + (data[4] ?? 0)).toString());
           socket.write(Buffer.of(5, 0, 0, 1, 0, 0, 0, 0, 0, 0));
         } else {
           socket.end("HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nsocks");
@@ -166,11 +166,11 @@ describe("with a proxy in the environment", () => {
     process.env["HTTP_PROXY"] = `socks5://127.0.0.1:${(socks.address() as AddressInfo).port}`;
     const connection = new HttpConnection({
       read: async () => ({ server: new URL("http://only-behind-the-proxy.example"), tls: {}, headers: {} }),
-      forget: () => undefined,
+      invalidate: () => undefined,
     });
     opened.push(connection);
     expect(await connection.send(get)).toBe("socks");
-    expect(asked).toEqual(["only-behind-the-proxy.example"]);
+    expect(requested).toEqual(["only-behind-the-proxy.example"]);
   });
 });
 
@@ -183,7 +183,7 @@ describe("a stream", () => {
       setTimeout(() => response.end(bytes.subarray(7)), 10);
     });
     const lines: string[] = [];
-    await connection.stream({ ...get, silenceMs: 5_000 }, (line) => lines.push(line));
+    await connection.stream({ ...get, idleTimeoutMs: 5_000 }, (line) => lines.push(line));
     expect(lines).toEqual(text.split("\n").slice(0, 3));
   });
 
@@ -200,7 +200,7 @@ describe("a stream", () => {
     });
     let count = 0;
     const fromMs = performance.now();
-    const code = await codeOf(connection.stream({ ...get, silenceMs: 250 }, () => (count += 1)));
+    const code = await codeOf(connection.stream({ ...get, idleTimeoutMs: 250 }, () => (count += 1)));
     expect([code, count]).toEqual(["TimedOut", 8]);
     expect(performance.now() - fromMs).toBeGreaterThan(500);
   });
@@ -216,13 +216,13 @@ describe("a stream", () => {
       responses[0]?.end("second\n");
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
     };
-    await connection.stream({ ...get, silenceMs: 100 }, (line) => lines.push(line) === 1 && setImmediate(holdUp));
+    await connection.stream({ ...get, idleTimeoutMs: 100 }, (line) => lines.push(line) === 1 && setImmediate(holdUp));
     expect(lines).toEqual(["first", "second"]);
   });
 
   test("has a shorter timeout for its headers than for its data", async () => {
     const { connection } = await serve(() => undefined);
-    expect(await codeOf(connection.stream({ ...get, timeoutMs: 50, silenceMs: 60_000 }, () => undefined))).toBe(
+    expect(await codeOf(connection.stream({ ...get, timeoutMs: 50, idleTimeoutMs: 60_000 }, () => undefined))).toBe(
       "TimedOut",
     );
   });
@@ -236,7 +236,7 @@ describe("a stream", () => {
         setTimeout(() => response.destroy(), 10);
       }
     });
-    const stream = { ...get, silenceMs: 5_000 };
+    const stream = { ...get, idleTimeoutMs: 5_000 };
     expect(await codeOf(connection.stream(stream, () => undefined))).toBe("Expired");
     expect(await codeOf(connection.stream(stream, () => undefined))).toBe("Unreachable");
     const fault = new Error("a fault of the receiver");

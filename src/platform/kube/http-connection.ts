@@ -12,17 +12,17 @@ import { createHash } from "node:crypto";
 import type { Agent as HttpAgent } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AccessSource } from "./access.ts";
-import { Exchange, type HttpRequest, nameRequest } from "./http-exchange.ts";
-import { badAnswer, hasKubeCode, KubeFailure } from "./kube-failure.ts";
+import { Exchange, type HttpRequest, formatRequestLine } from "./http-exchange.ts";
+import { badResponse, hasKubeCode, KubeFailure } from "./kube-failure.ts";
 import { createAgent } from "../net/proxy-agent.ts";
 import { findProxy, parseProxy } from "../net/proxy.ts";
 import { type Access } from "./server-access.ts";
 
-export type StreamRequest = HttpRequest & { readonly silenceMs: number };
+export type StreamRequest = HttpRequest & { readonly idleTimeoutMs: number };
 
 /** Less than an API server keeps an idle connection (90 s), so that a request seldom meets one that is being closed. */
 const idleSocketMs = 45_000;
-const answerLengthMax = 256 * 1024 * 1024;
+const responseLengthMax = 256 * 1024 * 1024;
 const attemptsMax = 5;
 
 type Transport = { readonly agent: HttpAgent; readonly fingerprint: string };
@@ -57,8 +57,8 @@ export class HttpConnection {
       let text = "";
       const exchange = new Exchange({ ...request, timeoutMs: Math.max(1, deadlineMs - performance.now()) }, (part) => {
         text += part;
-        if (text.length > answerLengthMax) {
-          throw badAnswer(nameRequest(request), `the response is longer than ${answerLengthMax} characters`);
+        if (text.length > responseLengthMax) {
+          throw badResponse(formatRequestLine(request), `the response is longer than ${responseLengthMax} characters`);
         }
       });
       const failure = await this.#run(exchange);
@@ -75,7 +75,7 @@ export class HttpConnection {
     }
   }
 
-  /** Calls `onLine` until the server ends the stream, the signal is aborted or no data arrives for `silenceMs`. */
+  /** Calls `onLine` until the server ends the stream, the signal is aborted or no data arrives for `idleTimeoutMs`. */
   async stream(request: StreamRequest, onLine: (line: string) => void): Promise<void> {
     let rest = "";
     const exchange = new Exchange(request, (part) => {
@@ -110,7 +110,7 @@ export class HttpConnection {
       return undefined;
     } catch (error) {
       if (hasKubeCode(error, "Unauthorized", "Untrusted")) {
-        this.#source.forget(used);
+        this.#source.invalidate(used);
       }
       if (error instanceof KubeFailure) {
         return error;
@@ -139,7 +139,7 @@ export class HttpConnection {
 /** The delay before a retry; undefined if a retry is unsafe or useless. */
 function decideRetry(
   failure: KubeFailure,
-  { method, isOnUsedSocket, wasTurnedAway }: Exchange,
+  { method, isOnReusedSocket, wasStreamRefused }: Exchange,
   attempt: number,
 ): number | undefined {
   const { detail } = failure;
@@ -147,6 +147,6 @@ function decideRetry(
     return detail.retryAfterMs;
   }
   const isStaleToken = detail.code === "Unauthorized" && attempt === 1;
-  const isStaleSocket = detail.code === "Unreachable" && (wasTurnedAway || (isOnUsedSocket && method !== "POST"));
+  const isStaleSocket = detail.code === "Unreachable" && (wasStreamRefused || (isOnReusedSocket && method !== "POST"));
   return isStaleToken || isStaleSocket ? 0 : undefined;
 }

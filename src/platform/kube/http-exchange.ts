@@ -24,21 +24,21 @@ const refusalLengthMax = 1024 * 1024;
 /** An error code of HTTP/2 (RFC 9113, section 7). */
 const REFUSED_STREAM = 7;
 
-type Sent = ClientRequest | ClientHttp2Stream;
-type Answer = { readonly status: number; readonly headers: IncomingHttpHeaders; readonly body: Readable };
+type Outgoing = ClientRequest | ClientHttp2Stream;
+type IncomingResponse = { readonly status: number; readonly headers: IncomingHttpHeaders; readonly body: Readable };
 
-export const nameRequest = ({ method, path }: Pick<HttpRequest, "method" | "path">): string => `${method} ${path}`;
+export const formatRequestLine = ({ method, path }: Pick<HttpRequest, "method" | "path">): string => `${method} ${path}`;
 
 export class Exchange {
-  readonly #request: HttpRequest & { readonly silenceMs?: number };
-  readonly #take: (part: string) => void;
+  readonly #request: HttpRequest & { readonly idleTimeoutMs?: number };
+  readonly #onData: (part: string) => void;
   #stopTimer: (() => void) | undefined;
-  #sent: Sent | undefined;
+  #outgoing: Outgoing | undefined;
 
-  /** If `take` throws, the exchange ends. */
-  constructor(request: HttpRequest & { readonly silenceMs?: number }, take: (part: string) => void) {
+  /** If `onData` throws, the exchange ends. */
+  constructor(request: HttpRequest & { readonly idleTimeoutMs?: number }, onData: (part: string) => void) {
     this.#request = request;
-    this.#take = take;
+    this.#onData = onData;
   }
 
   get method(): HttpRequest["method"] {
@@ -46,56 +46,56 @@ export class Exchange {
   }
 
   /** True for a reused connection, which the server may have closed just as the request was written. */
-  get isOnUsedSocket(): boolean {
-    const sent = this.#sent;
-    return sent !== undefined && (isShared(sent) || sent.reusedSocket);
+  get isOnReusedSocket(): boolean {
+    const outgoing = this.#outgoing;
+    return outgoing !== undefined && (isShared(outgoing) || outgoing.reusedSocket);
   }
 
   /** True if the server reported that it did not process the request, as happens while a session closes. */
-  get wasTurnedAway(): boolean {
-    return this.#sent !== undefined && isShared(this.#sent) && this.#sent.rstCode === REFUSED_STREAM;
+  get wasStreamRefused(): boolean {
+    return this.#outgoing !== undefined && isShared(this.#outgoing) && this.#outgoing.rstCode === REFUSED_STREAM;
   }
 
   /** Ends the exchange if it is in a shared session. Others end with the agent of their connection. */
   leaveSession(): void {
-    if (this.#sent !== undefined && isShared(this.#sent)) {
-      this.#sent.destroy(aborted(nameRequest(this.#request)));
+    if (this.#outgoing !== undefined && isShared(this.#outgoing)) {
+      this.#outgoing.destroy(aborted(formatRequestLine(this.#request)));
     }
   }
 
   async run(access: Access, agent: Agent): Promise<void> {
     const { signal, timeoutMs } = this.#request;
     if (signal?.aborted === true) {
-      throw aborted(nameRequest(this.#request));
+      throw aborted(formatRequestLine(this.#request));
     }
-    const sent = this.#open(access, agent);
-    this.#sent = sent;
-    const giveUp = (): void => {
-      sent.destroy(aborted(nameRequest(this.#request)));
+    const outgoing = this.#open(access, agent);
+    this.#outgoing = outgoing;
+    const abort = (): void => {
+      outgoing.destroy(aborted(formatRequestLine(this.#request)));
     };
-    signal?.addEventListener("abort", giveUp);
-    this.#setTimer(sent, timeoutMs);
+    signal?.addEventListener("abort", abort);
+    this.#setTimer(outgoing, timeoutMs);
     try {
-      await this.#receive(sent);
+      await this.#receive(outgoing);
     } catch (error) {
-      throw error instanceof TakeFailed ? error.cause : parseConnectionFailure(error, access.server.host);
+      throw error instanceof ReceiverError ? error.cause : parseConnectionFailure(error, access.server.host);
     } finally {
       this.#stopTimer?.();
-      signal?.removeEventListener("abort", giveUp);
+      signal?.removeEventListener("abort", abort);
     }
   }
 
-  #setTimer(sent: Sent, ms: number): void {
+  #setTimer(outgoing: Outgoing, ms: number): void {
     this.#stopTimer?.();
     this.#stopTimer = startLateTimer(ms, () => {
-      sent.destroy(timedOut(nameRequest(this.#request), ms));
+      outgoing.destroy(timedOut(formatRequestLine(this.#request), ms));
     });
   }
 
-  #open({ server, headers, sessions }: Access, agent: Agent): Sent {
+  #open({ server, headers, sessions }: Access, agent: Agent): Outgoing {
     const { method, path, query, body, contentType } = this.#request;
     const url = withQuery(resolvePath(server, path), query);
-    const ofBody = {
+    const bodyHeaders = {
       "content-type": contentType ?? "application/json",
       "content-length": Buffer.byteLength(body ?? ""),
     };
@@ -103,24 +103,24 @@ export class Exchange {
       accept: "application/json",
       "user-agent": "twinrun",
       ...(headers as Record<string, string | string[]>),
-      ...(body === undefined ? {} : ofBody),
+      ...(body === undefined ? {} : bodyHeaders),
     };
     const target = { ":method": method, ":authority": url.host, ":path": url.pathname + url.search };
     const shared = sessions?.request({ ...target, ...all }, body);
     if (shared !== undefined) {
       return shared;
     }
-    const sent = (url.protocol === "https:" ? requestHttps : requestHttp)(url, { method, agent, headers: all });
-    sent.on("socket", (socket) => {
+    const outgoing = (url.protocol === "https:" ? requestHttps : requestHttp)(url, { method, agent, headers: all });
+    outgoing.on("socket", (socket) => {
       socket.setKeepAlive(true, keepAliveAfterMs);
     });
-    return sent.end(body);
+    return outgoing.end(body);
   }
 
-  #receive(sent: Sent): Promise<void> {
+  #receive(outgoing: Outgoing): Promise<void> {
     return new Promise((resolve, reject) => {
-      const read = (answer: Answer): void => {
-        this.#read(sent, answer, (failure) => {
+      const read = (response: IncomingResponse): void => {
+        this.#read(outgoing, response, (failure) => {
           if (failure === undefined) {
             resolve();
           } else {
@@ -128,61 +128,61 @@ export class Exchange {
           }
         });
       };
-      if (isShared(sent)) {
-        sent.on("error", reject).on("close", () => {
+      if (isShared(outgoing)) {
+        outgoing.on("error", reject).on("close", () => {
           reject(new Error("the stream was closed before the end of its response"));
         });
-        sent.on("response", (headers) => {
-          read({ status: headers[":status"] ?? 0, headers, body: sent });
+        outgoing.on("response", (headers) => {
+          read({ status: headers[":status"] ?? 0, headers, body: outgoing });
         });
       } else {
-        sent.on("error", reject).on("response", (body) => {
+        outgoing.on("error", reject).on("response", (body) => {
           read({ status: body.statusCode ?? 0, headers: body.headers, body: body.on("error", reject) });
         });
       }
     });
   }
 
-  #read(sent: Sent, answer: Answer, onEnd: (failure: KubeFailure | undefined) => void): void {
-    const { status, body } = answer;
-    this.#noteHeard(sent);
-    const isGood = status >= 200 && status < 300;
+  #read(outgoing: Outgoing, response: IncomingResponse, onEnd: (failure: KubeFailure | undefined) => void): void {
+    const { status, body } = response;
+    this.#resetIdleTimer(outgoing);
+    const isSuccess = status >= 200 && status < 300;
     let refusal = "";
     body.setEncoding("utf8").on("data", (part: string) => {
-      if (isGood) {
-        this.#noteHeard(sent);
-        this.#give(body, part);
+      if (isSuccess) {
+        this.#resetIdleTimer(outgoing);
+        this.#deliver(body, part);
       } else if (refusal.length < refusalLengthMax) {
         refusal += part;
       }
     });
     body.on("end", () => {
       // Node also ends the body of a stream that was cut off. Its `close` then fails the exchange.
-      const isCutOff = isShared(sent) && sent.rstCode !== 0;
+      const isCutOff = isShared(outgoing) && outgoing.rstCode !== 0;
       if (!isCutOff) {
-        onEnd(isGood ? undefined : this.#refuse(answer, refusal));
+        onEnd(isSuccess ? undefined : this.#toFailure(response, refusal));
       }
     });
   }
 
-  #noteHeard(sent: Sent): void {
-    if (this.#request.silenceMs !== undefined) {
-      this.#setTimer(sent, this.#request.silenceMs);
+  #resetIdleTimer(outgoing: Outgoing): void {
+    if (this.#request.idleTimeoutMs !== undefined) {
+      this.#setTimer(outgoing, this.#request.idleTimeoutMs);
     }
   }
 
-  #give(answer: Readable, part: string): void {
+  #deliver(response: Readable, part: string): void {
     try {
-      this.#take(part);
+      this.#onData(part);
     } catch (cause) {
-      answer.destroy(new TakeFailed(cause));
+      response.destroy(new ReceiverError(cause));
     }
   }
 
-  #refuse({ status, headers }: Answer, body: string): KubeFailure {
+  #toFailure({ status, headers }: IncomingResponse, body: string): KubeFailure {
     const after = Number(headers["retry-after"]);
     return parseRefusal({
-      request: nameRequest(this.#request),
+      request: formatRequestLine(this.#request),
       status,
       body,
       retryAfterSeconds: headers["retry-after"] === undefined || Number.isNaN(after) ? undefined : after,
@@ -199,10 +199,10 @@ function withQuery(url: URL, query: HttpRequest["query"] = {}): URL {
   return url;
 }
 
-const isShared = (sent: Sent): sent is ClientHttp2Stream => "rstCode" in sent;
+const isShared = (outgoing: Outgoing): outgoing is ClientHttp2Stream => "rstCode" in outgoing;
 
 /** Carries an error of the receiver past the translation of connection errors. */
-class TakeFailed extends Error {
+class ReceiverError extends Error {
   constructor(cause: unknown) {
     super("the receiver failed", { cause });
   }

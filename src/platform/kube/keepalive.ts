@@ -4,22 +4,22 @@
  */
 import { type WebSocket } from "ws";
 
-const PING_EVERY_MS = 10_000;
-const SILENCE_MS = 30_000;
+const PING_INTERVAL_MS = 10_000;
+const IDLE_TIMEOUT_MS = 30_000;
 
-export function keepPulse(socket: WebSocket): void {
-  let heardAtMs = performance.now();
-  const hear = (): void => {
-    heardAtMs = performance.now();
+export function startKeepalive(socket: WebSocket): void {
+  let lastSeenAtMs = performance.now();
+  const onActivity = (): void => {
+    lastSeenAtMs = performance.now();
   };
-  socket.on("message", hear).on("pong", hear).on("ping", hear);
+  socket.on("message", onActivity).on("pong", onActivity).on("ping", onActivity);
   const timer = setInterval(() => {
-    if (performance.now() - heardAtMs >= SILENCE_MS) {
+    if (performance.now() - lastSeenAtMs >= IDLE_TIMEOUT_MS) {
       socket.terminate();
     } else if (socket.readyState === socket.OPEN) {
       socket.ping();
     }
-  }, PING_EVERY_MS);
+  }, PING_INTERVAL_MS);
   socket.once("close", () => {
     clearInterval(timer);
   });

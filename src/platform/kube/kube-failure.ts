@@ -5,7 +5,7 @@
 import { Failure, messageOf } from "../../lib/failure.ts";
 
 /** A field that failed the server's validation. */
-export type FaultyField = { readonly field: string; readonly message: string };
+export type InvalidField = { readonly field: string; readonly message: string };
 
 export type KubeFailureDetail =
   | { readonly code: "NotFound"; readonly says: string }
@@ -14,7 +14,7 @@ export type KubeFailureDetail =
   /** The object changed meanwhile, another manager owns the field, or a precondition does not hold. */
   | { readonly code: "Conflict"; readonly says: string }
   /** The server, a policy or a webhook rejected the object. Retrying does not help. */
-  | { readonly code: "Refused"; readonly says: string; readonly fields: readonly FaultyField[] }
+  | { readonly code: "Refused"; readonly says: string; readonly fields: readonly InvalidField[] }
   /** Refused by RBAC, or by an admission plug-in. */
   | { readonly code: "Forbidden"; readonly says: string }
   | { readonly code: "Unauthorized"; readonly says: string }
@@ -68,71 +68,71 @@ export type Refusal = {
 };
 
 export function parseRefusal({ request, status, body, retryAfterSeconds }: Refusal): KubeFailure {
-  const told = parseStatus(body);
-  const says = told.message ?? (body === "" ? `status ${status}` : body.slice(0, 1_000));
-  const told429 = retryAfterSeconds ?? told.details?.retryAfterSeconds;
-  const after = told429 === undefined ? undefined : told429 * 1_000;
-  return failureOf({ status, says, told, after }, (remedy) => `${request}: ${says}; ${remedy}`);
+  const apiStatus = parseStatus(body);
+  const says = apiStatus.message ?? (body === "" ? `status ${status}` : body.slice(0, 1_000));
+  const retrySeconds = retryAfterSeconds ?? apiStatus.details?.retryAfterSeconds;
+  const after = retrySeconds === undefined ? undefined : retrySeconds * 1_000;
+  return failureOf({ status, says, apiStatus, after }, (remedy) => `${request}: ${says}; ${remedy}`);
 }
 
-type Read = {
+type ParsedRefusal = {
   readonly status: number;
   readonly says: string;
-  readonly told: Status;
+  readonly apiStatus: Status;
   readonly after: number | undefined;
 };
-type Sentence = (remedy: string) => string;
+type MessageFormatter = (remedy: string) => string;
 
-function failureOf(read: Read, sentence: Sentence): KubeFailure {
-  const { status, says, told, after } = read;
+function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): KubeFailure {
+  const { status, says, apiStatus, after } = refusal;
   switch (status) {
     case 401:
       return new KubeFailure(
         { code: "Unauthorized", says },
-        sentence("the token or certificate is not valid any more: renew it, and check the clock of this machine"),
+        formatMessage("the token or certificate is not valid any more: renew it, and check the clock of this machine"),
       );
     case 403:
       return new KubeFailure(
         { code: "Forbidden", says },
-        sentence(
+        formatMessage(
           "grant the permission through RBAC (the chart's roles have what Twinrun needs), or contact the policy's owner",
         ),
       );
     case 404:
-      return new KubeFailure({ code: "NotFound", says }, sentence("install the resource or create the object first"));
+      return new KubeFailure({ code: "NotFound", says }, formatMessage("install the resource or create the object first"));
     case 409:
-      return told.reason === "AlreadyExists"
+      return apiStatus.reason === "AlreadyExists"
         ? new KubeFailure(
             { code: "AlreadyExists", says },
-            sentence("choose another name or delete the existing object"),
+            formatMessage("choose another name or delete the existing object"),
           )
-        : new KubeFailure({ code: "Conflict", says }, sentence("read the object again and retry"));
+        : new KubeFailure({ code: "Conflict", says }, formatMessage("read the object again and retry"));
     case 410:
-      return new KubeFailure({ code: "Expired", says }, sentence("list again"));
+      return new KubeFailure({ code: "Expired", says }, formatMessage("list again"));
     case 429:
       return new KubeFailure(
         { code: "TooManyRequests", says, retryAfterMs: after ?? 1_000 },
-        sentence("wait; if this persists, raise Twinrun's share in API Priority and Fairness"),
+        formatMessage("wait; if this persists, raise Twinrun's share in API Priority and Fairness"),
       );
     default:
-      return status >= 500 ? serverTrouble(read, sentence) : refused(read, sentence);
+      return status >= 500 ? serverError(refusal, formatMessage) : refused(refusal, formatMessage);
   }
 }
 
-function serverTrouble({ status, says, told, after }: Read, sentence: Sentence): KubeFailure {
+function serverError({ status, says, apiStatus, after }: ParsedRefusal, formatMessage: MessageFormatter): KubeFailure {
   // After etcd was restored from a backup, versions that were seen earlier do not exist yet.
-  if (told.details?.causes?.some(({ reason }) => reason === "ResourceVersionTooLarge") === true) {
-    return new KubeFailure({ code: "Expired", says }, sentence("list again"));
+  if (apiStatus.details?.causes?.some(({ reason }) => reason === "ResourceVersionTooLarge") === true) {
+    return new KubeFailure({ code: "Expired", says }, formatMessage("list again"));
   }
   return new KubeFailure(
     { code: "ServerTrouble", says, status, ...(after === undefined ? {} : { retryAfterMs: after }) },
-    sentence("check the API server, etcd and any webhook named in the response"),
+    formatMessage("check the API server, etcd and any webhook named in the response"),
   );
 }
 
-function refused({ says, told }: Read, sentence: Sentence): KubeFailure {
-  const fields = (told.details?.causes ?? []).map(({ field = "", message = "" }) => ({ field, message }));
-  return new KubeFailure({ code: "Refused", says, fields }, sentence("correct the reported fields"));
+function refused({ says, apiStatus }: ParsedRefusal, formatMessage: MessageFormatter): KubeFailure {
+  const fields = (apiStatus.details?.causes ?? []).map(({ field = "", message = "" }) => ({ field, message }));
+  return new KubeFailure({ code: "Refused", says, fields }, formatMessage("correct the reported fields"));
 }
 
 function parseStatus(body: string): Status {
@@ -179,7 +179,7 @@ export function timedOut(request: string, afterMs: number): KubeFailure {
   );
 }
 
-export function badAnswer(request: string, reason: string, cause?: unknown): KubeFailure {
+export function badResponse(request: string, reason: string, cause?: unknown): KubeFailure {
   return new KubeFailure(
     { code: "BadAnswer", reason },
     `${request}: ${reason}; check that the address is that of an API server and that no proxy changes its responses`,

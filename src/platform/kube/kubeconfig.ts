@@ -9,7 +9,7 @@ import { decodeText } from "../../lib/decode-text.ts";
 import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import type { Access, ServerTls } from "./server-access.ts";
 import { accessUnusable } from "./kube-failure.ts";
-import { type SignIn } from "./exec-credentials.ts";
+import { type ExecCredentialProvider } from "./exec-credentials.ts";
 import { parseYamlDocuments } from "./yaml-documents.ts";
 
 type Entry = { readonly name: string; readonly content: Json };
@@ -23,15 +23,15 @@ type Kubeconfig = {
 /** Throws AccessUnusable. */
 export async function openKubeconfig(
   paths: readonly string[],
-  wantedContext: string | undefined,
-  signIn: SignIn,
+  requestedContext: string | undefined,
+  execProvider: ExecCredentialProvider,
 ): Promise<Access> {
   const config = merge(await readKubeconfigs(paths));
-  const contextName = wantedContext ?? config.currentContext ?? "";
-  const chosen = choose(config, contextName, paths.join(", "));
-  const access = accessOf(chosen);
+  const contextName = requestedContext ?? config.currentContext ?? "";
+  const resolved = resolveContext(config, contextName, paths.join(", "));
+  const access = accessOf(resolved);
   // Like kubectl, sends impersonation headers but no credentials to a server without TLS.
-  return access.server.protocol === "https:" ? identify(chosen, access, signIn) : access;
+  return access.server.protocol === "https:" ? addCredentials(resolved, access, execProvider) : access;
 }
 
 /** Throws AccessUnusable if none of the files exists, or one is invalid. */
@@ -50,14 +50,14 @@ export const listContextNames = (configs: readonly Kubeconfig[]): readonly strin
   ...new Set(configs.flatMap(({ contexts }) => contexts.map(({ name }) => name))),
 ];
 
-type Chosen = {
+type ResolvedContext = {
   readonly contextName: string;
   readonly cluster: Json;
   readonly user: Json;
   readonly namespace: string | undefined;
 };
 
-function choose(config: Kubeconfig, contextName: string, where: string): Chosen {
+function resolveContext(config: Kubeconfig, contextName: string, where: string): ResolvedContext {
   const context = findEntry(config.contexts, contextName);
   if (context === undefined) {
     const names = listContextNames([config]).join(", ");
@@ -85,8 +85,8 @@ function choose(config: Kubeconfig, contextName: string, where: string): Chosen 
 const findUser = ({ users }: Kubeconfig, name: string, cluster: Json): Json | undefined =>
   findEntry(users, name) ?? (/^http:/i.test(readText(cluster, "server") ?? "") ? {} : undefined);
 
-function accessOf({ cluster, user, namespace }: Chosen): Access {
-  const tls = readAuthority(cluster);
+function accessOf({ cluster, user, namespace }: ResolvedContext): Access {
+  const tls = readServerTls(cluster);
   const isSecure = tls.ca !== undefined || tls.rejectUnauthorized === false || hasCertificate(user);
   return {
     server: parseServer(readText(cluster, "server") ?? "", isSecure),
@@ -99,40 +99,40 @@ function accessOf({ cluster, user, namespace }: Chosen): Access {
 
 /** Also accepts a bare HOST:PORT. The scheme then depends on whether TLS settings are present. */
 function parseServer(server: string, isSecure: boolean): URL {
-  const isWhole = /^[a-z][a-z0-9+.-]*:\/\/[^/]/i.test(server);
-  const url = isWhole ? server : `${isSecure ? "https" : "http"}://${server}`;
-  if (!URL.canParse(url) || (!isWhole && new URL(url).pathname !== "/")) {
+  const hasScheme = /^[a-z][a-z0-9+.-]*:\/\/[^/]/i.test(server);
+  const url = hasScheme ? server : `${isSecure ? "https" : "http"}://${server}`;
+  if (!URL.canParse(url) || (!hasScheme && new URL(url).pathname !== "/")) {
     throw accessUnusable(`${server} is not a URL`, "write the cluster's server as https://HOST:PORT");
   }
   return new URL(url);
 }
 
-async function identify(chosen: Chosen, access: Access, signIn: SignIn): Promise<Access> {
-  const { user, cluster } = chosen;
-  const own: Access = {
+async function addCredentials(resolved: ResolvedContext, access: Access, execProvider: ExecCredentialProvider): Promise<Access> {
+  const { user, cluster } = resolved;
+  const staticAccess: Access = {
     ...access,
     tls: { ...access.tls, ...readCertificate(user) },
     headers: { ...access.headers, ...readAuthorization(user) },
   };
   // A user with a token, password or certificate needs no credential plug-in.
-  if (own.headers["authorization"] !== undefined || own.tls.cert !== undefined) {
-    return own;
+  if (staticAccess.headers["authorization"] !== undefined || staticAccess.tls.cert !== undefined) {
+    return staticAccess;
   }
   if (isJson(user["exec"])) {
-    const { token, certificate } = await signIn.ask(user["exec"], describeCluster(cluster, own.tls));
+    const { token, certificate } = await execProvider.getCredential(user["exec"], toExecClusterInfo(cluster, staticAccess.tls));
     return {
-      ...own,
-      tls: { ...own.tls, ...certificate },
-      headers: { ...own.headers, ...(token === undefined ? {} : { authorization: `Bearer ${token}` }) },
+      ...staticAccess,
+      tls: { ...staticAccess.tls, ...certificate },
+      headers: { ...staticAccess.headers, ...(token === undefined ? {} : { authorization: `Bearer ${token}` }) },
     };
   }
-  return isJson(user["auth-provider"]) ? askLibrary(chosen, own) : own;
+  return isJson(user["auth-provider"]) ? applyAuthProvider(resolved, staticAccess) : staticAccess;
 }
 
 const EXEC_EXTENSION = "client.authentication.k8s.io/exec";
 
 /** The cluster info for a credential plug-in that sets provideClusterInfo. */
-function describeCluster(cluster: Json, { ca }: ServerTls): Json {
+function toExecClusterInfo(cluster: Json, { ca }: ServerTls): Json {
   const config = readObjects(cluster, "extensions").find(({ name }) => name === EXEC_EXTENSION)?.["extension"];
   const fields = ["server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression"];
   return {
@@ -165,9 +165,9 @@ async function readConfig(path: string): Promise<Kubeconfig | undefined> {
   try {
     return parseConfig((await parseContent(text)) ?? {}, dirname(resolve(path)));
   } catch (cause) {
-    const [says = ""] = (cause as Error).message.split("\n");
+    const [message = ""] = (cause as Error).message.split("\n");
     throw accessUnusable(
-      `${path} is not a kubeconfig (${says})`,
+      `${path} is not a kubeconfig (${message})`,
       "correct it until `kubectl config view` accepts it",
       cause,
     );
@@ -242,7 +242,7 @@ function readNamedFile(path: string): Buffer {
   }
 }
 
-function readAuthority(cluster: Json): ServerTls {
+function readServerTls(cluster: Json): ServerTls {
   const ca = readPem(cluster, "certificate-authority-data", "certificate-authority");
   const servername = readText(cluster, "tls-server-name");
   return {
@@ -307,13 +307,13 @@ const toHeader = (value: string): string => Buffer.from(value).toString("latin1"
 const escapeHeaderName = (key: string): string =>
   [...Buffer.from(key)]
     .map((byte) => {
-      const letter = String.fromCharCode(byte);
-      return /[!#$&'*+.^_`|~0-9A-Za-z-]/.test(letter) ? letter : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+      const character = String.fromCharCode(byte);
+      return /[!#$&'*+.^_`|~0-9A-Za-z-]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
     })
     .join("");
 
 /** Runs the user's auth-provider. The library caches the token and its expiry for the next call. */
-async function askLibrary({ contextName, cluster, user }: Chosen, access: Access): Promise<Access> {
+async function applyAuthProvider({ contextName, cluster, user }: ResolvedContext, access: Access): Promise<Access> {
   const library = await import("@kubernetes/client-node");
   const text = JSON.stringify({
     "current-context": "only",
@@ -321,14 +321,14 @@ async function askLibrary({ contextName, cluster, user }: Chosen, access: Access
     users: [{ name: "only", user }],
     contexts: [{ name: "only", context: { cluster: "only", user: "only" } }],
   });
-  if (rememberedLibrary?.text !== text) {
+  if (cachedLibraryConfig?.text !== text) {
     const opened = new library.KubeConfig();
     opened.loadFromString(text);
-    rememberedLibrary = { text, opened };
+    cachedLibraryConfig = { text, opened };
   }
   const options: Parameters<KubeConfig["applyToHTTPSOptions"]>[0] = {};
   try {
-    await rememberedLibrary.opened.applyToHTTPSOptions(options);
+    await cachedLibraryConfig.opened.applyToHTTPSOptions(options);
   } catch (cause) {
     throw accessUnusable(
       `the auth-provider of context ${contextName} failed (${String(cause)})`,
@@ -341,4 +341,4 @@ async function askLibrary({ contextName, cluster, user }: Chosen, access: Access
   return { ...access, headers: { ...access.headers, ...Object.fromEntries(given) } };
 }
 
-let rememberedLibrary: { readonly text: string; readonly opened: KubeConfig } | undefined;
+let cachedLibraryConfig: { readonly text: string; readonly opened: KubeConfig } | undefined;

@@ -10,7 +10,7 @@ import { type Log, silentLog } from "../telemetry/log.ts";
 import type { Cluster } from "./cluster.ts";
 import {
   claim,
-  disclaim,
+  releaseLeaseSpec,
   type ElectionTiming,
   type LeaseSpec,
   mayClaim,
@@ -58,7 +58,7 @@ export class LeaderElection {
   /** The time by our clock, taken before the request was sent. */
   #renewedAtMs = -Infinity;
   /** The last logged reason for not leading or renewing. */
-  #told = "";
+  #lastLogged = "";
 
   constructor(options: LeaderElectionOptions) {
     this.#options = options;
@@ -73,17 +73,17 @@ export class LeaderElection {
       return "stopped";
     }
     this.#log.info({}, "leading");
-    const ending = new AbortController();
+    const controller = new AbortController();
     const onStop = (): void => {
-      ending.abort();
+      controller.abort();
     };
     stop.addEventListener("abort", onStop);
     const working = new AbortController();
     const renewing = this.#renewUntil(working.signal).finally(() => {
-      ending.abort();
+      controller.abort();
     });
     try {
-      await lead({ signal: ending.signal, isCertain: () => !ending.signal.aborted && this.#isCertain() });
+      await lead({ signal: controller.signal, isCertain: () => !controller.signal.aborted && this.#isCertain() });
     } finally {
       stop.removeEventListener("abort", onStop);
       working.abort();
@@ -102,7 +102,7 @@ export class LeaderElection {
 
   async #acquire(stop: AbortSignal): Promise<boolean> {
     while (!stop.aborted) {
-      if ((await this.#try(stop)) === "ours") {
+      if ((await this.#tryAcquireOrRenew(stop)) === "ours") {
         return true;
       }
       await sleep(this.#timing.retryMs * (1 + 0.2 * Math.random()), stop);
@@ -118,7 +118,7 @@ export class LeaderElection {
         return;
       }
       const deadlineMs = this.#renewedAtMs + this.#timing.renewMs - this.#clock.nowMs();
-      const outcome = await withDeadline(deadlineMs, workEnded, (signal) => this.#try(signal));
+      const outcome = await withDeadline(deadlineMs, workEnded, (signal) => this.#tryAcquireOrRenew(signal));
       if (outcome === "taken") {
         this.#renewedAtMs = -Infinity;
       }
@@ -129,14 +129,14 @@ export class LeaderElection {
     }
   }
 
-  async #try(signal: AbortSignal): Promise<"ours" | "taken" | "failed"> {
+  async #tryAcquireOrRenew(signal: AbortSignal): Promise<"ours" | "taken" | "failed"> {
     const startedAtMs = this.#clock.nowMs();
     try {
       const isOurs = await this.#claim(signal);
       if (isOurs) {
         this.#renewedAtMs = startedAtMs;
       }
-      this.#tell(isOurs ? "" : "another process leads", {});
+      this.#logOnChange(isOurs ? "" : "another process leads", {});
       return isOurs ? "ours" : "taken";
     } catch (error) {
       if (!(error instanceof KubeFailure)) {
@@ -144,7 +144,7 @@ export class LeaderElection {
       }
       // After a conflict another candidate was faster; the next attempt sees which one.
       if (!["Conflict", "AlreadyExists", "Aborted"].includes(error.detail.code)) {
-        this.#tell("the Lease cannot be read or written", { error });
+        this.#logOnChange("the Lease cannot be read or written", { error });
       }
       return "failed";
     }
@@ -176,31 +176,31 @@ export class LeaderElection {
       const options = { timeoutMs: this.#timing.retryMs };
       const lease = await cluster.read<Lease>({ kind: leases, namespace, name }, options);
       if (lease?.spec?.holderIdentity === identity) {
-        await cluster.replace<Lease>({ ...lease, spec: disclaim(lease.spec, encodeMicroTime(new Date())) }, options);
+        await cluster.replace<Lease>({ ...lease, spec: releaseLeaseSpec(lease.spec, encodeMicroTime(new Date())) }, options);
       }
     } catch (error) {
       this.#log.info({ error }, "failed to release the Lease; other candidates must wait until it expires");
     }
   }
 
-  #tell(why: string, fields: object): void {
-    if (why !== this.#told && why !== "") {
-      this.#log.info(fields, why);
+  #logOnChange(reason: string, fields: object): void {
+    if (reason !== this.#lastLogged && reason !== "") {
+      this.#log.info(fields, reason);
     }
-    this.#told = why;
+    this.#lastLogged = reason;
   }
 }
 
 /** Aborts the call after `ms`, or when `signal` is aborted. */
 async function withDeadline<T>(ms: number, signal: AbortSignal, call: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  const ending = new AbortController();
+  const controller = new AbortController();
   const end = (): void => {
-    ending.abort();
+    controller.abort();
   };
   const timer = setTimeout(end, Math.max(0, ms));
   signal.addEventListener("abort", end);
   try {
-    return await call(ending.signal);
+    return await call(controller.signal);
   } finally {
     clearTimeout(timer);
     signal.removeEventListener("abort", end);

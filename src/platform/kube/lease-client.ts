@@ -21,10 +21,10 @@ type LeaseRequest =
 
 type LeaseReply =
   | { readonly tag: "answered"; readonly status: number; readonly body: unknown }
-  /** If `maybeDone` is false, the request cannot have reached the server. */
-  | { readonly tag: "failed"; readonly maybeDone: boolean; readonly why: string };
+  /** If `mayBeApplied` is false, the request cannot have reached the server. */
+  | { readonly tag: "failed"; readonly mayBeApplied: boolean; readonly why: string };
 
-const answerLengthMax = 1024 * 1024;
+const responseLengthMax = 1024 * 1024;
 const fieldManager = "twinrun-quorum";
 
 export class LeaseClient {
@@ -42,11 +42,11 @@ export class LeaseClient {
     try {
       access = await this.#source.read();
     } catch (error) {
-      return { tag: "failed", maybeDone: false, why: messageOf(error) };
+      return { tag: "failed", mayBeApplied: false, why: messageOf(error) };
     }
     const reply = await this.#exchange(request, access, timeoutMs);
-    if (reply.tag === "answered" ? reply.status === 401 : !reply.maybeDone) {
-      this.#source.forget(); // The token or the CA may have been rotated.
+    if (reply.tag === "answered" ? reply.status === 401 : !reply.mayBeApplied) {
+      this.#source.invalidate(); // The token or the CA may have been rotated.
     }
     return reply;
   }
@@ -62,23 +62,23 @@ export class LeaseClient {
       let isSent = false;
       const fail = (why: string): void => {
         stopTimer();
-        resolve({ tag: "failed", maybeDone: isSent, why: `API server at ${access.server.host}: ${why}` });
+        resolve({ tag: "failed", mayBeApplied: isSent, why: `API server at ${access.server.host}: ${why}` });
         sent.destroy();
       };
       const sent = requestHttps(this.#urlOf(request, access.server), { ...optionsOf(request, access, text), agent });
       const stopTimer = startLateTimer(timeoutMs, () => {
         fail(`no response within ${Math.round(timeoutMs)} ms`);
-        this.#giveUpConnections(agent);
+        this.#resetConnections(agent);
       });
       sent.on("error", (error) => {
         fail(error.message);
       });
       sent.on("response", (response) => {
-        let given = "";
+        let responseText = "";
         response.setEncoding("utf8");
         response.on("data", (chunk: string) => {
-          given += chunk;
-          if (given.length > answerLengthMax) {
+          responseText += chunk;
+          if (responseText.length > responseLengthMax) {
             fail("the response is too long");
           }
         });
@@ -87,7 +87,7 @@ export class LeaseClient {
         });
         response.on("end", () => {
           stopTimer();
-          resolve({ tag: "answered", status: response.statusCode ?? 0, body: parseBody(given) });
+          resolve({ tag: "answered", status: response.statusCode ?? 0, body: parseBody(responseText) });
         });
       });
       // The request can reach the server only after the TLS handshake.
@@ -117,7 +117,7 @@ export class LeaseClient {
   }
 
   /** Requests on other connections may still be answered; idle connections are not used any more. */
-  #giveUpConnections(agent: Agent): void {
+  #resetConnections(agent: Agent): void {
     if (agent === this.#agent) {
       this.#agent = createAgent();
     }

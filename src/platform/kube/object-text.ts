@@ -1,11 +1,11 @@
 /** JSON and YAML output in kubectl's format. */
 import { stringify } from "yaml";
 
-export type ObjectForm = "json" | "yaml";
+export type ObjectFormat = "json" | "yaml";
 
 /** The text has no line break at its end. */
-export function encodeOutput(value: unknown, form: ObjectForm): string {
-  return form === "json"
+export function encodeOutput(value: unknown, format: ObjectFormat): string {
+  return format === "json"
     ? JSON.stringify(value, undefined, 4)
     : stringify(value, { lineWidth: 0, aliasDuplicateObjects: false }).trimEnd();
 }

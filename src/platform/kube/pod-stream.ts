@@ -38,13 +38,13 @@ export class PodStream {
     this.#server = server;
     this.ended = new Promise((resolve, reject) => {
       socket.on("message", (data) => {
-        this.#take(data);
+        this.#listener(data);
       });
       socket.on("error", (error) => {
         this.#failure ??= parseConnectionFailure(error, server);
       });
       socket.on("close", (code) => {
-        this.#failure ??= this.#isEnded ? undefined : this.#brokenOff(code);
+        this.#failure ??= this.#isEnded ? undefined : this.#connectionLost(code);
         if (this.#failure === undefined) {
           resolve();
         } else {
@@ -60,10 +60,10 @@ export class PodStream {
   static async open(
     access: Access,
     agent: Agent,
-    what: PodCommand,
+    podCommand: PodCommand,
     { signal, timeoutMs }: WebSocketOptions,
   ): Promise<PodStream> {
-    const { namespace, pod, container, command } = what;
+    const { namespace, pod, container, command } = podCommand;
     const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(pod)}/exec`;
     const channels = { container, stdin: "true", stdout: "true", stderr: "true", tty: "false" };
     const words = command.map((word): [string, string] => ["command", word]);
@@ -73,21 +73,21 @@ export class PodStream {
       throw explainRefusal(error, `GET ${path}`);
     });
     const stream = new PodStream(socket, access.server.host);
-    const giveUp = (): void => {
+    const abort = (): void => {
       stream.#failure ??= aborted(`GET ${path}`);
       socket.terminate();
     };
-    signal?.addEventListener("abort", giveUp);
+    signal?.addEventListener("abort", abort);
     socket.on("close", () => {
-      signal?.removeEventListener("abort", giveUp);
+      signal?.removeEventListener("abort", abort);
     });
     socket.resume();
     return stream;
   }
 
   /** Sets the stdout listener. Earlier output is lost. */
-  onOutput(take: (part: Buffer) => void): void {
-    this.#onOutput = take;
+  onOutput(listener: (part: Buffer) => void): void {
+    this.#onOutput = listener;
   }
 
   /** Resolves when the data is flushed to the connection. */
@@ -124,7 +124,7 @@ export class PodStream {
     this.#socket.terminate();
   }
 
-  #take(data: RawData): void {
+  #listener(data: RawData): void {
     const bytes = data as Buffer;
     const content = bytes.subarray(1);
     const channel = bytes[0];
@@ -134,22 +134,22 @@ export class PodStream {
     } else if (channel === CHANNELS.errors) {
       this.#errors = (this.#errors + content.toString()).slice(-ERRORS_LENGTH_MAX);
     } else if (channel === CHANNELS.end) {
-      this.#takeEnd(content.toString());
+      this.#onStatus(content.toString());
     }
   }
 
-  #takeEnd(text: string): void {
+  #onStatus(text: string): void {
     this.#isEnded = true;
     const { status, message = "" } = parseStatus(text);
     if (status !== "Success") {
-      const said = this.#errors.trim() === "" ? message : `${message} (${this.#errors.trim()})`;
-      this.#failure ??= new KubeFailure({ code: "BadAnswer", reason: said }, `the command in the pod failed: ${said}`);
+      const details = this.#errors.trim() === "" ? message : `${message} (${this.#errors.trim()})`;
+      this.#failure ??= new KubeFailure({ code: "BadAnswer", reason: details }, `the command in the pod failed: ${details}`);
     }
   }
 
-  #brokenOff(code: number): KubeFailure {
-    const says = `the connection to the pod was lost (${code})`;
-    return new KubeFailure({ code: "Unreachable", reason: says }, `${says}; check that the pod and the API server run`);
+  #connectionLost(code: number): KubeFailure {
+    const message = `the connection to the pod was lost (${code})`;
+    return new KubeFailure({ code: "Unreachable", reason: message }, `${message}; check that the pod and the API server run`);
   }
 }
 
@@ -158,14 +158,14 @@ function explainRefusal(error: unknown, request: string): unknown {
   return hasKubeCode(error, "Forbidden")
     ? new KubeFailure(
         error.detail,
-        `${request}: ${saysOf(error)}; this requires the verbs get and create on pods/exec (the ClusterRole twinrun-transfer has ` +
+        `${request}: ${serverMessageOf(error)}; this requires the verbs get and create on pods/exec (the ClusterRole twinrun-transfer has ` +
           "all that import and export need)",
         { cause: error },
       )
     : error;
 }
 
-const saysOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);
+const serverMessageOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);
 
 function parseStatus(text: string): { readonly status?: string; readonly message?: string } {
   try {

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { QueueState } from "./queue-state.ts";
 
 const backoff = { minMs: 100, maxMs: 1_000 };
-const done = { tag: "done", againAfterMs: undefined } as const;
+const done = { tag: "done", requeueAfterMs: undefined } as const;
 const failed = { tag: "failed" } as const;
 
 describe("the queue", () => {
@@ -50,7 +50,7 @@ describe("the queue", () => {
     const queue = new QueueState(backoff);
     queue.add("a", 0);
     queue.take(0);
-    queue.finish("a", { tag: "done", againAfterMs: 30_000 }, 0);
+    queue.finish("a", { tag: "done", requeueAfterMs: 30_000 }, 0);
     expect(queue.nextDueAtMs()).toBe(30_000);
     queue.add("a", 10);
     expect(queue.take(10)).toBe("a");

@@ -7,7 +7,7 @@
 export type Backoff = { readonly minMs: number; readonly maxMs: number };
 
 export type WorkOutcome =
-  { readonly tag: "done"; readonly againAfterMs: number | undefined } | { readonly tag: "failed" };
+  { readonly tag: "done"; readonly requeueAfterMs: number | undefined } | { readonly tag: "failed" };
 
 export class QueueState {
   readonly #backoff: Backoff;
@@ -72,9 +72,9 @@ export class QueueState {
     this.#active.delete(key);
     if (outcome.tag === "done") {
       this.#failures.delete(key);
-      if (outcome.againAfterMs !== undefined) {
+      if (outcome.requeueAfterMs !== undefined) {
         // A zero delay would starve other keys.
-        this.add(key, nowMs, Math.max(1, outcome.againAfterMs));
+        this.add(key, nowMs, Math.max(1, outcome.requeueAfterMs));
       }
       return 0;
     }

@@ -14,7 +14,7 @@ export type Progress = {
   /** Consecutive steps without progress. */
   readonly failedCount: number;
   /** Consecutive server errors that the resource version may have caused. */
-  readonly doubtCount: number;
+  readonly serverErrorCount: number;
   readonly listedCount: number;
   /** The last list took so long that its later pages were gone. */
   readonly hasExpired: boolean;
@@ -24,7 +24,7 @@ type WatchResult = {
   /** The version of the last event. */
   readonly resourceVersion: string;
   /** The watch received an event, or stayed open for a while. */
-  readonly isFruitful: boolean;
+  readonly madeProgress: boolean;
 };
 
 export type ReflectorEvent =
@@ -32,10 +32,10 @@ export type ReflectorEvent =
   /** A list or watch failed. */
   | { readonly tag: "failed"; readonly error: unknown; readonly isExpired: boolean }
   | ({ readonly tag: "watchEnded" } & WatchResult)
-  | ({ readonly tag: "watchFailed"; readonly error: unknown; readonly doubt: VersionDoubt } & WatchResult);
+  | ({ readonly tag: "watchFailed"; readonly error: unknown; readonly suspicion: VersionSuspicion } & WatchResult);
 
 /** The likelihood that the resource version is unusable. An outage is no evidence of that, but a rejection is. */
-export type VersionDoubt = "none" | "some" | "certainty";
+export type VersionSuspicion = "none" | "some" | "certainty";
 
 export type BackoffTiming = { readonly backoffMinMs: number; readonly backoffMaxMs: number };
 
@@ -43,12 +43,12 @@ export const initialProgress: Progress = {
   step: { tag: "list" },
   delayMs: 0,
   failedCount: 0,
-  doubtCount: 0,
+  serverErrorCount: 0,
   listedCount: 0,
   hasExpired: false,
 };
 
-const doubtCountMax = 3;
+const serverErrorCountMax = 3;
 
 export function nextStep(progress: Progress, event: ReflectorEvent, timing: BackoffTiming): Progress {
   switch (event.tag) {
@@ -57,7 +57,7 @@ export function nextStep(progress: Progress, event: ReflectorEvent, timing: Back
         step: { tag: "watch", resourceVersion: event.resourceVersion },
         delayMs: 0,
         failedCount: 0,
-        doubtCount: 0,
+        serverErrorCount: 0,
         listedCount: progress.listedCount + 1,
         hasExpired: false,
       };
@@ -71,18 +71,18 @@ export function nextStep(progress: Progress, event: ReflectorEvent, timing: Back
 
 function afterWatch(
   progress: Progress,
-  event: Extract<ReflectorEvent, { resourceVersion: string; isFruitful: boolean }>,
+  event: Extract<ReflectorEvent, { resourceVersion: string; madeProgress: boolean }>,
   timing: BackoffTiming,
 ): Progress {
-  const again = { tag: "watch", resourceVersion: event.resourceVersion } as const;
-  const sofar = event.isFruitful ? { ...progress, failedCount: 0, doubtCount: 0 } : progress;
+  const rewatch = { tag: "watch", resourceVersion: event.resourceVersion } as const;
+  const current = event.madeProgress ? { ...progress, failedCount: 0, serverErrorCount: 0 } : progress;
   if (event.tag === "watchEnded") {
-    const next = event.isFruitful ? { ...sofar, delayMs: 0 } : backOff(sofar, timing);
-    return { ...next, step: again };
+    const next = event.madeProgress ? { ...current, delayMs: 0 } : backOff(current, timing);
+    return { ...next, step: rewatch };
   }
-  const doubtCount = sofar.doubtCount + (event.doubt === "some" ? 1 : 0);
-  const mustList = event.doubt === "certainty" || doubtCount >= doubtCountMax;
-  return { ...backOff(sofar, timing), doubtCount, step: mustList ? { tag: "list" } : again };
+  const serverErrorCount = current.serverErrorCount + (event.suspicion === "some" ? 1 : 0);
+  const mustList = event.suspicion === "certainty" || serverErrorCount >= serverErrorCountMax;
+  return { ...backOff(current, timing), serverErrorCount, step: mustList ? { tag: "list" } : rewatch };
 }
 
 /** Doubles the waiting time after each failure. */

@@ -20,22 +20,22 @@ import {
   nextStep,
   type Progress,
   type ReflectorEvent,
-  type VersionDoubt,
+  type VersionSuspicion,
 } from "./reflector-progress.ts";
 
 /** The part of {@link Cluster} that a reflector uses. */
 export type Watchable = Pick<Cluster, "listPages" | "watch">;
 
-export type ReflectorOptions<T extends KubeObject, Kept> = {
+export type ReflectorOptions<T extends KubeObject, Cached> = {
   readonly cluster: Watchable;
   readonly kind: ResourceKind;
   readonly scope?: ListScope | undefined;
   /**
    * Selects the fields to cache; by default all but `managedFields`. Select few, because there may be thousands of objects.
    */
-  readonly keep?: ((object: T) => Kept) | undefined;
+  readonly toEntry?: ((object: T) => Cached) | undefined;
   /** For each index the values under which {@link Reflector.listBy} finds an object. */
-  readonly indexes?: Readonly<Record<string, (kept: Kept) => readonly string[]>> | undefined;
+  readonly indexes?: Readonly<Record<string, (cached: Cached) => readonly string[]>> | undefined;
   readonly log?: Log | undefined;
   readonly timing?: Partial<ReflectorTiming> | undefined;
 };
@@ -44,50 +44,50 @@ export type ReflectorTiming = {
   /** A watch is restarted after one to two times this, so that not all watches end together. */
   readonly watchSeconds: number;
   /** Timeout for the response headers. */
-  readonly answerMs: number;
+  readonly responseTimeoutMs: number;
   /** A watch that is silent for this long is dead. The server sends a bookmark every minute. */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   readonly backoffMinMs: number;
   /** The longest time until a server that is back is noticed. */
   readonly backoffMaxMs: number;
 };
 
 /** An object that was recreated under its old name is one change, with another uid in `after`. */
-export type Change<Kept> = {
+export type Change<Cached> = {
   readonly key: string;
-  readonly before: Kept | undefined;
-  readonly after: Kept | undefined;
+  readonly before: Cached | undefined;
+  readonly after: Cached | undefined;
 };
 
-type Entry<Kept> = { readonly kept: Kept; readonly resourceVersion: string };
+type Entry<Cached> = { readonly cached: Cached; readonly resourceVersion: string };
 
 const defaultTiming: ReflectorTiming = {
   watchSeconds: 300,
-  answerMs: 15_000,
-  silenceMs: 90_000,
+  responseTimeoutMs: 15_000,
+  idleTimeoutMs: 90_000,
   backoffMinMs: 250,
   backoffMaxMs: 10_000,
 };
 
-export class Reflector<T extends KubeObject, Kept = T> {
-  readonly #options: ReflectorOptions<T, Kept>;
+export class Reflector<T extends KubeObject, Cached = T> {
+  readonly #options: ReflectorOptions<T, Cached>;
   readonly #timing: ReflectorTiming;
   readonly #log: Log;
   readonly #random = new Random(Date.now());
-  readonly #entries = new Map<string, Entry<Kept>>();
+  readonly #entries = new Map<string, Entry<Cached>>();
   readonly #indexes = new Map<string, Map<string, Set<string>>>();
-  readonly #listeners = new Set<(change: Change<Kept>) => void>();
+  readonly #listeners = new Set<(change: Change<Cached>) => void>();
   readonly #stopping = new AbortController();
   readonly #synced: Promise<void>;
-  #tellSynced: () => void = () => undefined;
+  #resolveSynced: () => void = () => undefined;
   #running: Promise<void> | undefined;
   #progress: Progress = initialProgress;
-  #heardAtMs = performance.now();
+  #lastSeenAtMs = performance.now();
 
-  constructor(options: ReflectorOptions<T, Kept>) {
+  constructor(options: ReflectorOptions<T, Cached>) {
     this.#options = options;
     this.#synced = new Promise((resolve) => {
-      this.#tellSynced = resolve;
+      this.#resolveSynced = resolve;
     });
     this.#timing = { ...defaultTiming, ...options.timing };
     this.#log = options.log ?? silentLog;
@@ -103,7 +103,7 @@ export class Reflector<T extends KubeObject, Kept = T> {
   /** Resolves when no request is in flight. The cache stays readable. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    this.#tellSynced();
+    this.#resolveSynced();
     await this.#running;
   }
 
@@ -123,7 +123,7 @@ export class Reflector<T extends KubeObject, Kept = T> {
 
   /** The time since the server last sent data. Up to a minute is normal. */
   get silentForMs(): number {
-    return performance.now() - this.#heardAtMs;
+    return performance.now() - this.#lastSeenAtMs;
   }
 
   get size(): number {
@@ -131,32 +131,32 @@ export class Reflector<T extends KubeObject, Kept = T> {
   }
 
   /** Finds an object by its key; see {@link keyOf}. */
-  get(key: string): Kept | undefined {
-    return this.#entries.get(key)?.kept;
+  get(key: string): Cached | undefined {
+    return this.#entries.get(key)?.cached;
   }
 
   keys(): string[] {
     return [...this.#entries.keys()];
   }
 
-  list(): Kept[] {
-    return [...this.#entries.values()].map(({ kept }) => kept);
+  list(): Cached[] {
+    return [...this.#entries.values()].map(({ cached }) => cached);
   }
 
   /** The objects for which this index gave this value. */
-  listBy(index: string, value: string): Kept[] {
-    const found: Kept[] = [];
+  listBy(index: string, value: string): Cached[] {
+    const found: Cached[] = [];
     for (const key of this.#indexes.get(index)?.get(value) ?? []) {
       const entry = this.#entries.get(key);
       if (entry !== undefined) {
-        found.push(entry.kept);
+        found.push(entry.cached);
       }
     }
     return found;
   }
 
   /** Calls the listener after each cache change, including the initial list. Returns a function that unsubscribes. */
-  onChange(listener: (change: Change<Kept>) => void): () => void {
+  onChange(listener: (change: Change<Cached>) => void): () => void {
     this.#listeners.add(listener);
     return () => {
       this.#listeners.delete(listener);
@@ -173,14 +173,14 @@ export class Reflector<T extends KubeObject, Kept = T> {
       }
       const before = this.#progress;
       this.#progress = nextStep(before, event, this.#timing);
-      this.#tell(before, event);
+      this.#logProgress(before, event);
       await this.#wait(this.#progress.delayMs);
     }
   }
 
   async #list(): Promise<ReflectorEvent> {
     const { cluster, kind, scope } = this.#options;
-    const found = new Map<string, Entry<Kept>>();
+    const found = new Map<string, Entry<Cached>>();
     try {
       const options = { signal: this.#stopping.signal };
       // An expired list is retried without pagination.
@@ -188,15 +188,15 @@ export class Reflector<T extends KubeObject, Kept = T> {
       const resourceVersion = await cluster.listPages<T>(
         { kind, ...scope, ...paging },
         ({ items }) => {
-          this.#heardAtMs = performance.now();
+          this.#lastSeenAtMs = performance.now();
           for (const object of items) {
-            found.set(keyOf(object.metadata), this.#keep(object));
+            found.set(keyOf(object.metadata), this.#toEntry(object));
           }
         },
         options,
       );
       this.#replaceAll(found);
-      this.#tellSynced();
+      this.#resolveSynced();
       return { tag: "listed", resourceVersion };
     } catch (error) {
       return { tag: "failed", error, isExpired: hasKubeCode(error, "Expired") };
@@ -205,18 +205,18 @@ export class Reflector<T extends KubeObject, Kept = T> {
 
   async #watch(from: string): Promise<ReflectorEvent> {
     const { cluster, kind, scope } = this.#options;
-    const { watchSeconds, answerMs, silenceMs } = this.#timing;
+    const { watchSeconds, responseTimeoutMs, idleTimeoutMs } = this.#timing;
     const startedAtMs = performance.now();
     let resourceVersion = from;
     let eventCount = 0;
-    const take = (event: WatchEvent<T>): void => {
-      this.#heardAtMs = performance.now();
+    const applyEvent = (event: WatchEvent<T>): void => {
+      this.#lastSeenAtMs = performance.now();
       eventCount += 1;
-      resourceVersion = event.tag === "bookmark" ? event.resourceVersion : this.#take(event);
+      resourceVersion = event.tag === "bookmark" ? event.resourceVersion : this.#applyEvent(event);
     };
-    const ended = (): { resourceVersion: string; isFruitful: boolean } => ({
+    const ended = (): { resourceVersion: string; madeProgress: boolean } => ({
       resourceVersion,
-      isFruitful: eventCount > 0 || performance.now() - startedAtMs > 1_000,
+      madeProgress: eventCount > 0 || performance.now() - startedAtMs > 1_000,
     });
     try {
       const timeoutSeconds = Math.round(watchSeconds * (1 + this.#random.fraction()));
@@ -224,31 +224,31 @@ export class Reflector<T extends KubeObject, Kept = T> {
         ...scope,
         resourceVersion: from,
         timeoutSeconds,
-        answerMs,
-        silenceMs,
+        responseTimeoutMs,
+        idleTimeoutMs,
         signal: this.#stopping.signal,
       };
-      await cluster.watch<T>(kind, options, take);
+      await cluster.watch<T>(kind, options, applyEvent);
       return { tag: "watchEnded", ...ended() };
     } catch (error) {
-      return { tag: "watchFailed", ...ended(), error, doubt: doubtOf(error) };
+      return { tag: "watchFailed", ...ended(), error, suspicion: versionSuspicionOf(error) };
     }
   }
 
-  #take({ tag, object }: Exclude<WatchEvent<T>, { tag: "bookmark" }>): string {
+  #applyEvent({ tag, object }: Exclude<WatchEvent<T>, { tag: "bookmark" }>): string {
     const key = keyOf(object.metadata);
-    const entry = this.#keep(object);
+    const entry = this.#toEntry(object);
     this.#set(key, tag === "deleted" ? undefined : entry);
     return entry.resourceVersion;
   }
 
-  #keep(object: T): Entry<Kept> {
-    const { keep } = this.#options;
-    const kept = keep === undefined ? (withoutManagedFields(object) as unknown as Kept) : keep(object);
-    return { kept, resourceVersion: object.metadata.resourceVersion ?? "" };
+  #toEntry(object: T): Entry<Cached> {
+    const { toEntry } = this.#options;
+    const cached = toEntry === undefined ? (withoutManagedFields(object) as unknown as Cached) : toEntry(object);
+    return { cached, resourceVersion: object.metadata.resourceVersion ?? "" };
   }
 
-  #replaceAll(found: ReadonlyMap<string, Entry<Kept>>): void {
+  #replaceAll(found: ReadonlyMap<string, Entry<Cached>>): void {
     for (const key of this.keys()) {
       if (!found.has(key)) {
         this.#set(key, undefined);
@@ -261,14 +261,14 @@ export class Reflector<T extends KubeObject, Kept = T> {
     }
   }
 
-  #set(key: string, entry: Entry<Kept> | undefined): void {
-    const before = this.#entries.get(key)?.kept;
+  #set(key: string, entry: Entry<Cached> | undefined): void {
+    const before = this.#entries.get(key)?.cached;
     if (entry === undefined) {
       this.#entries.delete(key);
     } else {
       this.#entries.set(key, entry);
     }
-    const change = { key, before, after: entry?.kept };
+    const change = { key, before, after: entry?.cached };
     this.#index(change);
     if (before === undefined && entry === undefined) {
       return;
@@ -282,7 +282,7 @@ export class Reflector<T extends KubeObject, Kept = T> {
     }
   }
 
-  #index({ key, before, after }: Change<Kept>): void {
+  #index({ key, before, after }: Change<Cached>): void {
     for (const [name, valuesOf] of Object.entries(this.#options.indexes ?? {})) {
       const index = this.#indexes.get(name) ?? new Map<string, Set<string>>();
       for (const value of before === undefined ? [] : valuesOf(before)) {
@@ -295,13 +295,13 @@ export class Reflector<T extends KubeObject, Kept = T> {
   }
 
   /** Logs the first of consecutive failures, and the recovery. */
-  #tell(before: Progress, event: ReflectorEvent): void {
+  #logProgress(before: Progress, event: ReflectorEvent): void {
     const { plural } = this.#options.kind;
     const { failedCount, delayMs } = this.#progress;
     if (event.tag === "failed" || event.tag === "watchFailed") {
       // Expired versions (after a server restart, for example) and idle watches of an unchanging kind are normal.
-      const isUsual = hasKubeCode(event.error, "Expired") || isSilence(event);
-      const level = failedCount === 1 && !isUsual ? "warn" : "debug";
+      const isExpected = hasKubeCode(event.error, "Expired") || isIdleTimeout(event);
+      const level = failedCount === 1 && !isExpected ? "warn" : "debug";
       this.#log[level]({ error: event.error, plural, failedCount, delayMs }, "failed to list or watch");
     } else if (before.failedCount > 0 && failedCount === 0) {
       this.#log.info({ plural, failedCount: before.failedCount }, "list and watch recovered");
@@ -314,8 +314,8 @@ export class Reflector<T extends KubeObject, Kept = T> {
   }
 }
 
-const isSilence = (event: ReflectorEvent): boolean =>
-  event.tag === "watchFailed" && event.isFruitful && hasKubeCode(event.error, "TimedOut");
+const isIdleTimeout = (event: ReflectorEvent): boolean =>
+  event.tag === "watchFailed" && event.madeProgress && hasKubeCode(event.error, "TimedOut");
 
 function removeFrom(index: Map<string, Set<string>>, value: string, key: string): void {
   const keys = index.get(value);
@@ -326,7 +326,7 @@ function removeFrom(index: Map<string, Set<string>>, value: string, key: string)
 }
 
 /** Classifies a watch error by whether the resource version may have caused it. */
-export function doubtOf(error: unknown): VersionDoubt {
+export function versionSuspicionOf(error: unknown): VersionSuspicion {
   if (hasKubeCode(error, "Unreachable", "TimedOut", "Untrusted", "TooManyRequests", "Unauthorized")) {
     return "none";
   }

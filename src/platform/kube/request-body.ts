@@ -1,7 +1,7 @@
 /** The text of a request's body. Server-side apply reads it as YAML, which allows fewer characters than JSON does. */
 
 /** Go's YAML refuses these characters or takes them for line breaks, unless they are escaped. */
-const UNFIT_FOR_YAML = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
+const YAML_UNSAFE = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
 
 const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 
@@ -10,5 +10,5 @@ export function encodeRequestBody(body: object): string {
   const json = JSON.stringify(body, (_key, value: unknown) =>
     typeof value === "string" ? value.toWellFormed() : value,
   );
-  return json.replaceAll(UNFIT_FOR_YAML, escape);
+  return json.replaceAll(YAML_UNSAFE, escape);
 }

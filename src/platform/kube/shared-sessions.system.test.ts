@@ -8,9 +8,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext } from "node:tls";
-import { LabAuthority } from "../../../test/lab/kubernetes/certificates.ts";
+import { LabCa } from "../../../test/lab/kubernetes/certificates.ts";
 import { HttpConnection } from "./http-connection.ts";
-import { type SessionTimes, SharedSessions } from "./shared-sessions.ts";
+import { type SessionTiming, SharedSessions } from "./shared-sessions.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "twinrun-sessions-"));
 const timeoutMs = 20_000;
@@ -20,7 +20,7 @@ const servers: Server[] = [];
 const sockets: Socket[] = [];
 
 beforeAll(async () => {
-  const authority = await LabAuthority.create(directory, "ca");
+  const authority = await LabCa.create(directory, "ca");
   const { certPath, keyPath } = await authority.issue({
     name: "loopback",
     subject: "/CN=loopback",
@@ -40,7 +40,7 @@ afterAll(() => {
 });
 
 /** Responds with the HTTP version, the token and the client's port. Only responses to / and refusals end. */
-function answer({ httpVersion, headers, socket, url }: Http2ServerRequest, response: Http2ServerResponse): void {
+function respond({ httpVersion, headers, socket, url }: Http2ServerRequest, response: Http2ServerResponse): void {
   response.writeHead(url === "/refused" ? 403 : 200);
   response.write(`${httpVersion} ${headers.authorization} ${socket.remotePort}\n`);
   if (url === "/" || url === "/refused") {
@@ -55,14 +55,14 @@ async function listen(server: Server): Promise<number> {
 }
 
 const serveBoth = (): Promise<number> =>
-  listen(createSecureServer({ ...own, allowHTTP1: true, settings: { maxConcurrentStreams: 30 } }, answer));
+  listen(createSecureServer({ ...own, allowHTTP1: true, settings: { maxConcurrentStreams: 30 } }, respond));
 
-function share(port: number, times?: SessionTimes): (token: string) => HttpConnection {
+function share(port: number, times?: SessionTiming): (token: string) => HttpConnection {
   const server = new URL(`https://127.0.0.1:${port}`);
   const sessions = new SharedSessions(server, createSecureContext({ ca }), times);
   return (authorization) => {
     const access = { server, tls: { ca }, sessions, headers: { authorization } };
-    return new HttpConnection({ read: async () => access, forget: () => undefined });
+    return new HttpConnection({ read: async () => access, invalidate: () => undefined });
   };
 }
 
@@ -79,7 +79,7 @@ async function watch(
   connection: HttpConnection,
 ): Promise<{ readonly words: string[]; readonly ended: Promise<unknown> }> {
   const first = Promise.withResolvers<string>();
-  const request = { method: "GET", path: "/watch", timeoutMs, silenceMs: 10 * timeoutMs } as const;
+  const request = { method: "GET", path: "/watch", timeoutMs, idleTimeoutMs: 10 * timeoutMs } as const;
   const ended = connection.stream(request, first.resolve).catch((error: unknown) => error);
   return { words: (await first.promise).split(" "), ended };
 }
@@ -109,7 +109,7 @@ test("watches beyond a session's stream limit all start", async () => {
 });
 
 test("falls back to HTTP/1.1", async () => {
-  const ann = share(await listen(createHttpsServer(own, answer as never)))("ann");
+  const ann = share(await listen(createHttpsServer(own, respond as never)))("ann");
   for (let left = 5; left > 0; left -= 1) {
     expect(await get(ann)).toMatch(/^1.1 ann/);
     await sleep(20);
@@ -135,7 +135,7 @@ test(
       near.push(socket);
       socket.pipe(far).pipe(socket);
     });
-    const ann = share(await listen(line), { pingMs: 200, patienceMs: 2_000 })("ann");
+    const ann = share(await listen(line), { pingMs: 200, timeoutMs: 2_000 })("ann");
     let watching = await watch(ann);
     while (watching.words[0] !== "2.0") {
       watching = await watch(ann);
@@ -150,7 +150,7 @@ test("a DELETE keeps its body, and a POST that the server has refused is sent ag
   const seen: string[] = [];
   const server = createSecureServer({ ...own, allowHTTP1: true }, (request, response) => {
     if (request.method === "GET") {
-      answer(request, response);
+      respond(request, response);
     } else if (seen.push(request.method) === 2) {
       request.stream.close(constants.NGHTTP2_REFUSED_STREAM);
     } else {

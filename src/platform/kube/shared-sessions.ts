@@ -14,11 +14,11 @@ const STREAMS_MAX = 100;
 /** The default of 64 KiB for all streams would limit throughput at high latency. */
 const WINDOW_BYTES = 1024 * 1024;
 
-export type SessionTimes = {
+export type SessionTiming = {
   /** The pause between two pings. A session that has no streams at two pings in a row is closed. */
   readonly pingMs: number;
   /** Timeout for a ping or a connection attempt, and the delay after a failed attempt. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
 };
 
 type Session = { readonly http2: ClientHttp2Session; streamsCount: number };
@@ -26,11 +26,11 @@ type Session = { readonly http2: ClientHttp2Session; streamsCount: number };
 export class SharedSessions {
   readonly #server: URL;
   readonly #secureContext: SecureContext | undefined;
-  readonly #times: SessionTimes;
+  readonly #times: SessionTiming;
   readonly #ready = new Set<Session>();
   #mayConnect = true;
 
-  constructor(server: URL, secureContext: SecureContext | undefined, times = { pingMs: 5_000, patienceMs: 10_000 }) {
+  constructor(server: URL, secureContext: SecureContext | undefined, times = { pingMs: 5_000, timeoutMs: 10_000 }) {
     this.#server = server;
     this.#secureContext = secureContext;
     this.#times = times;
@@ -38,11 +38,11 @@ export class SharedSessions {
 
   /** Starts a request. Returns undefined if no session has a free stream. */
   request(headers: OutgoingHttpHeaders, body: string | undefined): ClientHttp2Stream | undefined {
-    const roomy = [...this.#ready].filter((session) => countRoom(session) > 0);
-    if (roomy.reduce((sum, session) => sum + countRoom(session), 0) < STREAMS_MAX / 4) {
+    const available = [...this.#ready].filter((session) => countFreeStreams(session) > 0);
+    if (available.reduce((sum, session) => sum + countFreeStreams(session), 0) < STREAMS_MAX / 4) {
       this.#connect();
     }
-    const [session] = roomy;
+    const [session] = available;
     if (session === undefined) {
       return undefined;
     }
@@ -69,15 +69,15 @@ export class SharedSessions {
     });
     // The streams of a session that fails report its error.
     http2.on("error", () => undefined).unref();
-    const giveUp = setTimeout(() => {
+    const connectTimer = setTimeout(() => {
       this.#mayConnect = true;
       http2.destroy();
-    }, this.#times.patienceMs).unref();
+    }, this.#times.timeoutMs).unref();
     http2.once("remoteSettings", () => {
-      clearTimeout(giveUp);
+      clearTimeout(connectTimer);
       this.#mayConnect = true;
       http2.setLocalWindowSize(WINDOW_BYTES);
-      this.#keep({ http2, streamsCount: 0 });
+      this.#register({ http2, streamsCount: 0 });
     });
   }
 
@@ -93,11 +93,11 @@ export class SharedSessions {
       ALPNProtocols: ["h2"],
     });
     // After a GOAWAY a session cannot be pinged but its watches continue, so TCP must detect a dead server.
-    return socket.setKeepAlive(true, this.#times.patienceMs);
+    return socket.setKeepAlive(true, this.#times.timeoutMs);
   }
 
   /** Starts pinging, because TCP takes 15 minutes to time out on a server that has lost power. */
-  #keep(session: Session): void {
+  #register(session: Session): void {
     const { http2 } = session;
     let wasIdle = false;
     let stopWaiting: (() => void) | undefined;
@@ -118,23 +118,23 @@ export class SharedSessions {
   }
 
   /** Returns a function that cancels the timeout; undefined for a closing session, which cannot be pinged. */
-  #ping(http2: ClientHttp2Session, onAnswer: () => void): (() => void) | undefined {
+  #ping(http2: ClientHttp2Session, onPong: () => void): (() => void) | undefined {
     if (http2.closed || http2.destroyed) {
       return undefined;
     }
-    const stop = startLateTimer(this.#times.patienceMs, () => {
+    const stop = startLateTimer(this.#times.timeoutMs, () => {
       http2.destroy(new Error("ping timed out"));
     });
     http2.ping(() => {
       stop();
-      onAnswer();
+      onPong();
     });
     return stop;
   }
 }
 
 /** A closing session keeps its streams but accepts no new ones. */
-const countRoom = ({ http2, streamsCount }: Session): number =>
+const countFreeStreams = ({ http2, streamsCount }: Session): number =>
   http2.closed || http2.destroyed
     ? 0
     : Math.min(STREAMS_MAX, http2.remoteSettings.maxConcurrentStreams ?? STREAMS_MAX) - streamsCount;

@@ -2,7 +2,7 @@
 import { type RawData, type WebSocket } from "ws";
 
 /** The buffered amount at which the sender is paused. */
-const WAITING_BYTES_MAX = 1024 * 1024;
+const BUFFERED_BYTES_MAX = 1024 * 1024;
 /** The protocol's limit for a close reason. */
 const REASON_BYTES_MAX = 123;
 
@@ -12,17 +12,17 @@ export function relayMessage(data: RawData, from: WebSocket, to: WebSocket, bina
     return;
   }
   to.send(data, { binary }, () => {
-    if (from.isPaused && to.bufferedAmount < WAITING_BYTES_MAX) {
+    if (from.isPaused && to.bufferedAmount < BUFFERED_BYTES_MAX) {
       from.resume();
     }
   });
-  if (to.bufferedAmount >= WAITING_BYTES_MAX) {
+  if (to.bufferedAmount >= BUFFERED_BYTES_MAX) {
     from.pause();
   }
 }
 
 /** Shortens a close reason without cutting a character in two. */
-export function cutCloseReason(text: string): string {
+export function truncateCloseReason(text: string): string {
   const bytes = Buffer.from(text);
   return bytes.length <= REASON_BYTES_MAX
     ? text

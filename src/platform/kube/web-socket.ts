@@ -46,28 +46,28 @@ export function openWebSocket(
       headers: headers as Record<string, string>,
     });
     const fail = (failure: KubeFailure): void => {
-      signal?.removeEventListener("abort", giveUp);
+      signal?.removeEventListener("abort", abort);
       reject(failure);
       socket.terminate();
     };
-    const giveUp = (): void => {
+    const abort = (): void => {
       fail(aborted(request));
     };
-    signal?.addEventListener("abort", giveUp);
+    signal?.addEventListener("abort", abort);
     socket.on("error", (error) => {
-      const isSilence = error.message.includes("handshake has timed out");
-      fail(isSilence ? timedOut(request, timeoutMs) : parseConnectionFailure(error, server.host));
+      const isTimeout = error.message.includes("handshake has timed out");
+      fail(isTimeout ? timedOut(request, timeoutMs) : parseConnectionFailure(error, server.host));
     });
-    socket.on("unexpected-response", (_sent, answer) => {
+    socket.on("unexpected-response", (_sent, response) => {
       let body = "";
-      answer.setEncoding("utf8").on("data", (part: string) => (body = (body + part).slice(0, REFUSAL_LENGTH_MAX)));
-      answer.on("close", () => {
-        fail(parseRefusal({ request, status: answer.statusCode ?? 0, body }));
+      response.setEncoding("utf8").on("data", (part: string) => (body = (body + part).slice(0, REFUSAL_LENGTH_MAX)));
+      response.on("close", () => {
+        fail(parseRefusal({ request, status: response.statusCode ?? 0, body }));
       });
     });
     socket.once("open", () => {
       socket.pause();
-      signal?.removeEventListener("abort", giveUp);
+      signal?.removeEventListener("abort", abort);
       socket.removeAllListeners("error");
       // Errors are ignored until the caller listens, who learns of them by the close that follows.
       socket.on("error", () => undefined);

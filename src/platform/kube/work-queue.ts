@@ -115,7 +115,7 @@ export class WorkQueue {
     let outcome: WorkOutcome;
     let failure: unknown;
     try {
-      outcome = { tag: "done", againAfterMs: await this.#options.work(key, this.#stopping.signal) };
+      outcome = { tag: "done", requeueAfterMs: await this.#options.work(key, this.#stopping.signal) };
     } catch (error) {
       failure = error;
       outcome = { tag: "failed" };

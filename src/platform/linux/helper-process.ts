@@ -10,7 +10,7 @@ const NODE_FLAGS = ["--max-semi-space-size=2", "--expose-gc", "--max-old-space-s
 export class HelperProcess<To extends object, From> extends IpcChild<To> {
   onMessage: (message: From) => void = () => undefined;
   /** Called once, with the process's uptime and exit reason. */
-  onEnded: (livedMs: number, says: string) => void = () => undefined;
+  onExit: (uptimeMs: number, message: string) => void = () => undefined;
 
   /** `program.path` names the helper's module in src/main, and `marker` the variable by which the next agent finds the process. */
   constructor(program: EngineProgram, marker: string, runDirectory: string) {
@@ -22,11 +22,11 @@ export class HelperProcess<To extends object, From> extends IpcChild<To> {
     });
     child.on("error", (error) => {
       if (this.pid === undefined) {
-        this.onEnded(0, `cannot start it: ${error.message}`);
+        this.onExit(0, `cannot start it: ${error.message}`);
       }
     });
     child.on("exit", (code, signal) => {
-      this.onEnded(this.uptimeMs, signal ?? `status ${code ?? "unknown"}`);
+      this.onExit(this.uptimeMs, signal ?? `status ${code ?? "unknown"}`);
     });
   }
 }

@@ -115,9 +115,9 @@ export function readUser(pid: number): { readonly uid: number; readonly gid: num
   return uid === undefined || gid === undefined ? undefined : { uid: Number(uid), gid: Number(gid) };
 }
 
-const FIRST_LOOK_MS = 1;
-const LOOK_MS_MAX = 50;
-const COMPLAIN_AFTER_MS = 3_000;
+const POLL_MS_MIN = 1;
+const POLL_MS_MAX = 50;
+const WARN_AFTER_MS = 3_000;
 
 /**
  * Sends SIGKILL and waits for the process to exit. There is no timeout, because a process that is stuck in the kernel
@@ -125,12 +125,12 @@ const COMPLAIN_AFTER_MS = 3_000;
  */
 export async function killProcess(identity: ProcessIdentity, log: Log): Promise<void> {
   const since = monotonicMs();
-  let complainAtMs = since + COMPLAIN_AFTER_MS;
-  for (let lookMs = FIRST_LOOK_MS; isAlive(identity); lookMs = Math.min(LOOK_MS_MAX, lookMs * 2)) {
+  let warnAtMs = since + WARN_AFTER_MS;
+  for (let pollMs = POLL_MS_MIN; isAlive(identity); pollMs = Math.min(POLL_MS_MAX, pollMs * 2)) {
     sendKill(identity);
-    await sleep(lookMs);
-    if (monotonicMs() >= complainAtMs) {
-      complainAtMs = Infinity;
+    await sleep(pollMs);
+    if (monotonicMs() >= warnAtMs) {
+      warnAtMs = Infinity;
       log.error({ pid: identity.pid }, "process survives SIGKILL and is stuck in the kernel; check its storage");
     }
   }

@@ -24,7 +24,7 @@ import { openForReading, openForWriting } from "../memory/block-device.ts";
 import { readRunState } from "../qemu/qmp-query.ts";
 import { BlockingPipe } from "../qemu/blocking-pipe.ts";
 import { QmpClient } from "../qemu/qmp-client.ts";
-import { connectPinned, makeDirectoryFor, readPinned, removeEntry, reopenDescriptor } from "./pinned-files.ts";
+import { connectPinned, ensureOwnedDirectory, readPinned, removeEntry, reopenDescriptor } from "./pinned-files.ts";
 import { walkInRoot } from "./pinned-path.ts";
 
 const OWNER = { uid: 107, gid: 107 };
@@ -146,13 +146,13 @@ test("a connection error has the original path", async () => {
 });
 
 test("a directory is given to the pod's user, and a link in its place is refused", () => {
-  makeDirectoryFor(name, OWNER);
-  makeDirectoryFor(name, OWNER);
+  ensureOwnedDirectory(name, OWNER);
+  ensureOwnedDirectory(name, OWNER);
   expect(statSync(name)).toMatchObject({ ...OWNER, mode: 0o40700 });
   pod.swap("/run/shared/file");
-  expect(() => makeDirectoryFor(name, OWNER)).toThrow(/ENOTDIR|ELOOP/);
+  expect(() => ensureOwnedDirectory(name, OWNER)).toThrow(/ENOTDIR|ELOOP/);
   pod.swap("/run/shared");
-  makeDirectoryFor(name, OWNER);
+  ensureOwnedDirectory(name, OWNER);
 });
 
 test("neither a FIFO nor a file that is too long is read", () => {

@@ -22,7 +22,7 @@ export function connectPinned(name: string): Socket {
     const pin = pinFile(name);
     // The system call is made before `connect` returns, so the pin need not last longer.
     const socket = pin.use((path) => connect({ path }));
-    (socket as EventEmitter).on(errorMonitor, (error: unknown) => pin.explain(error));
+    (socket as EventEmitter).on(errorMonitor, (error: unknown) => pin.annotateError(error));
     return socket;
   } catch (error) {
     return new Socket().destroy(error as Error);
@@ -45,7 +45,7 @@ export async function listenPinned(server: Server, name: string): Promise<Pin> {
   }).catch((error: unknown) => {
     server.close();
     pin.close();
-    throw pin.explain(error);
+    throw pin.annotateError(error);
   });
   return pin;
 }
@@ -103,7 +103,7 @@ export function removeEntry(name: string): void {
 }
 
 /** Creates a private directory for the owner, or chowns an existing one. Rejects a symlink. */
-export function makeDirectoryFor(name: string, { uid, gid }: { readonly uid: number; readonly gid: number }): void {
+export function ensureOwnedDirectory(name: string, { uid, gid }: { readonly uid: number; readonly gid: number }): void {
   pinEntry(name).use((path) => {
     try {
       mkdirSync(path, { mode: 0o700 });

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { SwappingPod } from "../../../test/fixtures/cluster/swapping-pod.ts";
-import { nameInRoot, pinEntry, pinFile, walkInRoot } from "./pinned-path.ts";
+import { resolveInRoot, pinEntry, pinFile, walkInRoot } from "./pinned-path.ts";
 
 describe("a path of a process with another root", () => {
   let root: string;
@@ -41,7 +41,7 @@ describe("a path of a process with another root", () => {
     { path: "/../../etc", leads: "/etc", why: "nor do dots" },
     { path: "/../../gone/a", leads: "/gone/a", why: "nor do dots before what is not there" },
   ])("$path: $why", ({ path, leads }) => {
-    expect(nameInRoot(root, path)).toBe(root + leads);
+    expect(resolveInRoot(root, path)).toBe(root + leads);
   });
 
   test.each([
@@ -49,9 +49,9 @@ describe("a path of a process with another root", () => {
     { path: "/deep".repeat(70), says: "64" },
     { path: "/var/run/gone", says: /ENOENT.*twinrun-root-\w+\/run\/gone'/ },
     { path: "/etc/own/a", says: /ENOTDIR/ },
-  ])("is refused (case $#), and no descriptor stays open", ({ path, says }) => {
+  ])("is refused (case $#), and no descriptor stays open", ({ path, says: message }) => {
     const before = readdirSync("/proc/self/fd").length;
-    expect(() => walkInRoot(root, path)).toThrow(failureWith("Error", says));
+    expect(() => walkInRoot(root, path)).toThrow(failureWith("Error", message));
     expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before);
   });
 });

@@ -46,7 +46,7 @@ export class Pin {
     try {
       return work(this.path);
     } catch (error) {
-      throw this.explain(error);
+      throw this.annotateError(error);
     } finally {
       this.close();
     }
@@ -57,14 +57,14 @@ export class Pin {
     try {
       return await work(this.path);
     } catch (error) {
-      throw this.explain(error);
+      throw this.annotateError(error);
     } finally {
       this.close();
     }
   }
 
   /** Replaces the descriptor path in an error message with the original path. */
-  explain(error: unknown): unknown {
+  annotateError(error: unknown): unknown {
     if (typeof error === "object" && error !== null && "message" in error && typeof error.message === "string") {
       const message = error.message.replaceAll(this.path, () => this.name);
       Reflect.set(error, "message", message);
@@ -122,7 +122,7 @@ export function pinDescriptor(name: string): Pin {
  * Translates a path of the process with root `root` into ours, resolving its current symlinks. An unresolvable path is
  * only prefixed. The result must still be pinned for each use.
  */
-export function nameInRoot(root: string, path: string): string {
+export function resolveInRoot(root: string, path: string): string {
   if (root === "/") {
     return path;
   }
@@ -179,14 +179,14 @@ class Walk {
   }
 
   close(): void {
-    this.#goBackTo(0);
+    this.#unwindTo(0);
   }
 
   #followParts(path: string): void {
     for (const part of path.split("/")) {
       if (part === "..") {
         // Not the kernel's "..", which would lead out of the root.
-        this.#goBackTo(Math.max(this.#steps.length - 1, 1));
+        this.#unwindTo(Math.max(this.#steps.length - 1, 1));
       } else if (part !== "" && part !== ".") {
         this.#enter(part);
       }
@@ -216,11 +216,11 @@ class Walk {
     if (this.#linksCount > LINKS_MAX) {
       throw new Error(`${name} leads through more than ${LINKS_MAX} symbolic links`);
     }
-    this.#goBackTo(target.startsWith("/") ? 1 : depth);
+    this.#unwindTo(target.startsWith("/") ? 1 : depth);
     this.#followParts(target);
   }
 
-  #goBackTo(depth: number): void {
+  #unwindTo(depth: number): void {
     for (const { fd } of this.#steps.splice(depth)) {
       closeSync(fd);
     }

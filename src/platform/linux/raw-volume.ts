@@ -84,15 +84,15 @@ export class RawVolume {
 /** Node cannot read the size of a device, so it is found by reading single sectors. */
 async function findDeviceBytes(file: FileHandle): Promise<number> {
   const sector = Buffer.alloc(512);
-  const isThere = async (number: number): Promise<boolean> =>
+  const hasSector = async (number: number): Promise<boolean> =>
     (await file.read(sector, 0, 512, number * 512)).bytesRead === 512;
   let [low, high] = [0, 1];
-  while (await isThere(high)) {
+  while (await hasSector(high)) {
     [low, high] = [high, high * 2];
   }
   while (high - low > 1) {
     const middle = low + Math.floor((high - low) / 2);
-    [low, high] = (await isThere(middle)) ? [middle, high] : [low, middle];
+    [low, high] = (await hasSector(middle)) ? [middle, high] : [low, middle];
   }
   return (low + 1) * 512;
 }

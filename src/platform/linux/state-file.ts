@@ -15,7 +15,7 @@ export function writeStateFile(path: string, value: unknown): void {
  * Best-effort write of state that only the next agent needs. A full file system must not crash this agent, and with it
  * all engines of the node. Returns false on failure.
  */
-export function keepStateFile(path: string, value: unknown, log: Log): boolean {
+export function tryWriteStateFile(path: string, value: unknown, log: Log): boolean {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     writeStateFile(path, value);

@@ -21,10 +21,10 @@ export type OpenedDisk = { readonly file: FileHandle; readonly bytes: number; re
 
 /** Opens a disk for reading while a running QEMU writes to it. A block device is read with O_DIRECT. */
 export async function openForReading(name: string): Promise<OpenedDisk> {
-  return pinDisk(name).useUntilSettled(openPastCache);
+  return pinDisk(name).useUntilSettled(openUncached);
 }
 
-async function openPastCache(path: string): Promise<OpenedDisk> {
+async function openUncached(path: string): Promise<OpenedDisk> {
   const file = await open(path, "r");
   const stat = await file.stat();
   if (!stat.isBlockDevice()) {
@@ -63,9 +63,9 @@ function readDeviceBytes(fd: number): number {
 
 /** Returns a buffer that is aligned for direct reads from a device. It is not zeroed. */
 export function allocateAligned(bytes: number): Buffer {
-  const room = Buffer.allocUnsafeSlow(bytes + ALIGNMENT);
-  const start = (ALIGNMENT - Number(addressOf(room) % BigInt(ALIGNMENT))) % ALIGNMENT;
-  return room.subarray(start, start + bytes);
+  const allocation = Buffer.allocUnsafeSlow(bytes + ALIGNMENT);
+  const start = (ALIGNMENT - Number(addressOf(allocation) % BigInt(ALIGNMENT))) % ALIGNMENT;
+  return allocation.subarray(start, start + bytes);
 }
 
 /** Has the device zero the range itself, which is fast. Returns false if it cannot; the caller then writes zeros. */

@@ -11,7 +11,7 @@ import { type PageFill } from "./page-fill.ts";
 import { PageRuns } from "./page-runs.ts";
 import { listMapped } from "./populated-pages.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
-import { applyHole, findData } from "./sparse-file.ts";
+import { punchHole, findData } from "./sparse-file.ts";
 import { type Steps } from "./cooperative-yield.ts";
 
 /** The minimum run length for punching a hole instead of writing zeros. */
@@ -26,7 +26,7 @@ const ZEROS = Buffer.alloc(ZERO_PAGES * PAGE_BYTES);
 const FILL_PAGES_MIN = 4;
 
 /** A part of a run that lies in one block. */
-type Piece = { readonly block: RamBlock; readonly backing: Backing; readonly page: number; readonly count: number };
+type Segment = { readonly block: RamBlock; readonly backing: Backing; readonly page: number; readonly count: number };
 
 export type BulkCopyOptions = {
   readonly pid: number;
@@ -50,12 +50,12 @@ export class BulkCopy {
   /** Reads the pages of `runs`, one after another, into `target`. Returns the bytes read. */
   read(runs: PageRuns, target: Uint8Array): number {
     let at = 0;
-    for (const { block, backing, page, count } of this.#listPieces(runs)) {
+    for (const { block, backing, page, count } of this.#listSegments(runs)) {
       const part = target.subarray(at, at + count * PAGE_BYTES);
       if (backing.tag === "shared") {
         readFile(backing.file, (page - block.firstPage) * PAGE_BYTES, part);
       } else {
-        this.#options.copy.read(this.#only(page, count), part);
+        this.#options.copy.read(this.#singleRun(page, count), part);
       }
       at += part.length;
     }
@@ -68,7 +68,7 @@ export class BulkCopy {
     this.#pending.clear();
     let pendingFrom = 0;
     let at = 0;
-    for (const { block, page, count } of this.#listPieces(runs)) {
+    for (const { block, page, count } of this.#listSegments(runs)) {
       const bytes = count * PAGE_BYTES;
       const filled =
         fill === undefined || count < FILL_PAGES_MIN
@@ -88,20 +88,20 @@ export class BulkCopy {
   /** Zeroes the pages of `runs`, and frees the memory of long runs. */
   *zero(runs: PageRuns): Steps {
     this.#work = 0;
-    for (const piece of this.#listPieces(runs)) {
+    for (const segment of this.#listSegments(runs)) {
       this.#work += 1;
-      if (piece.backing.tag === "shared") {
-        yield* this.#zeroShared(piece, piece.backing.file);
+      if (segment.backing.tag === "shared") {
+        yield* this.#zeroShared(segment, segment.backing.file);
       } else {
-        yield* this.#zeroPrivate(piece);
+        yield* this.#zeroPrivate(segment);
       }
-      if (this.#isStepOver()) {
+      if (this.#shouldYield()) {
         yield;
       }
     }
   }
 
-  *#zeroShared({ block, page, count }: Piece, { fd, offset }: BackingFile): Steps {
+  *#zeroShared({ block, page, count }: Segment, { fd, offset }: BackingFile): Steps {
     const start = offset - block.firstPage * PAGE_BYTES;
     const end = page + count;
     for (let at = page; at < end;) {
@@ -111,19 +111,19 @@ export class BulkCopy {
       }
       at = Math.floor((data - start) / PAGE_BYTES);
       const pages = Math.min(end - at, HOLE_PAGES_MAX);
-      if (pages >= HOLE_PAGES_MIN && tryHole(fd, start + at * PAGE_BYTES, pages * PAGE_BYTES)) {
+      if (pages >= HOLE_PAGES_MIN && tryPunchHole(fd, start + at * PAGE_BYTES, pages * PAGE_BYTES)) {
         this.#work += pages / 8;
       } else {
         yield* this.#writeZeros(at, pages);
       }
       at += pages;
-      if (this.#isStepOver()) {
+      if (this.#shouldYield()) {
         yield;
       }
     }
   }
 
-  *#zeroPrivate({ block, backing, page, count }: Piece): Steps {
+  *#zeroPrivate({ block, backing, page, count }: Segment): Steps {
     if (backing.tag !== "anonymous" || count < HOLE_PAGES_MIN) {
       yield* this.#writeZeros(page, count);
       return;
@@ -140,15 +140,15 @@ export class BulkCopy {
   *#writeZeros(page: number, count: number): Steps {
     for (let at = page; at < page + count; at += ZERO_PAGES) {
       const pages = Math.min(ZERO_PAGES, page + count - at);
-      this.#options.copy.write(this.#only(at, pages), ZEROS);
+      this.#options.copy.write(this.#singleRun(at, pages), ZEROS);
       this.#work += pages;
-      if (this.#isStepOver()) {
+      if (this.#shouldYield()) {
         yield;
       }
     }
   }
 
-  #isStepOver(): boolean {
+  #shouldYield(): boolean {
     if (this.#work < WORK_PER_STEP) {
       return false;
     }
@@ -156,13 +156,13 @@ export class BulkCopy {
     return true;
   }
 
-  #only(page: number, count: number): PageRuns {
+  #singleRun(page: number, count: number): PageRuns {
     this.#run.clear();
     this.#run.add(page, count);
     return this.#run;
   }
 
-  *#listPieces(runs: PageRuns): Generator<Piece, void> {
+  *#listSegments(runs: PageRuns): Generator<Segment, void> {
     const { blocks, backing } = this.#options;
     let index = 0;
     for (let run = 0; run < runs.length; run++) {
@@ -196,9 +196,9 @@ function readFile({ fd, offset }: BackingFile, from: number, target: Uint8Array)
 }
 
 /** Returns false on failure, for example for part of a huge page. */
-function tryHole(fd: number, offset: number, length: number): boolean {
+function tryPunchHole(fd: number, offset: number, length: number): boolean {
   try {
-    applyHole(fd, offset, length);
+    punchHole(fd, offset, length);
     return true;
   } catch {
     return false;

@@ -24,9 +24,9 @@ export class ComparisonTracker implements Tracker {
   readonly method = "comparison";
   readonly #copy: PageCopy;
   readonly #pageCount: number;
-  readonly #kept: Buffer;
+  readonly #shadow: Buffer;
   readonly #chunk = Buffer.from(new ArrayBuffer(CHUNK_PAGES * PAGE_BYTES));
-  readonly #portion = new PageRuns(1);
+  readonly #chunkRun = new PageRuns(1);
 
   constructor(pid: number, blocks: readonly RamBlock[]) {
     this.#pageCount = blocks.reduce((sum, block) => sum + block.pageCount, 0);
@@ -38,7 +38,7 @@ export class ComparisonTracker implements Tracker {
       );
     }
     this.#copy = new PageCopy(pid, blocks);
-    this.#kept = Buffer.from(new ArrayBuffer(this.#pageCount * PAGE_BYTES));
+    this.#shadow = Buffer.from(new ArrayBuffer(this.#pageCount * PAGE_BYTES));
   }
 
   *start(): Generator<undefined, void> {
@@ -57,7 +57,7 @@ export class ComparisonTracker implements Tracker {
     for (let run = 0; run < runs.length; run++) {
       const from = runs.start(run) * PAGE_BYTES;
       const bytes = runs.count(run) * PAGE_BYTES;
-      target.set(this.#kept.subarray(from, from + bytes), at);
+      target.set(this.#shadow.subarray(from, from + bytes), at);
       at += bytes;
     }
     return at - offset;
@@ -70,19 +70,19 @@ export class ComparisonTracker implements Tracker {
   #compare(runs: PageRuns | undefined, from: number, end: number): void {
     for (let first = from; first < end; first += CHUNK_PAGES) {
       const count = Math.min(CHUNK_PAGES, end - first);
-      this.#portion.clear();
-      this.#portion.add(first, count);
-      this.#copy.read(this.#portion, this.#chunk);
+      this.#chunkRun.clear();
+      this.#chunkRun.add(first, count);
+      this.#copy.read(this.#chunkRun, this.#chunk);
       for (let page = 0; page < count; page++) {
         this.#comparePage(page * PAGE_BYTES, (first + page) * PAGE_BYTES, runs);
       }
     }
   }
 
-  #comparePage(at: number, keptAt: number, runs: PageRuns | undefined): void {
-    if (this.#chunk.compare(this.#kept, keptAt, keptAt + PAGE_BYTES, at, at + PAGE_BYTES) !== 0) {
-      this.#chunk.copy(this.#kept, keptAt, at, at + PAGE_BYTES);
-      runs?.add(keptAt / PAGE_BYTES, 1);
+  #comparePage(at: number, shadowOffset: number, runs: PageRuns | undefined): void {
+    if (this.#chunk.compare(this.#shadow, shadowOffset, shadowOffset + PAGE_BYTES, at, at + PAGE_BYTES) !== 0) {
+      this.#chunk.copy(this.#shadow, shadowOffset, at, at + PAGE_BYTES);
+      runs?.add(shadowOffset / PAGE_BYTES, 1);
     }
   }
 }

@@ -1,34 +1,34 @@
 import { expect, test } from "@jest/globals";
-import { StepQueue, type Steps, takeAtOnce, takeTurns } from "./cooperative-yield.ts";
+import { StepQueue, type Steps, runStepsSync, runCooperatively } from "./cooperative-yield.ts";
 
-const said: string[] = [];
+const calls: string[] = [];
 
 function* count(name: string, steps: number): Steps {
   try {
     for (let step = 1; step <= steps; step += 1) {
-      said.push(`${name}${step}`);
+      calls.push(`${name}${step}`);
       if (step < steps) {
         yield;
       }
     }
   } finally {
-    said.push(`${name} closed`);
+    calls.push(`${name} closed`);
   }
 }
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-const take = (): string => said.splice(0).join(" ");
+const take = (): string => calls.splice(0).join(" ");
 
 test("yields after each step, and closes cancelled work", async () => {
-  const done = takeTurns(count("a", 3));
+  const done = runCooperatively(count("a", 3));
   expect(take()).toBe("a1");
   await turn();
   expect(take()).toBe("a2");
   await done;
   expect(take()).toBe("a3 a closed");
-  await takeTurns(count("b", 3), () => true);
+  await runCooperatively(count("b", 3), () => true);
   expect(take()).toBe("b1 b closed");
-  takeAtOnce(count("c", 3));
+  runStepsSync(count("c", 3));
   expect(take()).toBe("c1 c2 c3 c closed");
 });
 

@@ -6,11 +6,11 @@
 /** A step takes some 20 ms at most, whatever the size of the guest. */
 export type Steps = Generator<undefined, void>;
 
-/** Resolves when the work is done, or early if `isOver` returns true after a step. */
-export async function takeTurns(steps: Steps, isOver: () => boolean = () => false): Promise<void> {
+/** Resolves when the work is done, or early if `isCancelled` returns true after a step. */
+export async function runCooperatively(steps: Steps, isCancelled: () => boolean = () => false): Promise<void> {
   while (steps.next().done !== true) {
     await new Promise((resolve) => setImmediate(resolve));
-    if (isOver()) {
+    if (isCancelled()) {
       steps.return(undefined); // It may hold a file open.
       return;
     }
@@ -18,7 +18,7 @@ export async function takeTurns(steps: Steps, isOver: () => boolean = () => fals
 }
 
 /** Runs all steps without yielding to the event loop. */
-export function takeAtOnce(steps: Steps): void {
+export function runStepsSync(steps: Steps): void {
   while (steps.next().done !== true) {
     // The condition does the work.
   }
@@ -29,9 +29,9 @@ export function takeAtOnce(steps: Steps): void {
  * it. Remaining steps run in later iterations of the event loop.
  */
 export class StepQueue {
-  readonly #waiting: Steps[] = [];
+  readonly #tasks: Steps[] = [];
   readonly #onFailed: (error: unknown) => void;
-  #whenIdle: (() => void)[] = [];
+  #idleWaiters: (() => void)[] = [];
 
   /** `onFailed` is called when a task throws. The tasks after it are dropped. */
   constructor(onFailed: (error: unknown) => void) {
@@ -39,59 +39,59 @@ export class StepQueue {
   }
 
   add(steps: Steps): void {
-    this.#waiting.push(steps);
-    if (this.#waiting.length === 1) {
+    this.#tasks.push(steps);
+    if (this.#tasks.length === 1) {
       this.#advance();
     }
   }
 
   /** Resolves when all queued work is done or dropped. It is undefined if the queue is empty. */
   get idle(): Promise<void> | undefined {
-    return this.#waiting.length === 0 ? undefined : new Promise((resolve) => this.#whenIdle.push(resolve));
+    return this.#tasks.length === 0 ? undefined : new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
   /** Runs all remaining work now. */
   finish(): void {
-    while (this.#waiting.length > 0) {
-      this.#take();
+    while (this.#tasks.length > 0) {
+      this.#runStep();
     }
   }
 
   /** Drops all queued work. The work itself must not call this. */
   clear(): void {
-    for (const steps of this.#waiting.splice(0)) {
+    for (const steps of this.#tasks.splice(0)) {
       steps.return(undefined); // It may hold a file open.
     }
-    this.#tellIdle();
+    this.#notifyIdle();
   }
 
   #advance(): void {
-    this.#take();
-    if (this.#waiting.length > 0) {
+    this.#runStep();
+    if (this.#tasks.length > 0) {
       setImmediate(() => {
         this.#advance();
       });
     }
   }
 
-  #take(): void {
+  #runStep(): void {
     try {
-      if (this.#waiting[0]?.next().done === true) {
-        this.#waiting.shift();
+      if (this.#tasks[0]?.next().done === true) {
+        this.#tasks.shift();
       }
     } catch (error) {
-      this.#waiting.length = 0;
+      this.#tasks.length = 0;
       this.#onFailed(error);
     }
-    if (this.#waiting.length === 0) {
-      this.#tellIdle();
+    if (this.#tasks.length === 0) {
+      this.#notifyIdle();
     }
   }
 
-  #tellIdle(): void {
-    const waiting = this.#whenIdle;
-    this.#whenIdle = [];
-    for (const resolve of waiting) {
+  #notifyIdle(): void {
+    const tasks = this.#idleWaiters;
+    this.#idleWaiters = [];
+    for (const resolve of tasks) {
       resolve();
     }
   }

@@ -1,6 +1,6 @@
 /** Tracking by QEMU's own dirty log (dirty-log.ts). It works on every kernel, and is the default. */
 import { assert } from "../../lib/assert.ts";
-import { type Steps, takeAtOnce } from "./cooperative-yield.ts";
+import { type Steps, runStepsSync } from "./cooperative-yield.ts";
 import type { DirtyLog, LoggedBlock } from "./dirty-log.ts";
 import type { PageRuns } from "./page-runs.ts";
 import type { GuestActivity, Tracker } from "./tracker.ts";
@@ -31,11 +31,11 @@ export class DirtyLogTracker implements Tracker {
   /** A scan of a stopped VM has to run inside of a checkpoint, for which the shim has synced the log. */
   scan(runs: PageRuns, guest: GuestActivity): void {
     if (guest === "running") {
-      takeAtOnce(this.scanInSteps(runs));
+      runStepsSync(this.scanInSteps(runs));
       return;
     }
     assert(this.#log.checkpointsCount !== this.#checkpointsCount, "the shim has synced the dirty log for a checkpoint");
-    takeAtOnce(this.#collect(runs, guest));
+    runStepsSync(this.#collect(runs, guest));
   }
 
   *scanInSteps(runs: PageRuns): Steps {

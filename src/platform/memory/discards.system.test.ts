@@ -28,17 +28,17 @@ async function discardTwoPages(
   shared: boolean,
 ): Promise<{ sent: readonly number[]; held: readonly number[] }> {
   guest = await FakeGuest.start({}, true, ["-device", device]);
-  await guest.ask({ tag: "map", bytes: BYTES, shared }, "mapped");
+  await guest.call({ tag: "map", bytes: BYTES, shared }, "mapped");
   const shim = openShim(guest.pid);
   const blocks = planRamBlocks([{ name: "pc.ram", offset: 0, bytes: BYTES }], shim.mappings);
   const memory = GuestMemory.open({ pid: guest.pid, blocks, shim, method: "userfaultfd" });
   try {
-    await guest.ask({ tag: "write", writes: [[0, 5, 55]] }, "done");
+    await guest.call({ tag: "write", writes: [[0, 5, 55]] }, "done");
     memory.startTracking();
-    await guest.ask({ tag: "write", writes: [[0, 6, 66]] }, "done");
+    await guest.call({ tag: "write", writes: [[0, 6, 66]] }, "done");
     const [written, both] = [new PageRuns(), new PageRuns()];
     for (const page of [5, 6]) {
-      await guest.ask({ tag: "discard", block: 0, page }, "done");
+      await guest.call({ tag: "discard", block: 0, page }, "done");
       both.add(page, 1);
     }
     memory.scan(written);
@@ -59,11 +59,11 @@ describe("with free page reporting", () => {
 
   test("a disk gets its holes, also one that lies in shared memory", async () => {
     guest = await FakeGuest.start({}, true, ["-device", REPORTING]);
-    await guest.ask({ tag: "map", bytes: BYTES, shared: true }, "mapped");
+    await guest.call({ tag: "map", bytes: BYTES, shared: true }, "mapped");
     const directory = mkdtempSync("/dev/shm/twinrun-discards-");
     const path = join(directory, "disk");
     writeFileSync(path, Buffer.alloc(PAGE_BYTES, 1));
-    await guest.ask({ tag: "trim", path }, "done");
+    await guest.call({ tag: "trim", path }, "done");
     const content = readFileSync(path);
     rmSync(directory, { recursive: true });
     expect(content.equals(Buffer.alloc(PAGE_BYTES))).toBe(true);

@@ -12,8 +12,8 @@ import { UNIT_PAGES } from "./populated-pages.ts";
 import { PAGE_BYTES, planRamBlocks } from "./ram-blocks.ts";
 import { openShim, type Shim } from "./shim.ts";
 import { validateSoftDirty } from "./soft-dirty-tracker.ts";
-import { applyHole } from "./sparse-file.ts";
-import { takeAtOnce } from "./cooperative-yield.ts";
+import { punchHole } from "./sparse-file.ts";
+import { runStepsSync } from "./cooperative-yield.ts";
 
 const MIB = 1 << 20;
 const BLOCKS = [
@@ -32,7 +32,7 @@ const runs = new PageRuns();
 beforeEach(async () => {
   guest = await FakeGuest.start();
   for (const { bytes, shared } of BLOCKS) {
-    await guest.ask({ tag: "map", bytes, shared }, "mapped");
+    await guest.call({ tag: "map", bytes, shared }, "mapped");
   }
   shim = openShim(guest.pid);
 });
@@ -70,8 +70,8 @@ function applyScan(copy: Buffer, activity: "stopped" | "running"): number {
   return applyScanned(copy);
 }
 
-async function applyScanInTurns(copy: Buffer): Promise<number> {
-  await memory.scanInTurns(runs);
+async function applyScanAsync(copy: Buffer): Promise<number> {
+  await memory.scanAsync(runs);
   return applyScanned(copy);
 }
 
@@ -132,7 +132,7 @@ describe.each(methods)("%s", (method) => {
     expect(memory.pageCount).toBe(PAGES);
     memory.scan(runs);
     expect(runs.pageCount).toBe(0);
-    await guest.ask(
+    await guest.call(
       {
         tag: "write",
         writes: [
@@ -168,12 +168,12 @@ describe.each(methods)("%s", (method) => {
       let scanned = 0;
       for (let round = 0; round < 4; round++) {
         const written = Promise.all(
-          [0, 1].map((block) => guest.ask({ tag: "writeAlways", block, forMs: 60, seed: round * 7 + block }, "done")),
+          [0, 1].map((block) => guest.call({ tag: "writeAlways", block, forMs: 60, seed: round * 7 + block }, "done")),
         );
         const state = { writing: true };
         void written.then(() => (state.writing = false));
         while (state.writing) {
-          scanned += how === "at once" ? applyScan(copy, "running") : await applyScanInTurns(copy);
+          scanned += how === "at once" ? applyScan(copy, "running") : await applyScanAsync(copy);
           await new Promise((resolve) => setTimeout(resolve, 3));
         }
         applyScan(copy, "stopped");
@@ -196,10 +196,10 @@ describe("an asynchronous start", () => {
       }
     };
     count();
-    await memory.startTrackingInTurns();
+    await memory.startTrackingAsync();
     counting.stop = true;
     expect(turns).toBeGreaterThanOrEqual(3); // 12 MiB in steps of 4.
-    await guest.ask({ tag: "write", writes: [[0, 5, 1]] }, "done");
+    await guest.call({ tag: "write", writes: [[0, 5, 1]] }, "done");
     memory.scan(runs);
     expect([runs.start(0), runs.pageCount]).toEqual([5, 1]);
   });
@@ -207,7 +207,7 @@ describe("an asynchronous start", () => {
   test("ends when the memory is closed, and holds nothing open", async () => {
     open("userfaultfd");
     const before = readdirSync("/proc/self/fd").length;
-    const started = memory.startTrackingInTurns();
+    const started = memory.startTrackingAsync();
     memory.close();
     await started;
     expect(readdirSync("/proc/self/fd").length).toBe(before);
@@ -218,14 +218,14 @@ test("a discarded page is in no scan, and is reported as a hole", async () => {
   open("userfaultfd");
   memory.startTracking();
   const writes = [5, 6].map((page) => [0, page, 77] as const);
-  await guest.ask({ tag: "write", writes }, "done");
+  await guest.call({ tag: "write", writes }, "done");
   memory.scan(runs);
   const listHoles = (): readonly number[] => [4, 5, 6].filter((page) => memory.isHole(page));
   expect(listHoles()).toEqual([4]);
   const links = `/proc/${guest.pid}/fd`;
   const name = readdirSync(links).find((each) => readlinkSync(`${links}/${each}`).includes("memory-backend")) ?? "";
   const file = openSync(`${links}/${name}`, "r+");
-  applyHole(file, 5 * PAGE_BYTES, PAGE_BYTES);
+  punchHole(file, 5 * PAGE_BYTES, PAGE_BYTES);
   closeSync(file);
   memory.scan(runs);
   expect([runs.pageCount, listHoles()]).toEqual([0, [4, 5]]);
@@ -235,7 +235,7 @@ describe("choice of the method", () => {
   test("auto falls back to userfaultfd where QEMU does not export its dirty log", () => {
     open("auto").startTracking();
     expect(memory.method).toBe("userfaultfd");
-    expect(memory.passedOver).toEqual([textWith("dirtyLog")]);
+    expect(memory.fallbackReasons).toEqual([textWith("dirtyLog")]);
   });
 
   test("[huge-pages-compared] where the kernel misses writes to huge pages, a guest that may have some is compared, and the remedy is named", () => {
@@ -254,13 +254,13 @@ describe("choice of the method", () => {
     memory = GuestMemory.open({ ...options, shim: { userfaultfd: shim.userfaultfd, mappings: ofOldShim } });
     memory.startTracking();
     expect(memory.method).toBe("comparison");
-    expect(memory.passedOver[1]).toEqual(textWith("userfaultfd"));
+    expect(memory.fallbackReasons[1]).toEqual(textWith("userfaultfd"));
   });
 
   test("auto without a shim falls back and says why", () => {
     open("auto", false).startTracking();
     expect(memory.method).toBe(validateSoftDirty([]) === undefined ? "softDirty" : "comparison");
-    expect(memory.passedOver[1]).toMatch(/^userfaultfd: .*shim/);
+    expect(memory.fallbackReasons[1]).toMatch(/^userfaultfd: .*shim/);
   });
 
   test("comparison is refused if the pause would be long, and the reasons are reported once", () => {
@@ -284,14 +284,14 @@ describe("choice of the method", () => {
 
 describe("untouched memory", () => {
   function touchedPages(): number[] {
-    takeAtOnce(memory.listPopulated(runs));
+    runStepsSync(memory.listPopulated(runs));
     return Array.from({ length: runs.length }, (_, run) => [runs.start(run), runs.count(run)]).flat();
   }
 
   test("only touched pages are listed, with what lies beside them in a shared block, and listing does not touch any", async () => {
     open("userfaultfd");
     expect(touchedPages()).toEqual([]);
-    await guest.ask(
+    await guest.call(
       {
         tag: "write",
         writes: [
@@ -312,7 +312,7 @@ describe("untouched memory", () => {
 
   test("a bulk read allocates nothing, and matches a normal read", async () => {
     open("userfaultfd");
-    await guest.ask({ tag: "write", writes: [[0, 700, 7]] }, "done");
+    await guest.call({ tag: "write", writes: [[0, 700, 7]] }, "done");
     runs.clear();
     runs.add(0, 2060); // Across two blocks, of which only the first is a file.
     const bulk = Buffer.alloc(runs.pageCount * PAGE_BYTES, 9);
@@ -325,7 +325,7 @@ describe("untouched memory", () => {
 
   test("a bulk write fills untouched pages, and writes the rest normally", async () => {
     open("userfaultfd");
-    await guest.ask(
+    await guest.call(
       {
         tag: "write",
         writes: [
@@ -354,7 +354,7 @@ describe("untouched memory", () => {
     memory.read(runs, target);
     expect(target.equals(source)).toBe(true);
     memory.startTracking();
-    await guest.ask({ tag: "write", writes: [[0, 101, 5]] }, "done");
+    await guest.call({ tag: "write", writes: [[0, 101, 5]] }, "done");
     memory.scan(runs);
     expect([runs.start(0), runs.pageCount]).toEqual([101, 1]);
   });
@@ -373,7 +373,7 @@ describe("untouched memory", () => {
       runs.add(page, 1);
     }
     runs.add(2048, 1000);
-    takeAtOnce(memory.applyZeros(runs));
+    runStepsSync(memory.applyZeros(runs));
     expect(countTouched()).toBe(0);
     expect(touchedPages()).toEqual([]);
   });
@@ -386,20 +386,20 @@ describe("untouched memory", () => {
     runs.clear();
     runs.add(10, 2);
     runs.add(100, 2000);
-    takeAtOnce(memory.applyZeros(runs));
+    runStepsSync(memory.applyZeros(runs));
     const all = readAll();
     const isFilled = (page: number, value: number): boolean =>
       all.subarray(page * PAGE_BYTES, (page + 1) * PAGE_BYTES).every((byte) => byte === value);
     expect([9, 12, 99, 2100, 2999].every((page) => isFilled(page, 0xaa))).toBe(true);
     expect([10, 11, 100, 2047, 2048, 2099].every((page) => isFilled(page, 0))).toBe(true);
     // readAll() has touched the holes again, so they are made once more to be counted.
-    takeAtOnce(memory.applyZeros(runs));
+    runStepsSync(memory.applyZeros(runs));
     expect(countTouched()).toBe(100);
     expect(touchedPages()).toEqual([0, 2 * UNIT_PAGES, 2048, 1088]); // The private blocks keep theirs.
     runs.clear();
     runs.add(PAGES, 1);
     expect(() => {
-      takeAtOnce(memory.applyZeros(runs));
+      runStepsSync(memory.applyZeros(runs));
     }).toThrow(failureWith("RangeError"));
   });
 });
@@ -435,7 +435,7 @@ describe("copying", () => {
 
   test("a block that went away is an error, not zeros", async () => {
     open("auto");
-    await guest.ask({ tag: "unmap", block: 1 }, "done");
+    await guest.call({ tag: "unmap", block: 1 }, "done");
     runs.clear();
     runs.add(0, 3000);
     expect(() => memory.read(runs, Buffer.alloc(3000 * PAGE_BYTES))).toThrow(

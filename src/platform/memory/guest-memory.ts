@@ -8,7 +8,7 @@ import { messageOf } from "../../lib/failure.ts";
 import { type Log } from "../telemetry/log.ts";
 import { type Backing, closeBacking, openBacking } from "./backing-file.ts";
 import { BulkCopy } from "./bulk-copy.ts";
-import { type Steps, takeAtOnce, takeTurns } from "./cooperative-yield.ts";
+import { type Steps, runStepsSync, runCooperatively } from "./cooperative-yield.ts";
 import { isDirtyLogBusy } from "./dirty-log.ts";
 import { PageCopy } from "./page-copy.ts";
 import { PageFill } from "./page-fill.ts";
@@ -34,7 +34,7 @@ export class GuestMemory {
   readonly #bulk: BulkCopy;
   #tracker: Tracker | undefined;
   #method: TrackingMethod | undefined;
-  #passedOver: readonly string[] = [];
+  #fallbackReasons: readonly string[] = [];
   #isClosed = false;
   #starting: Promise<void> = Promise.resolve();
   /** Opened when first needed. */
@@ -66,14 +66,14 @@ export class GuestMemory {
   }
 
   /** The reasons for skipping better methods; empty if the best or the requested one is used. */
-  get passedOver(): readonly string[] {
-    return this.#passedOver;
+  get fallbackReasons(): readonly string[] {
+    return this.#fallbackReasons;
   }
 
-  /** Finds out which method would work, and leaves tracking off. The result is in `method` and `passedOver`. */
+  /** Finds out which method would work, and leaves tracking off. The result is in `method` and `fallbackReasons`. */
   async probeTracking(): Promise<void> {
     try {
-      await takeTurns(this.#chooseTracker("probe"), () => this.#isClosed);
+      await runCooperatively(this.#chooseTracker("probe"), () => this.#isClosed);
     } finally {
       this.stopTracking();
     }
@@ -87,7 +87,7 @@ export class GuestMemory {
 
   /** Starts tracking with all pages clean. Throws TrackingUnavailable if no method works. */
   startTracking(): void {
-    takeAtOnce(this.#stepsOfStart());
+    runStepsSync(this.#startSteps());
   }
 
   /**
@@ -95,9 +95,9 @@ export class GuestMemory {
    * resolves may or may not be reported. Starts are therefore serialized, or the first could clear a write that the
    * second must see. Resolves early when the memory is closed.
    */
-  startTrackingInTurns(): Promise<void> {
+  startTrackingAsync(): Promise<void> {
     const start = (): Promise<void> =>
-      this.#isClosed ? Promise.resolve() : takeTurns(this.#stepsOfStart(), () => this.#isClosed);
+      this.#isClosed ? Promise.resolve() : runCooperatively(this.#startSteps(), () => this.#isClosed);
     const started = this.#starting.then(start);
     this.#starting = started.catch(() => undefined); // The caller gets the failure through `started`.
     return started;
@@ -119,16 +119,16 @@ export class GuestMemory {
   }
 
   /** Like {@link scan} for a running VM, but yields to the event loop, because a large VM takes 0.2 s. */
-  async scanInTurns(runs: PageRuns): Promise<void> {
+  async scanAsync(runs: PageRuns): Promise<void> {
     const tracker = this.#tracker;
     runs.clear();
     if (tracker === undefined || tracker.isReliable?.() === false) {
-      await this.startTrackingInTurns();
+      await this.startTrackingAsync();
       runs.add(0, this.pageCount);
     } else if (tracker.scanInSteps === undefined) {
       tracker.scan(runs, "running");
     } else {
-      await takeTurns(tracker.scanInSteps(runs), () => this.#tracker !== tracker);
+      await runCooperatively(tracker.scanInSteps(runs), () => this.#tracker !== tracker);
     }
   }
 
@@ -207,21 +207,21 @@ export class GuestMemory {
     return this.#backings;
   }
 
-  *#stepsOfStart(): Steps {
+  *#startSteps(): Steps {
     this.stopTracking();
     yield* this.#chooseTracker("start");
     if (this.#method === undefined) {
       const { method } = this.#options;
       throw new TrackingFailure(
         { code: "TrackingUnavailable", method: method === "auto" ? "comparison" : method },
-        `the VM's memory writes cannot be tracked (${this.passedOver.join("; ")}): set tracker to auto, or use the shim of this release`,
+        `the VM's memory writes cannot be tracked (${this.fallbackReasons.join("; ")}): set tracker to auto, or use the shim of this release`,
       );
     }
   }
 
   *#chooseTracker(purpose: "start" | "probe"): Steps {
     const { method, log } = this.#options;
-    const passedOver: string[] = [];
+    const fallbackReasons: string[] = [];
     for (const candidate of method === "auto" ? TRACKING_METHODS : [method]) {
       try {
         // The tracker is in place from its first step on, so that `close` finds it between two of them.
@@ -236,11 +236,11 @@ export class GuestMemory {
         if (isDirtyLogBusy(error)) {
           throw error;
         }
-        passedOver.push(`${candidate}: ${messageOf(error)}`);
+        fallbackReasons.push(`${candidate}: ${messageOf(error)}`);
       }
     }
     this.#method = this.#tracker?.method;
-    this.#passedOver = passedOver;
-    log?.info({ tracker: this.#method ?? "none", passedOver }, "selected the dirty page tracker");
+    this.#fallbackReasons = fallbackReasons;
+    log?.info({ tracker: this.#method ?? "none", passedOver: fallbackReasons }, "selected the dirty page tracker");
   }
 }

@@ -58,9 +58,9 @@ test("a process that does not exist is an error", () => {
 
 test("dying is noticed before a large memory is gone", async () => {
   const guest = await FakeGuest.start();
-  await guest.ask({ tag: "map", bytes: 256 << 20, shared: true }, "mapped");
+  await guest.call({ tag: "map", bytes: 256 << 20, shared: true }, "mapped");
   const pages = Array.from({ length: 65_536 }, (_, page) => [0, page, 1] as const);
-  await guest.ask({ tag: "write", writes: pages }, "done");
+  await guest.call({ tag: "write", writes: pages }, "done");
   const watched = openGuestProcess(guest.pid);
   const order: string[] = [];
   watched.onDying(() => order.push("dying"));

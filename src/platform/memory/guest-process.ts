@@ -91,10 +91,10 @@ export function applyNice(tid: number, nice: number): void {
 }
 
 /** The exit polling interval on kernels without thread pidfds (before 6.9). */
-const DYING_LOOK_MS = 25;
+const EXIT_POLL_MS = 25;
 /** The polling interval after one thread has ended. The others follow soon, unless it ended on its own. */
-const CLOSE_LOOK_MS = 1;
-const CLOSE_LOOKS_MAX = 100;
+const FAST_POLL_MS = 1;
+const FAST_POLLS_MAX = 100;
 
 class OpenProcess implements GuestProcess {
   readonly pid: number;
@@ -115,7 +115,7 @@ class OpenProcess implements GuestProcess {
     this.#pidfd = pidfd;
     this.startTime = startTime;
     this.#watcher = watchReadable(pidfd, () => {
-      this.#noteDeath();
+      this.#onExited();
     });
     this.#watcher.unref();
   }
@@ -156,24 +156,24 @@ class OpenProcess implements GuestProcess {
     this.#closed = true;
     this.#callbacks.length = 0;
     this.#dyingCallbacks.length = 0;
-    this.#stopLooking();
+    this.#stopPolling();
     this.#watcher?.close();
     this.#watcher = undefined;
     closeSync(this.#pidfd);
   }
 
-  #noteDeath(): void {
+  #onExited(): void {
     this.#dead = true;
     this.#watcher?.close(); // A pidfd of a dead process stays readable for ever.
     this.#watcher = undefined;
-    this.#noteDying();
+    this.#onExiting();
     for (const callback of this.#callbacks.splice(0)) {
       callback();
     }
   }
 
-  #noteDying(): void {
-    this.#stopLooking();
+  #onExiting(): void {
+    this.#stopPolling();
     for (const callback of this.#dyingCallbacks.splice(0)) {
       callback();
     }
@@ -184,28 +184,28 @@ class OpenProcess implements GuestProcess {
     const tids = readTids(this.pid);
     this.#threads = tids.slice(0, 2).flatMap((tid) => {
       const thread = watchThread(tid, () => {
-        this.#lookClosely();
+        this.#pollFast();
       });
       return thread === undefined ? [] : [thread];
     });
     if (this.#threads.length < 2) {
-      this.#lookEvery(DYING_LOOK_MS, Infinity);
+      this.#pollEvery(EXIT_POLL_MS, Infinity);
     }
   }
 
-  #lookClosely(): void {
-    this.#forgetThreads();
-    this.#lookEvery(CLOSE_LOOK_MS, CLOSE_LOOKS_MAX);
+  #pollFast(): void {
+    this.#unwatchThreads();
+    this.#pollEvery(FAST_POLL_MS, FAST_POLLS_MAX);
   }
 
   /** Polls for the exit every `ms`, at most `times` times, and then goes back to waiting for threads to end. */
-  #lookEvery(ms: number, times: number): void {
+  #pollEvery(ms: number, times: number): void {
     let left = times;
     clearInterval(this.#dyingTimer);
     this.#dyingTimer = setInterval(() => {
       left -= 1;
       if (this.#isExiting()) {
-        this.#noteDying();
+        this.#onExiting();
       } else if (left === 0) {
         clearInterval(this.#dyingTimer);
         this.#waitForThreads();
@@ -214,17 +214,17 @@ class OpenProcess implements GuestProcess {
     this.#dyingTimer.unref();
   }
 
-  #forgetThreads(): void {
+  #unwatchThreads(): void {
     for (const thread of this.#threads) {
       thread.close();
     }
     this.#threads = [];
   }
 
-  #stopLooking(): void {
+  #stopPolling(): void {
     clearInterval(this.#dyingTimer);
     this.#dyingTimer = undefined;
-    this.#forgetThreads();
+    this.#unwatchThreads();
     if (this.#statFd >= 0) {
       closeSync(this.#statFd);
       this.#statFd = -1;

@@ -10,9 +10,9 @@
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { mmap, munmap } from "./libc.ts";
 import { PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
-import { type NotedMapping } from "./ram-blocks.ts";
+import { type RecordedMapping } from "./ram-blocks.ts";
 import { type TrackingMethod } from "./tracker.ts";
-import { openOwnUserfaultfd, watchMemory } from "./userfaultfd.ts";
+import { openOwnUserfaultfd, registerUserfaultRange } from "./userfaultfd.ts";
 
 export type HugePageRules = {
   /** True if this kernel's PAGEMAP_SCAN reports unmapped ranges. */
@@ -22,14 +22,14 @@ export type HugePageRules = {
 };
 
 const SETTING = "/sys/kernel/mm/transparent_hugepage/shmem_enabled";
-const SETTING_OF_SIZE = "/sys/kernel/mm/transparent_hugepage/hugepages-2048kB/shmem_enabled";
+const PER_SIZE_SETTING = "/sys/kernel/mm/transparent_hugepage/hugepages-2048kB/shmem_enabled";
 const PMD_BYTES = 2 ** 21;
 const FAILED = 0xffff_ffff_ffff_ffffn;
 
 /** Returns why `method` would miss writes to these mappings, with the remedy; undefined when it sees them all. */
 export function findMissedWrites(
   method: TrackingMethod,
-  mappings: readonly NotedMapping[],
+  mappings: readonly RecordedMapping[],
   rules: HugePageRules,
 ): string | undefined {
   const isSafe =
@@ -43,12 +43,12 @@ export function findMissedWrites(
         `release, or install a kernel of September 2026 or later, or write never into ${SETTING} and restart the VM`;
 }
 
-let known: HugePageRules | undefined;
+let cachedRules: HugePageRules | undefined;
 
 /** Returns the rules of this machine, which are determined only once. */
 export function readHugePageRules(): HugePageRules {
-  known ??= { reportsUnmapped: reportsUnmapped(), areAllowed: isAllowed(SETTING) || isAllowed(SETTING_OF_SIZE) };
-  return known;
+  cachedRules ??= { reportsUnmapped: reportsUnmapped(), areAllowed: isAllowed(SETTING) || isAllowed(PER_SIZE_SETTING) };
+  return cachedRules;
 }
 
 /** The active value is in brackets. A kernel without the file has no such pages. */
@@ -72,21 +72,21 @@ function reportsUnmapped(): boolean {
   }
   const pagemap = openSync("/proc/self/pagemap", "r");
   // SAFETY: the kernel picks an unused address; it is never accessed, and it is unmapped below.
-  const room = BigInt(mmap(0, 2 * PMD_BYTES, READ_WRITE, SHARED_ANONYMOUS, -1, 0));
+  const mapping = BigInt(mmap(0, 2 * PMD_BYTES, READ_WRITE, SHARED_ANONYMOUS, -1, 0));
   try {
     // An aligned 2 MiB of the mapping has no page table, because nothing else is mapped in that range.
-    const start = (room + BigInt(PMD_BYTES) - 1n) & ~(BigInt(PMD_BYTES) - 1n);
+    const start = (mapping + BigInt(PMD_BYTES) - 1n) & ~(BigInt(PMD_BYTES) - 1n);
     const scan = new PagemapScan(WP_MATCHING_AND_CHECK_WPASYNC, PAGE_IS_WRITTEN, 1);
     const from = Number(start);
     return (
-      room !== FAILED &&
-      watchMemory(userfaultfd, start, PMD_BYTES) === 0 &&
+      mapping !== FAILED &&
+      registerUserfaultRange(userfaultfd, start, PMD_BYTES) === 0 &&
       scan.run(pagemap, from, from + PMD_BYTES) > 0
     );
   } catch {
     return false;
   } finally {
-    munmap(room, 2 * PMD_BYTES);
+    munmap(mapping, 2 * PMD_BYTES);
     closeSync(pagemap);
     closeSync(userfaultfd);
   }

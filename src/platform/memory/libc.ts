@@ -90,7 +90,7 @@ export const setpriority = c.func("int setpriority(int which, uint who, int prio
   who: number,
   priority: number,
 ) => number;
-export const mallocTrim = c.func("int malloc_trim(size_t kept)") as (kept: number) => number;
+export const mallocTrim = c.func("int malloc_trim(size_t kept)") as (pad: number) => number;
 const syscall = c.func("long syscall(long number, long a, long b, long c, long d, long e)") as (
   number: number,
   a: number,

@@ -12,7 +12,7 @@ import { PAGE_BYTES, planLayout } from "./ram-blocks.ts";
 import { SHIM_LINK } from "./shim-layout.ts";
 import { openShim } from "./shim.ts";
 import { hasSoftDirty } from "./soft-dirty-tracker.ts";
-import { openOwnUserfaultfd, watchMemory } from "./userfaultfd.ts";
+import { openOwnUserfaultfd, registerUserfaultRange } from "./userfaultfd.ts";
 
 /** Rejects if the probe itself cannot run, which is no evidence against the node. */
 export async function probeNode(shimPath: string): Promise<NodeReport> {
@@ -91,7 +91,7 @@ function trackOwnPage(resources: DisposableStack): void {
   const page = new Uint8Array(mapping.bytes).fill(1);
   const address = Number(addressOf(page));
   check(
-    watchMemory(userfaultfd, address, PAGE_BYTES),
+    registerUserfaultRange(userfaultfd, address, PAGE_BYTES),
     "UFFDIO_REGISTER",
     "the kernel cannot write-protect shared memory",
   );

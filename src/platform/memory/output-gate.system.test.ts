@@ -19,16 +19,16 @@ let shim: Shim;
 
 async function begin(environment: Readonly<Record<string, string>> = {}): Promise<void> {
   guest = await FakeGuest.start(environment);
-  await guest.ask({ tag: "openTap" }, "done");
+  await guest.call({ tag: "openTap" }, "done");
   shim = openShim(guest.pid);
 }
 
 async function send(from: number, count: number, bytes = 64, tap = 0): Promise<readonly number[]> {
-  return (await guest.ask({ tag: "send", from, count, bytes, tap }, "sent")).results;
+  return (await guest.call({ tag: "send", from, count, bytes, tap }, "sent")).results;
 }
 
 async function received(): Promise<readonly number[]> {
-  return (await guest.ask({ tag: "listReceived" }, "received")).numbers;
+  return (await guest.call({ tag: "listReceived" }, "received")).numbers;
 }
 
 function range(from: number, count: number): number[] {
@@ -169,7 +169,7 @@ describe("modes", () => {
   });
 
   test("two NICs: packets leave through the tap they were written to", async () => {
-    await guest.ask({ tag: "openTap" }, "done");
+    await guest.call({ tag: "openTap" }, "done");
     shim.gate.setMode("held");
     await send(0, 2, 64, 0);
     await send(100, 2, 64, 1);
@@ -184,7 +184,7 @@ describe("modes", () => {
     let count = 0;
     let raced = 0; // Openings that raced with a packet. Without any, the test proves nothing.
     for (let round = 0; round < 3 || (raced < 10 && round < 30); round++) {
-      const isDone = watchDone(guest.ask({ tag: "sendAlways", from: count, count: 2000, tap: 0 }, "sent"));
+      const isDone = watchDone(guest.call({ tag: "sendAlways", from: count, count: 2000, tap: 0 }, "sent"));
       count += 2000;
       while (!isDone()) {
         for (let turn = 0; turn < 10; turn++) {
@@ -251,7 +251,7 @@ describe("ring", () => {
   });
 
   test("a small ring under load: refused packets come later, in order", async () => {
-    const sent = guest.ask({ tag: "sendAlways", from: 0, count: 500, tap: 0 }, "sent");
+    const sent = guest.call({ tag: "sendAlways", from: 0, count: 500, tap: 0 }, "sent");
     const isDone = watchDone(sent);
     while (!isDone()) {
       shim.gate.releaseThrough(shim.gate.position());

@@ -78,7 +78,7 @@ export class OutputGate {
   #packetsCounted: number | undefined;
   /** The shim's count of held packets, continued beyond 2^32. */
   #packetsHeld = 0;
-  #droppedHere = 0;
+  #droppedByEngine = 0;
   #marked: number;
   /** The time when this process first saw new output. Used with an older shim, which does not record it. */
   #seenAtMs: number | undefined;
@@ -145,7 +145,7 @@ export class OutputGate {
 
   /** Packets dropped while closed, discarded, or refused by a tap. */
   get droppedPackets(): number {
-    return this.#load(WORD.dropped) + this.#droppedHere;
+    return this.#load(WORD.dropped) + this.#droppedByEngine;
   }
 
   /** The number of times that QEMU found the ring full and had to wait. */
@@ -197,8 +197,8 @@ export class OutputGate {
     if (this.#advanceHead() <= this.#marked) {
       return undefined;
     }
-    const notedMs = Number(Atomics.load(this.#outputSince, 0)) / 1e6;
-    return notedMs > 0 ? notedMs : (this.#seenAtMs ??= monotonicMs());
+    const recordedMs = Number(Atomics.load(this.#outputSince, 0)) / 1e6;
+    return recordedMs > 0 ? recordedMs : (this.#seenAtMs ??= monotonicMs());
   }
 
   /**
@@ -223,8 +223,8 @@ export class OutputGate {
     let bytes = 0;
     let dropped = 0;
     for (let at = this.#load(WORD.released); (through - at) << 0 > 0;) {
-      const place = at & this.#mask;
-      const length = this.#ringWords[place >>> 2] as number;
+      const offset = at & this.#mask;
+      const length = this.#ringWords[offset >>> 2] as number;
       const end = this.#findRecordEnd(at, length, through);
       at = end ?? through;
       this.#store(WORD.released, at);
@@ -237,7 +237,7 @@ export class OutputGate {
         continue;
       }
       Atomics.add(this.#words, WORD.packetsOut, 1);
-      if (this.#send(this.#ringWords[(place >>> 2) + 1] as number, place + RECORD_HEADER_BYTES, length)) {
+      if (this.#send(this.#ringWords[(offset >>> 2) + 1] as number, offset + RECORD_HEADER_BYTES, length)) {
         packets++;
         bytes += length;
       } else {
@@ -245,7 +245,7 @@ export class OutputGate {
       }
       this.#store(WORD.tail, at);
     }
-    this.#droppedHere += dropped;
+    this.#droppedByEngine += dropped;
     return { packets, bytes, dropped };
   }
 
@@ -274,14 +274,14 @@ export class OutputGate {
     });
   }
 
-  /** Sends all buffered packets and calls `then` before QEMU can add more. */
-  #releaseLocked(then: () => void = () => undefined): Released {
+  /** Sends all buffered packets and calls `whileLocked` before QEMU can add more. */
+  #releaseLocked(whileLocked: () => void = () => undefined): Released {
     // Most packets are sent without the lock, so that QEMU is kept waiting for a few packets only.
     const first = this.releaseAll();
     this.#waitForLock(() => Atomics.compareExchange(this.#words, WORD.lock, LOCK.free, LOCK.engine) === LOCK.free);
     try {
       const rest = this.releaseAll();
-      then();
+      whileLocked();
       return {
         packets: first.packets + rest.packets,
         bytes: first.bytes + rest.bytes,
@@ -299,15 +299,15 @@ export class OutputGate {
     const through = this.#marked >>> 0;
     let count = 0;
     for (let at = this.#load(WORD.released); at !== through;) {
-      const place = at & this.#mask;
-      const length = this.#ringWords[place >>> 2] as number;
+      const offset = at & this.#mask;
+      const length = this.#ringWords[offset >>> 2] as number;
       at = this.#findRecordEnd(at, length, through) ?? through;
       count += length === SKIP ? 0 : 1;
     }
     this.#store(WORD.released, through);
     this.#store(WORD.tail, through);
     Atomics.add(this.#words, WORD.packetsOut, count);
-    this.#droppedHere += count;
+    this.#droppedByEngine += count;
     return Math.min(count, packets);
   }
 

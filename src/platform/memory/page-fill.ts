@@ -9,12 +9,12 @@
 import { constants } from "node:os";
 import { readErrno } from "./libc.ts";
 import { type RamBlock } from "./ram-blocks.ts";
-import { PageCopyOrder, watchMemory } from "./userfaultfd.ts";
+import { UffdCopyRequest, registerUserfaultRange } from "./userfaultfd.ts";
 
 export class PageFill {
   readonly #userfaultfd: number;
   readonly #registered = new Set<RamBlock>();
-  readonly #order = new PageCopyOrder();
+  readonly #request = new UffdCopyRequest();
   #isRefused = false;
 
   /** `userfaultfd` is a duplicate of the shim's; it is not closed here. */
@@ -30,13 +30,13 @@ export class PageFill {
     if (this.#isRefused || !this.#register(block)) {
       return 0;
     }
-    if (this.#order.carryOut(this.#userfaultfd, block.address + at, source) === 0) {
+    if (this.#request.execute(this.#userfaultfd, block.address + at, source) === 0) {
       return source.length;
     }
     const error = readErrno();
-    const taken = this.#order.takenBytes;
-    this.#isRefused = taken === 0 && error !== constants.errno.EEXIST && error !== constants.errno.EAGAIN;
-    return taken;
+    const copied = this.#request.copiedBytes;
+    this.#isRefused = copied === 0 && error !== constants.errno.EEXIST && error !== constants.errno.EAGAIN;
+    return copied;
   }
 
   /**
@@ -44,7 +44,7 @@ export class PageFill {
    */
   #register(block: RamBlock): boolean {
     if (!this.#registered.has(block)) {
-      this.#isRefused = watchMemory(this.#userfaultfd, block.address, block.bytes) !== 0;
+      this.#isRefused = registerUserfaultRange(this.#userfaultfd, block.address, block.bytes) !== 0;
       this.#registered.add(block);
     }
     return !this.#isRefused;

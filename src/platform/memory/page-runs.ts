@@ -10,7 +10,7 @@ import { countBits } from "../../lib/bits.ts";
 
 const GROUP_WORDS = 64;
 const GROUP_PAGES = 32 * GROUP_WORDS;
-const PAGES_AT_ONCE = 1024 * 1024;
+const BATCH_PAGES = 1024 * 1024;
 
 /** Ascending, non-overlapping runs of pages; touching runs are merged when added. */
 export class PageRuns {
@@ -170,7 +170,7 @@ export class PageSet {
   union(other: PageSet): void {
     const runs = new PageRuns();
     for (let page = 0; page < other.pageCount;) {
-      page = other.toRuns(runs, page, PAGES_AT_ONCE);
+      page = other.toRuns(runs, page, BATCH_PAGES);
       this.add(runs);
     }
   }
@@ -211,16 +211,16 @@ export class PageSet {
     return page;
   }
 
-  /** The first page at or after `page` whose bit is `wanted`, or pageCount. */
-  #next(page: number, wanted: boolean): number {
-    const skip = wanted ? 0 : 0xffff_ffff;
+  /** The first page at or after `page` whose bit is `isSet`, or pageCount. */
+  #next(page: number, isSet: boolean): number {
+    const skip = isSet ? 0 : 0xffff_ffff;
     let at = page;
     while (at < this.pageCount) {
-      if (wanted && at % GROUP_PAGES === 0 && this.#used[at / GROUP_PAGES] === 0) {
+      if (isSet && at % GROUP_PAGES === 0 && this.#used[at / GROUP_PAGES] === 0) {
         at += GROUP_PAGES;
       } else if ((at & 31) === 0 && this.#words[at >>> 5] === skip) {
         at += 32;
-      } else if (this.has(at) === wanted) {
+      } else if (this.has(at) === isSet) {
         return at;
       } else {
         at++;

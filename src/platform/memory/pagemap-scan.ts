@@ -52,8 +52,8 @@ export class PagemapScan {
     if (count < this.#rangesMax) {
       return to;
     }
-    const told = (this.#halves[8] as number) + (this.#halves[9] as number) * U32;
-    return count === 0 ? told : Math.max(told, this.end(count - 1));
+    const reported = (this.#halves[8] as number) + (this.#halves[9] as number) * U32;
+    return count === 0 ? reported : Math.max(reported, this.end(count - 1));
   }
 
   start(at: number): number {

@@ -35,7 +35,7 @@ class Qmp {
   readonly events: string[] = [];
   readonly #socket: Socket;
   #text = "";
-  #answer: ((value: unknown) => void) | undefined;
+  #onResponse: ((value: unknown) => void) | undefined;
 
   constructor(socket: Socket) {
     this.#socket = socket;
@@ -47,7 +47,7 @@ class Qmp {
         if (line.event !== undefined) {
           this.events.push(line.event);
         } else if (line.QMP === undefined) {
-          this.#answer?.(line.return);
+          this.#onResponse?.(line.return);
         }
       }
     });
@@ -75,7 +75,7 @@ class Qmp {
 
   execute(command: string, argumentsOf: Readonly<Record<string, unknown>> = {}): Promise<unknown> {
     return new Promise((resolve) => {
-      this.#answer = resolve;
+      this.#onResponse = resolve;
       this.#socket.write(`${JSON.stringify({ execute: command, arguments: argumentsOf })}\n`);
     });
   }
@@ -199,11 +199,11 @@ test("a copy kept by scans equals the guest's memory, also as QEMU itself writes
 test("packets of QEMU are held and released through its tap", async () => {
   shim.gate.setMode("held");
   const before = readTapPackets();
-  const asked = new Promise<void>((resolve) => {
+  const requested = new Promise<void>((resolve) => {
     shim.gate.onOutput(resolve);
   });
   await qmp.execute("announce-self", { initial: 50, max: 50, rounds: 3, step: 10 });
-  await asked;
+  await requested;
   for (let waited = 0; shim.gate.heldPackets < 3 && waited < 100; waited++) {
     await new Promise((resolve) => setTimeout(resolve, 20));
   }

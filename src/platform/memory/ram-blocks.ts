@@ -20,7 +20,7 @@ export class RamBlockFailure extends Failure<
 /** A block as QEMU's `info ramblock` describes it; `offset` is its ram_addr_t, `bytes` the total size. */
 export type ListedBlock = { readonly name: string; readonly offset: number; readonly bytes: number };
 /** A mapping of guest memory, as recorded by the shim. */
-export type NotedMapping = {
+export type RecordedMapping = {
   readonly address: bigint;
   readonly bytes: number;
   readonly shared: boolean;
@@ -58,7 +58,7 @@ export function planLayout(blocks: readonly PlacedBlock[]): readonly RamBlock[] 
 /** Finds the host address of every block, in offset order. Sizes are rounded up to pages as QEMU does. */
 export function planRamBlocks(
   listed: readonly ListedBlock[],
-  mappings: readonly NotedMapping[],
+  mappings: readonly RecordedMapping[],
 ): readonly PlacedBlock[] {
   const unused = [...mappings];
   return [...listed]
@@ -90,10 +90,10 @@ type DescribedBlock = ListedBlock & {
  */
 export function placeRamBlocks(
   blocks: readonly DescribedBlock[],
-  mappings: readonly NotedMapping[],
+  mappings: readonly RecordedMapping[],
 ): readonly PlacedBlock[] {
-  const told = blocks.flatMap(({ name, bytes, address }) => (address === undefined ? [] : [{ name, bytes, address }]));
-  const placed = told.length === blocks.length ? told : planRamBlocks(blocks, mappings);
+  const reported = blocks.flatMap(({ name, bytes, address }) => (address === undefined ? [] : [{ name, bytes, address }]));
+  const placed = reported.length === blocks.length ? reported : planRamBlocks(blocks, mappings);
   const constant = new Set(blocks.filter(({ isConstant }) => isConstant).map(({ name }) => name));
   return placed.filter(({ name }) => !constant.has(name));
 }

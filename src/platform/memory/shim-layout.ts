@@ -46,7 +46,7 @@ export const STATE_TAKEN_AT_OFFSET = 144;
 
 /** Clock compensation across checkpoints: active ("kept") or unavailable ("loses"). An older shim leaves "unknown". */
 export const CLOCKS = ["unknown", "kept", "loses"] as const;
-export type ClockKeeping = (typeof CLOCKS)[number];
+export type ClockCompensation = (typeof CLOCKS)[number];
 
 /** Why QEMU saves unused virtio queues the slow way, for each value of the word `queueSaving`. */
 export const SLOW_SAVING_REASONS = [

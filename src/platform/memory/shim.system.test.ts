@@ -18,7 +18,7 @@ let shim: Shim;
 async function startGuest(): Promise<void> {
   guest = await FakeGuest.start();
   const connected = new Promise<Socket>((resolve) => server.once("connection", resolve));
-  await guest.ask({ tag: "openMonitor", path: join(directory, "monitor") }, "done");
+  await guest.call({ tag: "openMonitor", path: join(directory, "monitor") }, "done");
   monitor = await connected;
 }
 
@@ -51,7 +51,7 @@ const event = (name: string, more = ""): string =>
 async function arriving(lines: readonly string[]): Promise<string> {
   let text = "";
   monitor.on("data", (bytes: Buffer) => (text += bytes.toString()));
-  await guest.ask({ tag: "sendEvents", lines: [...lines, "end"] }, "done");
+  await guest.call({ tag: "sendEvents", lines: [...lines, "end"] }, "done");
   while (!text.endsWith("end")) {
     await new Promise((resolve) => setTimeout(resolve, 2));
   }
@@ -63,7 +63,7 @@ const libvirts: Socket[] = [];
 
 async function openChannel(name: string): Promise<Socket> {
   const path = join(mkdtempSync(join(directory, "channel-")), name);
-  await guest.ask({ tag: "openChannel", path }, "done");
+  await guest.call({ tag: "openChannel", path }, "done");
   const libvirt = connect(path);
   libvirt.on("error", () => undefined); // QEMU's end may be gone before what it was sent was read.
   libvirts.push(libvirt);
@@ -74,7 +74,7 @@ async function openChannel(name: string): Promise<Socket> {
 /** Sends the text, and returns what QEMU reads and forwards to the guest. */
 async function readAfter(libvirt: Socket, text: string): Promise<string | null> {
   await new Promise((resolve) => libvirt.write(text, resolve));
-  return (await guest.ask({ tag: "readChannel" }, "read")).text;
+  return (await guest.call({ tag: "readChannel" }, "read")).text;
 }
 
 afterAll(() => {
@@ -159,11 +159,11 @@ describe("the agent's channel", () => {
   test("rejects a shutdown while only the power button is allowed", async () => {
     const libvirt = await openChannel("org.qemu.guest_agent.0");
     shim.setButtonOnly(true);
-    const answered = once(libvirt, "data") as Promise<[Buffer]>;
+    const responded = once(libvirt, "data") as Promise<[Buffer]>;
     expect(await readAfter(libvirt, shutdown)).toBeNull();
-    const [answer] = await answered;
-    expect(answer.toString()).toMatch(/^[^\n]*\n$/);
-    expect(JSON.parse(answer.toString())).toMatchObject({ error: { class: "GenericError" } });
+    const [response] = await responded;
+    expect(response.toString()).toMatch(/^[^\n]*\n$/);
+    expect(JSON.parse(response.toString())).toMatchObject({ error: { class: "GenericError" } });
     // The next command reaches the guest.
     expect(await readAfter(libvirt, '{"execute":"guest-sync","arguments":{"id":1}}\n')).toContain("guest-sync");
   });
@@ -203,13 +203,13 @@ describe("a VM that must stay paused", () => {
   test("[shim-refuses-cont] libvirt's cont is rejected with its id, and later commands reach QEMU", async () => {
     const libvirt = await openChannel("monitor");
     shim.setMayRun(false);
-    const answered = once(libvirt, "data") as Promise<[Buffer]>;
+    const responded = once(libvirt, "data") as Promise<[Buffer]>;
     const status = '{"execute":"query-status","id":"libvirt-13"}\r\n';
     expect(await readAfter(libvirt, cont + status)).toBeNull();
-    const [answer] = await answered;
-    expect(answer.toString()).toMatch(/^[^\n]*\r\n$/);
-    expect(JSON.parse(answer.toString())).toMatchObject({ id: "libvirt-12", error: { class: "GenericError" } });
-    expect((await guest.ask({ tag: "readChannel" }, "read")).text).toBe(status);
+    const [response] = await responded;
+    expect(response.toString()).toMatch(/^[^\n]*\r\n$/);
+    expect(JSON.parse(response.toString())).toMatchObject({ id: "libvirt-12", error: { class: "GenericError" } });
+    expect((await guest.call({ tag: "readChannel" }, "read")).text).toBe(status);
   });
 
   test.each([
@@ -248,7 +248,7 @@ describe("mappings", () => {
       [4096, false],
       [131072, true],
     ] as const) {
-      await guest.ask({ tag: "map", bytes, shared }, "mapped");
+      await guest.call({ tag: "map", bytes, shared }, "mapped");
     }
     const list = (): unknown => {
       shim.close();
@@ -260,8 +260,8 @@ describe("mappings", () => {
       [4096, false],
       [131072, true],
     ]);
-    await guest.ask({ tag: "unmap", block: 0 }, "done");
-    await guest.ask({ tag: "map", bytes: 8192, shared: false }, "mapped");
+    await guest.call({ tag: "unmap", block: 0 }, "done");
+    await guest.call({ tag: "map", bytes: 8192, shared: false }, "mapped");
     expect(list()).toEqual([
       [4096, false],
       [131072, true],
@@ -272,8 +272,8 @@ describe("mappings", () => {
   test.each([true, false])(
     "huge pages are refused to guest memory that is shared (%s), however QEMU asks",
     async (shared) => {
-      const { address } = await guest.ask({ tag: "map", bytes: 4 << 20, shared }, "mapped");
-      await guest.ask({ tag: "advise", block: 0 }, "done");
+      const { address } = await guest.call({ tag: "map", bytes: 4 << 20, shared }, "mapped");
+      await guest.call({ tag: "advise", block: 0 }, "done");
       const smaps = readFileSync(`/proc/${guest.pid}/smaps`, "utf8");
       const flags = smaps.slice(smaps.indexOf(`\n${BigInt(address).toString(16)}-`)).match(/VmFlags:.*/)?.[0] ?? "";
       expect([flags.includes(" nh"), flags.includes(" hg")]).toEqual([shared, !shared]);
@@ -282,7 +282,7 @@ describe("mappings", () => {
 
   test("the userfaultfd is there as soon as there is a block", async () => {
     expect(shim.userfaultfd).toBe(-1);
-    await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
+    await guest.call({ tag: "map", bytes: 65536, shared: true }, "mapped");
     shim.close();
     shim = openShim(guest.pid);
     expect(shim.userfaultError).toBe(0);
@@ -290,14 +290,14 @@ describe("mappings", () => {
   });
 
   test("a program without QEMU's descriptions of virtio queues runs on, and the fallback is reported", async () => {
-    await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
+    await guest.call({ tag: "map", bytes: 65536, shared: true }, "mapped");
     expect(shim.slowSavingReason).toEqual(textWith());
     guest.applyWord(WORD.queueSaving, 0);
     expect(shim.slowSavingReason).toEqual(textWith());
   });
 
   test("reports that clock compensation is unavailable, or unknown with an older shim", async () => {
-    await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
+    await guest.call({ tag: "map", bytes: 65536, shared: true }, "mapped");
     expect(shim.clock).toBe("loses");
     guest.applyWord(WORD.clock, 0);
     expect(shim.clock).toBe("unknown");
@@ -305,7 +305,7 @@ describe("mappings", () => {
 });
 
 test("helper programs of QEMU are left alone: the shim does not act in them", async () => {
-  const child = await guest.ask({ tag: "startHelper" }, "helper");
+  const child = await guest.call({ tag: "startHelper" }, "helper");
   expect(child.hasShim).toBe(false);
 });
 

@@ -12,7 +12,7 @@ import { reopenDescriptor } from "../linux/pinned-files.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { flock, openDuplicate, openMapping, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
-import { type NotedMapping } from "./ram-blocks.ts";
+import { type RecordedMapping } from "./ram-blocks.ts";
 import { explainMissingShim } from "./missing-shim.ts";
 import * as layout from "./shim-layout.ts";
 
@@ -29,7 +29,7 @@ export class ShimFailure extends Failure<
 export interface Shim {
   readonly gate: OutputGate;
   /** RAM block mappings of that QEMU, oldest first. */
-  readonly mappings: readonly NotedMapping[];
+  readonly mappings: readonly RecordedMapping[];
   /** A duplicate of QEMU's userfaultfd, or -1 where the kernel has none; see userfaultError then. */
   readonly userfaultfd: number;
   readonly userfaultError: number;
@@ -47,7 +47,7 @@ export interface Shim {
    */
   setStateTakenAt(atMs: number): void;
   /** The state of clock compensation, determined when the VM first runs. */
-  readonly clock: layout.ClockKeeping;
+  readonly clock: layout.ClockCompensation;
   /** Why QEMU saves unused virtio queues field by field; undefined if it does not. Valid once the monitor responds. */
   readonly slowSavingReason: string | undefined;
   /** The value last set by any engine; undefined if never set. */
@@ -101,7 +101,7 @@ export function openShim(pid: number): Shim {
 }
 
 /** Reads the RAM block mappings of QEMU `pid`, oldest first. It takes no lock, so an engine may hold the shim. */
-export function readNotedMappings(pid: number): readonly NotedMapping[] {
+export function readRecordedMappings(pid: number): readonly RecordedMapping[] {
   const fd = openSharedMemory(pid);
   try {
     const { ringOffset } = readGeometry(pid, fd);
@@ -131,7 +131,7 @@ type OpenShimParts = Pick<Shim, "gate" | "mappings" | "userfaultfd"> & {
 
 class OpenShim implements Shim {
   readonly gate: OutputGate;
-  readonly mappings: readonly NotedMapping[];
+  readonly mappings: readonly RecordedMapping[];
   readonly userfaultfd: number;
   readonly userfaultError: number;
   readonly wasStopping: boolean;
@@ -171,7 +171,7 @@ class OpenShim implements Shim {
     Atomics.store(this.#stateTakenAt, 0, process.hrtime.bigint() - ageNs);
   }
 
-  get clock(): layout.ClockKeeping {
+  get clock(): layout.ClockCompensation {
     return layout.CLOCKS[Atomics.load(this.#words, WORD.clock)] ?? "unknown";
   }
 
@@ -207,8 +207,8 @@ class OpenShim implements Shim {
 }
 
 /** Opens the memfd of QEMU `pid` that /proc shows as `wanted`. */
-export function openMemfd(pid: number, wanted: string): number | undefined {
-  const found = listLinks(pid).find(({ link }) => link === wanted);
+export function openMemfd(pid: number, linkText: string): number | undefined {
+  const found = listLinks(pid).find(({ link }) => link === linkText);
   return found === undefined ? undefined : reopenDescriptor(`/proc/${pid}/fd/${found.fd}`, found.link);
 }
 
@@ -236,11 +236,11 @@ function listLinks(pid: number): { fd: string; link: string }[] {
 }
 
 function openUserfaultfd(pidfd: number, words: Int32Array, opened: DisposableStack): number {
-  const theirs = words[WORD.userfaultfd] as number;
-  if (theirs < 0) {
+  const qemuFd = words[WORD.userfaultfd] as number;
+  if (qemuFd < 0) {
     return -1;
   }
-  const fd = openDuplicate(pidfd, theirs);
+  const fd = openDuplicate(pidfd, qemuFd);
   opened.defer(() => {
     closeSync(fd);
   });
@@ -265,7 +265,7 @@ function readGeometry(pid: number, fd: number): { ringOffset: number; ringBytes:
   return geometry;
 }
 
-function readMappings(pid: number, memory: ArrayBuffer): readonly NotedMapping[] {
+function readMappings(pid: number, memory: ArrayBuffer): readonly RecordedMapping[] {
   const words = new Int32Array(memory);
   if ((words[WORD.mappingsLost] as number) > 0) {
     throw new ShimFailure(
@@ -274,7 +274,7 @@ function readMappings(pid: number, memory: ArrayBuffer): readonly NotedMapping[]
     );
   }
   const view = new DataView(memory);
-  const found: (NotedMapping & { order: number })[] = [];
+  const found: (RecordedMapping & { order: number })[] = [];
   for (let slot = 0; slot < Atomics.load(words, WORD.mappingCount); slot++) {
     const at = layout.MAPPINGS_OFFSET + slot * layout.MAPPING_BYTES;
     const bytes = Number(view.getBigUint64(at + 8, true));

@@ -3,7 +3,7 @@ import { closeSync, ftruncateSync, mkdtempSync, openSync, readSync, rmSync, writ
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
-import { applyHole, findData } from "./sparse-file.ts";
+import { punchHole, findData } from "./sparse-file.ts";
 
 const MIB = 1 << 20;
 let directory: string;
@@ -35,7 +35,7 @@ test("data is found where it was written, and only in the part that was asked fo
 
 test("a hole reads as zeros and holds no data", () => {
   writeSync(fd, Buffer.alloc(4 * MIB, 7), 0, 4 * MIB, 0);
-  applyHole(fd, MIB, 2 * MIB);
+  punchHole(fd, MIB, 2 * MIB);
   expect([0, MIB].map((from) => findData(fd, from, 64 * MIB))).toEqual([0, 3 * MIB]);
   const part = Buffer.alloc(2 * MIB, 9);
   readSync(fd, part, 0, part.length, MIB);
@@ -46,7 +46,7 @@ test("a file that cannot report holes counts as data", () => {
   const tun = openSync("/dev/zero", "r");
   expect(findData(tun, 0, 4096)).toBe(0);
   expect(() => {
-    applyHole(tun, 0, 4096);
+    punchHole(tun, 0, 4096);
   }).toThrow(failureWith("SystemCallFailed", "fallocate"));
   closeSync(tun);
 });

@@ -23,7 +23,7 @@ export function findData(fd: number, from: number, to: number): number | undefin
 }
 
 /** Deallocates [offset, offset + length), which then reads as zeros. Throws if unsupported. */
-export function applyHole(fd: number, offset: number, length: number): void {
+export function punchHole(fd: number, offset: number, length: number): void {
   const KEEP_SIZE_AND_PUNCH_HOLE = 3;
   // SAFETY: integers only.
   check(fallocate(fd, KEEP_SIZE_AND_PUNCH_HOLE, offset, length), "fallocate", "write zeros instead");

@@ -7,29 +7,29 @@ let guest: FakeGuest;
 
 beforeEach(async () => {
   guest = await FakeGuest.start({});
-  await guest.ask({ tag: "openTap" }, "done");
+  await guest.call({ tag: "openTap" }, "done");
   const quietly = "echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6";
-  runBeside(`${quietly}; ip neigh add 10.9.0.2 lladdr 02:00:00:00:01:00 dev tap0`);
+  runInGuestNetwork(`${quietly}; ip neigh add 10.9.0.2 lladdr 02:00:00:00:01:00 dev tap0`);
 });
 
 afterEach(() => guest.stop());
 
 /** Runs a script in the guest's network. */
-function runBeside(script: string): void {
+function runInGuestNetwork(script: string): void {
   execFileSync("nsenter", ["--target", String(guest.pid), "--net", "bash", "-c", script]);
 }
 
 const sendToGuest = (count: number): void => {
-  runBeside(`for n in {1..${count}}; do echo $n > /dev/udp/10.9.0.2/9; done`);
+  runInGuestNetwork(`for n in {1..${count}}; do echo $n > /dev/udp/10.9.0.2/9; done`);
 };
 
 test("discards queued packets, also from a full tap, and later packets arrive", () => {
   const taps = StandbyTaps.open(guest.pid);
   taps.discard();
   sendToGuest(1_200);
-  const kept = taps.discard();
-  expect(kept).toBeGreaterThan(900);
-  expect(kept).toBeLessThan(1_200);
+  const retained = taps.discard();
+  expect(retained).toBeGreaterThan(900);
+  expect(retained).toBeLessThan(1_200);
   sendToGuest(3);
   expect(taps.discard()).toBe(3);
   expect(taps.discard()).toBe(0);
@@ -44,7 +44,7 @@ test("a process without taps has nothing to throw away", () => {
 
 test("switches learn a NIC's MAC from an announcement on its tap, found by descriptor or name", () => {
   const taps = StandbyTaps.open(guest.pid);
-  runBeside("ip link add br0 type bridge; ip link set br0 up; ip link set tap0 master br0");
+  runInGuestNetwork("ip link add br0 type bridge; ip link set br0 up; ip link set tap0 master br0");
   const learned = (): string =>
     execFileSync("nsenter", ["-t", String(guest.pid), "-n", "bridge", "fdb", "show", "br", "br0"], {
       encoding: "utf8",

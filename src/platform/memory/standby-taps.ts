@@ -31,7 +31,7 @@ const PACKETS_MAX = 2_000;
 const ETHERNET_BYTES_MIN = 60;
 
 /** A NIC and its tap, identified by QEMU's descriptor or by interface name. */
-export type AnnouncedCard = {
+export type AnnouncedNic = {
   readonly mac: string | undefined;
   readonly fd: number | undefined;
   readonly interfaceName: string | undefined;
@@ -70,12 +70,12 @@ export class StandbyTaps {
 
   /** Discards the packets that wait in the taps and returns their number. */
   discard(): number {
-    return this.#taps.reduce((count, { fd }) => count + this.#discardOf(fd), 0);
+    return this.#taps.reduce((count, { fd }) => count + this.#drain(fd), 0);
   }
 
   /** Announces the NICs' addresses to switches. Returns the number announced, because some NICs have no tap. */
-  announce(cards: readonly AnnouncedCard[]): number {
-    return cards.filter((card) => this.#announce(card)).length;
+  announce(nics: readonly AnnouncedNic[]): number {
+    return nics.filter((nic) => this.#announce(nic)).length;
   }
 
   close(): void {
@@ -84,7 +84,7 @@ export class StandbyTaps {
     });
   }
 
-  #announce({ mac, fd, interfaceName }: AnnouncedCard): boolean {
+  #announce({ mac, fd, interfaceName }: AnnouncedNic): boolean {
     const tap = this.#taps.find((each) => each.fdInQemu === fd || each.interfaceName === interfaceName);
     if (mac === undefined || tap === undefined) {
       return false;
@@ -97,7 +97,7 @@ export class StandbyTaps {
     }
   }
 
-  #discardOf(fd: number): number {
+  #drain(fd: number): number {
     for (let count = 0; count < PACKETS_MAX; count += 1) {
       try {
         readSync(fd, this.#packet); // QEMU has set its taps not to block, and a duplicate is the same open file.

@@ -5,7 +5,7 @@ import { ComparisonTracker } from "./comparison-tracker.ts";
 import { DirtyLog } from "./dirty-log.ts";
 import { DirtyLogTracker } from "./dirty-log-tracker.ts";
 import { findMissedWrites, type HugePageRules, readHugePageRules } from "./huge-pages.ts";
-import type { NotedMapping, RamBlock } from "./ram-blocks.ts";
+import type { RecordedMapping, RamBlock } from "./ram-blocks.ts";
 import { SoftDirtyTracker, validateSoftDirty } from "./soft-dirty-tracker.ts";
 import type { Tracker, TrackingMethod } from "./tracker.ts";
 import { UserfaultTracker } from "./userfault-tracker.ts";
@@ -18,7 +18,7 @@ export class TrackingFailure extends Failure<{
 export type TrackerOptions = {
   readonly pid: number;
   /** The shim of that QEMU; the dirty log and userfaultfd need it. */
-  readonly shim?: { readonly userfaultfd: number; readonly mappings?: readonly NotedMapping[] } | undefined;
+  readonly shim?: { readonly userfaultfd: number; readonly mappings?: readonly RecordedMapping[] } | undefined;
   /** QEMU emulates the CPUs, and does not use KVM. */
   readonly isEmulated?: boolean | undefined;
   /** The kernel's huge page behavior. Defaults to that of this host. */

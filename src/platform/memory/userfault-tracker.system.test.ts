@@ -17,7 +17,7 @@ beforeEach(async () => {
   guest = await FakeGuest.start();
   const addresses: number[] = [];
   for (const shared of [true, false]) {
-    const { address } = await guest.ask({ tag: "map", bytes: PAGES * 4096, shared }, "mapped");
+    const { address } = await guest.call({ tag: "map", bytes: PAGES * 4096, shared }, "mapped");
     addresses.push(Number(address));
   }
   blocks = addresses.map((address, index) => ({
@@ -43,7 +43,7 @@ function open(isEmulated = false): void {
 
 async function write(pages: readonly number[]): Promise<void> {
   const writes = pages.map((page) => [Math.floor(page / PAGES), page % PAGES, page + 1] as const);
-  await guest.ask({ tag: "write", writes }, "done");
+  await guest.call({ tag: "write", writes }, "done");
 }
 
 function scan(): number[] {
@@ -89,7 +89,7 @@ test("a scan between the steps of another finds what that one has not reached", 
 
 test.each([false, true])("pages written during a scan are listed in order, once; emulated: %s", async (isEmulated) => {
   open(isEmulated);
-  await guest.ask({ tag: "startWriters", block: 0, hotBytes: PAGES * 4096 }, "done");
+  await guest.call({ tag: "startWriters", block: 0, hotBytes: PAGES * 4096 }, "done");
   for (let round = 0; round < 300; round += 1) {
     const pages = scan(); // Throws for a page that comes twice.
     expect(pages.length).toBeLessThanOrEqual(PAGES);

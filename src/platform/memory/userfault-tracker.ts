@@ -7,14 +7,14 @@
  * memory. A scan costs about 0.7 ms for each GiB, no matter how much was written.
  */
 import { closeSync, openSync } from "node:fs";
-import { type Steps, takeAtOnce } from "./cooperative-yield.ts";
+import { type Steps, runStepsSync } from "./cooperative-yield.ts";
 import { check } from "./libc.ts";
 import { type PageRuns } from "./page-runs.ts";
 import { PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
 import { type RamBlock } from "./ram-blocks.ts";
 import { RangeScan } from "./range-scan.ts";
 import { type Tracker } from "./tracker.ts";
-import { watchMemory } from "./userfaultfd.ts";
+import { registerUserfaultRange } from "./userfaultfd.ts";
 
 /** Bytes per startup step. Protecting it for the first time takes about 15 ms. */
 const STEP_BYTES = 2 ** 30;
@@ -39,7 +39,7 @@ export class UserfaultTracker implements Tracker {
 
   *start(): Steps {
     for (const { name, address, bytes } of this.#blocks) {
-      check(watchMemory(this.#userfaultfd, address, bytes), `UFFDIO_REGISTER of ${name}`, "use another tracker");
+      check(registerUserfaultRange(this.#userfaultfd, address, bytes), `UFFDIO_REGISTER of ${name}`, "use another tracker");
     }
     for (const { address, bytes } of this.#blocks) {
       for (let from = address; from < address + bytes; from += STEP_BYTES) {
@@ -51,7 +51,7 @@ export class UserfaultTracker implements Tracker {
   }
 
   scan(runs: PageRuns): void {
-    takeAtOnce(this.scanInSteps(runs));
+    runStepsSync(this.scanInSteps(runs));
   }
 
   *scanInSteps(runs: PageRuns): Steps {

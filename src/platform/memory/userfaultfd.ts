@@ -21,26 +21,26 @@ export function openOwnUserfaultfd(): number | undefined {
 }
 
 /** Registers memory with the userfaultfd. That protects nothing and may be done twice. Returns 0, or -1 with errno. */
-export function watchMemory(userfaultfd: number, address: number | bigint, bytes: number): number {
+export function registerUserfaultRange(userfaultfd: number, address: number | bigint, bytes: number): number {
   // SAFETY: a struct uffdio_register (32 bytes) that lives until the call returns.
-  const order = BigUint64Array.of(BigInt(address), BigInt(bytes), MODE_WP, 0n);
-  return ioctl(userfaultfd, UFFDIO_REGISTER, order);
+  const request = BigUint64Array.of(BigInt(address), BigInt(bytes), MODE_WP, 0n);
+  return ioctl(userfaultfd, UFFDIO_REGISTER, request);
 }
 
 /** A reusable struct uffdio_copy. */
-export class PageCopyOrder {
+export class UffdCopyRequest {
   /** dst, src, len, mode, copy. */
-  readonly #order = new BigUint64Array(new ArrayBuffer(40));
+  readonly #request = new BigUint64Array(new ArrayBuffer(40));
 
-  /** Populates missing pages at `address` from `source`. Returns 0, or -1 with errno; see {@link takenBytes}. */
-  carryOut(userfaultfd: number, address: number, source: Uint8Array): number {
+  /** Populates missing pages at `address` from `source`. Returns 0, or -1 with errno; see {@link copiedBytes}. */
+  execute(userfaultfd: number, address: number, source: Uint8Array): number {
     // SAFETY: `source` is an argument and so alive until this returns; the kernel reads its bytes and no more.
-    this.#order.set([BigInt(address), addressOf(source), BigInt(source.length), 0n, 0n]);
-    return ioctl(userfaultfd, UFFDIO_COPY, this.#order);
+    this.#request.set([BigInt(address), addressOf(source), BigInt(source.length), 0n, 0n]);
+    return ioctl(userfaultfd, UFFDIO_COPY, this.#request);
   }
 
   /** The bytes that the kernel copied in the last call. */
-  get takenBytes(): number {
-    return Math.max(0, Number(BigInt.asIntN(64, this.#order[4] as bigint))); // Below 0 it is the error.
+  get copiedBytes(): number {
+    return Math.max(0, Number(BigInt.asIntN(64, this.#request[4] as bigint))); // Below 0 it is the error.
   }
 }

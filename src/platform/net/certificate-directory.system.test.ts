@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync, statSync, unlinkSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { CertificateDirectory } from "./certificate-directory.ts";
-import { makeAuthority, makeCertificate } from "./pki.ts";
+import { generateCa, generateCertificate } from "./pki.ts";
 import { TlsCredentials } from "./tls.ts";
 
 let path = "";
@@ -51,8 +51,8 @@ test("a directory that lost a part counts as empty, and takes the next one", () 
 test("credentials reload the certificate, key and CA together", async () => {
   const directory = new CertificateDirectory(path);
   const put = async (name: string): Promise<void> => {
-    const authority = await makeAuthority(name, 86_400);
-    const pair = await makeCertificate(authority, { identity: { service: "node", name }, seconds: 86_400 });
+    const authority = await generateCa(name, 86_400);
+    const pair = await generateCertificate(authority, { identity: { service: "node", name }, seconds: 86_400 });
     directory.replace({ ...pair, caPem: authority.certPem });
   };
   await put("one");
@@ -62,6 +62,6 @@ test("credentials reload the certificate, key and CA together", async () => {
   await put("two");
   await credentials.reload();
   expect(failures).toEqual([undefined]);
-  expect([credentials.identity.name, credentials.isOfOurAuthority]).toEqual(["two", true]);
+  expect([credentials.identity.name, credentials.isIssuedByTrustedCa]).toEqual(["two", true]);
   credentials.close();
 });

@@ -2,7 +2,7 @@
 import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
 import { MetricsRegistry } from "../telemetry/metrics.ts";
 
-export function writeCertificateMetrics(certificates: readonly CertificateExpiry[]): string {
+export function formatCertificateMetrics(certificates: readonly CertificateExpiry[]): string {
   const registry = new MetricsRegistry();
   const expiry = registry.gauge({
     name: "twinrun_certificate_expiration_timestamp_seconds",

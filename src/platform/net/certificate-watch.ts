@@ -10,7 +10,7 @@ import {
   mergeExpiries,
 } from "../../lib/certificate-expiry.ts";
 import { type Log } from "../telemetry/log.ts";
-import { writeCertificateMetrics } from "./certificate-metrics.ts";
+import { formatCertificateMetrics } from "./certificate-metrics.ts";
 
 /** Certificates that take I/O to read. `key` identifies the source between checks. */
 export type CertificateSource = {
@@ -59,8 +59,8 @@ export class CertificateWatch {
     return findExpiryCondition(this.all, Date.now());
   }
 
-  writeMetrics(): string {
-    return writeCertificateMetrics(this.all);
+  formatMetrics(): string {
+    return formatCertificateMetrics(this.all);
   }
 
   /** A source that cannot be read keeps its last result, so that an outage does not end a warning. */

@@ -3,7 +3,7 @@ import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
 import { parsePeerIdentity, type PeerIdentity } from "./peer-identity.ts";
 import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
 
-export type CertificateFacts = {
+export type CertificateInfo = {
   /** Identifies this certificate. */
   readonly id: string;
   readonly pem: string;
@@ -13,7 +13,7 @@ export type CertificateFacts = {
 };
 
 /** Reads the first certificate of a PEM text; undefined if there is none. */
-export function readCertificate(pem: string): CertificateFacts | undefined {
+export function readCertificate(pem: string): CertificateInfo | undefined {
   try {
     const certificate = new X509Certificate(pem);
     return {
@@ -29,15 +29,15 @@ export function readCertificate(pem: string): CertificateFacts | undefined {
 }
 
 /** Reads all certificates in the text, in their order. */
-export function readCertificates(pem: string): CertificateFacts[] {
+export function readCertificates(pem: string): CertificateInfo[] {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   return blocks.flatMap((block) => readCertificate(block) ?? []);
 }
 
-export function isIssuedBy(pem: string, authorityPem: string): boolean {
+export function isIssuedBy(pem: string, caPem: string): boolean {
   try {
-    const [certificate, authority] = [new X509Certificate(pem), new X509Certificate(authorityPem)];
-    return certificate.checkIssued(authority) && certificate.verify(authority.publicKey);
+    const [certificate, ca] = [new X509Certificate(pem), new X509Certificate(caPem)];
+    return certificate.checkIssued(ca) && certificate.verify(ca.publicKey);
   } catch {
     return false;
   }
@@ -62,10 +62,10 @@ export function readExpiries(certPem: string, caPem: string): CertificateExpiry[
   for (const link of chain) {
     chain.add(issuers.find(({ pem }) => isIssuedBy(link.pem, pem)) ?? link);
   }
-  return [...chain].map((facts) => ({ name: nameHolder(facts), expiresAtMs: facts.notAfterMs }));
+  return [...chain].map((info) => ({ name: formatHolder(info), expiresAtMs: info.notAfterMs }));
 }
 
-function nameHolder({ identity, pem, id }: CertificateFacts): string {
+function formatHolder({ identity, pem, id }: CertificateInfo): string {
   if (identity !== undefined) {
     return `${identity.service}/${identity.name}`;
   }

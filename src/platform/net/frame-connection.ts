@@ -37,7 +37,7 @@ export type FrameConnectionOptions<Frame> = {
   readonly backlogBytesMax?: number;
 };
 
-const BATCHES_UNDER_WAY_MAX = 2;
+const BATCHES_IN_FLIGHT_MAX = 2;
 const LOW_WATER_BYTES = 512 * 1024;
 const BACKLOG_BYTES_MAX = 512 * 1024 * 1024;
 const CLOSE_GRACE_MS = 1_000;
@@ -59,13 +59,13 @@ export class FrameConnection<Frame> {
   readonly #backlogBytesMax: number;
   readonly #queue = new SendQueue();
   #backlogBytes = 0;
-  #underWay = 0;
+  #inFlight = 0;
   #isClosing = false;
   #receivedBytes = 0;
   #sentBytes = 0;
   #progressedAtMs = monotonicMs();
   #reason: ClosedReason | undefined;
-  #waiting: (() => void)[] = [];
+  #drainWaiters: (() => void)[] = [];
   readonly #closedListeners: ((reason: ClosedReason) => void)[] = [];
 
   constructor({ socket, peer, decoder, backlogBytesMax = BACKLOG_BYTES_MAX }: FrameConnectionOptions<Frame>) {
@@ -79,7 +79,7 @@ export class FrameConnection<Frame> {
     socket.setNoDelay(true);
     socket.setTimeout(0);
     socket.on("data", (chunk: Buffer) => {
-      this.#take(chunk);
+      this.#onData(chunk);
     });
     socket.on("end", () => {
       this.#finish(this.#endedByPeer());
@@ -124,12 +124,12 @@ export class FrameConnection<Frame> {
 
   /** Queues a group of bytes (whole frames); without effect once closed. False: wait for {@link drained} before more bulk. */
   send(parts: readonly Uint8Array[], onSent?: () => void): boolean {
-    return this.#accept({ parts, onSent }, false);
+    return this.#enqueue({ parts, onSent }, false);
   }
 
   /** Sends small frames that must not wait behind bulk data. Urgent frames keep their order among themselves. */
   sendUrgent(parts: readonly Uint8Array[], onSent?: () => void): boolean {
-    return this.#accept({ parts, onSent }, true);
+    return this.#enqueue({ parts, onSent }, true);
   }
 
   /** Resolves when the backlog falls to the low-water mark, or the connection closes. */
@@ -137,11 +137,11 @@ export class FrameConnection<Frame> {
     if (this.#backlogBytes <= LOW_WATER_BYTES || this.#reason !== undefined) {
       return Promise.resolve();
     }
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    return new Promise((resolve) => this.#drainWaiters.push(resolve));
   }
 
   /** Adds a listener for the close, for code that follows the life of the connection and not its frames. */
-  whenClosed(listener: (reason: ClosedReason) => void): void {
+  addCloseListener(listener: (reason: ClosedReason) => void): void {
     this.#closedListeners.push(listener);
   }
 
@@ -174,13 +174,13 @@ export class FrameConnection<Frame> {
     this.#finish(failure === undefined ? { tag: "closedHere" } : { tag: "failed", failure });
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     this.#receivedBytes += chunk.length;
     let frames: readonly Frame[];
     try {
       frames = this.#decoder.push(chunk);
     } catch (error) {
-      this.#refuseBytes(error); // An error out of onFrame is a bug of ours and must not be caught.
+      this.#failBadFrame(error); // An error out of onFrame is a bug of ours and must not be caught.
       return;
     }
     if (frames.length === 0) {
@@ -194,13 +194,13 @@ export class FrameConnection<Frame> {
     }
   }
 
-  #refuseBytes(error: unknown): void {
+  #failBadFrame(error: unknown): void {
     const reason = messageOf(error);
-    const says = `${this.remote.host} sent an invalid frame (${reason}): both peers must run compatible versions`;
-    this.#finish({ tag: "failed", failure: new NetFailure({ code: "BadFrame", reason }, says, { cause: error }) });
+    const message = `${this.remote.host} sent an invalid frame (${reason}): both peers must run compatible versions`;
+    this.#finish({ tag: "failed", failure: new NetFailure({ code: "BadFrame", reason }, message, { cause: error }) });
   }
 
-  #accept(group: SendGroup, isUrgent: boolean): boolean {
+  #enqueue(group: SendGroup, isUrgent: boolean): boolean {
     if (this.#reason !== undefined || this.#isClosing) {
       return false;
     }
@@ -209,8 +209,8 @@ export class FrameConnection<Frame> {
     }
     if (this.#backlogBytes > this.#backlogBytesMax) {
       const limitBytes = this.#backlogBytesMax;
-      const says = `more than ${limitBytes} bytes are queued for ${this.remote.host}: the sender must wait for drained()`;
-      this.#finish({ tag: "failed", failure: new NetFailure({ code: "BacklogExceeded", limitBytes }, says) });
+      const message = `more than ${limitBytes} bytes are queued for ${this.remote.host}: the sender must wait for drained()`;
+      this.#finish({ tag: "failed", failure: new NetFailure({ code: "BacklogExceeded", limitBytes }, message) });
       return false;
     }
     if (isUrgent) {
@@ -223,14 +223,14 @@ export class FrameConnection<Frame> {
   }
 
   #pump(): void {
-    while (this.#underWay < BATCHES_UNDER_WAY_MAX && this.#reason === undefined) {
+    while (this.#inFlight < BATCHES_IN_FLIGHT_MAX && this.#reason === undefined) {
       const batch = this.#queue.next();
       if (batch === undefined) {
         return;
       }
-      this.#underWay += 1;
+      this.#inFlight += 1;
       this.#socket.write(batch, () => {
-        this.#underWay -= 1;
+        this.#inFlight -= 1;
         this.#afterWrite(batch.byteLength);
       });
     }
@@ -269,9 +269,9 @@ export class FrameConnection<Frame> {
   }
 
   #wake(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const resolve of waiting) {
+    const drainWaiters = this.#drainWaiters;
+    this.#drainWaiters = [];
+    for (const resolve of drainWaiters) {
       resolve();
     }
   }

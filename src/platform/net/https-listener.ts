@@ -12,7 +12,7 @@ export async function listenHttps(
   { host, port }: Endpoint,
   credentials: TlsCredentials,
 ): Promise<HttpsListener> {
-  const forget = credentials.onReloaded((failure) => {
+  const unsubscribe = credentials.onReloaded((failure) => {
     if (failure === undefined) {
       server.setSecureContext(credentials.material());
     }
@@ -24,7 +24,7 @@ export async function listenHttps(
   return {
     port: (server.address() as AddressInfo).port,
     close: () => {
-      forget();
+      unsubscribe();
       const closed = new Promise<void>((resolve) => {
         server.close(() => {
           resolve();

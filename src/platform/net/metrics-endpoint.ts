@@ -4,15 +4,15 @@ import { type Endpoint } from "../../lib/endpoint.ts";
 import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
 import { admitPeers } from "./connection-limit.ts";
 import { type HttpsListener, listenHttps } from "./https-listener.ts";
-import { mayReadFigures, type TlsCredentials } from "./tls.ts";
+import { mayReadMetrics, type TlsCredentials } from "./tls.ts";
 
 const TIMEOUT_MS = 15_000;
 const CONNECTIONS_MAX = 64;
 
-export async function openFiguresEndpoint(
+export async function openMetricsEndpoint(
   endpoint: Endpoint,
   credentials: TlsCredentials,
-  write: () => string,
+  formatMetrics: () => string,
 ): Promise<HttpsListener> {
   const server = createServer(
     { ...credentials.material(), requestCert: true, rejectUnauthorized: true },
@@ -20,7 +20,7 @@ export async function openFiguresEndpoint(
       const isKnown = method === "GET" && url.split("?", 1)[0] === "/metrics";
       response
         .writeHead(isKnown ? 200 : 404, { "content-type": isKnown ? METRICS_CONTENT_TYPE : "text/plain" })
-        .end(isKnown ? write() : "use GET /metrics\n");
+        .end(isKnown ? formatMetrics() : "use GET /metrics\n");
     },
   );
   server.requestTimeout = TIMEOUT_MS;
@@ -28,7 +28,7 @@ export async function openFiguresEndpoint(
   admitPeers(
     server,
     CONNECTIONS_MAX,
-    (socket) => mayReadFigures(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined,
+    (socket) => mayReadMetrics(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined,
   );
   return listenHttps(server, endpoint, credentials);
 }

@@ -15,7 +15,7 @@ import { type ClosedReason, type FrameConnection, type FrameSource } from "./fra
 import { NetFailure } from "./net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "../../replication/engine/session/peer-links.ts";
 import { PROTOCOL_REVISION, REVISION_PROTOCOLS } from "../../replication/core/revision.ts";
-import { createAuthority, filesOf, issueCertificate } from "./pki.ts";
+import { ensureCaDirectory, filesOf, issueCertificate } from "./pki.ts";
 import { connectSecurely } from "./secure-connect.ts";
 import { SecureListener, type SecureListenerOptions } from "./secure-listener.ts";
 import { TlsCredentials } from "./tls.ts";
@@ -30,7 +30,7 @@ const closing: (() => unknown)[] = [];
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "net-test-"));
   foreign = join(directory, "foreign");
-  await Promise.all([createAuthority(directory), createAuthority(foreign)]);
+  await Promise.all([ensureCaDirectory(directory), ensureCaDirectory(foreign)]);
   await Promise.all([
     issueCertificate(directory, { identity: node("a") }),
     issueCertificate(directory, { identity: node("b") }),
@@ -184,16 +184,16 @@ describe("peer links", () => {
       got.push(frame);
       far.send([encode(`re ${frame}`)]);
     };
-    const answers: string[] = [];
-    near.onFrame = (frame) => answers.push(frame);
+    const responses: string[] = [];
+    near.onFrame = (frame) => responses.push(frame);
     const sent = Array.from({ length: 500 }, (_, index) => `frame ${index}`);
     for (const text of sent) {
       const bytes = encode(text);
       near.send([bytes.subarray(0, 1), bytes.subarray(1)]);
     }
-    await until(() => answers.length === 500, "answered");
+    await until(() => responses.length === 500, "answered");
     expect(got).toEqual(sent);
-    expect(answers).toEqual(sent.map((text) => `re ${text}`));
+    expect(responses).toEqual(sent.map((text) => `re ${text}`));
     expect(near.backlogBytes).toBe(0);
   });
 
@@ -471,9 +471,9 @@ describe("certificate files", () => {
     await credentials.reload();
     const after = await connectSecurely(options);
     closing.push(() => after.socket.destroy());
-    const shown = (socket: TLSSocket): number => Date.parse(socket.getPeerCertificate().valid_to);
-    expect(shown(before.socket)).toBe(firstExpiryMs);
-    expect(shown(after.socket)).toBe(credentials.expiresAtMs);
+    const presented = (socket: TLSSocket): number => Date.parse(socket.getPeerCertificate().valid_to);
+    expect(presented(before.socket)).toBe(firstExpiryMs);
+    expect(presented(after.socket)).toBe(credentials.expiresAtMs);
     expect(credentials.expiresAtMs).toBeGreaterThan(firstExpiryMs);
     expect(before.socket.destroyed).toBe(false);
   });

@@ -10,7 +10,7 @@ import { certificateInFiles, certificateOfServer } from "./certificate-sources.t
 import { CertificateWatch } from "./certificate-watch.ts";
 import { type PeerIdentity } from "./peer-identity.ts";
 import { renewCertificates, type RenewedCertificate } from "./pki-renewal.ts";
-import { createAuthority, filesOf, issueCertificate } from "./pki.ts";
+import { ensureCaDirectory, filesOf, issueCertificate } from "./pki.ts";
 import { readCertificate } from "./certificate.ts";
 import { revokeCertificates } from "./pki-revocation.ts";
 import { isRevoked, readRevocations } from "./revocation.ts";
@@ -40,7 +40,7 @@ async function renew(...identities: PeerIdentity[]): Promise<RenewedCertificate[
 }
 
 test("a host sees what expires, and its old files still work with a quorum whose certificate and CA were renewed", async () => {
-  await createAuthority(pki, 20);
+  await ensureCaDirectory(pki, 20);
   await issueCertificate(pki, { identity: node, days: 31 });
   const credentials = await TlsCredentials.open(await issueCertificate(pki, { identity: quorum, days: -0.001 }));
   const host = join(directory, "host");
@@ -82,16 +82,16 @@ test("a host sees what expires, and its old files still work with a quorum whose
 
 test("renewal keeps key, host names and a young CA, replaces a missing key, and never makes another CA", async () => {
   await expect(renew()).rejects.toThrow(failureWith("NoAuthority", "--dir"));
-  await createAuthority(pki);
+  await ensureCaDirectory(pki);
   const files = await issueCertificate(pki, { identity: node, days: 1, hosts: ["a.example", "::1", "127.0.0.1"] });
-  const readKept = (): unknown[] => [
+  const readRetained = (): unknown[] => [
     readFileSync(files.keyPath, "utf8"),
     readFileSync(files.caPath, "utf8"),
     new X509Certificate(readFileSync(files.certPath)).subjectAltName,
   ];
-  const before = readKept();
+  const before = readRetained();
   expect(await renew(node)).toMatchObject([{ ...node, hasNewKey: false }]);
-  expect(readKept()).toEqual(before);
+  expect(readRetained()).toEqual(before);
   await expect(renew(quorum)).rejects.toThrow(failureWith("NoCertificate", "quorum/q"));
 
   rmSync(files.keyPath);
@@ -101,11 +101,11 @@ test("renewal keeps key, host names and a young CA, replaces a missing key, and 
   expect(Math.round((credentials.expiresAtMs - Date.now()) / 86_400_000)).toBe(365);
 
   rmSync(join(pki, "ca.key"));
-  await expect(createAuthority(pki)).rejects.toThrow(failureWith("NoAuthority", "ca.key"));
+  await expect(ensureCaDirectory(pki)).rejects.toThrow(failureWith("NoAuthority", "ca.key"));
 }, 60_000);
 
 test("a revoked certificate is not renewed, stays revoked when the CA is, and can be replaced at once", async () => {
-  await createAuthority(pki, 20);
+  await ensureCaDirectory(pki, 20);
   await issueCertificate(pki, { identity: quorum });
   const { certPath, caPath } = await issueCertificate(pki, { identity: node });
   const isNodeRevoked = (): boolean =>

@@ -9,14 +9,14 @@ import { CERTIFICATE_WARNING_MS } from "../../lib/certificate-expiry.ts";
 import { hasKey, isIssuedBy, readCertificate, readCertificates } from "./certificate.ts";
 import { encodePeerUri, type PeerIdentity } from "./peer-identity.ts";
 import {
-  AUTHORITY_DAYS,
+  CA_DAYS,
   filesOf,
-  makeAuthority,
-  makeRequest,
+  generateCa,
+  generateCsr,
   type PemPair,
   PkiFailure,
   replaceCertificateFiles,
-  signRequest,
+  signCsr,
 } from "./pki.ts";
 import { encodeRevocations, isRevoked, readRevocations } from "./revocation.ts";
 
@@ -46,38 +46,38 @@ export async function* renewCertificates(
   options: RenewalOptions,
 ): AsyncGenerator<RenewedCertificate> {
   const paths = { cert: join(directory, "ca.crt"), key: join(directory, "ca.key") };
-  const authority = { certPem: await readIfExists(paths.cert), keyPem: await readIfExists(paths.key) };
-  if (!hasKey(authority.certPem, authority.keyPem)) {
+  const ca = { certPem: await readIfExists(paths.cert), keyPem: await readIfExists(paths.key) };
+  if (!hasKey(ca.certPem, ca.keyPem)) {
     throw new PkiFailure(
       { code: "NoAuthority", directory },
       `${directory} has no ca.crt with its ca.key: set --dir to the directory that issued the certificates`,
     );
   }
-  const leaves = await selectLeaves(directory, authority, options.identities);
-  const { subject, issuer, validToDate } = new X509Certificate(authority.certPem);
+  const leaves = await selectLeaves(directory, ca, options.identities);
+  const { subject, issuer, validToDate } = new X509Certificate(ca.certPem);
   const name = /^CN=(Twinrun CA \w+)$/.exec(subject)?.[1];
   const isDue = validToDate.getTime() < Date.now() + options.days * DAY_SECONDS * 1_000 + CERTIFICATE_WARNING_MS;
   // An external CA is renewed by its owner.
   if (isDue && name !== undefined && subject === issuer) {
-    const { certPem } = await makeAuthority(
+    const { certPem } = await generateCa(
       name,
-      Math.max(AUTHORITY_DAYS, 2 * options.days) * DAY_SECONDS,
-      authority.keyPem,
+      Math.max(CA_DAYS, 2 * options.days) * DAY_SECONDS,
+      ca.keyPem,
     );
-    const others = readCertificates(authority.certPem).slice(1);
-    const revoked = encodeRevocations(readRevocations(authority.certPem));
+    const others = readCertificates(ca.certPem).slice(1);
+    const revoked = encodeRevocations(readRevocations(ca.certPem));
     await replaceCertificateFiles(paths, { certPem: certPem + others.map(({ pem }) => pem).join("") + revoked });
     yield { service: "ca", name, certPath: paths.cert, expiresAt: expiryOf(certPem), hasNewKey: false };
   }
   for (const leaf of leaves) {
-    yield await renewLeaf(directory, authority, leaf, options);
+    yield await renewLeaf(directory, ca, leaf, options);
   }
 }
 
 async function selectLeaves(
   directory: string,
-  authority: PemPair,
-  wanted: readonly PeerIdentity[],
+  ca: PemPair,
+  requested: readonly PeerIdentity[],
 ): Promise<readonly Leaf[]> {
   const leaves = new Map<string, Leaf>();
   for (const file of (await readdir(directory)).filter((each) => each.endsWith(".crt")).sort()) {
@@ -87,9 +87,9 @@ async function selectLeaves(
     if (
       identity !== undefined &&
       filesOf(directory, identity).certPath === path &&
-      isIssuedBy(pem, authority.certPem) &&
+      isIssuedBy(pem, ca.certPem) &&
       // A renewal keeps the key, and would make a stolen one valid again.
-      !isRevoked(readRevocations(authority.certPem), { identity, notBeforeMs })
+      !isRevoked(readRevocations(ca.certPem), { identity, notBeforeMs })
     ) {
       leaves.set(encodePeerUri(identity), { identity, pem });
     }
@@ -104,23 +104,23 @@ async function selectLeaves(
     }
     return leaf;
   };
-  const names = wanted.length === 0 ? [...leaves.keys()] : wanted.map(encodePeerUri);
+  const names = requested.length === 0 ? [...leaves.keys()] : requested.map(encodePeerUri);
   return (names.length === 0 ? ["any name"] : names).map(find);
 }
 
 async function renewLeaf(
   directory: string,
-  authority: PemPair,
+  ca: PemPair,
   { identity, pem }: Leaf,
   options: RenewalOptions,
 ): Promise<RenewedCertificate> {
   const files = filesOf(directory, identity);
   const oldKey = await readIfExists(files.keyPath);
   const hasNewKey = !hasKey(pem, oldKey);
-  const { requestPem, keyPem } = await makeRequest(identity, undefined, hasNewKey ? undefined : oldKey);
+  const { requestPem, keyPem } = await generateCsr(identity, undefined, hasNewKey ? undefined : oldKey);
   const oldHosts = new X509Certificate(pem).subjectAltName?.match(/(?<=(?:^|, )(?:DNS|IP Address):)[^,]+/g) ?? [];
   const hosts = [...new Set([...oldHosts, ...options.hosts])];
-  const certPem = await signRequest(authority, requestPem, { identity, hosts, seconds: options.days * DAY_SECONDS });
+  const certPem = await signCsr(ca, requestPem, { identity, hosts, seconds: options.days * DAY_SECONDS });
   await replaceCertificateFiles(
     { cert: files.certPath, key: files.keyPath },
     hasNewKey ? { certPem, keyPem } : { certPem },

@@ -6,16 +6,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { hasKey, isIssuedBy, readCertificate } from "./certificate.ts";
-import { makeAuthority, makeCertificate, makeRequest, PkiFailure, readRequest, signRequest } from "./pki.ts";
+import { generateCa, generateCertificate, generateCsr, PkiFailure, parseCsr, signCsr } from "./pki.ts";
 
 const dayS = 86_400;
 const identity = { service: "node", name: "node-1" } as const;
 
 describe("a CA", () => {
   test("issues a verifiable certificate with the requested identity and validity", async () => {
-    const authority = await makeAuthority("A", 10 * dayS);
+    const authority = await generateCa("A", 10 * dayS);
     const beforeMs = Date.now();
-    const leaf = await makeCertificate(authority, { identity, seconds: dayS, hosts: ["etcd.a.svc", "10.0.0.1"] });
+    const leaf = await generateCertificate(authority, { identity, seconds: dayS, hosts: ["etcd.a.svc", "10.0.0.1"] });
     const certificate = new X509Certificate(leaf.certPem);
     const facts = readCertificate(leaf.certPem);
     expect(isIssuedBy(leaf.certPem, authority.certPem)).toBe(true);
@@ -34,22 +34,22 @@ describe("a CA", () => {
   });
 
   test("is not taken for another one of the same name", async () => {
-    const [one, other] = await Promise.all([makeAuthority("A", dayS), makeAuthority("A", dayS)]);
-    const leaf = await makeCertificate(one, { identity, seconds: dayS });
+    const [one, other] = await Promise.all([generateCa("A", dayS), generateCa("A", dayS)]);
+    const leaf = await generateCertificate(one, { identity, seconds: dayS });
     expect(isIssuedBy(leaf.certPem, other.certPem)).toBe(false);
   });
 });
 
 describe("a request", () => {
   test("is parsed, and signed with the signer's options", async () => {
-    const [authority, { requestPem, keyPem }] = await Promise.all([makeAuthority("A", dayS), makeRequest(identity)]);
-    expect(await readRequest(requestPem)).toEqual({
+    const [authority, { requestPem, keyPem }] = await Promise.all([generateCa("A", dayS), generateCsr(identity)]);
+    expect(await parseCsr(requestPem)).toEqual({
       isSigned: true,
       key: "EC prime256v1",
       subjectAltName: "URI:twinrun://node/node-1",
     });
     const other = { service: "node", name: "node-2" } as const;
-    const certPem = await signRequest(authority, requestPem, { identity: other, seconds: dayS });
+    const certPem = await signCsr(authority, requestPem, { identity: other, seconds: dayS });
     expect(hasKey(certPem, keyPem)).toBe(true);
     expect(readCertificate(certPem)?.identity).toEqual(other);
   });
@@ -60,34 +60,34 @@ describe("a request", () => {
     writeFileSync(join(directory, "openssl"), `#!/bin/sh\nPATH='${searchPath}'\nexec openssl "$@" 2>&1\n`, {
       mode: 0o755,
     });
-    const { requestPem } = await makeRequest(identity);
+    const { requestPem } = await generateCsr(identity);
     const program = `import { readRequest } from ${JSON.stringify(new URL("pki.ts", import.meta.url).href)};
       console.log((await readRequest(${JSON.stringify(requestPem)})).isSigned);`;
-    const said = execFileSync(process.execPath, ["--input-type=module", "--eval", program], {
+    const output = execFileSync(process.execPath, ["--input-type=module", "--eval", program], {
       env: { ...process.env, PATH: `${directory}:${searchPath}` },
       encoding: "utf8",
     });
     rmSync(directory, { recursive: true });
-    expect(said).toBe("true\n");
+    expect(output).toBe("true\n");
   });
 
   test("that somebody has changed is not signed", async () => {
-    const [authority, { requestPem }] = await Promise.all([makeAuthority("A", dayS), makeRequest(identity)]);
+    const [authority, { requestPem }] = await Promise.all([generateCa("A", dayS), generateCsr(identity)]);
     const forged = forgeSignature(requestPem);
-    expect(await readRequest(forged)).toMatchObject({ isSigned: false });
-    const signing = signRequest(authority, forged, { identity, seconds: dayS });
+    expect(await parseCsr(forged)).toMatchObject({ isSigned: false });
+    const signing = signCsr(authority, forged, { identity, seconds: dayS });
     await expect(signing).rejects.toThrow(PkiFailure);
   });
 
   test.each(["", "nothing", "-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"])(
     "%j is invalid",
     async (text) => {
-      expect(await readRequest(text)).toBeUndefined();
+      expect(await parseCsr(text)).toBeUndefined();
     },
   );
 
   test("an invalid name is refused", async () => {
-    const making = makeRequest({ service: "node", name: "a,URI:twinrun://node/b" });
+    const making = generateCsr({ service: "node", name: "a,URI:twinrun://node/b" });
     await expect(making).rejects.toThrow(failureWith("BadPeerName"));
   });
 });

@@ -42,7 +42,7 @@ export type LeafSpec = {
 export type CertificateSpec = Omit<LeafSpec, "seconds"> & { readonly days?: number };
 
 /** The content of a certificate request. The signer decides what the certificate contains. */
-export type RequestFacts = {
+export type CsrInfo = {
   /** True if the request is signed with its own key. */
   readonly isSigned: boolean;
   /** The kind of the key, such as `EC prime256v1` or `RSA 2048`. */
@@ -53,41 +53,41 @@ export type RequestFacts = {
 
 const run = promisify(execFile);
 const generate = promisify(generateKeyPair);
-const secondsOfDay = 86_400;
+const secondsPerDay = 86_400;
 const leafDays = 365;
-export const AUTHORITY_DAYS = 3_650;
+export const CA_DAYS = 3_650;
 const outputBytesMax = 1024 * 1024;
 
 /** Creates a self-signed CA. Use each name with one key only, so that two CAs cannot be confused. */
-export async function makeAuthority(name: string, seconds: number, existingKey?: string): Promise<PemPair> {
-  const keyPem = existingKey ?? (await makeKey());
+export async function generateCa(name: string, seconds: number, existingKey?: string): Promise<PemPair> {
+  const keyPem = existingKey ?? (await generateKey());
   const subject = `/CN=${name}`;
   const certPem = await withDirectory(tmpdir(), async (directory) => {
     await writeFile(join(directory, "ca.key"), keyPem, { mode: 0o600 });
     await openssl(directory, ["req", "-new", "-key", "ca.key", "-subj", subject, "-out", "request"]);
-    return sign(directory, { subject, seconds, extensions: AUTHORITY_EXTENSIONS, signer: ["-selfsign"] });
+    return sign(directory, { subject, seconds, extensions: CA_EXTENSIONS, signer: ["-selfsign"] });
   });
   return { certPem, keyPem };
 }
 
 /** Returns a unique name. */
-export function nameAuthority(): string {
+export function generateCaName(): string {
   return `Twinrun CA ${randomBytes(4).toString("hex")}`;
 }
 
-export async function makeCertificate(authority: PemPair, wish: LeafSpec): Promise<PemPair> {
-  const { requestPem, keyPem } = await makeRequest(wish.identity);
-  return { certPem: await signRequest(authority, requestPem, wish), keyPem };
+export async function generateCertificate(ca: PemPair, spec: LeafSpec): Promise<PemPair> {
+  const { requestPem, keyPem } = await generateCsr(spec.identity);
+  return { certPem: await signCsr(ca, requestPem, spec), keyPem };
 }
 
 /** Creates a CSR, by default with a new key. `workDirectory` is used only for temporary files. */
-export async function makeRequest(
+export async function generateCsr(
   identity: PeerIdentity,
   workDirectory: string = tmpdir(),
   existingKey?: string,
 ): Promise<{ readonly requestPem: string; readonly keyPem: string }> {
   assertName(identity);
-  const keyPem = existingKey ?? (await makeKey());
+  const keyPem = existingKey ?? (await generateKey());
   const requestPem = await withDirectory(workDirectory, async (directory) => {
     await writeFile(join(directory, "key"), keyPem, { mode: 0o600 });
     const subjectAltName = `subjectAltName=URI:${encodePeerUri(identity)}`;
@@ -99,7 +99,7 @@ export async function makeRequest(
 }
 
 /** Undefined if openssl cannot read the request. */
-export async function readRequest(requestPem: string): Promise<RequestFacts | undefined> {
+export async function parseCsr(requestPem: string): Promise<CsrInfo | undefined> {
   return withDirectory(tmpdir(), async (directory) => {
     await writeFile(join(directory, "request"), requestPem);
     try {
@@ -134,14 +134,14 @@ async function isSignedByItsKey(directory: string): Promise<boolean> {
   }
 }
 
-/** Takes only the public key from the request, and everything else from `wish`. */
-export async function signRequest(authority: PemPair, requestPem: string, wish: LeafSpec): Promise<string> {
-  const { identity, hosts = [], seconds } = wish;
+/** Takes only the public key from the request, and everything else from `spec`. */
+export async function signCsr(ca: PemPair, requestPem: string, spec: LeafSpec): Promise<string> {
+  const { identity, hosts = [], seconds } = spec;
   assertName(identity);
   const names = [`URI:${encodePeerUri(identity)}`, ...hosts.map(encodeHost)];
   return withDirectory(tmpdir(), async (directory) => {
-    await writeFile(join(directory, "ca.crt"), authority.certPem);
-    await writeFile(join(directory, "ca.key"), authority.keyPem, { mode: 0o600 });
+    await writeFile(join(directory, "ca.crt"), ca.certPem);
+    await writeFile(join(directory, "ca.key"), ca.keyPem, { mode: 0o600 });
     await writeFile(join(directory, "request"), requestPem);
     const extensions = [...LEAF_EXTENSIONS, `subjectAltName=${names.join(",")}`];
     return sign(directory, { subject: subjectOf(identity), seconds, extensions, signer: ["-cert", "ca.crt"] });
@@ -149,7 +149,7 @@ export async function signRequest(authority: PemPair, requestPem: string, wish: 
 }
 
 /** Creates the CA of a directory unless it has one already. */
-export async function createAuthority(directory: string, days: number = AUTHORITY_DAYS): Promise<void> {
+export async function ensureCaDirectory(directory: string, days: number = CA_DAYS): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const [cert, key] = [join(directory, "ca.crt"), join(directory, "ca.key")];
   if (existsSync(cert) && !existsSync(key)) {
@@ -160,25 +160,25 @@ export async function createAuthority(directory: string, days: number = AUTHORIT
     );
   }
   if (!existsSync(cert)) {
-    await replaceCertificateFiles({ cert, key }, await makeAuthority(nameAuthority(), days * secondsOfDay));
+    await replaceCertificateFiles({ cert, key }, await generateCa(generateCaName(), days * secondsPerDay));
   }
 }
 
 /** Issues a certificate by the CA of a directory, and replaces an earlier certificate of the same identity. */
-export async function issueCertificate(directory: string, wish: CertificateSpec): Promise<TlsFiles> {
+export async function issueCertificate(directory: string, spec: CertificateSpec): Promise<TlsFiles> {
   const [certPem, keyPem] = await Promise.all(
     ["ca.crt", "ca.key"].map((name) => readFile(join(directory, name), "utf8")),
   );
-  if (isNameBlocked(readRevocations(certPem ?? ""), wish.identity, Date.now())) {
-    const name = encodePeerUri(wish.identity);
+  if (isNameBlocked(readRevocations(certPem ?? ""), spec.identity, Date.now())) {
+    const name = encodePeerUri(spec.identity);
     throw new PkiFailure(
       { code: "CertificateRevoked", name },
       `ca.crt also revokes new certificates of ${name}: use another name, or put the current time into its line there`,
     );
   }
-  const seconds = (wish.days ?? leafDays) * secondsOfDay;
-  const pair = await makeCertificate({ certPem: certPem ?? "", keyPem: keyPem ?? "" }, { ...wish, seconds });
-  const files = filesOf(directory, wish.identity);
+  const seconds = (spec.days ?? leafDays) * secondsPerDay;
+  const pair = await generateCertificate({ certPem: certPem ?? "", keyPem: keyPem ?? "" }, { ...spec, seconds });
+  const files = filesOf(directory, spec.identity);
   await replaceCertificateFiles({ cert: files.certPath, key: files.keyPath }, pair);
   return files;
 }
@@ -189,7 +189,7 @@ export function filesOf(directory: string, { service, name }: PeerIdentity): Tls
   return { certPath: `${base}.crt`, keyPath: `${base}.key`, caPath: join(directory, "ca.crt") };
 }
 
-const AUTHORITY_EXTENSIONS = [
+const CA_EXTENSIONS = [
   "basicConstraints=critical,CA:TRUE,pathlen:0",
   "keyUsage=critical,keyCertSign,cRLSign",
   "subjectKeyIdentifier=hash",
@@ -249,7 +249,7 @@ async function sign(directory: string, { subject, seconds, extensions, signer }:
   }
 }
 
-async function makeKey(): Promise<string> {
+async function generateKey(): Promise<string> {
   const { privateKey } = await generate("ec", {
     namedCurve: "prime256v1",
     publicKeyEncoding: { type: "spki", format: "pem" },
@@ -271,10 +271,10 @@ export async function replaceCertificateFiles(
   await rename(`${paths.cert}.new`, paths.cert);
 }
 
-async function withDirectory<T>(parent: string, act: (directory: string) => Promise<T>): Promise<T> {
+async function withDirectory<T>(parent: string, action: (directory: string) => Promise<T>): Promise<T> {
   const directory = await mkdtemp(join(parent, ".issue-"));
   try {
-    return await act(directory);
+    return await action(directory);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
@@ -329,7 +329,7 @@ async function openssl(
   }
 }
 
-function failed(what: string, reason: string, cause: unknown): PkiFailure {
-  const says = `openssl ${what} failed: ${reason}; install openssl 1.1.1 or newer and check that the directory is writable`;
-  return new PkiFailure({ code: "OpensslFailed", arguments: what }, says, { cause });
+function failed(command: string, reason: string, cause: unknown): PkiFailure {
+  const message = `openssl ${command} failed: ${reason}; install openssl 1.1.1 or newer and check that the directory is writable`;
+  return new PkiFailure({ code: "OpensslFailed", arguments: command }, message, { cause });
 }

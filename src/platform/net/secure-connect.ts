@@ -36,7 +36,7 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
       ...options.credentials.options(),
       ...(options.localHost === undefined ? {} : { localAddress: options.localHost }),
       ...(options.protocols === undefined ? {} : { ALPNProtocols: [...options.protocols] }),
-      checkServerIdentity: (_host, certificate) => verdict(certificate, expected),
+      checkServerIdentity: (_host, certificate) => verifyPeer(certificate, expected),
     });
     socket.setNoDelay(true);
     const finish = (failure?: NetFailure): void => {
@@ -74,7 +74,7 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
   });
 }
 
-function verdict(certificate: PeerCertificate, expected: ExpectedPeer): Error | undefined {
+function verifyPeer(certificate: PeerCertificate, expected: ExpectedPeer): Error | undefined {
   try {
     assertPeer(parsePeerIdentity(certificate.subjectaltname), expected.service, expected.name);
     return undefined;

@@ -39,7 +39,7 @@ export type SecureListenerOptions = {
   readonly credentials: TlsCredentials;
   readonly expected: ExpectedPeer;
   /** Additional accepted services, with any name. */
-  readonly alsoServices?: readonly PeerService[] | undefined;
+  readonly extraServices?: readonly PeerService[] | undefined;
   readonly limits?: Partial<ListenLimits> | undefined;
   /** Application protocols (ALPN), the preferred one first. A client that offers none is also accepted. */
   readonly protocols?: readonly string[] | undefined;
@@ -169,7 +169,7 @@ export class SecureListener {
     });
     server.on("secureConnection", (socket) => {
       this.#handshakes.delete(socket);
-      this.#welcome(socket, host);
+      this.#authorize(socket, host);
     });
   }
 
@@ -184,7 +184,7 @@ export class SecureListener {
     }
   }
 
-  #welcome(socket: TLSSocket, host: string): void {
+  #authorize(socket: TLSSocket, host: string): void {
     socket.on("error", () => undefined); // Errors are ignored until the socket's owner listens for them.
     const remote = remoteOf(socket);
     try {
@@ -193,14 +193,14 @@ export class SecureListener {
       if (revoked !== undefined) {
         throw revoked;
       }
-      if (this.#options.alsoServices?.includes(peer.service) !== true) {
+      if (this.#options.extraServices?.includes(peer.service) !== true) {
         assertPeer(peer, this.#options.expected.service, this.#options.expected.name);
       }
       if (this.#connectionCount >= this.#limits.connectionsMax) {
         const limit = this.#limits.connectionsMax;
         throw tooMany(limit, `${limit} connections are open`);
       }
-      this.#count(socket, encodePeerUri(peer), remote);
+      this.#track(socket, encodePeerUri(peer), remote);
       this.#options.onSocket(socket, peer, host);
     } catch (error) {
       if (!(error instanceof NetFailure)) {
@@ -211,7 +211,7 @@ export class SecureListener {
     }
   }
 
-  #count(socket: TLSSocket, peer: string, remote: Target): void {
+  #track(socket: TLSSocket, peer: string, remote: Target): void {
     const sockets = this.#connections.get(peer) ?? new Set<TLSSocket>();
     this.#connections.set(peer, sockets.add(socket));
     this.#connectionCount += 1;
@@ -259,10 +259,10 @@ export class SecureListener {
   }
 }
 
-function tooMany(limit: number, why: string): NetFailure {
+function tooMany(limit: number, reason: string): NetFailure {
   return new NetFailure(
     { code: "TooManyConnections", limit },
-    `connection rejected because ${why}: find the client that opens them`,
+    `connection rejected because ${reason}: find the client that opens them`,
   );
 }
 

@@ -19,7 +19,7 @@ test("onSent comes only after the last byte of its group was written, also for a
   queue.push({ parts: [new Uint8Array(100 * KIB)], onSent: () => sent.push("first") });
   queue.push({ parts: [], onSent: () => sent.push("empty") });
   queue.push({ parts: [new Uint8Array(100 * KIB)], onSent: () => sent.push("second") });
-  const tell = (bytes: number): void => {
+  const notify = (bytes: number): void => {
     queue.written(bytes).forEach((onSent) => {
       onSent();
     });
@@ -27,9 +27,9 @@ test("onSent comes only after the last byte of its group was written, also for a
   const [first, second] = [queue.next(), queue.next()];
   expect(queue.next()).toBeUndefined();
   expect(sent).toEqual([]);
-  tell(first?.byteLength ?? 0);
+  notify(first?.byteLength ?? 0);
   expect(sent).toEqual(["first", "empty"]);
-  tell(second?.byteLength ?? 0);
+  notify(second?.byteLength ?? 0);
   expect(sent).toEqual(["first", "empty", "second"]);
 });
 

@@ -17,13 +17,13 @@ export class SendQueue {
   readonly #urgent: SendGroup[] = [];
   readonly #bulk: SendGroup[] = [];
   /** The group being sent, its next part, and the offset in that part. */
-  #leaving: SendGroup | undefined;
+  #current: SendGroup | undefined;
   #part = 0;
   #offset = 0;
-  #takenBytes = 0;
+  #dequeuedBytes = 0;
   #writtenBytes = 0;
   /** Callbacks of dequeued groups, with the stream offset at which each is due. */
-  readonly #taken: { readonly endsAtBytes: number; readonly onSent: () => void }[] = [];
+  readonly #pendingCallbacks: { readonly endsAtBytes: number; readonly onSent: () => void }[] = [];
 
   constructor(batchBytes = BATCH_BYTES, largePartBytes = LARGE_PART_BYTES) {
     this.#batchBytes = batchBytes;
@@ -56,20 +56,20 @@ export class SendQueue {
   written(bytes: number): readonly (() => void)[] {
     this.#writtenBytes += bytes;
     this.#peek();
-    const sent = this.#taken.findIndex(({ endsAtBytes }) => endsAtBytes > this.#writtenBytes);
-    return this.#taken.splice(0, sent < 0 ? this.#taken.length : sent).map(({ onSent }) => onSent);
+    const sent = this.#pendingCallbacks.findIndex(({ endsAtBytes }) => endsAtBytes > this.#writtenBytes);
+    return this.#pendingCallbacks.splice(0, sent < 0 ? this.#pendingCallbacks.length : sent).map(({ onSent }) => onSent);
   }
 
   /** Returns the unsent rest of the current part, advancing past finished groups. */
   #peek(): Uint8Array | undefined {
     for (;;) {
-      this.#leaving ??= this.#urgent.shift() ?? this.#bulk.shift();
-      if (this.#leaving === undefined) {
+      this.#current ??= this.#urgent.shift() ?? this.#bulk.shift();
+      if (this.#current === undefined) {
         return undefined;
       }
-      const part = this.#leaving.parts[this.#part];
+      const part = this.#current.parts[this.#part];
       if (part === undefined) {
-        this.#putAside(this.#leaving);
+        this.#finishGroup(this.#current);
       } else if (part.byteLength > 0) {
         return this.#offset === 0 ? part : part.subarray(this.#offset);
       } else {
@@ -78,23 +78,23 @@ export class SendQueue {
     }
   }
 
-  #putAside(group: SendGroup): void {
+  #finishGroup(group: SendGroup): void {
     if (group.onSent !== undefined) {
-      this.#taken.push({ endsAtBytes: this.#takenBytes, onSent: group.onSent });
+      this.#pendingCallbacks.push({ endsAtBytes: this.#dequeuedBytes, onSent: group.onSent });
     }
-    this.#leaving = undefined;
+    this.#current = undefined;
     this.#part = 0;
   }
 
   #take(available: Uint8Array): Uint8Array {
-    const taken = available.byteLength > this.#batchBytes ? available.subarray(0, this.#batchBytes) : available;
-    this.#takenBytes += taken.byteLength;
-    if (taken.byteLength === available.byteLength) {
+    const pendingCallbacks = available.byteLength > this.#batchBytes ? available.subarray(0, this.#batchBytes) : available;
+    this.#dequeuedBytes += pendingCallbacks.byteLength;
+    if (pendingCallbacks.byteLength === available.byteLength) {
       this.#part += 1;
       this.#offset = 0;
     } else {
-      this.#offset += taken.byteLength;
+      this.#offset += pendingCallbacks.byteLength;
     }
-    return taken;
+    return pendingCallbacks;
   }
 }

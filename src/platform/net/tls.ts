@@ -40,7 +40,7 @@ type Loaded = {
   readonly context: SecureContext;
   readonly identity: PeerIdentity;
   readonly expiries: readonly CertificateExpiry[];
-  readonly isOfOurAuthority: boolean;
+  readonly isIssuedByTrustedCa: boolean;
   readonly revocations: readonly Revocation[];
 };
 
@@ -81,8 +81,8 @@ export class TlsCredentials {
   }
 
   /** False if every peer with our CA will reject the certificate. Peers close the connection without reporting that. */
-  get isOfOurAuthority(): boolean {
-    return this.#loaded.isOfOurAuthority;
+  get isIssuedByTrustedCa(): boolean {
+    return this.#loaded.isIssuedByTrustedCa;
   }
 
   options(): ConnectTlsOptions {
@@ -151,7 +151,7 @@ export function readPeerIdentity(socket: TLSSocket): PeerIdentity {
 }
 
 /** Metrics reveal information about VMs, so only monitors and holders of the server's own certificate may read them. */
-export function mayReadFigures(socket: TLSSocket, own: PeerIdentity): boolean {
+export function mayReadMetrics(socket: TLSSocket, own: PeerIdentity): boolean {
   const peer = parsePeerIdentity(socket.getPeerCertificate().subjectaltname);
   return (
     socket.authorized && (peer?.service === "monitor" || (peer?.service === own.service && peer.name === own.name))
@@ -198,13 +198,13 @@ function load({ cert, key, ca }: Material, files: TlsFiles): Loaded {
   if (identity === undefined) {
     throw wrongCertificate("exactly one twinrun:// URI in our own certificate's subjectAltName", "none");
   }
-  const isOfOurAuthority = hasIssuer(certificate, [...parseCertificates(cert), ...parseCertificates(ca)]);
+  const isIssuedByTrustedCa = hasIssuer(certificate, [...parseCertificates(cert), ...parseCertificates(ca)]);
   return {
     material,
     context,
     identity,
     expiries: readExpiries(cert.toString(), ca.toString()),
-    isOfOurAuthority,
+    isIssuedByTrustedCa,
     revocations: readRevocations(ca.toString()),
   };
 }

@@ -22,7 +22,7 @@ export class WebFailure extends Failure<{ readonly code: "NotTaken" }> {}
 const TIMEOUT_MS = 5_000;
 const QUOTE_LENGTH_MAX = 200;
 const SECRET_LENGTH_MIN = 4;
-const ANSWER_BYTES_MAX = 1024 * 1024;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
 
 /** The URL may be a secret: only its origin may be shown. Throws a {@link WebFailure} if its file cannot be used. */
 export function readTargetUrl({ url, urlPath = "" }: WebTarget): URL {
@@ -49,29 +49,29 @@ function readSecret(path: string): string {
  * Posts `body` as JSON to `path` under the target's URL (GET without a body), and returns the response body. Throws a
  * {@link WebFailure} unless the status is 2xx. Redirects are not followed.
  */
-export async function askWeb(target: WebTarget, path: string, body?: unknown): Promise<string> {
+export async function sendWebRequest(target: WebTarget, path: string, body?: unknown): Promise<string> {
   const url = extendUrl(readTargetUrl(target), path);
   const agent = await createProxyAgent(url, { timeout: TIMEOUT_MS });
-  const sending = openRequest(url, target, agent, body === undefined ? undefined : JSON.stringify(body));
+  const outgoing = openRequest(url, target, agent, body === undefined ? undefined : JSON.stringify(body));
   let remedy = "check that it is running and that its address is correct";
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      sending.once("response", resolve).on("error", reject);
+      outgoing.once("response", resolve).on("error", reject);
     });
-    const answer = await readAll(response);
+    const responseBody = await readAll(response);
     const { statusCode = 0 } = response;
     if (statusCode >= 400 && statusCode < 500) {
       remedy = "it runs but rejects the request; check the URL, the credentials and the format that it expects";
-      throw new Error(`HTTP ${statusCode} ${quoteResponse(answer, url, sending)}`);
+      throw new Error(`HTTP ${statusCode} ${quoteResponse(responseBody, url, outgoing)}`);
     }
     if (statusCode < 200 || statusCode > 299) {
       throw new Error(`HTTP ${statusCode}`);
     }
-    return answer;
+    return responseBody;
   } catch (cause) {
     const reason = messageOf(cause);
-    const says = `${url.origin} did not accept the request (${reason}): ${remedy}`;
-    throw new WebFailure({ code: "NotTaken" }, says, { cause });
+    const message = `${url.origin} did not accept the request (${reason}): ${remedy}`;
+    throw new WebFailure({ code: "NotTaken" }, message, { cause });
   }
 }
 
@@ -134,7 +134,7 @@ async function readAll(response: IncomingMessage): Promise<string> {
   let text = "";
   for await (const part of response.setEncoding("utf8") as AsyncIterable<string>) {
     text += part;
-    if (text.length > ANSWER_BYTES_MAX) {
+    if (text.length > RESPONSE_BYTES_MAX) {
       throw new Error("the response is too large");
     }
   }

@@ -32,32 +32,32 @@ const CAPACITY_BYTES_MAX = 1024 * 1024;
 const SYNCHRONOUS_WAIT_MS = 20;
 const WAKE_AGAIN_MS = 5;
 
-const AS_READER = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
+const READ_FLAGS = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
 
 const run = promisify(execFile);
 
 export class BlockingPipe {
   readonly path: string;
-  readonly #keeper: number;
+  readonly #readerFd: number;
   /** Empty once the pipe is closed, because the descriptor may be reused. */
-  #keeperPath: string;
+  #readerPath: string;
   /** Receives the bytes that do not fit into the target of a drain. */
   readonly #overflow = Buffer.alloc(64 * 1024);
   #capacityBytes: number;
 
-  private constructor(path: string, keeper: number) {
+  private constructor(path: string, readerFd: number) {
     this.path = path;
-    this.#keeper = keeper;
-    this.#keeperPath = `/proc/self/fd/${keeper}`;
-    this.#capacityBytes = check(resizePipe(keeper, CAPACITY_BYTES_MIN), "fcntl", "the new FIFO must be empty");
+    this.#readerFd = readerFd;
+    this.#readerPath = `/proc/self/fd/${readerFd}`;
+    this.#capacityBytes = check(resizePipe(readerFd, CAPACITY_BYTES_MIN), "fcntl", "the new FIFO must be empty");
   }
 
   /** Creates a new FIFO. A `mode` such as 0o660 allows a writer that runs as another user. */
   static async create(path: string, mode: number): Promise<BlockingPipe> {
     releaseWriter(path);
     try {
-      const keeper = await pinEntry(path).useUntilSettled((entry) => makeFifo(entry, mode));
-      return new BlockingPipe(path, keeper);
+      const readerFd = await pinEntry(path).useUntilSettled((entry) => createFifo(entry, mode));
+      return new BlockingPipe(path, readerFd);
     } catch (error) {
       const remedy = "the directory must exist, be writable and on a file system that supports FIFOs";
       throw new BlockingPipeFailure({ code: "FifoUnusable", path }, `no FIFO at ${path}: ${remedy}`, { cause: error });
@@ -69,11 +69,11 @@ export class BlockingPipe {
    * capacity, which stays as it was if the kernel refuses.
    */
   limitCapacity(bytes: number): number {
-    assert(this.#keeperPath !== "", "resize of a closed pipe");
+    assert(this.#readerPath !== "", "resize of a closed pipe");
     const limit = Math.min(Math.max(bytes, CAPACITY_BYTES_MIN), CAPACITY_BYTES_MAX);
-    const wanted = 2 ** Math.floor(Math.log2(limit));
-    if (wanted !== this.#capacityBytes) {
-      const granted = resizePipe(this.#keeper, wanted);
+    const desired = 2 ** Math.floor(Math.log2(limit));
+    if (desired !== this.#capacityBytes) {
+      const granted = resizePipe(this.#readerFd, desired);
       this.#capacityBytes = granted > 0 ? granted : this.#capacityBytes;
     }
     return this.#capacityBytes;
@@ -82,7 +82,7 @@ export class BlockingPipe {
   /** Resolves when a writer has opened the FIFO, or when `wake` was called. Takes a thread of libuv's pool meanwhile. */
   opened(): Promise<void> {
     return new Promise((resolve, reject) => {
-      open(this.#keeperPath, constants.O_RDONLY, (error, reader) => {
+      open(this.#readerPath, constants.O_RDONLY, (error, reader) => {
         if (error !== null) {
           reject(error);
           return;
@@ -108,7 +108,7 @@ export class BlockingPipe {
 
   wakeOnce(): void {
     try {
-      closeSync(openSync(this.#keeperPath, constants.O_WRONLY | constants.O_NONBLOCK));
+      closeSync(openSync(this.#readerPath, constants.O_WRONLY | constants.O_NONBLOCK));
     } catch {
       // The pipe is closed, so nobody waits any more.
     }
@@ -125,7 +125,7 @@ export class BlockingPipe {
       const waitedMs = performance.now() - startedAtMs;
       if (waitedMs < SYNCHRONOUS_WAIT_MS) {
         // Before the read, because a read that finds nothing costs an exception.
-        waitUntilReadable(this.#keeper, Math.ceil(SYNCHRONOUS_WAIT_MS - waitedMs));
+        waitUntilReadable(this.#readerFd, Math.ceil(SYNCHRONOUS_WAIT_MS - waitedMs));
       }
       const size = this.#read(target, bytes);
       if (size === 0) {
@@ -146,16 +146,16 @@ export class BlockingPipe {
   }
 
   close(): void {
-    this.#keeperPath = "";
-    closeSync(this.#keeper);
+    this.#readerPath = "";
+    closeSync(this.#readerFd);
     removeEntry(this.path);
   }
 
   /** Returns the bytes read: 0 at the end of the file, -1 if the read would block. */
   #read(target: Buffer, at: number): number {
     return at < target.length
-      ? readNow(this.#keeper, target, at, target.length - at)
-      : readNow(this.#keeper, this.#overflow, 0, this.#overflow.length);
+      ? readNow(this.#readerFd, target, at, target.length - at)
+      : readNow(this.#readerFd, this.#overflow, 0, this.#overflow.length);
   }
 }
 
@@ -165,7 +165,7 @@ export class BlockingPipe {
  */
 export function releaseWriter(path: string): void {
   try {
-    closeSync(pinEntry(path).use((entry) => openSync(entry, AS_READER)));
+    closeSync(pinEntry(path).use((entry) => openSync(entry, READ_FLAGS)));
   } catch (error) {
     // ELOOP: a link has the name, and is removed like a FIFO.
     if (!hasErrorCode(error, "ENOENT") && !hasErrorCode(error, "ELOOP")) {
@@ -176,10 +176,10 @@ export function releaseWriter(path: string): void {
 }
 
 /** Returns a reader of the new FIFO. */
-async function makeFifo(entry: string, mode: number): Promise<number> {
+async function createFifo(entry: string, mode: number): Promise<number> {
   // Not `mkfifo -m`, which sets the mode by name afterwards. The child has none of our descriptors, so it uses our /proc entry.
   await run("mkfifo", [entry.replace(/^\/proc\/self\//, `/proc/${process.pid}/`)]);
-  const reader = openSync(entry, AS_READER);
+  const reader = openSync(entry, READ_FLAGS);
   try {
     if (!fstatSync(reader).isFIFO()) {
       throw new Error(`${entry} was replaced`);

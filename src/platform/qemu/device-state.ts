@@ -66,10 +66,10 @@ export type Capture = {
 /** Allocates a buffer for any device state. A state has 0.1 to 0.5 MiB, and the untouched rest costs nothing. */
 export const allocateState = (): Buffer => Buffer.allocUnsafeSlow(16 * 1024 * 1024);
 
-type CaptureOrder = {
+type CaptureRequest = {
   readonly whileStopped: () => void;
   readonly state: Buffer;
-  readonly roomBytes: number;
+  readonly capacityBytes: number;
   readonly sentAtMs: number;
   readonly timeoutMs?: number;
   readonly holdMs?: number;
@@ -80,7 +80,7 @@ const CAPTURE_TIMEOUT_MS = 10_000;
  * The upper limit of the pipe's capacity, as a share of the smallest state seen. A reboot shrinks the state by a few
  * percent. QEMU writes 32 KiB at a time, and what it gathers after the write that blocks lengthens the pause.
  */
-const ROOM_SHARE = 0.9;
+const CAPACITY_FRACTION = 0.9;
 /** "QEVM": how every QEMU migration stream begins. */
 const STREAM_MAGIC = 0x5145564d;
 const STREAM_END = 0;
@@ -99,22 +99,22 @@ export function readLastSection(state: Buffer, stateBytes: number): number {
 /** The progress of one save command, in QEMU and in the pool thread. */
 class Attempt {
   readonly opened: Promise<void>;
-  readonly answer: Promise<unknown>;
-  /** Resolves when `answer` has settled either way. */
-  readonly answered: Promise<void>;
+  readonly response: Promise<unknown>;
+  /** Resolves when `response` has settled either way. */
+  readonly settled: Promise<void>;
   isOpened = false;
-  isAnswered = false;
+  isSettled = false;
   isDrained = false;
 
-  constructor(opened: Promise<void>, answer: Promise<unknown>) {
+  constructor(opened: Promise<void>, response: Promise<unknown>) {
     this.opened = opened.then(() => {
       this.isOpened = true;
     });
-    this.answer = answer;
-    const onAnswer = (): void => {
-      this.isAnswered = true;
+    this.response = response;
+    const onSettled = (): void => {
+      this.isSettled = true;
     };
-    this.answered = answer.then(onAnswer, onAnswer);
+    this.settled = response.then(onSettled, onSettled);
   }
 }
 
@@ -128,7 +128,7 @@ export class Checkpointer {
   #stateBytesMin = 0;
   /** A capture in progress, or an abandoned one that QEMU has not finished. */
   #attempt: Attempt | undefined;
-  #letGoing: Promise<void> | undefined;
+  #releasing: Promise<void> | undefined;
   #closed = false;
   readonly #onExit = (): void => {
     // A thread of libuv's pool that waits for QEMU would keep the process from ending.
@@ -179,41 +179,41 @@ export class Checkpointer {
     options: { readonly timeoutMs?: number; readonly holdMs?: number } = {},
   ): Promise<Capture> {
     assert(!this.#closed, "capture on a closed checkpointer");
-    const needsRest = this.#sleep.isDisturbed && (await this.#sleep.needsRest());
+    const needsResuspend = this.#sleep.maySaveBreakSuspend && (await this.#sleep.needsResuspend());
     if (this.#attempt !== undefined) {
       throw new CheckpointFailure({ code: "CheckpointBusy" }, "the previous checkpoint has not finished; wait for it");
     }
-    const roomBytes = this.#pipe.limitCapacity(this.#stateBytesMin * ROOM_SHARE);
+    const capacityBytes = this.#pipe.limitCapacity(this.#stateBytesMin * CAPACITY_FRACTION);
     const opened = this.#pipe.opened();
     const sentAtMs = performance.now();
-    const attempt = new Attempt(opened, this.#save(needsRest));
+    const attempt = new Attempt(opened, this.#save(needsResuspend));
     this.#attempt = attempt;
-    countOwnStop(this.#qmp, attempt.answered);
+    countOwnStop(this.#qmp, attempt.settled);
     try {
-      const captured = await this.#follow(attempt, { whileStopped, state, roomBytes, sentAtMs, ...options });
-      await this.#sleep.settle(state, needsRest);
+      const captured = await this.#runCapture(attempt, { whileStopped, state, capacityBytes, sentAtMs, ...options });
+      await this.#sleep.afterSave(state, needsResuspend);
       return captured;
     } finally {
-      if (attempt.isDrained && attempt.isAnswered) {
+      if (attempt.isDrained && attempt.isSettled) {
         this.#attempt = undefined;
       } else {
-        this.#letGoing = this.#letGo(attempt);
+        this.#releasing = this.#release(attempt);
       }
       this.#primed = this.#qmp.prime("xen-save-devices-state", this.#saveArgs);
     }
   }
 
   /**
-   * Sends the save. With `needsRest`, `cont` follows at once, so that nothing that would wake the guest comes between.
+   * Sends the save. With `needsResuspend`, `cont` follows at once, so that nothing that would wake the guest comes between.
    */
-  #save(needsRest: boolean): Promise<unknown> {
+  #save(needsResuspend: boolean): Promise<unknown> {
     const saved = this.#primed.fire({ timeoutMs: 0 });
-    if (!needsRest) {
+    if (!needsResuspend) {
       return saved;
     }
-    const rested = this.#qmp.execute("cont", {}, { timeoutMs: 0 });
-    rested.catch(() => undefined);
-    return saved.finally(() => rested);
+    const resuspended = this.#qmp.execute("cont", {}, { timeoutMs: 0 });
+    resuspended.catch(() => undefined);
+    return saved.finally(() => resuspended);
   }
 
   /** Removes the FIFO, once QEMU has finished any capture in progress. Close the monitor only after this. */
@@ -222,57 +222,57 @@ export class Checkpointer {
       return;
     }
     this.#closed = true;
-    await this.#attempt?.answered;
-    await this.#letGoing;
+    await this.#attempt?.settled;
+    await this.#releasing;
     process.off("exit", this.#onExit);
     this.#sleep.close();
     this.#pipe.close();
   }
 
-  async #follow(attempt: Attempt, how: CaptureOrder): Promise<Capture> {
-    const timeoutMs = how.timeoutMs ?? CAPTURE_TIMEOUT_MS;
+  async #runCapture(attempt: Attempt, request: CaptureRequest): Promise<Capture> {
+    const timeoutMs = request.timeoutMs ?? CAPTURE_TIMEOUT_MS;
     await waitForStop(attempt, timeoutMs);
     const stoppedAtMs = performance.now();
     let copyFailure: { readonly error: unknown } | undefined;
     try {
-      how.whileStopped();
+      request.whileStopped();
     } catch (error) {
       copyFailure = { error }; // QEMU has to be unblocked first.
     }
-    if (how.holdMs !== undefined && how.holdMs > 0) {
-      await sleep(how.holdMs);
+    if (request.holdMs !== undefined && request.holdMs > 0) {
+      await sleep(request.holdMs);
     }
     const copiedAtMs = performance.now();
-    const stateBytes = await this.#takeState(how.state, timeoutMs);
+    const stateBytes = await this.#readState(request.state, timeoutMs);
     attempt.isDrained = true;
     const savedAtMs = performance.now();
-    await attempt.answer;
+    await attempt.response;
     if (copyFailure !== undefined) {
       throw copyFailure.error;
     }
-    this.#assertWhole(how.state, stateBytes, how.roomBytes);
+    this.#validateState(request.state, stateBytes, request.capacityBytes);
     const phases = {
-      stopMs: stoppedAtMs - how.sentAtMs,
+      stopMs: stoppedAtMs - request.sentAtMs,
       copyMs: copiedAtMs - stoppedAtMs,
       saveMs: savedAtMs - copiedAtMs,
       answerMs: performance.now() - savedAtMs,
-      pauseMs: savedAtMs - how.sentAtMs,
+      pauseMs: savedAtMs - request.sentAtMs,
     };
     return { stateBytes, phases };
   }
 
   /** Waits without a timeout until QEMU and the pool thread have finished an abandoned capture. Never rejects. */
-  async #letGo(attempt: Attempt): Promise<void> {
-    await Promise.race([attempt.opened, attempt.answered]);
+  async #release(attempt: Attempt): Promise<void> {
+    await Promise.race([attempt.opened, attempt.settled]);
     if (!attempt.isOpened) {
       await this.#pipe.wake(attempt.opened);
     }
     await this.#pipe.drain(this.#discarded, Number.POSITIVE_INFINITY);
-    await attempt.answered;
+    await attempt.settled;
     this.#attempt = undefined;
   }
 
-  async #takeState(state: Buffer, timeoutMs: number): Promise<number> {
+  async #readState(state: Buffer, timeoutMs: number): Promise<number> {
     try {
       return await this.#pipe.drain(state, timeoutMs);
     } catch (error) {
@@ -287,10 +287,10 @@ export class Checkpointer {
     }
   }
 
-  #assertWhole(state: Buffer, stateBytes: number, roomBytes: number): void {
-    if (stateBytes <= roomBytes) {
+  #validateState(state: Buffer, stateBytes: number, capacityBytes: number): void {
+    if (stateBytes <= capacityBytes) {
       this.#stateBytesMin = 0;
-      throw holdBroken(stateBytes, roomBytes);
+      throw holdBroken(stateBytes, capacityBytes);
     }
     if (stateBytes > state.length) {
       throw new CheckpointFailure(
@@ -309,12 +309,12 @@ export class Checkpointer {
 }
 
 async function waitForStop(attempt: Attempt, timeoutMs: number): Promise<void> {
-  await firstWithin<unknown>(timeoutMs, [attempt.opened, attempt.answered]);
+  await firstWithin<unknown>(timeoutMs, [attempt.opened, attempt.settled]);
   if (attempt.isOpened) {
     return;
   }
-  if (attempt.isAnswered) {
-    await attempt.answer; // Throws why QEMU refused, if it did.
+  if (attempt.isSettled) {
+    await attempt.response; // Throws why QEMU refused, if it did.
     throw holdBroken(0, 0);
   }
   throw new CheckpointFailure(
@@ -323,9 +323,9 @@ async function waitForStop(attempt: Attempt, timeoutMs: number): Promise<void> {
   );
 }
 
-function holdBroken(stateBytes: number, roomBytes: number): CheckpointFailure {
+function holdBroken(stateBytes: number, capacityBytes: number): CheckpointFailure {
   return new CheckpointFailure(
-    { code: "HoldBroken", stateBytes, roomBytes },
-    `QEMU was not blocked while memory was copied (${stateBytes} bytes of state, pipe capacity ${roomBytes}); capture again`,
+    { code: "HoldBroken", stateBytes, roomBytes: capacityBytes },
+    `QEMU was not blocked while memory was copied (${stateBytes} bytes of state, pipe capacity ${capacityBytes}); capture again`,
   );
 }

@@ -66,17 +66,17 @@ async function watch(events: readonly string[]): Promise<readonly string[]> {
   } as unknown as QmpClient;
   const seen: string[] = [];
   watchGuest(qmp, ({ tag }) => seen.push(tag));
-  let answer = (): void => undefined;
+  let respond = (): void => undefined;
   for (const event of events) {
     if (event === "(") {
       countOwnStop(
         qmp,
         new Promise<void>((resolve) => {
-          answer = resolve;
+          respond = resolve;
         }),
       );
     } else if (event === ")") {
-      answer();
+      respond();
       await new Promise(setImmediate);
     } else {
       listeners.forEach((listener) => {

@@ -21,11 +21,11 @@ const SECTION = Buffer.from("\x0bglobalstate", "latin1");
 const NAME_BYTES_OFFSET = SECTION.length + 8;
 const NAME_OFFSET = NAME_BYTES_OFFSET + 4;
 const NAME_BYTES = 32;
-const FIRST_THAT_SAVES_IT = 9;
+const SAVES_SUSPEND_MAJOR_MIN = 9;
 
 export class GuestSleep {
   readonly #qmp: QmpClient;
-  readonly #isSaved: boolean;
+  readonly #savesSuspend: boolean;
   #isAsleep: boolean;
   /** The section's last offset, which rarely changes. */
   #sectionAt = 0;
@@ -35,14 +35,14 @@ export class GuestSleep {
 
   private constructor(qmp: QmpClient, isAsleep: boolean) {
     this.#qmp = qmp;
-    this.#isSaved = qmp.version.major >= FIRST_THAT_SAVES_IT;
+    this.#savesSuspend = qmp.version.major >= SAVES_SUSPEND_MAJOR_MIN;
     this.#isAsleep = isAsleep;
     this.#unwatch = qmp.onEvent(({ event }) => {
       if (event === "SUSPEND") {
         this.#isAsleep = true;
       } else if (event === "WAKEUP" || event === "RESET") {
         this.#isAsleep = false;
-        if (event === "WAKEUP" && !this.#isSaved) {
+        if (event === "WAKEUP" && !this.#savesSuspend) {
           this.#startClocks();
         }
       }
@@ -55,12 +55,12 @@ export class GuestSleep {
   }
 
   /** True if a save may leave the suspended VM in `save-vm`. */
-  get isDisturbed(): boolean {
-    return this.#isAsleep && this.#isSaved;
+  get maySaveBreakSuspend(): boolean {
+    return this.#isAsleep && this.#savesSuspend;
   }
 
   /** Whether `cont` has to follow the next save at once. A guest that was paused in its sleep stays paused. */
-  async needsRest(): Promise<boolean> {
+  async needsResuspend(): Promise<boolean> {
     return (await this.#readStatus()) === "suspended";
   }
 
@@ -68,10 +68,10 @@ export class GuestSleep {
    * Call this after a save. It puts a guest that fell asleep just before the save back to sleep, and makes `state` say
    * that the guest sleeps.
    */
-  async settle(state: Buffer, hadRest: boolean): Promise<void> {
-    if (this.#isSaved) {
+  async afterSave(state: Buffer, wasResuspended: boolean): Promise<void> {
+    if (this.#savesSuspend) {
       this.#isAsleep = this.#readSaved(state);
-      if (this.#isAsleep && !hadRest && (await this.#readStatus()) === "save-vm") {
+      if (this.#isAsleep && !wasResuspended && (await this.#readStatus()) === "save-vm") {
         await this.#qmp.execute("cont", {});
       }
     } else if (this.#isAsleep) {

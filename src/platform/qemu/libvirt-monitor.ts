@@ -23,7 +23,7 @@ const PROCEDURES = {
 /** The uuid and id that follow the name in a domain reference. */
 const DOMAIN_TAIL_BYTES = 20;
 
-export type LibvirtPlace = {
+export type LibvirtTarget = {
   /** The daemon's socket, as this process names it. */
   readonly socketPath: string;
   /** Whether the daemon runs as root. */
@@ -42,7 +42,7 @@ export class LibvirtMonitor {
   }
 
   /** Rejects with a LibvirtFailure. */
-  static async open({ socketPath, isSystem, domain }: LibvirtPlace): Promise<LibvirtMonitor> {
+  static async open({ socketPath, isSystem, domain }: LibvirtTarget): Promise<LibvirtMonitor> {
     const connection = new LibvirtConnection(socketPath);
     try {
       // A daemon that runs as root lets root in without polkit, but only after this call.
@@ -71,8 +71,8 @@ export class LibvirtMonitor {
     command: Name,
     args: QmpCommands[Name]["args"],
   ): Promise<QmpCommands[Name]["returns"]> {
-    const answer = await this.#connection.call(PROCEDURES.command, this.#encodeCommand(command, args));
-    const { error, return: value } = JSON.parse(answer.text()) as {
+    const response = await this.#connection.call(PROCEDURES.command, this.#encodeCommand(command, args));
+    const { error, return: value } = JSON.parse(response.text()) as {
       readonly error?: { readonly class: string; readonly desc: string };
       readonly return?: unknown;
     };

@@ -95,7 +95,7 @@ export class LibvirtConnection {
     }
     return { length: bytes - 4 };
   });
-  #closedWhy: string | undefined;
+  #closeReason: string | undefined;
 
   /** `path` may be in a pod. A socket that is not there fails the first call. */
   constructor(path: string) {
@@ -104,33 +104,33 @@ export class LibvirtConnection {
     this.socket = connectPinned(path);
     this.socket.on("data", (chunk: Buffer) => {
       try {
-        this.#take(chunk);
+        this.#onData(chunk);
       } catch (error) {
         this.socket.destroy(error as Error);
       }
     });
-    this.socket.on("error", (error) => (this.#closedWhy ??= error.message));
+    this.socket.on("error", (error) => (this.#closeReason ??= error.message));
     this.socket.on("close", () => {
-      this.#closedWhy ??= "it has closed the connection";
+      this.#closeReason ??= "it has closed the connection";
       for (const { reject, procedure } of this.#pending.values()) {
-        reject(this.#sayClosed(procedure));
+        reject(this.#closedError(procedure));
       }
-      resolve(this.#closedWhy);
+      resolve(this.#closeReason);
     });
   }
 
   /** Rejects with a {@link LibvirtFailure}. */
   async call(procedure: Procedure, args: Buffer): Promise<XdrReader> {
     const { name } = procedure;
-    if (this.#closedWhy !== undefined) {
-      throw this.#sayClosed(name);
+    if (this.#closeReason !== undefined) {
+      throw this.#closedError(name);
     }
     const serial = ++this.#serial;
     const pending = { ...Promise.withResolvers<XdrReader>(), procedure: name };
     this.#pending.set(serial, pending);
     const stopTimer = startLateTimer(CALL_TIMEOUT_MS, () => {
-      const says = `libvirt did not answer ${name} within ${CALL_TIMEOUT_MS} ms`;
-      pending.reject(new LibvirtFailure({ code: "LibvirtTimedOut", procedure: name }, says));
+      const message = `libvirt did not answer ${name} within ${CALL_TIMEOUT_MS} ms`;
+      pending.reject(new LibvirtFailure({ code: "LibvirtTimedOut", procedure: name }, message));
     });
     this.socket.write(encodeCall(procedure, serial, args));
     try {
@@ -141,18 +141,18 @@ export class LibvirtConnection {
     }
   }
 
-  #sayClosed(procedure: string): LibvirtFailure {
-    const says = `libvirt in the VMI's pod is unreachable: ${this.#closedWhy ?? ""}`;
-    return new LibvirtFailure({ code: "LibvirtClosed", procedure }, says);
+  #closedError(procedure: string): LibvirtFailure {
+    const message = `libvirt in the VMI's pod is unreachable: ${this.#closeReason ?? ""}`;
+    return new LibvirtFailure({ code: "LibvirtClosed", procedure }, message);
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     this.#packets.push(chunk, ({ buffer }) => {
-      this.#takePacket(new XdrReader(Buffer.from(buffer)));
+      this.#onPacket(new XdrReader(Buffer.from(buffer)));
     });
   }
 
-  #takePacket(packet: XdrReader): void {
+  #onPacket(packet: XdrReader): void {
     const [program, number] = [packet.number(), packet.skip(4).number()];
     const [type, serial, status] = [packet.number(), packet.number(), packet.number()];
     const body = new XdrReader(packet.bytes.subarray(HEADER_BYTES - 4));
@@ -163,8 +163,8 @@ export class LibvirtConnection {
       pending?.resolve(body);
     } else if (pending !== undefined) {
       // An error begins with its code and its domain.
-      const says = `libvirt refused ${pending.procedure}: ${body.skip(8).optionalText() ?? "without a reason"}`;
-      pending.reject(new LibvirtFailure({ code: "LibvirtRefused", procedure: pending.procedure }, says));
+      const message = `libvirt refused ${pending.procedure}: ${body.skip(8).optionalText() ?? "without a reason"}`;
+      pending.reject(new LibvirtFailure({ code: "LibvirtRefused", procedure: pending.procedure }, message));
     }
   }
 }

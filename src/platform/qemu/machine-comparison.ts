@@ -7,7 +7,7 @@ import { type QmpCommander } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 import { readMachineType } from "./standby.ts";
 
-const NAMED_MAX = 4;
+const LISTED_MAX = 4;
 
 /** One readable line each for the machine type, the RAM blocks and the devices. */
 export async function listMachineFacts(qmp: QmpCommander): Promise<readonly string[]> {
@@ -40,11 +40,11 @@ async function readProperty(qmp: QmpCommander, path: string, property: string): 
 
 /** Describes the first differences; undefined if there are none. */
 export function compareMachineFacts(running: readonly string[], other: readonly string[]): string | undefined {
-  const name = (these: readonly string[], those: readonly string[], whose: string): readonly string[] => {
+  const name = (these: readonly string[], those: readonly string[], label: string): readonly string[] => {
     const known = new Set(those);
     const only = these.filter((fact) => !known.has(fact));
-    const more = only.length > NAMED_MAX ? ` and ${only.length - NAMED_MAX} more` : "";
-    return only.length === 0 ? [] : [`only ${whose} has ${only.slice(0, NAMED_MAX).join(", ")}${more}`];
+    const more = only.length > LISTED_MAX ? ` and ${only.length - LISTED_MAX} more` : "";
+    return only.length === 0 ? [] : [`only ${label} has ${only.slice(0, LISTED_MAX).join(", ")}${more}`];
   };
   const parts = [...name(running, other, "the running machine"), ...name(other, running, "the new one")];
   return parts.length === 0 ? undefined : parts.join("; ");

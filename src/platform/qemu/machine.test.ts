@@ -7,10 +7,10 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeQemu } from "../../../test/fixtures/replication/guest-qemu-fake.ts";
 import {
   countModels,
-  describeDeviceChange,
-  judgeDevice,
-  listDiskObstacles,
-  listNicObstacles,
+  formatDeviceChange,
+  evaluateDevice,
+  listDiskBlockers,
+  listNicBlockers,
   parseDisks,
   parseNics,
   parseRamBlocks,
@@ -106,7 +106,7 @@ test("a QEMU without a command that is needed is a blocker that names the comman
   const directory = mkdtempSync(join(tmpdir(), "twinrun-machine-"));
   const fake = await FakeQemu.listen(join(directory, "qmp"));
   const names = ["xen-save-devices-state", "blockdev-add", "migrate-incoming"];
-  const answers: Readonly<Record<string, unknown>> = {
+  const responses: Readonly<Record<string, unknown>> = {
     "query-commands": names.map((name) => ({ name })),
     "query-cpus-fast": [],
     "query-block": [],
@@ -115,12 +115,12 @@ test("a QEMU without a command that is needed is a blocker that names the comman
     "qom-list": [],
     "query-migrate": {},
   };
-  for (const [command, answer] of Object.entries(answers)) {
-    fake.commands.set(command, () => ({ return: answer }));
+  for (const [command, response] of Object.entries(responses)) {
+    fake.commands.set(command, () => ({ return: response }));
   }
   const qmp = await QmpClient.connect(join(directory, "qmp"));
   try {
-    const { obstacles } = await readMachine(qmp);
+    const { blockers: obstacles } = await readMachine(qmp);
     expect(obstacles).toEqual([
       {
         code: "CommandMissing",
@@ -144,8 +144,8 @@ describe("devices", () => {
     ["one more", [disk], [disk, card], textWith("virtio-net-pci", "device[0]")],
     ["one less", [disk, card], [card], textWith("virtio-blk-pci", "disk0")],
     ["another of that name", [disk], [same], textWith("virtio-net-pci", "disk0", "virtio-blk-pci")],
-  ])("%s has changed", (_, before, after, says) => {
-    expect(describeDeviceChange(before, after)).toEqual(says);
+  ])("%s has changed", (_, before, after, message) => {
+    expect(formatDeviceChange(before, after)).toEqual(message);
   });
 
   test("are counted by model, not by name", () => {
@@ -174,22 +174,22 @@ describe("devices with untracked memory writes or unreplicated state", () => {
     ["tpm-tis", "DeviceStateIsElsewhere"],
     ["virtio-mem-pci", "MemoryHotplug"],
   ])("%s is refused by its name", (model, code) => {
-    const [obstacle] = judgeDevice({ path: "/machine/peripheral/dev0", model });
-    expect(obstacle).toMatchObject({ code, message: expect.stringMatching(`^${model} dev0: .+; .+`) });
+    const [blocker] = evaluateDevice({ path: "/machine/peripheral/dev0", model });
+    expect(blocker).toMatchObject({ code, message: expect.stringMatching(`^${model} dev0: .+; .+`) });
   });
 
   test.each(["virtio-net-pci", "virtio-balloon-pci", "pc-dimm", "virtio-blk-pci", "VGA", "nvme"])(
     "%s is fine",
     (model) => {
-      expect(judgeDevice({ path: "/machine/peripheral/dev0", model })).toEqual([]);
+      expect(evaluateDevice({ path: "/machine/peripheral/dev0", model })).toEqual([]);
     },
   );
 
   test("a NIC that another process serves is detected by its netdev", () => {
     const text =
       "net0: index=0,type=nic,model=virtio-net-pci,macaddr=52:54:00:12:34:56\n \\ n0: index=0,type=vhost-user,\n";
-    expect(listNicObstacles(parseNics(text))).toMatchObject([{ code: "DeviceWritesMemoryFromOutside" }]);
-    expect(listNicObstacles(parseNics(NETWORK))).toEqual([]);
+    expect(listNicBlockers(parseNics(text))).toMatchObject([{ code: "DeviceWritesMemoryFromOutside" }]);
+    expect(listNicBlockers(parseNics(NETWORK))).toEqual([]);
   });
 
   test.each([
@@ -197,9 +197,9 @@ describe("devices with untracked memory writes or unreplicated state", () => {
     'json:{"driver": "raw", "file": {"driver": "nvme-io_uring", "path": "/dev/ng0n1"}}',
     'json:{"driver":"virtio-blk-vhost-user","path":"/run/vu.sock"}',
   ])("a disk at %s reads past the page table", (file) => {
-    expect(listDiskObstacles(parseDisks([{ ...device, inserted: { ...inserted, file } }]))).toMatchObject([
+    expect(listDiskBlockers(parseDisks([{ ...device, inserted: { ...inserted, file } }]))).toMatchObject([
       { code: "DeviceWritesMemoryFromOutside" },
     ]);
-    expect(listDiskObstacles(parseDisks([{ ...device, inserted }]))).toEqual([]);
+    expect(listDiskBlockers(parseDisks([{ ...device, inserted }]))).toEqual([]);
   });
 });

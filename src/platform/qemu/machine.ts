@@ -67,10 +67,10 @@ export type Machine = {
   readonly nics: readonly MachineNic[];
   /** The devices that QEMU was started with, and those plugged in since. */
   readonly devices: readonly MachineDevice[];
-  /** All blockers except those that depend on the output buffering method; see `listObstacles`. */
-  readonly obstacles: readonly Obstacle[];
+  /** All blockers except those that depend on the output buffering method; see `listMachineBlockers`. */
+  readonly blockers: readonly MachineBlocker[];
 };
-export type Obstacle = {
+export type MachineBlocker = {
   readonly code:
     | "CommandMissing"
     | "DeviceWritesMemoryFromOutside"
@@ -112,28 +112,28 @@ export async function readMachine(qmp: QmpClient): Promise<Machine> {
     disks,
     nics,
     devices,
-    obstacles: [
+    blockers: [
       ...(await listMissingCommands(qmp)),
-      ...(await listDeviceObstacles(qmp, devices)),
-      ...listNicObstacles(nics),
+      ...(await listDeviceBlockers(qmp, devices)),
+      ...listNicBlockers(nics),
       ...(await listMigrationBlockers(qmp, status)),
-      ...listDiskObstacles(disks),
+      ...listDiskBlockers(disks),
     ],
   };
 }
 
 /** Returns all blockers. Without the shim QEMU's own queues hold the output, which adds some. */
-export function listObstacles(machine: Machine, options: { readonly hasShim: boolean }): readonly Obstacle[] {
+export function listMachineBlockers(machine: Machine, options: { readonly hasShim: boolean }): readonly MachineBlocker[] {
   if (options.hasShim) {
-    return machine.obstacles;
+    return machine.blockers;
   }
   const multiqueue = machine.nics
     .filter(({ queues }) => queues > 1)
-    .map(({ netdev, queues }): Obstacle => ({
+    .map(({ netdev, queues }): MachineBlocker => ({
       code: "MultiqueueNeedsTheShim",
       message: `${netdev} has ${queues} queues, but QEMU's filters support only one: start QEMU with the twinrun shim, or use queues=1`,
     }));
-  return [...machine.obstacles, ...multiqueue];
+  return [...machine.blockers, ...multiqueue];
 }
 
 /** `disks` tells which pflash cannot be written. */
@@ -207,14 +207,14 @@ function parseTap(description: string): Pick<MachineNic, "fd" | "interfaceName">
   return { fd: fd === undefined ? undefined : Number(fd), interfaceName: /\bifname=([^,]+)/.exec(description)?.[1] };
 }
 
-async function listMissingCommands(qmp: QmpClient): Promise<readonly Obstacle[]> {
-  const obstacles: Obstacle[] = [];
+async function listMissingCommands(qmp: QmpClient): Promise<readonly MachineBlocker[]> {
+  const blockers: MachineBlocker[] = [];
   for (const command of COMMANDS) {
     if (!(await qmp.hasCommand(command))) {
-      obstacles.push({ code: "CommandMissing", message: QmpFailure.commandMissing(command).message });
+      blockers.push({ code: "CommandMissing", message: QmpFailure.commandMissing(command).message });
     }
   }
-  return obstacles;
+  return blockers;
 }
 
 /** Lists the devices. QEMU has an event only for unplugging, so nothing reports a device that is plugged in. */
@@ -232,7 +232,7 @@ export async function readDevices(qmp: QmpCommander): Promise<readonly MachineDe
 }
 
 /** Describes the plugged and unplugged devices; undefined if there are none. */
-export function describeDeviceChange(
+export function formatDeviceChange(
   before: readonly MachineDevice[],
   after: readonly MachineDevice[],
 ): string | undefined {
@@ -244,10 +244,10 @@ export function describeDeviceChange(
     { devices: list(after, before), verb: "plugged in" },
     { devices: list(before, after), verb: "unplugged" },
   ];
-  const said = parts
+  const changes = parts
     .filter(({ devices }) => devices.length > 0)
     .map(({ devices, verb }) => `${devices.join(", ")} was ${verb}`);
-  return said.length === 0 ? undefined : said.join(", ");
+  return changes.length === 0 ? undefined : changes.join(", ");
 }
 
 /** Sorted device counts by model. They must match between replicas, regardless of device names. */
@@ -256,60 +256,60 @@ export function countModels(devices: readonly MachineDevice[]): readonly { model
   return [...new Set(models)].map((model) => ({ model, count: models.filter((other) => other === model).length }));
 }
 
-async function listDeviceObstacles(qmp: QmpClient, devices: readonly MachineDevice[]): Promise<readonly Obstacle[]> {
-  const obstacles: Obstacle[] = [];
+async function listDeviceBlockers(qmp: QmpClient, devices: readonly MachineDevice[]): Promise<readonly MachineBlocker[]> {
+  const blockers: MachineBlocker[] = [];
   for (const device of devices) {
-    obstacles.push(...judgeDevice(device), ...(await listVhost(qmp, device.path, device.model)));
+    blockers.push(...evaluateDevice(device), ...(await listVhost(qmp, device.path, device.model)));
   }
-  return obstacles;
+  return blockers;
 }
 
-type DeviceRule = { readonly models: RegExp; readonly code: Obstacle["code"]; readonly says: string };
+type DeviceRule = { readonly models: RegExp; readonly code: MachineBlocker["code"]; readonly message: string };
 
 /** Devices that block protection in any configuration. */
 const DEVICE_RULES: readonly DeviceRule[] = [
   {
     models: /^vhost-user-|^vhost-vdpa|^vhost-scsi|^ivshmem|^pvrdma$/,
     code: "DeviceWritesMemoryFromOutside",
-    says: "another process or hardware makes untracked writes to the VM's memory; use a virtio device that QEMU emulates",
+    message: "another process or hardware makes untracked writes to the VM's memory; use a virtio device that QEMU emulates",
   },
   {
     models: /^vfio-|^usb-host$|^u2f-passthru$|^vhost-vsock|^scsi-(generic|block)$/,
     code: "DeviceIsOfTheHost",
-    says: "it is host hardware and cannot fail over; remove it",
+    message: "it is host hardware and cannot fail over; remove it",
   },
   {
     models: /^virtio-9p/,
     code: "DeviceIsOfTheHost",
-    says: "its files are on this host and cannot fail over; use a disk or a network file server",
+    message: "its files are on this host and cannot fail over; use a disk or a network file server",
   },
   {
     models: /^virtio-pmem|^nvdimm$/,
     code: "DeviceStateIsElsewhere",
-    says: "its content is stored in a file that is not replicated; use a disk",
+    message: "its content is stored in a file that is not replicated; use a disk",
   },
   {
     models: /^tpm-/,
     code: "DeviceStateIsElsewhere",
-    says: "its keys are in files of this host that are not replicated; remove the TPM",
+    message: "its keys are in files of this host that are not replicated; remove the TPM",
   },
   {
     models: /^virtio-mem/,
     code: "MemoryHotplug",
-    says: "it hotplugs memory; give the VM all its memory at startup",
+    message: "it hotplugs memory; give the VM all its memory at startup",
   },
 ];
 
-export function judgeDevice({ path, model }: MachineDevice): readonly Obstacle[] {
+export function evaluateDevice({ path, model }: MachineDevice): readonly MachineBlocker[] {
   const name = path.slice(path.lastIndexOf("/") + 1);
-  return DEVICE_RULES.filter(({ models }) => models.test(model)).map(({ code, says }) => ({
+  return DEVICE_RULES.filter(({ models }) => models.test(model)).map(({ code, message }) => ({
     code,
-    message: `${model} ${name}: ${says}`,
+    message: `${model} ${name}: ${message}`,
   }));
 }
 
 /** Checks the netdevs, because the NIC of a vhost-user or vDPA netdev looks ordinary. */
-export function listNicObstacles(nics: readonly MachineNic[]): readonly Obstacle[] {
+export function listNicBlockers(nics: readonly MachineNic[]): readonly MachineBlocker[] {
   return nics
     .filter(({ type }) => /^vhost-(user|vdpa)$/.test(type))
     .map(({ netdev, type }) => ({
@@ -319,7 +319,7 @@ export function listNicObstacles(nics: readonly MachineNic[]): readonly Obstacle
 }
 
 /** Queries the running device, because no property of the NIC or its netdev shows that the kernel serves its rings. */
-async function listVhost(qmp: QmpClient, path: string, device: string): Promise<readonly Obstacle[]> {
+async function listVhost(qmp: QmpClient, path: string, device: string): Promise<readonly MachineBlocker[]> {
   if (!device.startsWith("virtio-net")) {
     return [];
   }
@@ -342,7 +342,7 @@ async function readVhostState(qmp: QmpClient, path: string): Promise<boolean> {
   return status["vhost-started"] === true;
 }
 
-async function listMigrationBlockers(qmp: QmpClient, status: RunState): Promise<readonly Obstacle[]> {
+async function listMigrationBlockers(qmp: QmpClient, status: RunState): Promise<readonly MachineBlocker[]> {
   if (status === "inmigrate") {
     return [];
   }
@@ -353,16 +353,16 @@ async function listMigrationBlockers(qmp: QmpClient, status: RunState): Promise<
   }));
 }
 
-export function listDiskObstacles(disks: readonly MachineDisk[]): readonly Obstacle[] {
+export function listDiskBlockers(disks: readonly MachineDisk[]): readonly MachineBlocker[] {
   const bypassing = disks
     .filter(({ path }) => BYPASSING_DRIVERS.test(path))
-    .map(({ device, path }): Obstacle => ({
+    .map(({ device, path }): MachineBlocker => ({
       code: "DeviceWritesMemoryFromOutside",
       message: `disk ${device} (${path}) bypasses QEMU, so its writes to the VM's memory are not tracked; attach it as a block device of the host`,
     }));
   const notRaw = disks
     .filter(({ driver, isReadOnly, isFirmware }) => !isReadOnly && !isFirmware && !RAW_DRIVERS.has(driver))
-    .map(({ device, driver, path }): Obstacle => ({
+    .map(({ device, driver, path }): MachineBlocker => ({
       code: "DiskNotRaw",
       message: `disk ${device} (${path}) is ${driver}; only raw images and block devices can be protected: put it on a volume`,
     }));

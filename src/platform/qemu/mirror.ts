@@ -64,9 +64,9 @@ const FILTER_PREFIX = "twinrun-filter-";
 const START_TIMEOUT_MS = 5_000;
 /** The longest that a full target keeps a guest stopped at the start of its mirror. */
 const START_STOP_MS_MAX = 300;
-const FIRST_THAT_STARTS_SAFELY = 8;
+const SAFE_START_MAJOR_MIN = 8;
 /** A cancelled job that still waits for its target after this time is cut off from it. */
-const CANCEL_PATIENCE_MS = 300;
+const CANCEL_TIMEOUT_MS = 300;
 const STOP_TIMEOUT_MS = 5_000;
 
 export class DiskMirror {
@@ -98,7 +98,7 @@ export class DiskMirror {
         "reconnect-delay": options.reconnectSeconds ?? 0,
       });
       await startJob(qmp, options);
-      await withinMs(events.ready, START_TIMEOUT_MS, "blockdev-mirror");
+      await withTimeout(events.ready, START_TIMEOUT_MS, "blockdev-mirror");
       return new DiskMirror(qmp, options, events.ended);
     } catch (error) {
       events.cancel();
@@ -116,7 +116,7 @@ export class DiskMirror {
   async stop(options: { readonly cut?: boolean } = {}): Promise<void> {
     this.#isStopping = true;
     if (options.cut === true) {
-      await cutTarget(this.#qmp, this.index);
+      await yankTarget(this.#qmp, this.index);
     }
     await removeMirror(this.#qmp, this.index);
   }
@@ -160,9 +160,9 @@ async function removeMirror(qmp: QmpClient, index: number): Promise<void> {
     if (await hasJob(qmp, names.job)) {
       const gone = Promise.all([cancelWhileStopped(qmp, names.job), events.gone]);
       gone.catch(() => undefined);
-      await withinMs(gone, CANCEL_PATIENCE_MS, "block-job-cancel").catch(async () => {
-        await cutTarget(qmp, index);
-        await withinMs(gone, STOP_TIMEOUT_MS, "block-job-cancel");
+      await withTimeout(gone, CANCEL_TIMEOUT_MS, "block-job-cancel").catch(async () => {
+        await yankTarget(qmp, index);
+        await withTimeout(gone, STOP_TIMEOUT_MS, "block-job-cancel");
       });
     }
     if (await hasNode(qmp, names.target)) {
@@ -192,7 +192,7 @@ async function startJob(qmp: QmpClient, { index, device, isTargetFull }: MirrorO
     "on-target-error": "stop",
     "on-source-error": "stop",
   } as const;
-  if (qmp.version.major >= FIRST_THAT_STARTS_SAFELY) {
+  if (qmp.version.major >= SAFE_START_MAJOR_MIN) {
     await qmp.execute("blockdev-mirror", args);
     return;
   }
@@ -200,7 +200,7 @@ async function startJob(qmp: QmpClient, { index, device, isTargetFull }: MirrorO
   // If QEMU is only waiting for a CPU, a yank would lose the mirror without resuming the VM any sooner.
   while ((await firstWithin(START_STOP_MS_MAX, [outcomes.then(() => "answered")])) === undefined) {
     if (isTargetFull()) {
-      await cutTarget(qmp, index);
+      await yankTarget(qmp, index);
       break;
     }
   }
@@ -239,7 +239,7 @@ function throwFailure(outcome: QmpOutcome | undefined): void {
   }
 }
 
-async function cutTarget(qmp: QmpClient, index: number): Promise<void> {
+async function yankTarget(qmp: QmpClient, index: number): Promise<void> {
   await qmp
     .yank([{ type: "block-node", "node-name": namesOf(index).target }], { timeoutMs: STOP_TIMEOUT_MS })
     .catch(ignoreRejection);
@@ -267,12 +267,12 @@ type JobWatch = {
 function watchJob(qmp: QmpClient, job: string): JobWatch {
   let unsubscribe = (): void => undefined;
   let reportReady = (): void => undefined;
-  let refuseReady: (reason: Error) => void = () => undefined;
+  let rejectReady: (reason: Error) => void = () => undefined;
   let reportEnd: (end: MirrorEnd) => void = () => undefined;
   let reportGone = (): void => undefined;
   const ready = new Promise<void>((resolve, reject) => {
     reportReady = resolve;
-    refuseReady = reject;
+    rejectReady = reject;
   });
   ready.catch(() => undefined); // Only start waits for it.
   const ended = new Promise<MirrorEnd>((resolve) => {
@@ -283,14 +283,14 @@ function watchJob(qmp: QmpClient, job: string): JobWatch {
   });
   const settle = (reason: string): void => {
     unsubscribe();
-    refuseReady(new Error(reason));
+    rejectReady(new Error(reason));
     reportEnd({ tag: "failed", reason });
     reportGone();
   };
   unsubscribe = qmp.onEvent(({ event, data }) => {
     if (event === "BLOCK_JOB_ERROR" && data["device"] === job) {
       const reason = `a ${String(data["operation"])} of the mirror failed`;
-      refuseReady(new Error(reason));
+      rejectReady(new Error(reason));
       reportEnd({ tag: "failed", reason });
     } else if (event === "BLOCK_JOB_READY" && data["device"] === job) {
       reportReady();
@@ -304,7 +304,7 @@ function watchJob(qmp: QmpClient, job: string): JobWatch {
   return { ready, ended, gone, cancel: unsubscribe };
 }
 
-async function withinMs<T>(promise: Promise<T>, timeoutMs: number, command: string): Promise<T> {
+async function withTimeout<T>(promise: Promise<T>, timeoutMs: number, command: string): Promise<T> {
   const settled = await firstWithin(timeoutMs, [promise.then((value) => ({ value }))]);
   if (settled === undefined) {
     throw QmpFailure.timedOut(command, timeoutMs);

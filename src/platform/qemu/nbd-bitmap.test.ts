@@ -40,14 +40,14 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** Returns the path of a server that writes `pieceBytes` at a time, and closes the connection after its `reply` to a request. */
-async function serve(reply: Buffer, pieceBytes: number): Promise<string> {
+/** Returns the path of a server that writes `chunkBytes` at a time, and closes the connection after its `reply` to a request. */
+async function serve(reply: Buffer, chunkBytes: number): Promise<string> {
   const path = join(directory, "nbd.sock");
   server = createServer((socket) => {
     socket.on("error", () => undefined);
     const send = async (bytes: Buffer): Promise<void> => {
-      for (let at = 0; at < bytes.length; at += pieceBytes) {
-        socket.write(bytes.subarray(at, at + pieceBytes));
+      for (let at = 0; at < bytes.length; at += chunkBytes) {
+        socket.write(bytes.subarray(at, at + chunkBytes));
         await sleep(1);
       }
     };
@@ -63,8 +63,8 @@ async function serve(reply: Buffer, pieceBytes: number): Promise<string> {
 }
 
 // QEMU writes the head of a reply and its parts one by one, so on a busy host the client finds half of a reply.
-test.each([handshake.length, 19, 1])("replies in chunks of %i bytes give the same extents", async (pieceBytes) => {
-  const extents = await readBitmap(await serve(status, pieceBytes), exported);
+test.each([handshake.length, 19, 1])("replies in chunks of %i bytes give the same extents", async (chunkBytes) => {
+  const extents = await readBitmap(await serve(status, chunkBytes), exported);
   expect(extents).toEqual([{ offset: 0x1_0000, bytes: 0x1_0000, flags: 1 }]);
 });
 

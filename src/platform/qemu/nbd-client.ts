@@ -63,7 +63,7 @@ export class NbdClient {
   #nextHandle = 1;
   #pending = new Map<number, Pending>();
   #end: NbdFailure | undefined;
-  #isGathering = false;
+  #isCorked = false;
   #opened: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
 
   private constructor(socket: Socket, options: ExportOptions) {
@@ -78,7 +78,7 @@ export class NbdClient {
     };
     socket.on("data", (chunk: Buffer) => {
       try {
-        this.#take(chunk);
+        this.#onData(chunk);
       } catch (error) {
         this.#fail(`${this.#server} sent a malformed reply: ${messageOf(error)}`);
       }
@@ -159,7 +159,7 @@ export class NbdClient {
       }
       const handle = this.#nextHandle++;
       this.#pending.set(handle, { offset, bytes, reply: {}, resolve, reject });
-      this.#gather();
+      this.#cork();
       this.#socket.write(encodeRequest(type, handle, { offset, bytes }));
       if (data !== undefined) {
         this.#socket.write(data);
@@ -168,18 +168,18 @@ export class NbdClient {
   }
 
   /** Requests that are made one right after the other go out together, which makes small ones much cheaper. */
-  #gather(): void {
-    if (!this.#isGathering) {
-      this.#isGathering = true;
+  #cork(): void {
+    if (!this.#isCorked) {
+      this.#isCorked = true;
       this.#socket.cork();
       process.nextTick(() => {
-        this.#isGathering = false;
+        this.#isCorked = false;
         this.#socket.uncork();
       });
     }
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     let at = 0;
     while (this.#end === undefined && (at < chunk.length || this.#part.buffer.length === 0)) {
       const { buffer, then } = this.#part;
@@ -198,12 +198,12 @@ export class NbdClient {
       buffer: Buffer.alloc(20),
       then: (head) => {
         const [option, type, length] = [head.readUInt32BE(8), head.readUInt32BE(12), head.readUInt32BE(16)];
-        return { buffer: Buffer.alloc(length), then: (payload) => this.#takeOptionReply(option, type, payload) };
+        return { buffer: Buffer.alloc(length), then: (payload) => this.#onOptionReply(option, type, payload) };
       },
     };
   }
 
-  #takeOptionReply(option: number, type: number, payload: Buffer): Part {
+  #onOptionReply(option: number, type: number, payload: Buffer): Part {
     if (type >= OPTION_ERRORS) {
       this.#fail(`${this.#server} refused the export: ${payload.toString("utf8")}`);
     } else if (option === OPTION.go && type === OPTION_REPLY.info && payload.readUInt16BE(0) === 0) {
@@ -249,8 +249,8 @@ export class NbdClient {
     if (head.type === CHUNK.data) {
       return {
         buffer: Buffer.alloc(8),
-        then: (place) => {
-          const at = Number(place.readBigUInt64BE(0)) - pending.offset;
+        then: (offsetField) => {
+          const at = Number(offsetField.readBigUInt64BE(0)) - pending.offset;
           // Holes are not sent, so what is around the data has to be zeros.
           pending.reply.data ??=
             length - 8 === pending.bytes ? Buffer.allocUnsafe(pending.bytes) : Buffer.alloc(pending.bytes);

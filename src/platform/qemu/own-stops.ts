@@ -7,49 +7,49 @@
 import { type QmpClient, type QmpOutcome } from "./qmp-client.ts";
 import { type QmpRequest } from "./qmp-commands.ts";
 
-const underWay = new WeakMap<QmpClient, Set<Promise<void>>>();
+const inFlight = new WeakMap<QmpClient, Set<Promise<void>>>();
 
 export function hasOwnStop(qmp: QmpClient): boolean {
-  return (underWay.get(qmp)?.size ?? 0) > 0;
+  return (inFlight.get(qmp)?.size ?? 0) > 0;
 }
 
-/** Counts the stop from now until `answered` settles, which it must without rejecting. */
-export function countOwnStop(qmp: QmpClient, answered: Promise<unknown>): void {
-  const stops = underWay.get(qmp) ?? new Set();
-  underWay.set(qmp, stops);
-  const stop = answered.then(() => {
+/** Counts the stop from now until `settled` settles, which it must without rejecting. */
+export function countOwnStop(qmp: QmpClient, settled: Promise<unknown>): void {
+  const stops = inFlight.get(qmp) ?? new Set();
+  inFlight.set(qmp, stops);
+  const stop = settled.then(() => {
     stops.delete(stop);
   });
   stops.add(stop);
 }
 
-type StopTeller = (isUnderWay: boolean) => void;
-const tellers = new WeakMap<QmpClient, StopTeller>();
+type StopListener = (isActive: boolean) => void;
+const listeners = new WeakMap<QmpClient, StopListener>();
 
 /** Registers the clock compensation callback, which runs before and after each internal pause. */
-export function tellOwnStops(qmp: QmpClient, tell: StopTeller): void {
-  tellers.set(qmp, tell);
+export function setOwnStopListener(qmp: QmpClient, listener: StopListener): void {
+  listeners.set(qmp, listener);
 }
 
 /** Runs `send` as an internal pause: the guest's clocks advance as if it had kept running. */
-async function stopUnnoticed<Answer>(qmp: QmpClient, send: () => Promise<Answer>): Promise<Answer> {
-  const tell = tellers.get(qmp);
-  tell?.(true);
+async function withClockCompensation<Result>(qmp: QmpClient, send: () => Promise<Result>): Promise<Result> {
+  const listener = listeners.get(qmp);
+  listener?.(true);
   try {
     return await send();
   } finally {
-    tell?.(false);
+    listener?.(false);
   }
 }
 
 /** Sends all requests in one write, as one stop of our own; settles as QmpClient.batch does. */
 export function sendOwnStop(qmp: QmpClient, requests: readonly QmpRequest[]): Promise<readonly QmpOutcome[]> {
-  const outcomes = stopUnnoticed(qmp, () => qmp.batch(requests, { timeoutMs: 0 }));
+  const outcomes = withClockCompensation(qmp, () => qmp.batch(requests, { timeoutMs: 0 }));
   countOwnStop(qmp, outcomes);
   return outcomes;
 }
 
 /** Resolves when all of our own stops that are in flight now have ended. */
 export async function waitForOwnStops(qmp: QmpClient): Promise<void> {
-  await Promise.all([...(underWay.get(qmp) ?? [])]);
+  await Promise.all([...(inFlight.get(qmp) ?? [])]);
 }

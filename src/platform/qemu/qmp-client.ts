@@ -79,7 +79,7 @@ export class QmpClient {
   #resolveClosed: (reason: string) => void = () => {};
   /** The id of the primed command. */
   #primedId: number | undefined;
-  #greeted: ((greeting: Reply) => void) | undefined;
+  #onGreeting: ((greeting: Reply) => void) | undefined;
 
   private constructor(path: string, socket: Socket) {
     this.path = path;
@@ -88,7 +88,7 @@ export class QmpClient {
       this.#resolveClosed = resolve;
     });
     socket.on("data", (chunk: Buffer) => {
-      this.#take(chunk);
+      this.#onData(chunk);
     });
     socket.on("error", (error) => {
       this.#end(error.message);
@@ -245,7 +245,7 @@ export class QmpClient {
 
   async #negotiate(): Promise<void> {
     const greeting = await new Promise<Reply>((resolve, reject) => {
-      this.#greeted = resolve;
+      this.#onGreeting = resolve;
       void this.closed.then((reason) => {
         reject(QmpFailure.unreachable(this.path, reason));
       });
@@ -306,10 +306,10 @@ export class QmpClient {
     });
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     for (const line of this.#lines.split(chunk)) {
       if (line.length > 1 && this.#closedReason === undefined) {
-        this.#takeLine(line.toString("utf8"));
+        this.#onLine(line.toString("utf8"));
       }
     }
     if (this.#lines.pendingBytes > LINE_BYTES_MAX && this.#closedReason === undefined) {
@@ -317,7 +317,7 @@ export class QmpClient {
     }
   }
 
-  #takeLine(line: string): void {
+  #onLine(line: string): void {
     let parsed: unknown;
     try {
       parsed = JSON.parse(line);
@@ -331,27 +331,27 @@ export class QmpClient {
     }
     const reply = parsed as Reply;
     if (reply.event !== undefined) {
-      this.#takeEvent(reply.event, reply);
+      this.#dispatchEvent(reply.event, reply);
     } else if (reply.id !== undefined) {
-      this.#takeAnswer(reply.id, reply);
-    } else if (this.#greeted !== undefined) {
-      this.#greeted(reply);
-      this.#greeted = undefined;
+      this.#onResponse(reply.id, reply);
+    } else if (this.#onGreeting !== undefined) {
+      this.#onGreeting(reply);
+      this.#onGreeting = undefined;
     } else {
       // QEMU answers without an id only when it could not read the request, so no promise would ever settle.
       this.#fail(QmpFailure.malformed(`a response without an id: ${line.slice(0, 200)}`));
     }
   }
 
-  #takeEvent(event: string, reply: Reply): void {
+  #dispatchEvent(event: string, reply: Reply): void {
     const { seconds = 0, microseconds = 0 } = reply.timestamp ?? {};
-    const taken = { event, data: reply.data ?? {}, atMs: seconds * 1000 + microseconds / 1000 };
+    const qmpEvent = { event, data: reply.data ?? {}, atMs: seconds * 1000 + microseconds / 1000 };
     for (const listener of this.#listeners) {
-      listener(taken);
+      listener(qmpEvent);
     }
   }
 
-  #takeAnswer(id: number, reply: Reply): void {
+  #onResponse(id: number, reply: Reply): void {
     const pending = this.#pending.get(id);
     if (pending === undefined) {
       return; // It timed out before, or was primed and ended.

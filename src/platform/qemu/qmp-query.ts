@@ -12,39 +12,39 @@ export type QmpQuery = {
   readonly id: string;
   readonly timeoutMs: number;
   /** The limit on bytes received up to the end of the response. */
-  readonly heardMax: number;
+  readonly receivedBytesMax: number;
 };
 
-type Answer = { readonly id?: unknown; readonly return?: unknown } | null;
+type QmpResponse = { readonly id?: unknown; readonly return?: unknown } | null;
 
-const STATE_QUESTION = { execute: "query-status", id: "state", heardMax: 65_536 } as const;
+const STATE_QUERY = { execute: "query-status", id: "state", receivedBytesMax: 65_536 } as const;
 
 /** QEMU's run state, such as `prelaunch`; undefined while it does not answer. */
 export async function readRunState(qmpPath: string, timeoutMs: number): Promise<string | undefined> {
-  const answer = await askMonitor(qmpPath, { ...STATE_QUESTION, timeoutMs }).catch(() => undefined);
-  const { status } = (answer ?? {}) as { readonly status?: unknown };
+  const response = await queryMonitor(qmpPath, { ...STATE_QUERY, timeoutMs }).catch(() => undefined);
+  const { status } = (response ?? {}) as { readonly status?: unknown };
   return typeof status === "string" ? status : undefined;
 }
 
 /** Resolves with what the command returns, or with undefined if QEMU refuses it. Rejects if there is no response. */
-export function askMonitor(qmpPath: string, { execute, id, timeoutMs, heardMax }: QmpQuery): Promise<unknown> {
+export function queryMonitor(qmpPath: string, { execute, id, timeoutMs, receivedBytesMax }: QmpQuery): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const socket = connectPinned(qmpPath);
     const stopTimer = startLateTimer(timeoutMs, () => {
       socket.destroy(new Error(`QEMU has not answered ${execute} within ${timeoutMs} ms`));
     });
     const lines = new LineSplitter();
-    let heardCount = 0;
+    let receivedBytes = 0;
     socket.once("connect", () => {
       socket.write(`{"execute":"qmp_capabilities"}\n${JSON.stringify({ execute, id })}\n`);
     });
     socket.on("data", (chunk: Buffer) => {
-      heardCount += chunk.length;
-      const answer = [...lines.split(chunk)].map(parseLine).find((each) => each?.id === id);
-      if (answer !== undefined) {
-        resolve(answer?.return);
+      receivedBytes += chunk.length;
+      const response = [...lines.split(chunk)].map(parseLine).find((each) => each?.id === id);
+      if (response !== undefined) {
+        resolve(response?.return);
         socket.destroy();
-      } else if (heardCount > heardMax) {
+      } else if (receivedBytes > receivedBytesMax) {
         socket.destroy(new Error(`QEMU's response to ${execute} is too large: delete the VM's pod`));
       }
     });
@@ -56,9 +56,9 @@ export function askMonitor(qmpPath: string, { execute, id, timeoutMs, heardMax }
   });
 }
 
-function parseLine(line: Buffer): Answer {
+function parseLine(line: Buffer): QmpResponse {
   try {
-    return JSON.parse(line.toString("utf8")) as Answer;
+    return JSON.parse(line.toString("utf8")) as QmpResponse;
   } catch {
     return null;
   }

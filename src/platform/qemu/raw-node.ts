@@ -53,7 +53,7 @@ export async function copyToRawNode(
 ): Promise<void> {
   const job = nameOf(index);
   const end = watchEnd(qmp, job);
-  const asking = setInterval(() => void readProgress(qmp, job).then(onProgress, () => undefined), PROGRESS_MS);
+  const progressTimer = setInterval(() => void readProgress(qmp, job).then(onProgress, () => undefined), PROGRESS_MS);
   try {
     await qmp.execute("blockdev-mirror", {
       "job-id": job,
@@ -65,7 +65,7 @@ export async function copyToRawNode(
     });
     await end.done;
   } finally {
-    clearInterval(asking);
+    clearInterval(progressTimer);
     end.cancel();
   }
 }
@@ -100,10 +100,10 @@ async function readProgress(qmp: QmpClient, job: string): Promise<number> {
   return found === undefined || found.len === 0 ? 0 : Math.floor((found.offset / found.len) * 100);
 }
 
-type End = { readonly done: Promise<void>; readonly cancel: () => void };
+type JobWatch = { readonly done: Promise<void>; readonly cancel: () => void };
 
 /** Completes the job when it is ready, and settles when QEMU has removed it. */
-function watchEnd(qmp: QmpClient, job: string): End {
+function watchEnd(qmp: QmpClient, job: string): JobWatch {
   let cancel = (): void => undefined;
   const done = new Promise<void>((resolve, reject) => {
     let reason: string | undefined = "the copy was cancelled";
@@ -120,8 +120,8 @@ function watchEnd(qmp: QmpClient, job: string): End {
         }
       }
     });
-    void qmp.closed.then((why) => {
-      reject(QmpFailure.closed("blockdev-mirror", why));
+    void qmp.closed.then((closeReason) => {
+      reject(QmpFailure.closed("blockdev-mirror", closeReason));
     });
   });
   done.catch(() => undefined); // If QEMU refuses the command itself, nobody waits for `done`.

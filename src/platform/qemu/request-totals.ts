@@ -10,7 +10,7 @@ export type RequestTotals = {
   /** The requests that `totalMs` covers: reads, writes and flushes. */
   readonly timedCount: number;
   /** All completed requests, including flushes and discards. */
-  readonly answeredCount: number;
+  readonly completedCount: number;
 };
 
 /**
@@ -25,6 +25,6 @@ export async function readRequestTotals(qmp: QmpClient): Promise<readonly Reques
     count: stats.rd_operations + stats.wr_operations,
     totalMs: (stats.rd_total_time_ns + stats.wr_total_time_ns + stats.flush_total_time_ns) / 1e6,
     timedCount: stats.rd_operations + stats.wr_operations + stats.flush_operations,
-    answeredCount: stats.rd_operations + stats.wr_operations + stats.flush_operations + stats.unmap_operations,
+    completedCount: stats.rd_operations + stats.wr_operations + stats.flush_operations + stats.unmap_operations,
   }));
 }

@@ -173,7 +173,7 @@ export class Standby {
  * image, but SCSI and SATA disks keep what they read at their start. This is separate from `activate` because images
  * are active only when the guest runs (10.0; 7.2 activates them when it has loaded the state).
  */
-export async function tellSizes(qmp: QmpClient, resized: readonly ResizedNode[]): Promise<void> {
+export async function notifyResizedDisks(qmp: QmpClient, resized: readonly ResizedNode[]): Promise<void> {
   for (const { node, bytes } of resized) {
     await qmp.execute("block_resize", { "node-name": node, size: bytes });
   }

@@ -29,13 +29,13 @@ async function waitUntil(holds: () => boolean): Promise<void> {
 }
 
 test("alive while the event loop runs, ready while the store responds", async () => {
-  let storeAnswers = false;
+  let isStoreUp = false;
   writeFileSync(join(directory, "ready"), "");
-  files = HealthFiles.open(directory, () => Promise.resolve(storeAnswers), 10);
+  files = HealthFiles.open(directory, () => Promise.resolve(isStoreUp), 10);
   expect([isGood("alive"), isGood("ready")]).toEqual([true, false]);
-  storeAnswers = true;
+  isStoreUp = true;
   await waitUntil(() => isGood("ready"));
-  storeAnswers = false;
+  isStoreUp = false;
   await waitUntil(() => !isGood("ready"));
   expect(isGood("alive")).toBe(true);
 });

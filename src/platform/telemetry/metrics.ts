@@ -63,12 +63,12 @@ abstract class Family<Value> {
   write(): string {
     const lines = [`# HELP ${this.name} ${escapeHelp(this.#help)}`, `# TYPE ${this.name} ${this.#type}`];
     for (const { labels, value } of this.#series.values()) {
-      lines.push(...this.writeSeries(labels, value));
+      lines.push(...this.formatSeries(labels, value));
     }
     return `${lines.join("\n")}\n`;
   }
 
-  protected abstract writeSeries(labels: MetricLabels, value: Value): string[];
+  protected abstract formatSeries(labels: MetricLabels, value: Value): string[];
 
   protected read(labels: MetricLabels): Value | undefined {
     return this.#series.get(this.#keyOf(labels))?.value;
@@ -112,8 +112,8 @@ export class Counter extends Family<number> {
     this.put(labels, (this.read(labels) ?? 0) + amount);
   }
 
-  protected writeSeries(labels: MetricLabels, value: number): string[] {
-    return [writeSample(this.name, labels, value)];
+  protected formatSeries(labels: MetricLabels, value: number): string[] {
+    return [formatSample(this.name, labels, value)];
   }
 }
 
@@ -126,8 +126,8 @@ export class Gauge extends Family<number> {
     this.put(labels, value);
   }
 
-  protected writeSeries(labels: MetricLabels, value: number): string[] {
-    return [writeSample(this.name, labels, value)];
+  protected formatSeries(labels: MetricLabels, value: number): string[] {
+    return [formatSample(this.name, labels, value)];
   }
 }
 
@@ -158,15 +158,15 @@ export class Histogram extends Family<HistogramValue> {
     series.count += 1;
   }
 
-  protected writeSeries(labels: MetricLabels, value: HistogramValue): string[] {
+  protected formatSeries(labels: MetricLabels, value: HistogramValue): string[] {
     const buckets = this.#bounds.map((bound, index) =>
-      writeSample(`${this.name}_bucket`, { ...labels, le: writeNumber(bound) }, value.counts[index] ?? 0),
+      formatSample(`${this.name}_bucket`, { ...labels, le: formatNumber(bound) }, value.counts[index] ?? 0),
     );
     return [
       ...buckets,
-      writeSample(`${this.name}_bucket`, { ...labels, le: "+Inf" }, value.count),
-      writeSample(`${this.name}_sum`, labels, value.sum),
-      writeSample(`${this.name}_count`, labels, value.count),
+      formatSample(`${this.name}_bucket`, { ...labels, le: "+Inf" }, value.count),
+      formatSample(`${this.name}_sum`, labels, value.sum),
+      formatSample(`${this.name}_count`, labels, value.count),
     ];
   }
 }
@@ -187,11 +187,11 @@ export class Summary extends Family<SummaryValue> {
     this.put(labels, value);
   }
 
-  protected writeSeries(labels: MetricLabels, value: SummaryValue): string[] {
+  protected formatSeries(labels: MetricLabels, value: SummaryValue): string[] {
     return [
-      ...Object.entries(value.quantiles).map(([quantile, at]) => writeSample(this.name, { ...labels, quantile }, at)),
-      writeSample(`${this.name}_sum`, labels, value.sum),
-      writeSample(`${this.name}_count`, labels, value.count),
+      ...Object.entries(value.quantiles).map(([quantile, at]) => formatSample(this.name, { ...labels, quantile }, at)),
+      formatSample(`${this.name}_sum`, labels, value.sum),
+      formatSample(`${this.name}_count`, labels, value.count),
     ];
   }
 }
@@ -233,12 +233,12 @@ export class MetricsRegistry {
   }
 }
 
-function writeSample(name: string, labels: MetricLabels, value: number): string {
+function formatSample(name: string, labels: MetricLabels, value: number): string {
   const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escapeLabel(text)}"`);
-  return `${name}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${writeNumber(value)}`;
+  return `${name}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${formatNumber(value)}`;
 }
 
-function writeNumber(value: number): string {
+function formatNumber(value: number): string {
   if (Number.isFinite(value)) {
     return String(value);
   }

@@ -10,11 +10,11 @@ test("quantiles are nearest-rank over the samples still in the ring", () => {
         window.add(value);
       }
       // Sorted as doubles are: a comparison by subtraction leaves 0 and -0 in the order they came.
-      const kept = Float64Array.from(values.slice(-capacity)).sort();
-      const { p50, p99, max, count } = window.figures();
-      expect(p50).toBe(kept[Math.ceil(kept.length * 0.5) - 1] ?? 0);
-      expect(p99).toBe(kept[Math.ceil(kept.length * 0.99) - 1] ?? 0);
-      expect(max).toBe(kept.at(-1) ?? 0);
+      const retained = Float64Array.from(values.slice(-capacity)).sort();
+      const { p50, p99, max, count } = window.stats();
+      expect(p50).toBe(retained[Math.ceil(retained.length * 0.5) - 1] ?? 0);
+      expect(p99).toBe(retained[Math.ceil(retained.length * 0.99) - 1] ?? 0);
+      expect(max).toBe(retained.at(-1) ?? 0);
       expect(count).toBe(values.length);
     }),
     { examples: [[[0, -0], 2]] },
@@ -27,5 +27,5 @@ test("sum and count outlive the ring and a clear", () => {
     window.add(value);
   }
   window.clear();
-  expect(window.figures()).toEqual({ p50: 0, p99: 0, max: 0, sum: 7, count: 3 });
+  expect(window.stats()).toEqual({ p50: 0, p99: 0, max: 0, sum: 7, count: 3 });
 });

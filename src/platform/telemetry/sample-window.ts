@@ -1,11 +1,11 @@
 /**
  * Sliding-window quantiles, for occasional reads by reports and pacing rules.
  *
- * Contract: `add` is constant time and allocates nothing; `quantile` and `figures` sort a copy in memory that was set
+ * Contract: `add` is constant time and allocates nothing; `quantile` and `stats` sort a copy in memory that was set
  * aside once. Quantiles are nearest-rank (p99 of 100 samples is the 99th, never an invented value between two).
  * `count` and `sum` cover the whole life of the window, not only what is still in the ring.
  */
-export type WindowFigures = {
+export type WindowStats = {
   readonly p50: number;
   readonly p99: number;
   readonly max: number;
@@ -17,7 +17,7 @@ export class SampleWindow {
   readonly #ring: Float64Array;
   readonly #sorted: Float64Array;
   #next = 0;
-  #kept = 0;
+  #size = 0;
   #sum = 0;
   #count = 0;
 
@@ -29,7 +29,7 @@ export class SampleWindow {
   add(value: number): void {
     this.#ring[this.#next] = value;
     this.#next = (this.#next + 1) % this.#ring.length;
-    this.#kept = Math.min(this.#kept + 1, this.#ring.length);
+    this.#size = Math.min(this.#size + 1, this.#ring.length);
     this.#sum += value;
     this.#count += 1;
   }
@@ -43,11 +43,11 @@ export class SampleWindow {
   }
 
   /** The quantile (0..1) of the samples in the window; 0 if it is empty. */
-  quantile(share: number): number {
-    return valueAt(this.#sort(), share);
+  quantile(fraction: number): number {
+    return valueAt(this.#sort(), fraction);
   }
 
-  figures(): WindowFigures {
+  stats(): WindowStats {
     const sorted = this.#sort();
     return {
       p50: valueAt(sorted, 0.5),
@@ -61,18 +61,18 @@ export class SampleWindow {
   /** Empties the window, but keeps count and sum. */
   clear(): void {
     this.#next = 0;
-    this.#kept = 0;
+    this.#size = 0;
   }
 
   #sort(): Float64Array {
-    // The first `#kept` slots are in use. Their order does not matter.
-    const samples = this.#sorted.subarray(0, this.#kept);
-    samples.set(this.#ring.subarray(0, this.#kept));
+    // The first `#size` slots are in use. Their order does not matter.
+    const samples = this.#sorted.subarray(0, this.#size);
+    samples.set(this.#ring.subarray(0, this.#size));
     return samples.sort();
   }
 }
 
-function valueAt(sorted: Float64Array, share: number): number {
-  const rank = Math.max(1, Math.ceil(share * sorted.length));
+function valueAt(sorted: Float64Array, fraction: number): number {
+  const rank = Math.max(1, Math.ceil(fraction * sorted.length));
   return sorted[rank - 1] ?? 0;
 }

@@ -7,10 +7,10 @@ const { signal } = new AbortController();
 test("the first frame passes immediately, and the next waits according to the current rate", async () => {
   let nowMs = 0;
   const throttle = new Throttle({ nowMs: () => nowMs });
-  await throttle.pass(100 * MIB, signal);
+  await throttle.acquire(100 * MIB, signal);
   expect(throttle.waitMs).toBe(0);
   throttle.setRate(MIB);
-  await throttle.pass(4 * MIB, signal);
+  await throttle.acquire(4 * MIB, signal);
   expect(throttle.waitMs).toBe(4_000);
   nowMs = 1_000;
   expect(throttle.waitMs).toBe(3_000);
@@ -18,7 +18,7 @@ test("the first frame passes immediately, and the next waits according to the cu
   expect(throttle.waitMs).toBe(1_000);
   nowMs = 60_000;
   expect(throttle.waitMs).toBe(0);
-  await throttle.pass(3 * MIB, signal);
+  await throttle.acquire(3 * MIB, signal);
   expect(throttle.waitMs).toBe(1_000); // A time without frames is no credit.
   throttle.setRate(undefined);
   expect(throttle.waitMs).toBe(0);

@@ -1,12 +1,12 @@
 /**
  * Metrics of the recovery points sent from this node. A guest's series are removed when the node stops sending its points.
  */
-import { type RecoveryTroubleReason } from "../../replication/core/journal/recovery-order.ts";
+import { type RecoveryErrorReason } from "../../replication/core/journal/recovery-spec.ts";
 import { type MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { type GuestRecovery } from "./courier-supervisor.ts";
 
 /** Every reason has its series from the start, so that an alert sees it go from 0 to 1. */
-const REASONS: Readonly<Record<RecoveryTroubleReason, true>> = {
+const REASONS: Readonly<Record<RecoveryErrorReason, true>> = {
   VaultUnreachable: true,
   LinkTooSlow: true,
   VaultFull: true,
@@ -19,7 +19,7 @@ export class CourierMetrics {
   readonly #age;
   readonly #objective;
   readonly #backlog;
-  readonly #trouble;
+  readonly #problem;
   readonly #needed;
   readonly #skew;
   readonly #compared;
@@ -40,7 +40,7 @@ export class CourierMetrics {
       "The RPO: the maximum age of the latest recovery point.",
     );
     this.#backlog = gauge("twinrun_recovery_backlog_bytes", "Disk data of the VM that the vault has not received yet.");
-    this.#trouble = gauge(
+    this.#problem = gauge(
       "twinrun_recovery_trouble",
       "1 for the reason why there is no newer point, 0 for the others.",
       "reason",
@@ -70,7 +70,7 @@ export class CourierMetrics {
       this.#age,
       this.#objective,
       this.#backlog,
-      this.#trouble,
+      this.#problem,
       this.#needed,
       this.#skew,
       this.#compared,
@@ -98,7 +98,7 @@ export class CourierMetrics {
   }
 
   #setOne({ guest, order, report }: GuestRecovery): void {
-    const { ageSeconds, backlogBytes, sentBytes, neededMiBPerSecond, clockSkewMs, trouble } = report;
+    const { ageSeconds, backlogBytes, sentBytes, neededMiBPerSecond, clockSkewMs, trouble: problem } = report;
     if (ageSeconds !== null) {
       this.#age.set(ageSeconds, { guest });
     }
@@ -111,7 +111,7 @@ export class CourierMetrics {
     this.#objective.set(order.objectiveSeconds, { guest });
     this.#backlog.set(backlogBytes, { guest });
     for (const reason of Object.keys(REASONS)) {
-      this.#trouble.set(trouble?.reason === reason ? 1 : 0, { guest, reason });
+      this.#problem.set(problem?.reason === reason ? 1 : 0, { guest, reason });
     }
     const last = this.#lastSentBytes.get(guest) ?? 0;
     this.#sentBytes.add(sentBytes >= last ? sentBytes - last : sentBytes, { guest });

@@ -6,7 +6,7 @@ import {
   type FromCourier,
   type Supersession,
   type ToCourier,
-} from "../../replication/core/journal/recovery-order.ts";
+} from "../../replication/core/journal/recovery-spec.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { HelperProcess, type EngineProgram } from "../../platform/linux/helper-process.ts";
@@ -23,7 +23,7 @@ export type CourierRunnerOptions = {
   readonly onReport: () => void;
   readonly onSuperseded: (supersession: Supersession) => void;
   /** Called when a failback has restored the disks and the vault has confirmed it, so the guest may run here. */
-  readonly onReturned?: (() => void) | undefined;
+  readonly onFailbackComplete?: (() => void) | undefined;
   readonly log: Log;
 };
 
@@ -122,7 +122,7 @@ export class CourierRunner {
         return;
       }
       if (message.tag === "returned") {
-        this.#options.onReturned?.();
+        this.#options.onFailbackComplete?.();
         return;
       }
       this.#report = message.report;
@@ -130,9 +130,9 @@ export class CourierRunner {
       this.#isSending = message.isSending;
       this.#options.onReport();
     };
-    courier.onEnded = (livedMs, says) => {
+    courier.onExit = (livedMs, exitReason) => {
       if (courier === this.#courier) {
-        this.#whenEnded(livedMs, says);
+        this.#onExit(livedMs, exitReason);
       }
     };
     courier.send({ tag: "configure", config: this.#config });
@@ -140,11 +140,11 @@ export class CourierRunner {
     log.info({ pid: courier.pid }, "started a DR sender");
   }
 
-  #whenEnded(livedMs: number, says: string): void {
+  #onExit(uptimeMs: number, exitReason: string): void {
     this.#courier = undefined;
     this.#isSending = false;
-    this.#options.log.error({ livedMs }, `the DR sender exited with ${says}; restarting it`);
-    const decision = decideRestart({ reason: undefined, livedMs }, this.#history);
+    this.#options.log.error({ livedMs: uptimeMs }, `the DR sender exited with ${exitReason}; restarting it`);
+    const decision = decideRestart({ reason: undefined, uptimeMs }, this.#history);
     if (decision.tag === "restart") {
       this.#history = decision.history;
       this.#startLater(decision.afterMs);

@@ -8,8 +8,8 @@ import { buildReport } from "../../../test/fixtures/replication/engine-report.ts
 import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
-import { PlayedSource } from "../../../test/fixtures/recovery/fake-source.ts";
-import { RETURN_POLICY } from "../../api/return-order.ts";
+import { FakeSource } from "../../../test/fixtures/recovery/fake-source.ts";
+import { FAILBACK_POLICY } from "../../api/failback-order.ts";
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { listEnvironments } from "../../platform/linux/linux-process.ts";
@@ -19,14 +19,14 @@ jest.setTimeout(120_000);
 
 let host: AgentHost;
 let vault: PlainVault;
-let source: PlayedSource;
+let source: FakeSource;
 let web: GuestAssignment;
 
 beforeEach(async () => {
   host = await AgentHost.open();
   vault = await PlainVault.open(await issueShared("far", "vault"));
   mkdirSync(join(host.runDirectory, "web"));
-  source = await PlayedSource.open(join(host.runDirectory, "web"), [2 * 1024 * 1024]);
+  source = await FakeSource.open(join(host.runDirectory, "web"), [2 * 1024 * 1024]);
   web = buildAssignment({
     disks: [{ id: "disk0", path: join(host.directory, "disk0") }],
     qemu: { tag: "local", binary: "qemu-system-x86_64", args: ["-machine", "none", "-display", "none"] },
@@ -46,8 +46,8 @@ afterEach(async () => {
 });
 
 const recovery = { hasDuty: true, backlogBytes: 0, isLogFull: false };
-const hears = (tag: string): Promise<object> =>
-  until(`the engine hears ${tag}`, () => host.heard("web").find(({ message }) => message.tag === tag)?.message);
+const waitForMessage = (tag: string): Promise<object> =>
+  until(`the engine hears ${tag}`, () => host.listReceived("web").find(({ message }) => message.tag === tag)?.message);
 
 /** Belongs to the guest `web`. */
 const findCouriers = (): readonly number[] =>
@@ -60,15 +60,15 @@ test("a courier runs on the sending side, is restarted after an exit, and applie
   host.script("web", {});
   source.startWriting();
   await host.start();
-  await hears("configure");
+  await waitForMessage("configure");
   expect(findCouriers()).toEqual([]);
-  await host.say("web", { tag: "report", report: buildReport({ recovery }) });
+  await host.sendFromEngine("web", { tag: "report", report: buildReport({ recovery }) });
   const report = await until("a point is there", async () => {
     const status = await host.guest("web");
     return status?.recovery?.points.length === 0 ? undefined : status?.recovery;
   });
   expect(report).toMatchObject({ state: "current", ageSeconds: expect.any(Number) });
-  expect((await host.ask("GET", "/metrics"))?.body).toMatch(
+  expect((await host.request("GET", "/metrics"))?.body).toMatch(
     /^twinrun_recovery_point_age_seconds\{guest="web"\} [0-9.]+$/m,
   );
 
@@ -83,7 +83,7 @@ test("a courier runs on the sending side, is restarted after an exit, and applie
 
   const order = buildRecoveryOrder({ ...web.recovery, objectiveSeconds: 77 });
   host.assign({ ...web, recovery: order });
-  expect(await hears("retuned")).toMatchObject({ recovery: { objectiveSeconds: 77 } });
+  expect(await waitForMessage("retuned")).toMatchObject({ recovery: { objectiveSeconds: 77 } });
   expect(findCouriers()).toEqual([second]);
   host.assign({ ...web, recovery: undefined });
   await until("no courier is left", () => (findCouriers().length === 0 ? true : undefined));
@@ -95,8 +95,8 @@ test("a guest that runs at another site is not booted, and its engine is notifie
   host.assign(web);
   host.script("web", { wants: "primary" });
   await host.start();
-  expect(await hears("guestFailed")).toMatchObject({ message: textWith("ada", "fire") });
-  expect(await hears("superseded")).toMatchObject({ by: "ada", reason: "fire" });
+  expect(await waitForMessage("guestFailed")).toMatchObject({ message: textWith("ada", "fire") });
+  expect(await waitForMessage("superseded")).toMatchObject({ by: "ada", reason: "fire" });
   expect(host.listQemus()).toEqual([]);
   // A stopped guest has no courier, but the side still reports its state.
   expect(findCouriers()).toEqual([]);
@@ -104,7 +104,7 @@ test("a guest that runs at another site is not booted, and its engine is notifie
     state: "standsStill",
     trouble: { reason: "Superseded", message: expect.stringMatching(/^ada .* \(fire\)$/) },
   });
-  expect((await host.ask("GET", "/metrics"))?.body).toMatch(/^twinrun_recovery_trouble\{.*"Superseded"\} 1$/m);
+  expect((await host.request("GET", "/metrics"))?.body).toMatch(/^twinrun_recovery_trouble\{.*"Superseded"\} 1$/m);
 });
 
 test("a superseded guest boots if its policy allows that, or if its disaster recovery is removed", async () => {
@@ -112,22 +112,22 @@ test("a superseded guest boots if its policy allows that, or if its disaster rec
   host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, whenSuperseded: "Alert" }) });
   host.script("web", { wants: "primary" });
   await host.start();
-  await hears("guestFound");
-  const isToldOf = (by: string | null): Promise<true> =>
+  await waitForMessage("guestFound");
+  const isNotifiedOf = (by: string | null): Promise<true> =>
     until(`the engine is told of ${by ?? "nobody"}`, () => {
-      const last = host.heard("web").findLast(({ message }) => message.tag === "superseded")?.message;
+      const last = host.listReceived("web").findLast(({ message }) => message.tag === "superseded")?.message;
       return last?.tag === "superseded" && last.by === by ? true : undefined;
     });
   host.assign(web);
-  await isToldOf("ada");
+  await isNotifiedOf("ada");
   host.assign({ ...web, recovery: undefined });
-  await isToldOf(null);
+  await isNotifiedOf(null);
 });
 
 test("a guest whose failback is cancelled resumes although the vault of its DRPolicy is unreachable", async () => {
   vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "return", at: "2026-01-31T08:30:00Z" };
   const order = buildRecoveryOrder(web.recovery);
-  const told: (string | undefined)[] = [];
+  const notified: (string | undefined)[] = [];
   // Only a cluster can order a failback; an assignment file cannot.
   const couriers = new CourierSupervisor({
     node: "node-a",
@@ -138,15 +138,15 @@ test("a guest whose failback is cancelled resumes although the vault of its DRPo
     log: silentLog,
     onChanged: () => undefined,
     onGroupCut: () => undefined,
-    onOtherSite: (_, site) => told.push(site?.by),
+    onOtherSite: (_, site) => notified.push(site?.by),
   });
   try {
-    couriers.follow([
-      { ...web, recovery: { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } } },
+    couriers.reconcile([
+      { ...web, recovery: { ...order, policy: FAILBACK_POLICY, guest: { ...order.guest, uid: "return-1" } } },
     ]);
     await couriers.findOtherSite("web");
-    couriers.follow([{ ...web, recovery: { ...order, vault: { host: "127.0.0.1", port: await findFreePort() } } }]);
-    expect(told).toEqual(["ada", undefined]);
+    couriers.reconcile([{ ...web, recovery: { ...order, vault: { host: "127.0.0.1", port: await findFreePort() } } }]);
+    expect(notified).toEqual(["ada", undefined]);
     expect(couriers.readReport("web")).toBeUndefined();
   } finally {
     couriers.close();
@@ -157,8 +157,8 @@ test("a guest boots after a failback, and queries its vault under its original s
   host.assign(web);
   host.script("web", { wants: "primary" });
   await host.start();
-  await hears("guestFound");
-  expect(vault.asked).toMatchObject({ guest: "web", takesBack: true });
+  await waitForMessage("guestFound");
+  expect(vault.lastSiteQuery).toMatchObject({ guest: "web", takesBack: true });
   expect(vault.hello).toBeUndefined();
 });
 
@@ -167,14 +167,14 @@ test("a guest that last ran elsewhere is not booted while the vault is unreachab
   host.assign(web);
   host.script("web", { wants: "primary" });
   await host.start();
-  await hears("guestFailed");
-  await host.end("SIGKILL");
-  const { length } = host.heard("web");
+  await waitForMessage("guestFailed");
+  await host.stop("SIGKILL");
+  const { length } = host.listReceived("web");
   vault.refusesAll = true;
   await host.start();
   const next = await until("the next engine is answered", () =>
     host
-      .heard("web")
+      .listReceived("web")
       .slice(length)
       .find(({ message }) => message.tag === "guestFailed" || message.tag === "guestFound"),
   );
@@ -187,7 +187,7 @@ test("[boot-without-vault] a guest whose vault is unreachable still boots, with 
   host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, vault: gone }) });
   host.script("web", { wants: "primary" });
   await host.start();
-  await hears("guestFound");
+  await waitForMessage("guestFound");
   const warning = host.output.split("\n").find((line) => /"warn".*"guest":"web".*"error":/.test(line));
   expect(JSON.parse(warning ?? "{}")).toMatchObject({ msg: textWith() });
   expect(readFileSync(`/proc/${host.listQemus()[0] ?? 0}/cmdline`, "utf8")).toContain("-machine");

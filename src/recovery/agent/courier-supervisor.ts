@@ -9,46 +9,46 @@
  * of a pair need to know.
  */
 import { join } from "node:path";
-import { isOrderOfReturn } from "../../api/return-order.ts";
+import { isFailbackOrder } from "../../api/failback-order.ts";
 import { planCourierShares } from "../core/node/courier-shares.ts";
 import { type EngineReport, type FoundGuest, type GuestAssignment } from "../../replication/core/assignment.ts";
 import { type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
 import {
   type CourierReport,
-  type RecoveryOrder,
+  type RecoverySpec,
   type Supersession,
-  type Whereabouts,
-} from "../../replication/core/journal/recovery-order.ts";
+  type GuestLocation,
+} from "../../replication/core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
 import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
-import { askForOtherSite, explainForgotten } from "../courier/site-query.ts";
+import { queryOtherSite, explainForgotten } from "../courier/site-query.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
-import { keepOtherSite, readOtherSite } from "./site-state-file.ts";
-import { reportReturn, reportSuperseded } from "./superseded-report.ts";
+import { saveOtherSite, readOtherSite } from "./site-state-file.ts";
+import { reportFailback, reportSuperseded } from "./superseded-report.ts";
 import { type CourierEnvironment, type FailbackState, FailbackSupervisor } from "./failback-supervisor.ts";
 
 export type CourierSupervisorOptions = CourierEnvironment & {
   readonly onGroupCut: (guest: string, step: GroupCutStep) => void;
   /** Null: no other site runs the guest. */
-  readonly onOtherSite: (guest: string, site: Whereabouts | null) => void;
+  readonly onOtherSite: (guest: string, site: GuestLocation | null) => void;
 };
 
 /** The disaster recovery status of one guest. */
 export type GuestRecovery = {
   readonly guest: string;
-  readonly order: RecoveryOrder;
+  readonly order: RecoverySpec;
   readonly courierPid: number | null;
   readonly report: CourierReport;
 };
 
 /** The site that blocks a guest from booting here. */
-export type BootObstacle = Whereabouts & {
+export type BootBlocker = GuestLocation & {
   /**
    * Set for a failback to pod volumes. Takes the pod's QEMU, which must not run until this resolves with true, meaning
    * that the disks are restored. Resolves with false if the failback is cancelled or `signal` is aborted.
    */
-  readonly bringBack?: ((qemu: FoundGuest, signal: AbortSignal) => Promise<boolean>) | undefined;
+  readonly restoreDisks?: ((qemu: FoundGuest, signal: AbortSignal) => Promise<boolean>) | undefined;
 };
 
 type Guest = FailbackState & {
@@ -56,23 +56,23 @@ type Guest = FailbackState & {
    * Stops the courier after this side ceases to be the sender. Delayed, because a starting engine is briefly not the sender.
    */
   stopping: NodeJS.Timeout | undefined;
-  /** Whether the vault has no record of `said`. */
-  isForgotten: boolean;
-  hasDuty: boolean;
+  /** Whether the vault has no record of `location`. */
+  isUnknownToVault: boolean;
+  isSender: boolean;
   /** The location last sent to the engine. Null also if the policy lets a superseded guest keep running here. */
-  otherSite: Whereabouts | null | undefined;
+  otherSite: GuestLocation | null | undefined;
 };
 
 const SHARE_MS = 1_000;
-const ASK_MS = 20_000;
+const POLL_INTERVAL_MS = 20_000;
 /** How long a boot waits for the vault. An unreachable vault must not block the guest. */
-const BOOT_PATIENCE_MS = 3_000;
-const ASK_TIMEOUT_MS = 10_000;
+const BOOT_QUERY_TIMEOUT_MS = 3_000;
+const QUERY_TIMEOUT_MS = 10_000;
 const STOP_AFTER_MS = 10_000;
 
 /** A location received for a cancelled failback does not apply to the DRPolicy that follows it. */
-const hasEnded = (order: RecoveryOrder, next: RecoveryOrder | undefined): boolean =>
-  next === undefined || (isOrderOfReturn(order) && next.guest.uid !== order.guest.uid);
+const hasEnded = (order: RecoverySpec, next: RecoverySpec | undefined): boolean =>
+  next === undefined || (isFailbackOrder(order) && next.guest.uid !== order.guest.uid);
 
 export class CourierSupervisor {
   readonly #options: CourierSupervisorOptions;
@@ -88,8 +88,8 @@ export class CourierSupervisor {
       ...options,
       guests: this.#guests,
       configOf: (guest, order) => this.#configOf(guest, order),
-      onReturned: (guest) => {
-        this.#hear(guest, null);
+      onFailbackComplete: (guest) => {
+        this.#recordLocation(guest, null);
       },
     });
     this.groupCutter = new GroupCutter({
@@ -97,88 +97,88 @@ export class CourierSupervisor {
         [...this.#guests].map(([guest, { order, courier }]) => ({
           guest,
           group: order.group,
-          isHere: courier?.report?.state === "current",
+          isLocal: courier?.report?.state === "current",
         })),
-      tellEngine: options.onGroupCut,
-      callCourier: (guest) => {
+      notifyEngine: options.onGroupCut,
+      requestPoint: (guest) => {
         this.#guests.get(guest)?.courier?.cutWithGroup();
       },
     });
     this.#timers = [
       setInterval(() => {
-        this.#share();
-        this.#guests.forEach((known, guest) => {
-          known.courier?.check();
-          known.returning?.courier.check();
-          if (!known.hasDuty) {
-            this.#followDuty(guest, known);
+        this.#divideBandwidth();
+        this.#guests.forEach((entry, guest) => {
+          entry.courier?.check();
+          entry.failback?.courier.check();
+          if (!entry.isSender) {
+            this.#reconcileCourier(guest, entry);
           }
         });
       }, SHARE_MS),
       setInterval(() => {
-        this.#askForAll();
-      }, ASK_MS),
+        this.#pollAll();
+      }, POLL_INTERVAL_MS),
     ];
   }
 
   /** Call with all guests of the node whenever one changes. */
-  follow(assignments: readonly GuestAssignment[]): void {
-    this.#failbacks.follow(assignments);
+  reconcile(assignments: readonly GuestAssignment[]): void {
+    this.#failbacks.reconcile(assignments);
     const orders = new Map(
       assignments.flatMap(({ guest, recovery, disks }) =>
         recovery === undefined ? [] : [[guest, { order: recovery, disks }] as const],
       ),
     );
     for (const [guest] of [...this.#guests].filter(([each, { order }]) => hasEnded(order, orders.get(each)?.order))) {
-      this.#hear(guest, null); // That vault is no longer polled, and the guest should run here.
+      this.#recordLocation(guest, null); // That vault is no longer polled, and the guest should run here.
       this.#stop(guest);
       this.#guests.delete(guest);
       removeFinalPoint(join(this.#options.runDirectory, guest));
     }
     for (const [guest, { order, disks }] of orders) {
-      const known = this.#guests.get(guest);
-      if (known === undefined) {
+      const entry = this.#guests.get(guest);
+      if (entry === undefined) {
         this.#guests.set(guest, {
           order,
           disks,
           courier: undefined,
           stopping: undefined,
-          said: undefined,
-          isHeard: true,
-          isForgotten: false,
-          hasDuty: false,
+          location: undefined,
+          isVaultReachable: true,
+          isUnknownToVault: false,
+          isSender: false,
           otherSite: undefined,
-          returning: undefined,
+          failback: undefined,
         });
       } else {
-        known.order = order;
-        known.disks = disks;
-        known.courier?.configure(this.#configOf(guest, order));
-        if (known.said !== undefined) {
-          this.#tell(guest, known, known.said); // The new order may change whether the guest must pause.
+        entry.order = order;
+        entry.disks = disks;
+        entry.courier?.configure(this.#configOf(guest, order));
+        if (entry.location !== undefined) {
+          this.#notifyEngine(guest, entry, entry.location); // The new order may change whether the guest must pause.
         }
       }
     }
   }
 
   /** Applies an engine's report. Also called, without `recovery`, when the engine has exited. */
-  reported(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
-    this.#failbacks.noteSync(guest, role === "standby" && state === "holding");
-    const known = this.#guests.get(guest);
-    if (known !== undefined) {
-      known.hasDuty = recovery?.hasDuty === true;
-      this.#followDuty(guest, known);
+  onEngineReport(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
+    this.#failbacks.recordSyncState(guest, role === "standby" && state === "holding");
+    const entry = this.#guests.get(guest);
+    if (entry !== undefined) {
+      entry.isSender = recovery?.hasDuty === true;
+      this.#reconcileCourier(guest, entry);
     }
   }
 
   /** A courier runs while this side is the sender, and after a shutdown until the vault has the final point. */
-  #followDuty(guest: string, known: Guest): void {
-    if (known.hasDuty || readFinalPoint(join(this.#options.runDirectory, guest))?.uid === known.order.guest.uid) {
-      clearTimeout(known.stopping);
-      known.stopping = undefined;
-      known.courier ??= this.#start(guest, known);
-    } else if (known.courier !== undefined) {
-      known.stopping ??= setTimeout(() => {
+  #reconcileCourier(guest: string, entry: Guest): void {
+    if (entry.isSender || readFinalPoint(join(this.#options.runDirectory, guest))?.uid === entry.order.guest.uid) {
+      clearTimeout(entry.stopping);
+      entry.stopping = undefined;
+      entry.courier ??= this.#start(guest, entry);
+    } else if (entry.courier !== undefined) {
+      entry.stopping ??= setTimeout(() => {
         this.#stop(guest);
       }, STOP_AFTER_MS);
     }
@@ -186,22 +186,22 @@ export class CourierSupervisor {
 
   /** Undefined where no points are sent from here, unless another site runs the guest. */
   readReport(guest: string): CourierReport | undefined {
-    const { courier, returning, said = null, isHeard = true, isForgotten } = this.#guests.get(guest) ?? {};
-    if (said === null) {
+    const { courier, failback, location = null, isVaultReachable = true, isUnknownToVault } = this.#guests.get(guest) ?? {};
+    if (location === null) {
       return courier?.report;
     }
-    if (isForgotten === true) {
-      return { ...reportSuperseded(said, isHeard), trouble: { reason: "Superseded", message: explainForgotten(said) } };
+    if (isUnknownToVault === true) {
+      return { ...reportSuperseded(location, isVaultReachable), trouble: { reason: "Superseded", message: explainForgotten(location) } };
     }
-    return returning === undefined
-      ? (courier?.report ?? reportSuperseded(said, isHeard))
-      : reportReturn(said, returning.courier.report);
+    return failback === undefined
+      ? (courier?.report ?? reportSuperseded(location, isVaultReachable))
+      : reportFailback(location, failback.courier.report);
   }
 
   list(): readonly GuestRecovery[] {
-    return [...this.#guests].flatMap(([guest, { order, courier, returning }]) => {
+    return [...this.#guests].flatMap(([guest, { order, courier, failback }]) => {
       const report = this.readReport(guest);
-      const courierPid = (returning?.courier ?? courier)?.pid ?? null;
+      const courierPid = (failback?.courier ?? courier)?.pid ?? null;
       return report === undefined ? [] : [{ guest, order, courierPid, report }];
     });
   }
@@ -211,37 +211,37 @@ export class CourierSupervisor {
    * unknown. On a plain host a failback completes before this resolves, which may take hours. Rejects with a
    * user-facing message if the disks hold an interrupted failback that cannot resume.
    */
-  async findOtherSite(guest: string): Promise<BootObstacle | undefined> {
+  async findOtherSite(guest: string): Promise<BootBlocker | undefined> {
     await this.#failbacks.refreshMark(guest);
-    const known = this.#guests.get(guest);
-    const site = known === undefined ? undefined : await this.#askBeforeBoot(guest, known);
-    if (site?.bringBack === undefined) {
-      await this.#failbacks.assertWhole(guest);
+    const entry = this.#guests.get(guest);
+    const site = entry === undefined ? undefined : await this.#queryBeforeBoot(guest, entry);
+    if (site?.restoreDisks === undefined) {
+      await this.#failbacks.assertDisksConsistent(guest);
     }
     return site;
   }
 
-  async #askBeforeBoot(guest: string, known: Guest): Promise<BootObstacle | undefined> {
-    const said = await this.#ask(guest, known, BOOT_PATIENCE_MS).catch((error: unknown) => {
+  async #queryBeforeBoot(guest: string, entry: Guest): Promise<BootBlocker | undefined> {
+    const location = await this.#queryLocation(guest, entry, BOOT_QUERY_TIMEOUT_MS).catch((error: unknown) => {
       const { log } = this.#options;
-      const remembered = readOtherSite({ guest, order: known.order });
-      const says =
-        remembered === undefined
+      const stored = readOtherSite({ guest, order: entry.order });
+      const message =
+        stored === undefined
           ? "starting the VM although its vault is unreachable: check that no other site runs it"
           : "not starting the VM: its vault is unreachable and last reported it running at another site";
-      log.warn({ guest, error }, says);
-      return remembered;
+      log.warn({ guest, error }, message);
+      return stored;
     });
     // Record this before any disk write: a host that loses power must not boot from a partial failback.
-    const site = said === undefined ? null : this.#hear(guest, said);
+    const site = location === undefined ? null : this.#recordLocation(guest, location);
     if (site?.returnPoint === undefined) {
       return site ?? undefined;
     }
-    const disks = known.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
-    if (disks.length < known.disks.length) {
-      return { ...site, bringBack: (qemu, signal) => this.#failbacks.bringBackToPod(guest, known, { qemu, signal }) };
+    const disks = entry.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
+    if (disks.length < entry.disks.length) {
+      return { ...site, restoreDisks: (qemu, signal) => this.#failbacks.restorePodVolumes(guest, entry, { qemu, signal }) };
     }
-    return (await this.#failbacks.bringBack(guest, known, { point: site.returnPoint, disks })) ? undefined : site;
+    return (await this.#failbacks.restoreDisks(guest, entry, { point: site.returnPoint, disks })) ? undefined : site;
   }
 
   close(): void {
@@ -260,22 +260,22 @@ export class CourierSupervisor {
       runDirectory: join(runDirectory, guest),
       log: log.child({ guest }),
       onSuperseded: (site) => {
-        if (this.#guests.get(guest)?.said?.at !== site.at) {
-          this.#hear(guest, site);
+        if (this.#guests.get(guest)?.location?.at !== site.at) {
+          this.#recordLocation(guest, site);
         }
       },
       onReport: () => {
         const { state = "connecting" } = this.#guests.get(guest)?.courier?.report ?? {};
         if (state !== "connecting" && state !== "standsStill") {
-          this.#hear(guest, null); // The vault accepts points, so no other site runs the guest.
+          this.#recordLocation(guest, null); // The vault accepts points, so no other site runs the guest.
         }
-        this.#share();
+        this.#divideBandwidth();
         onChanged(guest);
       },
     });
   }
 
-  #configOf(guest: string, order: RecoveryOrder): ConstructorParameters<typeof CourierRunner>[0]["config"] {
+  #configOf(guest: string, order: RecoverySpec): ConstructorParameters<typeof CourierRunner>[0]["config"] {
     const { node, runDirectory } = this.#options;
     return {
       order,
@@ -288,28 +288,28 @@ export class CourierSupervisor {
   /**
    * Why the VM is stopped here, as received by this agent or an earlier one. Omits the failback point, which needs the vault.
    */
-  #findSupersession(guest: string, order: RecoveryOrder): Supersession | undefined {
-    const { said = readOtherSite({ guest, order }) ?? null } = this.#guests.get(guest) ?? {};
-    if (said === null || isOrderOfReturn(order) || !this.#standsStill(guest, order, said)) {
+  #findSupersession(guest: string, order: RecoverySpec): Supersession | undefined {
+    const { location = readOtherSite({ guest, order }) ?? null } = this.#guests.get(guest) ?? {};
+    if (location === null || isFailbackOrder(order) || !this.#mustPause(guest, order, location)) {
       return undefined;
     }
-    const { generation, by, reason, at, isPlanned } = said;
+    const { generation, by, reason, at, isPlanned } = location;
     return { generation, by, reason, at, isPlanned };
   }
 
   #stop(guest: string): void {
-    const known = this.#guests.get(guest);
-    if (known !== undefined) {
-      clearTimeout(known.stopping);
-      known.courier?.stop();
-      known.returning?.end(false);
-      known.stopping = undefined;
-      known.courier = undefined;
+    const entry = this.#guests.get(guest);
+    if (entry !== undefined) {
+      clearTimeout(entry.stopping);
+      entry.courier?.stop();
+      entry.failback?.end(false);
+      entry.stopping = undefined;
+      entry.courier = undefined;
       this.#options.onChanged(guest);
     }
   }
 
-  #share(): void {
+  #divideBandwidth(): void {
     const couriers = [...this.#guests].flatMap(([guest, { order, courier }]) =>
       courier === undefined ? [] : [{ guest, order, isSending: courier.isSending }],
     );
@@ -319,22 +319,22 @@ export class CourierSupervisor {
     }
   }
 
-  #askForAll(): void {
-    for (const [guest, known] of this.#guests) {
-      this.#askIfAlone(guest, known);
+  #pollAll(): void {
+    for (const [guest, entry] of this.#guests) {
+      this.#pollIfNeeded(guest, entry);
     }
   }
 
   /**
    * Polls the vault for the guest's location unless its courier receives it anyway. A courier is not notified of a failback.
    */
-  #askIfAlone(guest: string, known: Guest): void {
-    if (known.courier === undefined || known.courier.report?.state === "standsStill") {
-      this.#ask(guest, known, ASK_TIMEOUT_MS)
+  #pollIfNeeded(guest: string, entry: Guest): void {
+    if (entry.courier === undefined || entry.courier.report?.state === "standsStill") {
+      this.#queryLocation(guest, entry, QUERY_TIMEOUT_MS)
         .then((site) => {
           // The order may have ended during the query.
-          if (this.#guests.get(guest) === known) {
-            this.#hear(guest, site);
+          if (this.#guests.get(guest) === entry) {
+            this.#recordLocation(guest, site);
           }
         })
         .catch((error: unknown) => {
@@ -343,49 +343,49 @@ export class CourierSupervisor {
     }
   }
 
-  async #ask(guest: string, known: Guest, timeoutMs: number): Promise<Whereabouts | null> {
+  async #queryLocation(guest: string, entry: Guest, timeoutMs: number): Promise<GuestLocation | null> {
     try {
       // A guest that kept running here cannot fail back, because its two histories have diverged.
-      const takesBack = this.#standsStill(guest, known.order, known.said);
-      const superseded = this.#findSupersession(guest, known.order);
-      const said = await askForOtherSite({ order: known.order, takesBack, timeoutMs, superseded });
-      known.isHeard = true;
-      known.isForgotten = said === "forgotten";
-      return said === "forgotten" ? (superseded ?? null) : said;
+      const takesBack = this.#mustPause(guest, entry.order, entry.location);
+      const superseded = this.#findSupersession(guest, entry.order);
+      const location = await queryOtherSite({ order: entry.order, takesBack, timeoutMs, superseded });
+      entry.isVaultReachable = true;
+      entry.isUnknownToVault = location === "forgotten";
+      return location === "forgotten" ? (superseded ?? null) : location;
     } catch (error) {
-      known.isHeard = false;
+      entry.isVaultReachable = false;
       throw error;
     }
   }
 
   /** Whether the guest must pause here while another site runs it. After a partial failback its disks are unusable. */
-  #standsStill(guest: string, order: RecoveryOrder, said: Guest["said"]): boolean {
-    return order.whenSuperseded !== "Alert" || said?.isPlanned === true || this.#failbacks.isMarked(guest);
+  #mustPause(guest: string, order: RecoverySpec, location: Guest["location"]): boolean {
+    return order.whenSuperseded !== "Alert" || location?.isPlanned === true || this.#failbacks.isMarked(guest);
   }
 
   /** Records the guest's location as reported by the vault. Returns the location sent to the engine. */
-  #hear(guest: string, said: Whereabouts | null): Whereabouts | null {
-    const known = this.#guests.get(guest);
-    if (known === undefined) {
+  #recordLocation(guest: string, location: GuestLocation | null): GuestLocation | null {
+    const entry = this.#guests.get(guest);
+    if (entry === undefined) {
       return null;
     }
-    if (JSON.stringify(known.said) !== JSON.stringify(said)) {
-      known.said = said;
-      known.isForgotten &&= said !== null;
-      known.courier?.configure(this.#configOf(guest, known.order));
-      keepOtherSite({ guest, order: known.order }, said, this.#options.log);
+    if (JSON.stringify(entry.location) !== JSON.stringify(location)) {
+      entry.location = location;
+      entry.isUnknownToVault &&= location !== null;
+      entry.courier?.configure(this.#configOf(guest, entry.order));
+      saveOtherSite({ guest, order: entry.order }, location, this.#options.log);
       this.#options.onChanged(guest);
     }
-    if (said?.returnPoint === undefined) {
-      known.returning?.end(false);
+    if (location?.returnPoint === undefined) {
+      entry.failback?.end(false);
     }
-    return this.#tell(guest, known, said);
+    return this.#notifyEngine(guest, entry, location);
   }
 
-  #tell(guest: string, known: Guest, said: Whereabouts | null): Whereabouts | null {
-    const site = this.#standsStill(guest, known.order, said) ? said : null;
-    if (JSON.stringify(known.otherSite) !== JSON.stringify(site)) {
-      known.otherSite = site;
+  #notifyEngine(guest: string, entry: Guest, location: GuestLocation | null): GuestLocation | null {
+    const site = this.#mustPause(guest, entry.order, location) ? location : null;
+    if (JSON.stringify(entry.otherSite) !== JSON.stringify(site)) {
+      entry.otherSite = site;
       this.#options.onOtherSite(guest, site);
     }
     return site;

@@ -3,30 +3,30 @@
  *
  * The disks are restored before the guest boots, while nothing else uses them. In a cluster the volumes are only
  * reachable through a pod, so QEMU is started first and waits in prelaunch. Partially restored disks are marked
- * (return-marks.ts) and are never booted, regardless of the order or the vault's response.
+ * (failback-markers.ts) and are never booted, regardless of the order or the vault's response.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type DiskAssignment, type FoundGuest, type GuestAssignment } from "../../replication/core/assignment.ts";
 import {
   type CourierConfig,
-  type RecoveryOrder,
-  type Whereabouts,
-} from "../../replication/core/journal/recovery-order.ts";
-import { type MarkedReturnOrder } from "../core/wire/return-mark.ts";
-import { LACK_HEAD_FILE } from "../../replication/core/journal/source-port.ts";
+  type RecoverySpec,
+  type GuestLocation,
+} from "../../replication/core/journal/recovery-spec.ts";
+import { type MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
+import { CHANGED_BLOCKS_HEADER_FILE } from "../../replication/core/journal/source-port.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
 import { openPodVolumes } from "./pod-volumes.ts";
-import { ReturnMarks } from "./return-marks.ts";
+import { FailbackMarkers } from "./failback-markers.ts";
 import { type EngineProgram } from "../../platform/linux/helper-process.ts";
 
 export type CourierEnvironment = {
   readonly node: string;
   readonly runDirectory: string;
-  /** Persistent directory on the node for failback markers; see return-marks.ts. */
+  /** Persistent directory on the node for failback markers; see failback-markers.ts. */
   readonly markDirectory?: string | undefined;
   /** A courier is started like an engine, with main/courier.ts as its module. */
   readonly program: () => EngineProgram;
@@ -37,36 +37,36 @@ export type CourierEnvironment = {
 
 type Options = CourierEnvironment & {
   readonly guests: ReadonlyMap<string, FailbackState>;
-  readonly configOf: (guest: string, order: RecoveryOrder) => CourierConfig;
+  readonly configOf: (guest: string, order: RecoverySpec) => CourierConfig;
   /** The disks hold the point, and the vault has released the guest. */
-  readonly onReturned: (guest: string) => void;
+  readonly onFailbackComplete: (guest: string) => void;
 };
 
 /** The state of a guest that is shared with the CourierSupervisor. */
 export type FailbackState = {
-  order: RecoveryOrder;
+  order: RecoverySpec;
   disks: readonly DiskAssignment[];
   courier: CourierRunner | undefined;
   /** The guest's location in the vault's last response; undefined until the first one. */
-  said: Whereabouts | null | undefined;
+  location: GuestLocation | null | undefined;
   /** Whether the last query to the vault succeeded. */
-  isHeard: boolean;
+  isVaultReachable: boolean;
   /** Set while the guest's disks are being restored from the vault. */
-  returning: Returning | undefined;
+  failback: ActiveFailback | undefined;
 };
 
-/** `isBack` resolves with false if the vault cancels the failback. */
-type Returning = {
+/** `isRestored` resolves with false if the vault cancels the failback. */
+type ActiveFailback = {
   readonly courier: CourierRunner;
-  readonly isBack: Promise<boolean>;
-  readonly end: (isBack: boolean) => void;
+  readonly isRestored: Promise<boolean>;
+  readonly end: (isRestored: boolean) => void;
 };
 
 export class FailbackSupervisor {
   readonly #options: Options;
   /** The disks of all guests of the node, with or without recovery points. */
   #disks = new Map<string, readonly DiskAssignment[]>();
-  readonly #marks: ReturnMarks;
+  readonly #marks: FailbackMarkers;
   /** The guests whose disks were last seen to be marked. */
   readonly #marked = new Set<string>();
   /** The guests of which this side is a standby in sync. */
@@ -74,10 +74,10 @@ export class FailbackSupervisor {
 
   constructor(options: Options) {
     this.#options = options;
-    this.#marks = new ReturnMarks(options.markDirectory);
+    this.#marks = new FailbackMarkers(options.markDirectory);
   }
 
-  follow(assignments: readonly GuestAssignment[]): void {
+  reconcile(assignments: readonly GuestAssignment[]): void {
     this.#disks = new Map(assignments.map(({ guest, disks }) => [guest, disks]));
   }
 
@@ -96,7 +96,7 @@ export class FailbackSupervisor {
   }
 
   /** An in-sync standby has copied its disks from the primary, so nothing remains of an interrupted failback. */
-  noteSync(guest: string, isInSync: boolean): void {
+  recordSyncState(guest: string, isInSync: boolean): void {
     if (!isInSync) {
       this.#inSync.delete(guest);
     } else if (!this.#inSync.has(guest)) {
@@ -110,13 +110,13 @@ export class FailbackSupervisor {
   /**
    * A failback is complete when the disks hold a full point and the vault has released the guest. Its marker is then removed.
    */
-  async assertWhole(guest: string): Promise<void> {
+  async assertDisksConsistent(guest: string): Promise<void> {
     const mark = await this.#marks.find(this.#withDisks(guest));
     if (mark === undefined) {
       return;
     }
-    const known = this.#options.guests.get(guest);
-    if (mark.isWhole && known?.said === null && known.isHeard) {
+    const entry = this.#options.guests.get(guest);
+    if (mark.isConsistent && entry?.location === null && entry.isVaultReachable) {
       return this.#unmark(guest);
     }
     throw new Error(
@@ -136,32 +136,32 @@ export class FailbackSupervisor {
     return { guest, disks: this.#disks.get(guest) ?? [] };
   }
 
-  async bringBackToPod(
+  async restorePodVolumes(
     guest: string,
-    known: FailbackState,
+    entry: FailbackState,
     { qemu, signal }: { readonly qemu: FoundGuest; readonly signal: AbortSignal },
   ): Promise<boolean> {
     forbidRunning(qemu);
-    const { close, ...volumes } = await openPodVolumes(qemu, known.disks);
-    const over = new AbortController();
+    const { close, ...volumes } = await openPodVolumes(qemu, entry.disks);
+    const done = new AbortController();
     try {
       await this.#refuseIfRun(guest, await hasLeftPrelaunch(qemu));
       // The location may have changed while the pod was being created.
-      const point = known.said?.returnPoint;
-      let isBack = !signal.aborted && known.said === null;
+      const point = entry.location?.returnPoint;
+      let isRestored = !signal.aborted && entry.location === null;
       if (!signal.aborted && point !== undefined) {
-        const hasRun = watchForRun(qemu, AbortSignal.any([signal, over.signal]));
+        const hasRun = watchForRun(qemu, AbortSignal.any([signal, done.signal]));
         const order = { point, ...volumes, qmpPath: qemu.qmpPath };
-        isBack = await this.bringBack(guest, known, { ...order, giveUp: hasRun });
-        over.abort();
+        isRestored = await this.restoreDisks(guest, entry, { ...order, aborted: hasRun });
+        done.abort();
         await this.#refuseIfRun(guest, await hasRun);
       }
-      if (isBack) {
-        await this.assertWhole(guest);
+      if (isRestored) {
+        await this.assertDisksConsistent(guest);
       }
-      return isBack;
+      return isRestored;
     } finally {
-      over.abort();
+      done.abort();
       close();
     }
   }
@@ -169,65 +169,65 @@ export class FailbackSupervisor {
   /** No engine tracked the writes of such a guest, so the next failback has to compare hashes. */
   async #refuseIfRun(guest: string, hasRun: boolean): Promise<void> {
     if (hasRun) {
-      await rm(join(this.#options.runDirectory, guest, LACK_HEAD_FILE), { force: true });
+      await rm(join(this.#options.runDirectory, guest, CHANGED_BLOCKS_HEADER_FILE), { force: true });
       throw new Error("the VM was resumed before its disks were restored: recreating its pod");
     }
   }
 
-  /** Resolves with true when the disks hold the point and the vault has confirmed it. Aborts when `giveUp` resolves. */
-  async bringBack(
+  /** Resolves with true when the disks hold the point and the vault has confirmed it. Aborts when `aborted` resolves. */
+  async restoreDisks(
     guest: string,
-    known: FailbackState,
-    { giveUp, ...order }: MarkedReturnOrder & { readonly giveUp?: Promise<unknown> },
+    entry: FailbackState,
+    { aborted, ...order }: MarkedFailbackOrder & { readonly aborted?: Promise<unknown> },
   ): Promise<boolean> {
     removeFinalPoint(join(this.#options.runDirectory, guest));
     const markPath = await this.#marks.set(this.#withDisks(guest));
     this.#marked.add(guest);
-    if (this.#options.guests.get(guest) !== known) {
+    if (this.#options.guests.get(guest) !== entry) {
       return false;
     }
-    const returning = (known.returning ??= this.#startReturn(guest, known, { ...order, markPath }));
-    void giveUp?.then(() => {
-      if (known.returning === returning) {
-        returning.end(false);
+    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...order, markPath }));
+    void aborted?.then(() => {
+      if (entry.failback === failback) {
+        failback.end(false);
       }
     });
-    const isBack = await returning.isBack;
-    if (isBack) {
-      known.isHeard = true;
-      this.#options.onReturned(guest);
+    const isRestored = await failback.isRestored;
+    if (isRestored) {
+      entry.isVaultReachable = true;
+      this.#options.onFailbackComplete(guest);
     }
-    return isBack;
+    return isRestored;
   }
 
-  #startReturn(guest: string, known: FailbackState, returning: MarkedReturnOrder): Returning {
+  #startFailback(guest: string, entry: FailbackState, failback: MarkedFailbackOrder): ActiveFailback {
     const { runDirectory, program, log, onChanged } = this.#options;
     const { promise, resolve } = Promise.withResolvers<boolean>();
-    const end = (isBack: boolean): void => {
+    const end = (isRestored: boolean): void => {
       courier.stop();
-      known.returning = undefined;
-      resolve(isBack);
+      entry.failback = undefined;
+      resolve(isRestored);
       onChanged(guest);
     };
-    known.courier?.stop();
-    known.courier = undefined;
+    entry.courier?.stop();
+    entry.courier = undefined;
     log.info(
-      { guest, point: returning.point, afresh: returning.afresh },
+      { guest, point: failback.point, afresh: failback.afresh },
       "starting failback: restoring the VM's disks to the vault's recovery point",
     );
     const courier = new CourierRunner({
-      config: { ...this.#options.configOf(guest, known.order), returning },
+      config: { ...this.#options.configOf(guest, entry.order), returning: failback },
       program: program(),
       runDirectory: join(runDirectory, guest),
       log: log.child({ guest }),
       onSuperseded: () => undefined,
-      onReturned: () => {
+      onFailbackComplete: () => {
         end(true);
       },
       onReport: () => {
         onChanged(guest);
       },
     });
-    return { courier, isBack: promise, end };
+    return { courier, isRestored: promise, end };
   }
 }

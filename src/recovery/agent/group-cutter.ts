@@ -1,19 +1,19 @@
 /** Coordinates simultaneous snapshots (cuts) of each group's guests on this node. node/group-cut.ts decides the timing. */
-import { followGroupCut, type GroupCut, type GroupCutEffect, NO_GROUP_CUT } from "../core/node/group-cut.ts";
+import { advanceGroupCut, type GroupCut, type GroupCutEffect, NO_GROUP_CUT } from "../core/node/group-cut.ts";
 import { type GroupCutUpdate, type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
 
 export type GroupMember = {
   readonly guest: string;
   readonly group: string | undefined;
   /** Whether the guest gets its regular recovery points from this node. */
-  readonly isHere: boolean;
+  readonly isLocal: boolean;
 };
 
 export type GroupCutterOptions = {
   readonly listMembers: () => readonly GroupMember[];
-  readonly tellEngine: (guest: string, step: GroupCutStep) => void;
+  readonly notifyEngine: (guest: string, step: GroupCutStep) => void;
   /** Requests an immediate recovery point of the guest. */
-  readonly callCourier: (guest: string) => void;
+  readonly requestPoint: (guest: string) => void;
 };
 
 export class GroupCutter {
@@ -24,16 +24,16 @@ export class GroupCutter {
     this.#options = options;
   }
 
-  take(guest: string, news: GroupCutUpdate): void {
+  onEngineUpdate(guest: string, update: GroupCutUpdate): void {
     const all = this.#options.listMembers();
     const group = all.find((each) => each.guest === guest)?.group;
     const members = all.filter((each) => group !== undefined && each.group === group);
-    const { state, effects } = followGroupCut(
+    const { state, effects } = advanceGroupCut(
       this.#groups.get(group ?? "") ?? NO_GROUP_CUT,
-      { guest, news },
+      { guest, update },
       {
         members: members.map((member) => member.guest),
-        absent: members.filter(({ isHere }) => !isHere).map((member) => member.guest),
+        absent: members.filter(({ isLocal }) => !isLocal).map((member) => member.guest),
         nowMs: Date.now(),
       },
     );
@@ -45,9 +45,9 @@ export class GroupCutter {
 
   #perform(effect: GroupCutEffect): void {
     if (effect.to === "courier") {
-      this.#options.callCourier(effect.guest);
+      this.#options.requestPoint(effect.guest);
     } else {
-      this.#options.tellEngine(effect.guest, effect.step);
+      this.#options.notifyEngine(effect.guest, effect.step);
     }
   }
 }

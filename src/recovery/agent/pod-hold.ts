@@ -14,7 +14,7 @@ import { type FoundGuest } from "../../replication/core/assignment.ts";
 import { listDescriptors } from "../../platform/linux/pod-descriptors.ts";
 
 const WORD_BYTES = Uint32Array.BYTES_PER_ELEMENT;
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 const MONITOR_TIMEOUT_MS = 5_000;
 
 /** Without effect on a QEMU that lacks the shim of this release. */
@@ -25,9 +25,9 @@ export function forbidRunning({ pid }: FoundGuest): void {
     return;
   }
   try {
-    const head = new Uint32Array(WORD.version + 1);
-    readSync(fd, head, 0, head.byteLength, 0);
-    if (head[WORD.magic] === SHIM_MAGIC && head[WORD.version] === SHIM_VERSION) {
+    const header = new Uint32Array(WORD.version + 1);
+    readSync(fd, header, 0, header.byteLength, 0);
+    if (header[WORD.magic] === SHIM_MAGIC && header[WORD.version] === SHIM_VERSION) {
       writeSync(fd, Uint32Array.of(MAY_RUN.no), 0, WORD_BYTES, WORD.mayRun * WORD_BYTES);
     }
   } finally {
@@ -43,7 +43,7 @@ export async function hasLeftPrelaunch({ qmpPath }: FoundGuest): Promise<boolean
 
 /** Resolves with true if the guest is resumed, or with false if `signal` is aborted first. */
 export async function watchForRun(qemu: FoundGuest, signal: AbortSignal): Promise<boolean> {
-  while (await sleep(LOOK_MS, true, { signal }).catch(() => false)) {
+  while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
     if (await hasLeftPrelaunch(qemu)) {
       return !signal.aborted;
     }

@@ -12,30 +12,30 @@ import { openPodVolumes, type PodVolumes } from "./pod-volumes.ts";
 
 let root: string;
 let server: Server;
-let played: ChildProcess;
+let fake: ChildProcess;
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), "twinrun-volumes-"));
   writeFileSync(join(root, "disk.img"), "content");
   writeFileSync(join(root, "other.img"), "other");
   const fd = openSync(join(root, "disk.img"), "r+");
-  played = spawn("sleep", ["60"], { stdio: [fd, "ignore", "ignore"] });
+  fake = spawn("sleep", ["60"], { stdio: [fd, "ignore", "ignore"] });
   closeSync(fd);
 });
 afterEach(() => {
-  played.kill();
+  fake.kill();
   server.close();
   rmSync(root, { recursive: true });
 });
 
-function openWith(answer: string): Promise<PodVolumes> {
+function openWith(response: string): Promise<PodVolumes> {
   const qmpPath = join(root, "qmp");
   server = createServer((socket) =>
     socket
       .on("error", () => undefined)
       .resume()
-      .write(answer),
+      .write(response),
   ).listen(qmpPath);
-  const identity = present(readIdentity(played.pid ?? 0), "the played QEMU");
+  const identity = present(readIdentity(fake.pid ?? 0), "the played QEMU");
   const qemu = { ...identity, qmpPath, qemuRoot: root, sharedDirectory: "/", startedAs: "primary" } as const;
   return openPodVolumes(qemu, [{ id: "root", device: "ua-root" }]);
 }

@@ -20,7 +20,7 @@ import { filesOf } from "../../platform/net/pki.ts";
 import { type AgentMessage } from "../../replication/core/assignment.ts";
 import { encodeBlocks } from "../core/wire/vault-wire.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { type ReturnedGuest } from "../vault/guests/planned-moves.ts";
+import { type VaultFailbackResult } from "../vault/guests/planned-moves.ts";
 import { type Vault } from "../vault/vault.ts";
 import { GuestRunner } from "../../agent/guest-runner.ts";
 import { PodLauncher } from "../../agent/launch/pod-launcher.ts";
@@ -32,7 +32,7 @@ const bytes = 2 * 1024 * 1024;
 const site = { service: "site", name: "here" } as const;
 /** Unique to this run, because other tests search the same /proc for their QEMUs. */
 const name = `returning-${process.pid}`;
-const asked = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
+const request = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
 const ignore = (): void => undefined;
 
 let host: AgentHost;
@@ -80,10 +80,10 @@ async function runAtVault(): Promise<void> {
   await courier.expect("pointKept");
   const guest = present(vault.guests[0], "a guest");
   const { directory } = await vault.starts.start(guest, {
-    ...asked,
+    ...request,
     from: guest.record.start?.run ?? present(guest.points[0], "a point"),
   });
-  await vault.starts.stop(guest, { ...asked, givesBack: false });
+  await vault.starts.stop(guest, { ...request, givesBack: false });
   execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 1M 64k", join(directory, "disk-1.qcow2")]);
   content.fill(7, bytes / 2, bytes / 2 + 65_536);
 }
@@ -137,21 +137,21 @@ async function startAgent(): Promise<void> {
     onChanged: ignore,
     findOtherSite: () => couriers.findOtherSite(name),
   });
-  couriers.follow([assignment]);
+  couriers.reconcile([assignment]);
   host.script(name, { wants: "primary", fresh: true });
   await runner.start();
-  await until("the boot is refused", () => listHeard("guestFailed")[0]);
+  await until("the boot is refused", () => listReceived("guestFailed")[0]);
 }
 
-const listHeard = (tag: AgentMessage["tag"]): readonly AgentMessage[] =>
-  host.heard(name).flatMap(({ message }) => (message.tag === tag ? [message] : []));
+const listReceived = (tag: AgentMessage["tag"]): readonly AgentMessage[] =>
+  host.listReceived(name).flatMap(({ message }) => (message.tag === tag ? [message] : []));
 
 /** Requests the failback and creates the pod that the agent waits for. */
-async function beginReturn(): Promise<{ readonly done: Promise<ReturnedGuest> }> {
+async function startFailback(): Promise<{ readonly done: Promise<VaultFailbackResult> }> {
   const guest = present(vault.guests[0], "a guest");
-  const done = vault.moves.bringBack(guest, { ...asked, onProgress: ignore, signal: new AbortController().signal });
+  const done = vault.moves.failBack(guest, { ...request, onProgress: ignore, signal: new AbortController().signal });
   done.catch(ignore);
-  await host.say(name, { tag: "report", report: buildReport({ role: "primary" }) });
+  await host.sendFromEngine(name, { tag: "report", report: buildReport({ role: "primary" }) });
   await startPod();
   return { done };
 }
@@ -173,13 +173,13 @@ async function startPod(): Promise<void> {
 }
 
 /** Sends a line to the pod's QEMU and returns the response. */
-async function askQemu(line: string): Promise<string> {
+async function queryQemu(line: string): Promise<string> {
   const socket = connect(present(runner.readStatus().qemu ?? undefined, "a QEMU").qmpPath);
   try {
     let count = 0;
-    for await (const answer of createInterface({ input: socket })) {
-      if (answer.includes('"asked"')) {
-        return answer;
+    for await (const response of createInterface({ input: socket })) {
+      if (response.includes('"asked"')) {
+        return response;
       }
       socket.write(['{"execute":"qmp_capabilities"}\n', `${line}\n`][count++] ?? "");
     }
@@ -189,13 +189,13 @@ async function askQemu(line: string): Promise<string> {
   }
 }
 
-const waitForTrouble = (words: string): Promise<boolean> =>
+const waitForProblem = (words: string): Promise<boolean> =>
   until(words, () => (couriers.readReport(name)?.trouble?.message.includes(words) === true ? true : undefined));
 
 test("the engine gets the pod's QEMU when its volume has what the guest wrote, also if the file has become longer", async () => {
   truncateSync(path, bytes + 1024 * 1024);
-  const { done } = await beginReturn();
-  await until("the engine has a QEMU", () => listHeard("guestFound")[0]);
+  const { done } = await startFailback();
+  await until("the engine has a QEMU", () => listReceived("guestFound")[0]);
   expect(readFileSync(path).subarray(0, bytes).equals(content)).toBe(true);
   expect((await done).readBytes).toBeLessThan(bytes / 4);
   expect(couriers.readReport(name)).toBeUndefined();
@@ -205,36 +205,36 @@ test("the engine gets the pod's QEMU when its volume has what the guest wrote, a
 
 test("an unpause is refused during a failback, and a pod whose guest ran anyway is replaced", async () => {
   truncateSync(path, bytes / 2);
-  await beginReturn();
-  await waitForTrouble("enlarge it here");
+  await startFailback();
+  await waitForProblem("enlarge it here");
   expect(existsSync(join(host.directory, "recovery", `${name}.returning.json`))).toBe(true);
-  expect(await askQemu('{"execute":"cont","id":"asked"}')).toEqual(textWith());
-  const failedCount = listHeard("guestFailed").length;
-  await askQemu('{"execute":"cont","arguments":{},"id":"asked"}');
-  const failed = await until("the boot fails", () => listHeard("guestFailed")[failedCount]);
+  expect(await queryQemu('{"execute":"cont","id":"asked"}')).toEqual(textWith());
+  const failedCount = listReceived("guestFailed").length;
+  await queryQemu('{"execute":"cont","arguments":{},"id":"asked"}');
+  const failed = await until("the boot fails", () => listReceived("guestFailed")[failedCount]);
   expect(failed).toMatchObject({ message: textWith() });
-  expect(listHeard("guestFound")).toEqual([]);
+  expect(listReceived("guestFound")).toEqual([]);
   expect(vault.guests[0]?.record.start).not.toBeNull();
 });
 
 test("a stalled failback reports why, and no engine gets a QEMU with partially restored disks", async () => {
   truncateSync(path, bytes / 2);
-  const { done } = await beginReturn();
-  await waitForTrouble("enlarge it here");
+  const { done } = await startFailback();
+  await waitForProblem("enlarge it here");
   const first = present(pod, "a pod");
   process.kill(present(runner.readStatus().enginePid ?? undefined, "an engine"), "SIGKILL");
-  await until("the pod ends with the engine", () => first.isOver || undefined);
+  await until("the pod ends with the engine", () => first.hasExited || undefined);
 
   await startPod();
-  await waitForTrouble("enlarge it here");
-  const failedCount = listHeard("guestFailed").length;
+  await waitForProblem("enlarge it here");
+  const failedCount = listReceived("guestFailed").length;
   await pod?.end();
-  await until("the engine hears of the lost pod", () => listHeard("guestFailed")[failedCount]);
-  expect(listHeard("guestFound")).toEqual([]);
-  expect(listHeard("configure").filter((message) => "found" in message && message.found !== null)).toEqual([]);
+  await until("the engine hears of the lost pod", () => listReceived("guestFailed")[failedCount]);
+  expect(listReceived("guestFound")).toEqual([]);
+  expect(listReceived("configure").filter((message) => "found" in message && message.found !== null)).toEqual([]);
 
   truncateSync(path, bytes);
-  await host.say(name, { tag: "exiting", reason: "failed", message: "the guest could not be started" });
+  await host.sendFromEngine(name, { tag: "exiting", reason: "failed", message: "the guest could not be started" });
   await startPod();
   await done;
   expect(readFileSync(path).equals(content)).toBe(true);

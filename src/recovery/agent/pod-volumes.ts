@@ -8,25 +8,25 @@
  */
 import { closeSync, fstatSync } from "node:fs";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
-import { askMonitor } from "../../platform/qemu/qmp-query.ts";
+import { queryMonitor } from "../../platform/qemu/qmp-query.ts";
 import { walkInRoot } from "../../platform/linux/pinned-path.ts";
 import { type DiskAssignment, type FoundGuest } from "../../replication/core/assignment.ts";
-import { type PodReturnOrder } from "../core/wire/pod-return.ts";
+import { type PodFailbackOrder } from "../core/wire/pod-failback.ts";
 import { isAlive } from "../../platform/linux/linux-process.ts";
 import { isOpenIn } from "../../platform/linux/pod-descriptors.ts";
 
-export type PodVolumes = Omit<PodReturnOrder, "point"> & { readonly close: () => void };
+export type PodVolumes = Omit<PodFailbackOrder, "point"> & { readonly close: () => void };
 
 /** An entry of QEMU's `query-block`. */
 type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string } };
 
 /** The response takes a few KiB per disk. */
-const DISKS_QUESTION = { execute: "query-block", id: "disks", timeoutMs: 30_000, heardMax: 4 * 1024 * 1024 } as const;
+const DISKS_QUERY = { execute: "query-block", id: "disks", timeoutMs: 30_000, receivedBytesMax: 4 * 1024 * 1024 } as const;
 
 /** Rejects with a user-facing message if a volume cannot be opened. */
 export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAssignment[]): Promise<PodVolumes> {
-  const entries = ((await askMonitor(qemu.qmpPath, DISKS_QUESTION)) ?? []) as readonly BlockEntry[];
-  const ofPod = assigned.flatMap((disk) => ("device" in disk ? [disk] : []));
+  const entries = ((await queryMonitor(qemu.qmpPath, DISKS_QUERY)) ?? []) as readonly BlockEntry[];
+  const podDisks = assigned.flatMap((disk) => ("device" in disk ? [disk] : []));
   const fds: number[] = [];
   const close = (): void => {
     for (const fd of fds.splice(0)) {
@@ -34,7 +34,7 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
     }
   };
   try {
-    const disks = ofPod
+    const disks = podDisks
       .filter(({ isOfPod }) => isOfPod !== true)
       .map(({ id, device }) => {
         const { fd } = walkInRoot(qemu.qemuRoot, findFile(entries, id, device));
@@ -44,7 +44,7 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
         }
         return { id, path: `/proc/${process.pid}/fd/${fd}` };
       });
-    return { disks, afresh: ofPod.filter(({ isOfPod }) => isOfPod === true).map(({ id }) => id), close };
+    return { disks, afresh: podDisks.filter(({ isOfPod }) => isOfPod === true).map(({ id }) => id), close };
   } catch (error) {
     close();
     throw error;
@@ -52,8 +52,8 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
 }
 
 function isDiskOf(qemu: FoundGuest, fd: number): boolean {
-  const own = fstatSync(fd);
-  return (own.isFile() || own.isBlockDevice()) && isOpenIn(qemu.pid, `/proc/self/fd/${fd}`) && isAlive(qemu);
+  const stats = fstatSync(fd);
+  return (stats.isFile() || stats.isBlockDevice()) && isOpenIn(qemu.pid, `/proc/self/fd/${fd}`) && isAlive(qemu);
 }
 
 function findFile(entries: readonly BlockEntry[], id: string, device: string): string {

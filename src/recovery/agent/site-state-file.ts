@@ -6,38 +6,38 @@
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync, syncPathSync } from "../../platform/linux/atomic-file.ts";
-import { type Whereabouts, type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { type GuestLocation, type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
-type Place = { readonly guest: string; readonly order: RecoveryOrder };
-type Kept = { readonly version: 1; readonly uid: string; readonly site: Whereabouts };
+type GuestRef = { readonly guest: string; readonly order: RecoverySpec };
+type StoredSite = { readonly version: 1; readonly uid: string; readonly site: GuestLocation };
 
-const pathOf = ({ guest, order }: Place): string => join(order.directory, `${guest}.elsewhere.json`);
+const pathOf = ({ guest, order }: GuestRef): string => join(order.directory, `${guest}.elsewhere.json`);
 
 /** The site is durable on the disk when this returns. A failed write is logged. */
-export function keepOtherSite(place: Place, site: Whereabouts | null, log: Log): void {
-  const path = pathOf(place);
+export function saveOtherSite(ref: GuestRef, site: GuestLocation | null, log: Log): void {
+  const path = pathOf(ref);
   try {
     if (site === null) {
       rmSync(path, { force: true });
       return;
     }
-    const kept: Kept = { version: 1, uid: place.order.guest.uid, site };
-    mkdirSync(place.order.directory, { recursive: true, mode: 0o700 });
-    replaceFileSync(path, JSON.stringify(kept), { flush: true });
-    syncPathSync(place.order.directory);
+    const stored: StoredSite = { version: 1, uid: ref.order.guest.uid, site };
+    mkdirSync(ref.order.directory, { recursive: true, mode: 0o700 });
+    replaceFileSync(path, JSON.stringify(stored), { flush: true });
+    syncPathSync(ref.order.directory);
   } catch (error) {
-    const says =
+    const message =
       "cannot record that the VM runs at another site, so a power loss would lose this state: free up space there";
-    log.error({ error, path }, says);
+    log.error({ error, path }, message);
   }
 }
 
 /** Undefined if the vault has reported nothing, or that the guest may run here. */
-export function readOtherSite(place: Place): Whereabouts | undefined {
+export function readOtherSite(ref: GuestRef): GuestLocation | undefined {
   try {
-    const { version, uid, site } = JSON.parse(readFileSync(pathOf(place), "utf8")) as Kept;
-    return (version as number) === 1 && uid === place.order.guest.uid ? site : undefined;
+    const { version, uid, site } = JSON.parse(readFileSync(pathOf(ref), "utf8")) as StoredSite;
+    return (version as number) === 1 && uid === ref.order.guest.uid ? site : undefined;
   } catch {
     return undefined;
   }

@@ -2,12 +2,12 @@
  * Status reports for a superseded guest where no courier provides one: a side whose boot was refused sends no points,
  * and a failback courier reports only on the disks.
  */
-import { type CourierReport, type Whereabouts } from "../../replication/core/journal/recovery-order.ts";
+import { type CourierReport, type GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
 
-/** `isHeard`: the last query succeeded; otherwise `site` is from an earlier response. */
-export function reportSuperseded({ by, at, reason }: Whereabouts, isHeard: boolean): CourierReport {
+/** `isVaultReachable`: the last query succeeded; otherwise `site` is from an earlier response. */
+export function reportSuperseded({ by, at, reason }: GuestLocation, isVaultReachable: boolean): CourierReport {
   return {
-    state: isHeard ? "standsStill" : "connecting",
+    state: isVaultReachable ? "standsStill" : "connecting",
     points: [],
     ageSeconds: null,
     backlogBytes: 0,
@@ -17,11 +17,11 @@ export function reportSuperseded({ by, at, reason }: Whereabouts, isHeard: boole
   };
 }
 
-/** `own` is the failback courier's report; undefined while it starts. */
-export function reportReturn(site: Whereabouts, own: CourierReport | undefined): CourierReport {
+/** `courierReport` is the failback courier's report; undefined while it starts. */
+export function reportFailback(site: GuestLocation, courierReport: CourierReport | undefined): CourierReport {
   const message =
-    own?.trouble === undefined
+    courierReport?.trouble === undefined
       ? "its disks are being restored from the vault, and then it boots here"
-      : `its disks must be restored from the vault, but ${own.trouble.message}`;
-  return { ...reportSuperseded(site, true), ...own, state: "copying", trouble: { reason: "Superseded", message } };
+      : `its disks must be restored from the vault, but ${courierReport.trouble.message}`;
+  return { ...reportSuperseded(site, true), ...courierReport, state: "copying", trouble: { reason: "Superseded", message } };
 }

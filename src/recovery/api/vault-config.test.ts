@@ -51,8 +51,8 @@ describe("an error names the field and the expected value", () => {
     [{ copies: { ...copies, endpoint: "s3.example.org" } }, ["copies.endpoint", "S3"]],
     [{ copies: { ...copies, every: "1m" } }, ["copies.wholeEvery", "64"]],
     [{ directory: "points" }, "directory"],
-  ])("%j", (changes, says) => {
-    expect(() => read(changes)).toThrow(failureWith("InputInvalid", says));
+  ])("%j", (changes, message) => {
+    expect(() => read(changes)).toThrow(failureWith("InputInvalid", message));
   });
 });
 

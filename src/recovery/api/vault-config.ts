@@ -5,36 +5,36 @@ import { parseInput } from "../../api/checked-input.ts";
 import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../../lib/time-zone.ts";
 import { countRetainedPoints, defaultLockMs, PERIOD_MS, RETAINED_POINTS_MAX } from "./retention-policy.ts";
 
-const path = (what: string): z.ZodString => {
-  const says = `${what}, an absolute path`;
-  return z.string(says).regex(/^\/[^\0]*$/, says);
+const path = (description: string): z.ZodString => {
+  const message = `${description}, an absolute path`;
+  return z.string(message).regex(/^\/[^\0]*$/, message);
 };
 
-const wholeNumber = (what: string, low: number, high: number): z.ZodNumber => {
-  const says = `${what}, a whole number from ${low} to ${high}`;
-  return z.int(says).min(low, says).max(high, says);
+const integer = (description: string, low: number, high: number): z.ZodNumber => {
+  const message = `${description}, a whole number from ${low} to ${high}`;
+  return z.int(message).min(low, message).max(high, message);
 };
 
 /** A schema that parses a duration into milliseconds. */
-const duration = (what: string) => {
-  const says = `${what}, a time such as 30m, 24h or 10d`;
+const duration = (description: string) => {
+  const message = `${description}, a time such as 30m, 24h or 10d`;
   return z
-    .string(says)
-    .regex(/^([0-9]{1,9}(s|m|h|d))+$/, says)
+    .string(message)
+    .regex(/^([0-9]{1,9}(s|m|h|d))+$/, message)
     .transform((text) => parseDuration(text) ?? 0);
 };
 
-const object = <Shape extends z.core.$ZodLooseShape>(what: string, shape: Shape): z.ZodObject<Shape, z.core.$strict> =>
-  z.strictObject(shape, { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : what) });
+const object = <Shape extends z.core.$ZodLooseShape>(description: string, shape: Shape): z.ZodObject<Shape, z.core.$strict> =>
+  z.strictObject(shape, { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : description) });
 
 /** The form that names have in certificates; see platform/net/peer-identity.ts. */
 const PEER_NAME = /^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$/;
-const peerName = (what: string): z.ZodString => z.string(what).regex(PEER_NAME, what);
+const peerName = (description: string): z.ZodString => z.string(description).regex(PEER_NAME, description);
 
-const endpoint = (portElse: number) =>
+const endpoint = (defaultPort: number) =>
   object("an object with host and port", {
     host: z.string("a host name or address").min(1, "a host name or address").describe("The host name or IP address."),
-    port: wholeNumber("a TCP port", 0, 65_535).default(portElse).describe("The TCP port."),
+    port: integer("a TCP port", 0, 65_535).default(defaultPort).describe("The TCP port."),
   });
 
 const tlsFiles = object("an object with certPath, keyPath and caPath", {
@@ -58,7 +58,7 @@ const network = object("an object with bridge or tap", {
 }).refine(({ bridge, tap }) => (bridge === undefined) !== (tap === undefined), "must have either bridge or tap");
 
 const proof = object("an object with port or text", {
-  port: wholeNumber("a TCP port of the VM", 1, 65_535)
+  port: integer("a TCP port of the VM", 1, 65_535)
     .optional()
     .describe("A TCP port of the VM that must accept connections."),
   address: z
@@ -96,14 +96,14 @@ const guest = object("an object such as { proof: { port: 5432 } }", {
 });
 
 const site = object("an object such as { guestsMax: 100 }", {
-  guestsMax: wholeNumber("the maximum number of VMs", 1, 1_000).default(100).describe("The maximum number of VMs."),
-  gibMax: wholeNumber("the storage for this site's points in GiB", 1, 1_000_000_000)
+  guestsMax: integer("the maximum number of VMs", 1, 1_000).default(100).describe("The maximum number of VMs."),
+  gibMax: integer("the storage for this site's points in GiB", 1, 1_000_000_000)
     .optional()
     .describe("The storage quota in GiB. Default: unlimited."),
-  guestsPerNamespaceMax: wholeNumber("the maximum number of VMs of one namespace", 1, 1_000)
+  guestsPerNamespaceMax: integer("the maximum number of VMs of one namespace", 1, 1_000)
     .optional()
     .describe("The maximum number of VMs per namespace. Default: half of `guestsMax`, but at least 10."),
-  gibPerNamespaceMax: wholeNumber("the storage for one namespace's points in GiB", 1, 1_000_000_000)
+  gibPerNamespaceMax: integer("the storage for one namespace's points in GiB", 1, 1_000_000_000)
     .optional()
     .describe("The storage quota per namespace in GiB. Default: the site's quota."),
   memory: z
@@ -126,7 +126,7 @@ const hasPeerNames = (named: object): boolean => Object.keys(named).every((name)
 
 const retention = object("an object with recent, recentMax, hourly, daily, weekly and monthly", {
   recent: duration("for how long every point is kept").prefault("30m").describe("How long every point is retained."),
-  recentMax: wholeNumber("the maximum number of recent points", 2, 62)
+  recentMax: integer("the maximum number of recent points", 2, 62)
     .default(30)
     .describe("The maximum number of recent points."),
   hourly: duration("the retention of hourly points")
@@ -158,18 +158,18 @@ const timeOfDay = z
   .regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, "a time of the day such as 03:00");
 
 const verify = object("an object such as { everyDays: 7 }", {
-  everyDays: wholeNumber("the days between verifications of a VM's points", 0, 365)
+  everyDays: integer("the days between verifications of a VM's points", 0, 365)
     .default(7)
     .describe("The days between verifications; 0 disables them."),
   at: timeOfDay.default("01:00").describe("The start time, as HH:MM."),
 });
 
 const tests = object("an object such as { everyDays: 7 }", {
-  everyDays: wholeNumber("the days between tests of a VM", 0, 365)
+  everyDays: integer("the days between tests of a VM", 0, 365)
     .default(7)
     .describe("The days between tests of a VM; 0 disables them."),
   at: timeOfDay.default("03:00").describe("The start time, as HH:MM."),
-  patienceSeconds: wholeNumber("the boot timeout in seconds", 10, 7_200).default(300).describe("The boot timeout."),
+  patienceSeconds: integer("the boot timeout in seconds", 10, 7_200).default(300).describe("The boot timeout."),
   proof: proof
     .optional()
     .describe("The boot check: `port`, `text` or both. Default: a guest agent response or a serial login prompt."),
@@ -178,10 +178,10 @@ const tests = object("an object such as { everyDays: 7 }", {
 /** The default range begins above the uids that useradd and systemd give to users and containers. */
 const sandbox = object("an object such as { enabled: true }", {
   enabled: z.boolean("true or false").default(true).describe("Whether the sandbox is used."),
-  firstUid: wholeNumber("the first uid for QEMU", 1, 2_000_000_000)
+  firstUid: integer("the first uid for QEMU", 1, 2_000_000_000)
     .default(0x7000_0000)
     .describe("The first UID of the range for QEMU processes."),
-  uidsCount: wholeNumber("the number of uids for QEMU", 1, 2 ** 24)
+  uidsCount: integer("the number of uids for QEMU", 1, 2 ** 24)
     .default(2 ** 24)
     .describe("The size of that range."),
 });
@@ -313,7 +313,7 @@ export type CopiesConfig = z.output<typeof copies>;
 export type CopiesReaderConfig = z.output<typeof copiesReader>;
 export type SiteConfig = VaultConfig["sites"][string];
 export type RecoveredGuestConfig = SiteConfig["guests"][string];
-export type StartProof = z.output<typeof proof>;
+export type BootCheck = z.output<typeof proof>;
 export type GuestNetwork = z.output<typeof network>;
 
 /** Throws an InputFailure that lists every error. */

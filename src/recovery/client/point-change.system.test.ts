@@ -11,8 +11,8 @@ import { filesOf } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader } from "./vault-reader.ts";
 import { encodeBlocks, encodeZeros } from "../core/wire/vault-wire.ts";
-import { bringToPoint } from "./point-change.ts";
-import { fillFromPoint, type PointFilling } from "./point-fill.ts";
+import { updateToPoint } from "./point-change.ts";
+import { fillFromPoint, type PointFillOptions } from "./point-fill.ts";
 
 jest.setTimeout(120_000);
 
@@ -34,12 +34,12 @@ afterAll(async () => {
 
 const connect = (): Promise<VaultReader> =>
   VaultReader.open({ target: { host: "127.0.0.1", port: bench.port }, credentials });
-const fillingOf = (point: number): PointFilling => ({
+const fillingOf = (point: number): PointFillOptions => ({
   path: join(bench.directory, "disk.img"),
   disk: { guest: "web", point, disk: 0, bytes },
   connect,
   onProgress: () => undefined,
-  onTrouble: () => undefined,
+  onError: () => undefined,
 });
 
 async function sendPoint(courier: VaultPeer, id: string, lastOf?: string): Promise<void> {
@@ -67,10 +67,10 @@ test("what a guest wrote after its volume was filled follows when it has stopped
   expect(await reader.supersede({ guest: "web", by: "ann", reason: "repair", isPlanned: true })).toBe(1);
   reader.close();
 
-  await bringToPoint(fillingOf(2), 1);
+  await updateToPoint(fillingOf(2), 1);
   expect(readFileSync(fillingOf(2).path).equals(disk)).toBe(true);
   // The changes since a merged point are unknown.
-  await bringToPoint(fillingOf(1), 99);
-  await bringToPoint(fillingOf(2), 99);
+  await updateToPoint(fillingOf(1), 99);
+  await updateToPoint(fillingOf(2), 99);
   expect(readFileSync(fillingOf(2).path).equals(disk)).toBe(true);
 });

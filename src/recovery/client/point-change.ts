@@ -13,7 +13,7 @@ import {
   fillFromPoint,
   PAUSE_MS,
   PAUSE_MS_MAX,
-  type PointFilling,
+  type PointFillOptions,
   type PointSource,
   writeFrame,
 } from "./point-fill.ts";
@@ -25,11 +25,11 @@ const WINDOW_GRANULES = 4096;
 const ZEROS = Buffer.alloc(1024 * 1024);
 
 /** `since`: the number of the earlier point. If the file does not exist, the full disk is read. */
-export async function bringToPoint(filling: PointFilling, since: number): Promise<void> {
-  const { path, disk, connect, onTrouble, pauseMs = PAUSE_MS } = filling;
-  const isThere = await stat(path).then(Boolean, () => false);
-  if (!isThere) {
-    return fillFromPoint(filling);
+export async function updateToPoint(options: PointFillOptions, since: number): Promise<void> {
+  const { path, disk, connect, onError, pauseMs = PAUSE_MS } = options;
+  const exists = await stat(path).then(Boolean, () => false);
+  if (!exists) {
+    return fillFromPoint(options);
   }
   const volume = await RawVolume.open(path, "write", disk.bytes);
   try {
@@ -37,11 +37,11 @@ export async function bringToPoint(filling: PointFilling, since: number): Promis
       let source: PointSource | undefined;
       try {
         source = await connect();
-        await bring(source, volume, { filling, since });
+        await applyChanges(source, volume, { options, since });
         return;
       } catch (error) {
         assertTransient(error, { bytes: disk.bytes, failures });
-        onTrouble(error as Error);
+        onError(error as Error);
         await sleep(Math.min(PAUSE_MS_MAX, pauseMs * 2 ** (failures - 1)));
       } finally {
         source?.close();
@@ -52,17 +52,17 @@ export async function bringToPoint(filling: PointFilling, since: number): Promis
   }
 }
 
-type Change = { readonly filling: PointFilling; readonly since: number };
+type Change = { readonly options: PointFillOptions; readonly since: number };
 
-async function bring(source: PointSource, volume: RawVolume, { filling, since }: Change): Promise<void> {
-  const { disk, onProgress } = filling;
-  const { bytes, ...place } = disk;
-  const take = (frame: DiskFrame): Promise<void> => writeWhole(volume, frame);
-  const isKnown = await source.readDifference({ ...place, since: [String(since)], runs: [], from: 0 }, take);
+async function applyChanges(source: PointSource, volume: RawVolume, { options, since }: Change): Promise<void> {
+  const { disk, onProgress } = options;
+  const { bytes, ...diskRef } = disk;
+  const onFrame = (frame: DiskFrame): Promise<void> => writeFrameWithZeros(volume, frame);
+  const isKnown = await source.readDifference({ ...diskRef, since: [String(since)], runs: [], from: 0 }, onFrame);
   for (let at = 0; !isKnown && at < bytes; at += WINDOW_GRANULES * GRANULE_BYTES) {
-    const runs = await listDiffering(source, volume, { filling, at });
+    const runs = await listDiffering(source, volume, { options, at });
     if (runs.length > 0) {
-      await source.readDifference({ ...place, since: [], runs, from: 0 }, take);
+      await source.readDifference({ ...diskRef, since: [], runs, from: 0 }, onFrame);
     }
     onProgress(at);
   }
@@ -71,7 +71,7 @@ async function bring(source: PointSource, volume: RawVolume, { filling, since }:
 }
 
 /** Zeros must be written here, unlike in a new file. */
-async function writeWhole(volume: RawVolume, frame: DiskFrame): Promise<void> {
+async function writeFrameWithZeros(volume: RawVolume, frame: DiskFrame): Promise<void> {
   if (frame.tag === "blocks") {
     return writeFrame(volume, frame);
   }
@@ -85,21 +85,21 @@ async function writeWhole(volume: RawVolume, frame: DiskFrame): Promise<void> {
 async function listDiffering(
   source: PointSource,
   volume: RawVolume,
-  { filling, at }: { readonly filling: PointFilling; readonly at: number },
+  { options, at }: { readonly options: PointFillOptions; readonly at: number },
 ): Promise<readonly DiskRun[]> {
-  const { bytes, ...place } = filling.disk;
+  const { bytes, ...diskRef } = options.disk;
   const count = Math.min(WINDOW_GRANULES, Math.ceil((bytes - at) / GRANULE_BYTES));
-  const theirs = await source.readHashes(place, at / GRANULE_BYTES, count);
+  const vaultHashes = await source.readHashes(diskRef, at / GRANULE_BYTES, count);
   const runs: DiskRun[] = [];
   for (let index = 0; index < count; index += 1) {
     const run = {
       offset: at + index * GRANULE_BYTES,
       bytes: Math.min(GRANULE_BYTES, bytes - at - index * GRANULE_BYTES),
     };
-    const own = await volume.read(run.offset, run.bytes);
-    const isZero = own.equals(ZEROS.subarray(0, own.length));
+    const local = await volume.read(run.offset, run.bytes);
+    const isZero = local.equals(ZEROS.subarray(0, local.length));
     const hash = isZero ? ZEROS : await volume.hash(run.offset, run.bytes);
-    if (!hash.subarray(0, HASH_BYTES).equals(theirs.subarray(index * HASH_BYTES, (index + 1) * HASH_BYTES))) {
+    if (!hash.subarray(0, HASH_BYTES).equals(vaultHashes.subarray(index * HASH_BYTES, (index + 1) * HASH_BYTES))) {
       runs.push(run);
     }
   }

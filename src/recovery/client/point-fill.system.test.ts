@@ -10,7 +10,7 @@ import { issueCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader } from "./vault-reader.ts";
 import { encodeVaultMessage, encodeZeros } from "../core/wire/vault-wire.ts";
-import { fillFromPoint, type PointFilling } from "./point-fill.ts";
+import { fillFromPoint, type PointFillOptions } from "./point-fill.ts";
 
 const MIB = 2 ** 20;
 const bytes = 5 * MIB + 512;
@@ -27,7 +27,7 @@ const script: { -readonly [Key in keyof VaultScript]: VaultScript[Key] } = { gue
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-fill-"));
   path = join(directory, "disk.img");
-  delete script.answer;
+  delete script.respond;
   vault = await ScriptedVault.start(join(directory, "pki"), script);
   const identity = { service: "operator", name: "twinrun" } as const;
   credentials = await TlsCredentials.open(await issueCertificate(join(directory, "pki"), { identity }));
@@ -39,16 +39,16 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-const troubles: string[] = [];
+const errors: string[] = [];
 
-function fill(change: Partial<PointFilling> = {}): Promise<void> {
-  troubles.length = 0;
+function fill(change: Partial<PointFillOptions> = {}): Promise<void> {
+  errors.length = 0;
   return fillFromPoint({
     path,
     disk: { guest: "1", point: 7, disk: 0, bytes },
-    connect: () => VaultReader.open({ target: { host: "127.0.0.1", port: vault.port }, credentials, silenceMs: 2_000 }),
+    connect: () => VaultReader.open({ target: { host: "127.0.0.1", port: vault.port }, credentials, idleTimeoutMs: 2_000 }),
     onProgress: () => undefined,
-    onTrouble: ({ message }) => troubles.push(message),
+    onError: ({ message }) => errors.push(message),
     partBytes: MIB,
     pauseMs: 1,
     ...change,
@@ -56,7 +56,7 @@ function fill(change: Partial<PointFilling> = {}): Promise<void> {
 }
 
 const listOffsets = (): readonly number[] =>
-  vault.questions.flatMap(({ question }) => (question.tag === "readWanted" ? [question.offset / MIB] : []));
+  vault.requests.flatMap(({ request }) => (request.tag === "readWanted" ? [request.offset / MIB] : []));
 
 test("the file matches the disk, stays sparse, and no temporary files remain", async () => {
   const progress: number[] = [];
@@ -65,10 +65,10 @@ test("the file matches the disk, stays sparse, and no temporary files remain", a
   expect(statSync(path).blocks * 512).toBeLessThan(3 * MIB);
   expect(readdirSync(directory).sort()).toEqual(["disk.img", "pki"]);
   expect(progress).toEqual([0, 1, 2, 3, 4, 5].map((count) => count * MIB).concat(bytes));
-  expect(vault.questions[0]?.from).toBe("twinrun://operator/twinrun");
-  const asked = vault.questions.length;
+  expect(vault.requests[0]?.from).toBe("twinrun://operator/twinrun");
+  const requests = vault.requests.length;
   await fill();
-  expect(vault.questions.length).toBe(asked);
+  expect(vault.requests.length).toBe(requests);
 });
 
 test("a part is requested again if the vault disconnects, stalls or sends too little", async () => {
@@ -77,25 +77,25 @@ test("a part is requested again if the vault disconnects, stalls or sends too li
     [],
     [encodeZeros(0, [{ offset: 2 * MIB, bytes: 512 }]), encodeVaultMessage({ tag: "readEnd" })],
   ];
-  script.answer = (question, usual) =>
-    question.tag === "readWanted" && question.offset === 2 * MIB && faults.length > 0 ? faults.shift() : usual;
+  script.respond = (request, usual) =>
+    request.tag === "readWanted" && request.offset === 2 * MIB && faults.length > 0 ? faults.shift() : usual;
   await fill();
   expect(listOffsets()).toEqual([0, 1, 2, 2, 2, 2, 3, 4, 5]);
-  expect(troubles).toEqual([textWith(), textWith("2 s"), textWith("512", "1048576")]);
+  expect(errors).toEqual([textWith(), textWith("2 s"), textWith("512", "1048576")]);
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
 
 test("a restarted process resumes at the saved position", async () => {
   const stop = new Error("killed");
-  script.answer = (question, usual) =>
-    question.tag === "readWanted" && question.offset === 3 * MIB ? undefined : usual;
+  script.respond = (request, usual) =>
+    request.tag === "readWanted" && request.offset === 3 * MIB ? undefined : usual;
   const dies = (): never => {
     throw stop;
   };
-  await expect(fill({ onTrouble: dies })).rejects.toBe(stop);
+  await expect(fill({ onError: dies })).rejects.toBe(stop);
   expect(existsSync(path)).toBe(false);
-  delete script.answer;
-  vault.questions.length = 0;
+  delete script.respond;
+  vault.requests.length = 0;
   await fill();
   expect(listOffsets()).toEqual([3, 4, 5]);
   expect(readFileSync(path).equals(disk)).toBe(true);
@@ -114,9 +114,9 @@ test("a saved position whose file is gone is not applied to a new file", async (
   const dies = (): never => {
     throw stop;
   };
-  script.answer = () => undefined;
-  await expect(fill({ onTrouble: dies })).rejects.toBe(stop);
-  delete script.answer;
+  script.respond = () => undefined;
+  await expect(fill({ onError: dies })).rejects.toBe(stop);
+  delete script.respond;
   await fill();
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
@@ -126,7 +126,7 @@ test("a permanent error is reported immediately", async () => {
   await expect(fill({ disk: { guest: "1", point: 7, disk: 0, bytes: 2 ** 52 } })).rejects.toThrow(
     failureWith("VolumeTooSmall", String(2 ** 52), varying(/\d+/g)),
   );
-  expect(troubles).toEqual([]);
+  expect(errors).toEqual([]);
 });
 
 test("fails with the last error if the vault stays unreachable", async () => {

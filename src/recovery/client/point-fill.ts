@@ -22,7 +22,7 @@ export interface PointSource {
   close(): void;
 }
 
-export type PointFilling = {
+export type PointFillOptions = {
   /** The file appears at this path once it is complete. */
   readonly path: string;
   readonly disk: Omit<PointPart, "offset">;
@@ -30,7 +30,7 @@ export type PointFilling = {
   /** Called after each part. */
   readonly onProgress: (filledBytes: number) => void;
   /** Called for each error that is retried. */
-  readonly onTrouble: (error: Error) => void;
+  readonly onError: (error: Error) => void;
   readonly partBytes?: number | undefined;
   readonly pauseMs?: number | undefined;
 };
@@ -45,8 +45,8 @@ export const PAUSE_MS_MAX = 30_000;
 const ATTEMPTS_MAX = 10;
 const decompress = promisify(zstdDecompress);
 
-export async function fillFromPoint(filling: PointFilling): Promise<void> {
-  const { path, disk } = filling;
+export async function fillFromPoint(options: PointFillOptions): Promise<void> {
+  const { path, disk } = options;
   if (await stat(path).then(Boolean, () => false)) {
     return;
   }
@@ -62,10 +62,10 @@ export async function fillFromPoint(filling: PointFilling): Promise<void> {
     await syncPath(dirname(path));
     await rm(`${path}.part`, { force: true });
   }
-  await assertRoom(path, disk.bytes, from);
+  await assertFreeSpace(path, disk.bytes, from);
   const volume = await RawVolume.open(`${path}.part`, "write", disk.bytes);
   try {
-    await copyParts(filling, { volume, position, from });
+    await copyParts(options, { volume, position, from });
     await volume.flush();
   } finally {
     await volume.close();
@@ -76,7 +76,7 @@ export async function fillFromPoint(filling: PointFilling): Promise<void> {
 }
 
 /** A disk that would not fit in the end is refused at once. */
-async function assertRoom(path: string, bytes: number, filledBytes: number): Promise<void> {
+async function assertFreeSpace(path: string, bytes: number, filledBytes: number): Promise<void> {
   const { bavail, blocks, bsize } = await statfs(dirname(path));
   if (blocks * bsize < bytes || (filledBytes === 0 && bavail * bsize < bytes)) {
     throw tooSmall(bytes, bavail * bsize);
@@ -90,10 +90,10 @@ const tooSmall = (bytes: number, freeBytes: number): FillFailure =>
       "requested (spec.storage.first.storageClassName)",
   );
 
-type Copying = { readonly volume: RawVolume; readonly position: Position; readonly from: number };
+type CopyState = { readonly volume: RawVolume; readonly position: Position; readonly from: number };
 
-async function copyParts(filling: PointFilling, { volume, position, from }: Copying): Promise<void> {
-  const { disk, connect, onProgress, onTrouble, partBytes = PART_BYTES, pauseMs = PAUSE_MS } = filling;
+async function copyParts(options: PointFillOptions, { volume, position, from }: CopyState): Promise<void> {
+  const { disk, connect, onProgress, onError, partBytes = PART_BYTES, pauseMs = PAUSE_MS } = options;
   let [at, failures] = [from, 0];
   let source: PointSource | undefined;
   onProgress(at);
@@ -114,7 +114,7 @@ async function copyParts(filling: PointFilling, { volume, position, from }: Copy
       source = undefined;
       failures += 1;
       assertTransient(error, { bytes: disk.bytes, failures });
-      onTrouble(error as Error);
+      onError(error as Error);
       await sleep(Math.min(PAUSE_MS_MAX, pauseMs * 2 ** (failures - 1)));
     }
   }
@@ -145,9 +145,9 @@ export async function writeFrame(volume: RawVolume, frame: DiskFrame): Promise<v
     return;
   }
   const { isCompressed, rawBytes, data, runs } = frame;
-  const content = isCompressed ? await decompress(data, { maxOutputLength: rawBytes }).catch(damaged) : data;
+  const content = isCompressed ? await decompress(data, { maxOutputLength: rawBytes }).catch(throwCorrupt) : data;
   if (content.length !== rawBytes) {
-    damaged();
+    throwCorrupt();
   }
   let from = 0;
   for (const { offset, bytes } of runs) {
@@ -156,18 +156,18 @@ export async function writeFrame(volume: RawVolume, frame: DiskFrame): Promise<v
   }
 }
 
-function damaged(cause?: unknown): never {
-  const says =
+function throwCorrupt(cause?: unknown): never {
+  const message =
     "blocks from the vault do not decompress to their declared size: the vault runs another version or is damaged";
-  throw new VaultReadFailure({ code: "Unexpected" }, says, { cause });
+  throw new VaultReadFailure({ code: "Unexpected" }, message, { cause });
 }
 
 /** The saved download progress of a file, and the point that it belongs to. */
 class Position {
   readonly path: string;
-  readonly #disk: PointFilling["disk"];
+  readonly #disk: PointFillOptions["disk"];
 
-  constructor(path: string, disk: PointFilling["disk"]) {
+  constructor(path: string, disk: PointFillOptions["disk"]) {
     this.path = path;
     this.#disk = disk;
   }
@@ -178,18 +178,18 @@ class Position {
       const { filledBytes, ...disk } = JSON.parse(await readFile(this.path, "utf8")) as {
         readonly filledBytes: number;
       };
-      return JSON.stringify(disk) === this.#say() && Number.isSafeInteger(filledBytes) ? filledBytes : 0;
+      return JSON.stringify(disk) === this.#serializeDisk() && Number.isSafeInteger(filledBytes) ? filledBytes : 0;
     } catch {
       return 0;
     }
   }
 
   async write(filledBytes: number): Promise<void> {
-    const text = JSON.stringify({ ...(JSON.parse(this.#say()) as object), filledBytes });
+    const text = JSON.stringify({ ...(JSON.parse(this.#serializeDisk()) as object), filledBytes });
     await replaceFile(this.path, text, { mode: 0o666, flush: true });
   }
 
-  #say(): string {
+  #serializeDisk(): string {
     const { guest, point, disk, bytes } = this.#disk;
     return JSON.stringify({ guest, point, disk, bytes });
   }

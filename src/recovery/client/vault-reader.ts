@@ -7,11 +7,11 @@
 import { type TLSSocket } from "node:tls";
 import { Failure } from "../../lib/failure.ts";
 import {
-  type Whereabouts,
+  type GuestLocation,
   type ClusterTest,
-  type KeptGuest,
-  type ReturnProgress,
-} from "../../replication/core/journal/recovery-order.ts";
+  type StoredGuest,
+  type FailbackProgress,
+} from "../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import {
   type DiskRun,
@@ -40,31 +40,31 @@ export type VaultReaderOptions = {
   readonly credentials: TlsCredentials;
   readonly signal?: AbortSignal | undefined;
   /** Idle timeout while a request is pending. */
-  readonly silenceMs?: number | undefined;
+  readonly idleTimeoutMs?: number | undefined;
 };
 
-export type PointPlace = { readonly guest: string; readonly point: number; readonly disk: number };
-export type PointPart = DiskRun & PointPlace;
-type DifferenceWanted = Omit<Extract<ToVault, { readonly tag: "differenceWanted" }>, "tag">;
+export type PointDiskRef = { readonly guest: string; readonly point: number; readonly disk: number };
+export type PointPart = DiskRun & PointDiskRef;
+type DifferenceRequest = Omit<Extract<ToVault, { readonly tag: "differenceWanted" }>, "tag">;
 export type DiskFrame = Extract<VaultFrame, { readonly tag: "blocks" | "zeros" }>;
 
 const CONNECT_MS_MAX = 10_000;
-const SILENCE_MS_MAX = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 export class VaultReader {
   readonly #socket: TLSSocket;
   readonly #target: Target;
-  readonly #silenceMs: number;
+  readonly #idleTimeoutMs: number;
   readonly #frames: AsyncIterator<VaultFrame, void>;
 
-  private constructor(socket: TLSSocket, target: Target, silenceMs: number) {
+  private constructor(socket: TLSSocket, target: Target, idleTimeoutMs: number) {
     this.#socket = socket;
     this.#target = target;
-    this.#silenceMs = silenceMs;
+    this.#idleTimeoutMs = idleTimeoutMs;
     this.#frames = this.#receive();
     socket.on("timeout", () => {
-      const says = `the vault at ${target.host} port ${target.port} has not responded for ${silenceMs / 1_000} s`;
-      socket.destroy(new VaultReadFailure({ code: "Silent" }, says));
+      const message = `the vault at ${target.host} port ${target.port} has not responded for ${idleTimeoutMs / 1_000} s`;
+      socket.destroy(new VaultReadFailure({ code: "Silent" }, message));
     });
   }
 
@@ -73,7 +73,7 @@ export class VaultReader {
     target,
     credentials,
     signal,
-    silenceMs = SILENCE_MS_MAX,
+    idleTimeoutMs = IDLE_TIMEOUT_MS,
   }: VaultReaderOptions): Promise<VaultReader> {
     const { socket } = await connectSecurely({
       target,
@@ -83,45 +83,45 @@ export class VaultReader {
       protocols: VAULT_PROTOCOLS,
       signal,
     });
-    return new VaultReader(socket, target, silenceMs);
+    return new VaultReader(socket, target, idleTimeoutMs);
   }
 
   /** With a name, returns that guest with its manifest; with null, all guests that this reader may see, without manifests. */
-  async listGuests(name: string | null, scope: GuestScope = {}): Promise<readonly KeptGuest[]> {
+  async listGuests(name: string | null, scope: GuestScope = {}): Promise<readonly StoredGuest[]> {
     const known = this.#socket.alpnProtocol === VAULT_PROTOCOL_1 ? {} : scope;
-    const { guests } = await this.#ask({ tag: "guestsWanted", name, ...known }, "guests");
+    const { guests } = await this.#request({ tag: "guestsWanted", name, ...known }, "guests");
     return guests;
   }
 
   /** Exempts the point from retention for one hour. */
   async pin(guest: string, point: number): Promise<void> {
-    await this.#ask({ tag: "pinWanted", guest, point }, "pinned");
+    await this.#request({ tag: "pinWanted", guest, point }, "pinned");
   }
 
   /** Sends a test result for the vault's report. Idempotent. */
-  async tellTested(guest: string, test: ClusterTest): Promise<void> {
-    await this.#ask({ tag: "tested", guest, ...test }, "testNoted");
+  async reportTest(guest: string, test: ClusterTest): Promise<void> {
+    await this.#request({ tag: "tested", guest, ...test }, "testNoted");
   }
 
   /** Records that the guest now runs at this site. Returns its generation. */
-  async supersede(wanted: Omit<Extract<ToVault, { readonly tag: "startWanted" }>, "tag">): Promise<number> {
-    const { generation } = await this.#ask({ tag: "startWanted", ...wanted }, "started");
+  async supersede(request: Omit<Extract<ToVault, { readonly tag: "startWanted" }>, "tag">): Promise<number> {
+    const { generation } = await this.#request({ tag: "startWanted", ...request }, "started");
     return generation;
   }
 
   /** Advances or cancels a guest's failback from this cluster. */
-  async followReturn(
-    wanted: Extract<ToVault, { readonly tag: "returnWanted" | "returnCalledOff" }>,
-  ): Promise<ReturnProgress> {
-    const { phase, readBytes, obstacle } = await this.#ask(wanted, "returnProgress");
+  async advanceFailback(
+    request: Extract<ToVault, { readonly tag: "returnWanted" | "returnCalledOff" }>,
+  ): Promise<FailbackProgress> {
+    const { phase, readBytes, obstacle } = await this.#request(request, "returnProgress");
     return { phase, readBytes, obstacle };
   }
 
   /** Returns null if the source site may run the guest. `takesBack`: that site can perform a failback. */
-  async findOtherSite(guest: string, takesBack: boolean, known?: Whereabouts): Promise<Whereabouts | null> {
+  async findOtherSite(guest: string, takesBack: boolean, known?: GuestLocation): Promise<GuestLocation | null> {
     const isSent = known !== undefined && this.#socket.alpnProtocol !== VAULT_PROTOCOL_1;
     const superseded = isSent ? { generation: known.generation, at: known.at } : undefined;
-    const { elsewhere } = await this.#ask({ tag: "siteWanted", guest, takesBack, superseded }, "site");
+    const { elsewhere } = await this.#request({ tag: "siteWanted", guest, takesBack, superseded }, "site");
     return elsewhere;
   }
 
@@ -129,14 +129,14 @@ export class VaultReader {
    * Confirms that the disks hold the point. Returns null if the vault has released the guest; otherwise it still runs
    * there and another point follows. Rejects if the failback was cancelled.
    */
-  async tellReturned(guest: string, point: number): Promise<Whereabouts | null> {
-    const { elsewhere } = await this.#ask({ tag: "returned", guest, point }, "site");
+  async confirmFailback(guest: string, point: number): Promise<GuestLocation | null> {
+    const { elsewhere } = await this.#request({ tag: "returned", guest, point }, "site");
     return elsewhere;
   }
 
   /** 16 bytes per granule; see vault-wire.ts. */
-  async readHashes(place: PointPlace, firstGranule: number, count: number): Promise<Buffer> {
-    this.#send({ tag: "pointHashesWanted", ...place, firstGranule, count });
+  async readHashes(diskRef: PointDiskRef, firstGranule: number, count: number): Promise<Buffer> {
+    this.#send({ tag: "pointHashesWanted", ...diskRef, firstGranule, count });
     const hashes: Uint8Array[] = [];
     for (let left = count; left > 0;) {
       const frame = await this.#next();
@@ -156,18 +156,18 @@ export class VaultReader {
    * Reads the given runs and everything that has changed since the newest of the given points. If the vault no longer
    * has any of those points, reads only the runs and returns false.
    */
-  async readDifference(wanted: DifferenceWanted, take: (frame: DiskFrame) => Promise<void>): Promise<boolean> {
-    const { isKnown } = await this.#ask({ tag: "differenceWanted", ...wanted }, "difference");
+  async readDifference(request: DifferenceRequest, onFrame: (frame: DiskFrame) => Promise<void>): Promise<boolean> {
+    const { isKnown } = await this.#request({ tag: "differenceWanted", ...request }, "difference");
     for (;;) {
       const frame = await this.#next();
       if (frame.tag === "message") {
         this.#expect(frame.message, "readEnd");
         return isKnown;
       }
-      if (frame.tag === "hashes" || frame.disk !== wanted.disk) {
+      if (frame.tag === "hashes" || frame.disk !== request.disk) {
         throw unexpected(`${frame.tag} of disk ${frame.disk}`);
       }
-      await take(frame);
+      await onFrame(frame);
     }
   }
 
@@ -201,11 +201,11 @@ export class VaultReader {
     this.#socket.destroy();
   }
 
-  async #ask<Tag extends FromVault["tag"]>(
-    question: ToVault,
+  async #request<Tag extends FromVault["tag"]>(
+    request: ToVault,
     tag: Tag,
   ): Promise<Extract<FromVault, { readonly tag: Tag }>> {
-    this.#send(question);
+    this.#send(request);
     const frame = await this.#next();
     if (frame.tag !== "message") {
       throw unexpected(`${frame.tag} in place of ${tag}`);
@@ -226,15 +226,15 @@ export class VaultReader {
     return message as Extract<FromVault, { readonly tag: Tag }>;
   }
 
-  #send(question: ToVault): void {
-    for (const part of encodeVaultMessage(question)) {
+  #send(request: ToVault): void {
+    for (const part of encodeVaultMessage(request)) {
       this.#socket.write(part);
     }
   }
 
   /** The idle timeout runs only while a frame is awaited, because the reader's own disk may be slow. */
   async #next(): Promise<VaultFrame> {
-    this.#socket.setTimeout(this.#silenceMs);
+    this.#socket.setTimeout(this.#idleTimeoutMs);
     const next = await this.#frames.next();
     this.#socket.setTimeout(0);
     if (next.done === true) {

@@ -42,12 +42,12 @@ test("zero blocks are detected, adjacent runs are merged, and each disk has its 
 test("packing preserves the disk's content", () => {
   const sectors = fc.array(fc.constantFrom(undefined, 0, 0, 0, 0, 1, 2), { maxLength: 80 });
   fc.assert(
-    fc.property(sectors, fc.nat(8), (content, pieceSectors) => {
+    fc.property(sectors, fc.nat(8), (content, chunkSectors) => {
       const expected = Buffer.concat(content.map((byte) => Buffer.alloc(SECTOR, byte ?? 9)));
       const blocks = content.flatMap((byte, index) =>
         byte === undefined ? [] : [{ disk: 0, offset: index * SECTOR, data: Buffer.alloc(SECTOR, byte) }],
       );
-      const whole = { disk: 0, offset: (100 + pieceSectors) * SECTOR, data: expected };
+      const whole = { disk: 0, offset: (100 + chunkSectors) * SECTOR, data: expected };
       const packed = packRuns([...blocks, ...(expected.length > 0 ? [whole] : [])], []);
       const disk = Buffer.alloc(200 * SECTOR, 9);
       packed.zeros.forEach(({ runs }) => runs.forEach(({ offset, bytes }) => disk.fill(0, offset, offset + bytes)));

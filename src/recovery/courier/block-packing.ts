@@ -15,32 +15,32 @@ export type PackedRuns = {
 export const BLOCK_BYTES = 4096;
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-type Stretch = { readonly disk: number; readonly offset: number; readonly bytes: number; readonly data: Buffer | null };
+type Extent = { readonly disk: number; readonly offset: number; readonly bytes: number; readonly data: Buffer | null };
 
 /** Packs one frame of data and one of zeros for each disk. The given blocks and zeros must not overlap. */
 export function packRuns(
   blocks: readonly DiskBlocks[],
   zeros: readonly DiskZeros[],
 ): { readonly blocks: readonly PackedRuns[]; readonly zeros: readonly PackedRuns[] } {
-  const stretches = [...blocks.flatMap(splitZeros), ...zeros.map((run): Stretch => ({ ...run, data: null }))];
-  stretches.sort((one, other) => one.disk - other.disk || one.offset - other.offset);
+  const extents = [...blocks.flatMap(splitZeros), ...zeros.map((run): Extent => ({ ...run, data: null }))];
+  extents.sort((one, other) => one.disk - other.disk || one.offset - other.offset);
   const ofKind = (isZero: boolean): readonly PackedRuns[] =>
     [
       ...Map.groupBy(
-        stretches.filter(({ data }) => (data === null) === isZero),
+        extents.filter(({ data }) => (data === null) === isZero),
         ({ disk }) => disk,
       ),
     ].map(([disk, own]) => ({ disk, runs: joinRuns(own), parts: own.flatMap(({ data }) => data ?? []) }));
   return { blocks: ofKind(false), zeros: ofKind(true) };
 }
 
-function splitZeros({ disk, offset, data }: DiskBlocks): readonly Stretch[] {
-  const stretches: Stretch[] = [];
+function splitZeros({ disk, offset, data }: DiskBlocks): readonly Extent[] {
+  const extents: Extent[] = [];
   let [start, isZero] = [0, false];
   const end = (at: number): void => {
     if (at > start) {
       const part = isZero ? null : data.subarray(start, at);
-      stretches.push({ disk, offset: offset + start, bytes: at - start, data: part });
+      extents.push({ disk, offset: offset + start, bytes: at - start, data: part });
     }
   };
   for (let at = 0; at < data.length;) {
@@ -52,16 +52,16 @@ function splitZeros({ disk, offset, data }: DiskBlocks): readonly Stretch[] {
     at = next;
   }
   end(data.length);
-  return stretches;
+  return extents;
 }
 
 function isZeroBlock(data: Buffer, from: number, to: number): boolean {
   return data[from] === 0 && data.compare(ZEROS, 0, to - from, from, to) === 0;
 }
 
-function joinRuns(stretches: readonly Stretch[]): readonly DiskRun[] {
+function joinRuns(extents: readonly Extent[]): readonly DiskRun[] {
   const runs: { offset: number; bytes: number }[] = [];
-  for (const { offset, bytes } of stretches) {
+  for (const { offset, bytes } of extents) {
     const last = runs.at(-1);
     if (last !== undefined && last.offset + last.bytes === offset) {
       last.bytes += bytes;

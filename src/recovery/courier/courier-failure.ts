@@ -2,13 +2,13 @@
 import { Failure } from "../../lib/failure.ts";
 import { NetFailure } from "../../platform/net/net-failure.ts";
 import { VaultReadFailure } from "../client/vault-reader.ts";
-import { type Supersession, type RecoveryTroubleReason } from "../../replication/core/journal/recovery-order.ts";
+import { type Supersession, type RecoveryErrorReason } from "../../replication/core/journal/recovery-spec.ts";
 import { RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 
 export type CourierFailureDetail =
   /** The guest's engine is not running, or this side is no longer the sender. */
   | { readonly code: "SourceGone" }
-  | { readonly code: Exclude<RecoveryTroubleReason, "LinkTooSlow" | "Superseded"> }
+  | { readonly code: Exclude<RecoveryErrorReason, "LinkTooSlow" | "Superseded"> }
   | ({ readonly code: "Superseded" } & Supersession);
 
 export class CourierFailure extends Failure<CourierFailureDetail> {}

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type PointSummary } from "../../replication/core/journal/recovery-order.ts";
+import { type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { CourierStatus, type Now } from "./courier-status.ts";
 
@@ -20,9 +20,9 @@ const pointAt = (seconds: number): PointSummary => ({
 test("[courier-clock-back] a clock that is set back neither makes points younger nor keeps the next one waiting", () => {
   const status = new CourierStatus();
   expect(status.report(60, after(0))).toMatchObject({ ageSeconds: null, clockSkewMs: null });
-  status.whenCut(MIB, after(10));
-  status.whenHeard({ points: [pointAt(10)], nowMs: startMs + 12_500 }, after(12));
-  status.whenKept("p1", after(12));
+  status.onCut(MIB, after(10));
+  status.onVaultUpdate({ points: [pointAt(10)], nowMs: startMs + 12_500 }, after(12));
+  status.onCommitted("p1", after(12));
   expect(status.report(60, after(30))).toMatchObject({ ageSeconds: 20, clockSkewMs: 500 });
   expect(status.report(60, after(30, -3600)).ageSeconds).toBe(20);
   expect(status.viewCut(60, after(30, -3600))).toMatchObject({ ageMs: 20_000, sinceCutMs: 20_000 });
@@ -33,7 +33,7 @@ test("an inconclusive test is not reported as failed", () => {
   const unknown = { ...failed, isUnknown: true, message: "nothing was seen" };
   const status = new CourierStatus();
   const points = [unknown, failed].map((each) => ({ ...pointAt(1), test: each }));
-  status.whenHeard({ points, outlook: { lastTest: unknown, fullInDays: 2 }, nowMs: startMs }, after(9));
+  status.onVaultUpdate({ points, outlook: { lastTest: unknown, fullInDays: 2 }, nowMs: startMs }, after(9));
   const report = status.report(60, after(10));
   expect(report.points.map((point) => point.test)).toEqual([undefined, failed]);
   expect([report.lastTest, report.fullInDays]).toEqual([undefined, 2]);
@@ -41,12 +41,12 @@ test("an inconclusive test is not reported as failed", () => {
 
 test("[vault-link-slow] in-flight data counts as backlog, and a slow link is reported with the required bandwidth", () => {
   const status = new CourierStatus();
-  status.whenCut(0, after(0));
-  status.whenKept("p1", after(1));
-  status.whenCut(100 * MIB, after(100));
+  status.onCut(0, after(0));
+  status.onCommitted("p1", after(1));
+  status.onCut(100 * MIB, after(100));
   status.backlog = { loggedBytes: 5 * MIB, markedBytes: MIB };
-  status.whenDone(50 * MIB);
-  status.whenSent(10 * MIB);
+  status.onLogProgress(50 * MIB);
+  status.onSent(10 * MIB);
   const report = status.report(60, after(200));
   expect(report).toMatchObject({ backlogBytes: 56 * MIB, sentBytes: 10 * MIB, neededMiBPerSecond: 0.3 });
   expect(report.trouble).toEqual({ reason: "LinkTooSlow", message: expect.stringContaining("0.3 MiB/s") });
@@ -54,14 +54,14 @@ test("[vault-link-slow] in-flight data counts as backlog, and a slow link is rep
 
 test("a failed session reports why, unless the engine exited, and its data counts as sent until a point is committed", () => {
   const status = new CourierStatus();
-  status.whenCut(MIB, after(0));
-  status.whenKept("p1", after(1));
-  expect(status.mayHaveParts).toBe(false);
-  status.whenCut(MIB, after(2));
-  status.whenFailed(new CourierFailure({ code: "SourceGone" }, "the engine is gone"));
+  status.onCut(MIB, after(0));
+  status.onCommitted("p1", after(1));
+  expect(status.mayHavePartialPoint).toBe(false);
+  status.onCut(MIB, after(2));
+  status.onFailure(new CourierFailure({ code: "SourceGone" }, "the engine is gone"));
   expect(status.report(60, after(3)).trouble).toBeUndefined();
-  expect([status.mayHaveParts, status.isSending]).toEqual([true, false]);
-  status.whenFailed(new CourierFailure({ code: "VaultFull" }, "no room"));
+  expect([status.mayHavePartialPoint, status.isSending]).toEqual([true, false]);
+  status.onFailure(new CourierFailure({ code: "VaultFull" }, "no room"));
   expect(status.report(60, after(3)).trouble).toEqual({ reason: "VaultFull", message: "no room" });
 });
 
@@ -70,15 +70,15 @@ test.each([
   [1.5, 2.5],
 ])("during a copy over %d MiB/s, the advice follows the 2 MiB/s that the VM writes", (linkMiB, needed) => {
   const status = new CourierStatus();
-  status.whenCut(0, after(0));
-  status.whenLogSent(after(0));
-  status.whenCopyBegins(7_000 * MIB);
-  status.whenCut(24 * MIB, after(12));
-  status.whenDone(24 * MIB);
-  status.whenSent(24 * MIB);
-  status.whenLogSent(after(12 + 24 / linkMiB));
-  status.whenCopied(100 * MIB);
-  status.whenSent(100 * MIB);
+  status.onCut(0, after(0));
+  status.onLogSent(after(0));
+  status.onCopyStart(7_000 * MIB);
+  status.onCut(24 * MIB, after(12));
+  status.onLogProgress(24 * MIB);
+  status.onSent(24 * MIB);
+  status.onLogSent(after(12 + 24 / linkMiB));
+  status.onCopied(100 * MIB);
+  status.onSent(100 * MIB);
   const { neededMiBPerSecond, backlogBytes } = status.report(60, after(100));
   expect([neededMiBPerSecond, backlogBytes, status.isSending]).toEqual([needed, 6_900 * MIB, true]);
 });

@@ -4,9 +4,9 @@
 import {
   type CourierReport,
   type PointSummary,
-  type VaultOutlook,
-} from "../../replication/core/journal/recovery-order.ts";
-import { type CutWish, type SourcePiece } from "../../replication/core/journal/source-port.ts";
+  type VaultHealthSummary,
+} from "../../replication/core/journal/recovery-spec.ts";
+import { type CutRequest, type SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { monotonicClock } from "../../platform/telemetry/clock.ts";
 import { type FromVault } from "../core/wire/vault-wire.ts";
 import { type CourierFailure } from "./courier-failure.ts";
@@ -14,9 +14,9 @@ import {
   type Backlog,
   type CutView,
   findNeededMiBPerSecond,
-  FIRST_PACE,
-  learnPace,
-  type PieceOnLine,
+  INITIAL_TRANSFER_ESTIMATE,
+  updateTransferEstimate,
+  type InFlightSegment,
 } from "./cut-schedule.ts";
 import { type FrozenPointView } from "./frozen-points.ts";
 
@@ -25,12 +25,12 @@ export type Now = { readonly monotonicMs: number; readonly wallMs: number };
 
 export const readNow = (): Now => ({ monotonicMs: monotonicClock.nowMs(), wallMs: Date.now() });
 
-type Piece = Omit<PieceOnLine, "onLineForMs"> & { readonly cutAtMs: number; readonly endedAtMs: number | undefined };
+type Segment = Omit<InFlightSegment, "inFlightMs"> & { readonly cutAtMs: number; readonly endedAtMs: number | undefined };
 
-type VaultNews = Pick<Extract<FromVault, { tag: "welcome" }>, "points" | "outlook" | "nowMs">;
+type VaultUpdate = Pick<Extract<FromVault, { tag: "welcome" }>, "points" | "outlook" | "nowMs">;
 
 const TOO_SOON = "the point was taken before that could be done";
-const NOTHING: Backlog = { loggedBytes: 0, markedBytes: 0 };
+const EMPTY_BACKLOG: Backlog = { loggedBytes: 0, markedBytes: 0 };
 
 const isVerdict = (test: PointSummary["test"]): boolean => test !== undefined && test.isUnknown !== true;
 
@@ -39,53 +39,53 @@ export class CourierStatus {
   /** The id of the newest point at the vault, as far as this courier knows. */
   newestPoint: string | null = null;
   /** Whether the vault may hold data of an unfinished point. */
-  mayHaveParts = true;
+  mayHavePartialPoint = true;
   /** The time of the move to the vault's site that is under way; undefined while there is none. */
   move: string | undefined;
   /** The move whose last point the vault has. */
-  lastKeptOf: string | undefined;
+  committedMove: string | undefined;
   /** The size of the next segment, as the engine reported it. */
-  backlog: Backlog = NOTHING;
+  backlog: Backlog = EMPTY_BACKLOG;
   comparison: CourierReport["comparison"];
   #points: readonly PointSummary[] = [];
   /** The times of the points whose memory the vault has. */
   #memoryTimes: ReadonlySet<string> = new Set();
-  #outlook: VaultOutlook = {};
+  #vaultHealth: VaultHealthSummary = {};
   #clockSkewMs: number | null = null;
-  #piece: Piece | undefined;
+  #segment: Segment | undefined;
   /** The last log that was sent during the current copy. */
-  #sentLog: Piece | undefined;
+  #sentLog: Segment | undefined;
   /** Undefined while nothing has to be copied from the disks. */
   #copyBytes: number | undefined;
   #cutAtMs: number | undefined;
   /** Monotonic time that gives a lower bound for the newest point's age, in case the wall clock is set back. */
   #pointSinceMs: number | undefined;
-  #pace = FIRST_PACE;
+  #estimate = INITIAL_TRANSFER_ESTIMATE;
   #sentBytes = 0;
   #freezeTriedAtMs = -Infinity;
   #notFrozen: CourierReport["notFrozen"];
   #notTogether: CourierReport["notTogether"];
   #failure: CourierFailure | undefined;
 
-  whenHeard({ points, outlook = {}, nowMs }: VaultNews, now: Now): void {
+  onVaultUpdate({ points, outlook: vaultHealth = {}, nowMs }: VaultUpdate, now: Now): void {
     // A site's status has only "passed" and "failed". An inconclusive test must not look like a failure there.
     this.#points = points.map(({ test, ...point }) => (isVerdict(test) ? { ...point, test } : point));
-    const { lastTest, ...others } = outlook;
-    this.#outlook = isVerdict(lastTest) ? outlook : others;
+    const { lastTest, ...others } = vaultHealth;
+    this.#vaultHealth = isVerdict(lastTest) ? vaultHealth : others;
     this.#clockSkewMs = Math.round(nowMs - now.wallMs);
     this.#pointSinceMs ??= now.monotonicMs;
     this.#failure = undefined;
   }
 
   /** Records whether a requested freeze and group cut succeeded. */
-  whenWished(wish: CutWish, { freeze, together }: SourcePiece, { monotonicMs, wallMs }: Now): void {
+  onCutResult(request: CutRequest, { freeze, together }: SourceSegment, { monotonicMs, wallMs }: Now): void {
     const at = new Date(wallMs).toISOString();
-    if (wish.frozenWithinMs !== undefined) {
+    if (request.frozenWithinMs !== undefined) {
       const { isFrozen, why } = freeze ?? { isFrozen: false, why: TOO_SOON };
       this.#freezeTriedAtMs = monotonicMs;
       this.#notFrozen = isFrozen ? undefined : { at, message: why };
     }
-    const isAlone = wish.togetherWithinMs !== undefined && (together?.groupSize ?? null) === null;
+    const isAlone = request.togetherWithinMs !== undefined && (together?.groupSize ?? null) === null;
     this.#notTogether = isAlone ? { at, message: together?.why ?? TOO_SOON } : undefined;
   }
 
@@ -95,63 +95,63 @@ export class CourierStatus {
     this.#notFrozen = undefined;
   }
 
-  readonly whenMemoryHeard = (points: readonly PointSummary[]): void => {
+  readonly onMemoryPoints = (points: readonly PointSummary[]): void => {
     this.#memoryTimes = new Set(points.map(({ at }) => at));
   };
 
-  whenCut(bytes: number, now: Now): void {
+  onCut(bytes: number, now: Now): void {
     const writtenForMs = this.#cutAtMs === undefined ? 0 : now.monotonicMs - this.#cutAtMs;
     this.#cutAtMs = now.monotonicMs;
-    this.backlog = NOTHING;
-    this.#piece = { writtenForMs, cutAtMs: now.monotonicMs, endedAtMs: undefined, bytes, doneBytes: 0, sentBytes: 0 };
+    this.backlog = EMPTY_BACKLOG;
+    this.#segment = { writtenForMs, cutAtMs: now.monotonicMs, endedAtMs: undefined, bytes, doneBytes: 0, sentBytes: 0 };
   }
 
   /** Ends the timing of a log that a copy follows. */
-  whenLogSent({ monotonicMs }: Now): void {
-    this.#piece &&= { ...this.#piece, endedAtMs: monotonicMs };
-    this.#sentLog = this.#piece?.bytes === 0 ? this.#sentLog : this.#piece;
+  onLogSent({ monotonicMs }: Now): void {
+    this.#segment &&= { ...this.#segment, endedAtMs: monotonicMs };
+    this.#sentLog = this.#segment?.bytes === 0 ? this.#sentLog : this.#segment;
   }
 
-  whenCopyBegins(bytes: number): void {
+  onCopyStart(bytes: number): void {
     this.#copyBytes = bytes;
   }
 
-  readonly whenCopied = (bytes: number): void => {
+  readonly onCopied = (bytes: number): void => {
     this.#copyBytes = Math.max(0, (this.#copyBytes ?? 0) - bytes);
   };
 
   /** Counts bytes of the log that were sent or skipped. */
-  readonly whenDone = (bytes: number): void => {
-    if (this.#piece !== undefined) {
-      this.#piece = { ...this.#piece, doneBytes: this.#piece.doneBytes + bytes };
+  readonly onLogProgress = (bytes: number): void => {
+    if (this.#segment !== undefined) {
+      this.#segment = { ...this.#segment, doneBytes: this.#segment.doneBytes + bytes };
     }
   };
 
-  whenSent(bytes: number): void {
+  onSent(bytes: number): void {
     this.#sentBytes += bytes;
-    if (this.#piece?.endedAtMs === undefined && this.#piece !== undefined) {
-      this.#piece = { ...this.#piece, sentBytes: this.#piece.sentBytes + bytes };
+    if (this.#segment?.endedAtMs === undefined && this.#segment !== undefined) {
+      this.#segment = { ...this.#segment, sentBytes: this.#segment.sentBytes + bytes };
     }
   }
 
-  whenKept(point: string, now: Now): void {
+  onCommitted(point: string, now: Now): void {
     this.newestPoint = point;
-    this.mayHaveParts = false;
+    this.mayHavePartialPoint = false;
     this.#copyBytes = undefined;
     this.#sentLog = undefined;
-    if (this.#piece !== undefined) {
-      const { cutAtMs, bytes } = this.#piece;
-      this.#piece = { ...this.#piece, endedAtMs: now.monotonicMs };
+    if (this.#segment !== undefined) {
+      const { cutAtMs, bytes } = this.#segment;
+      this.#segment = { ...this.#segment, endedAtMs: now.monotonicMs };
       this.#pointSinceMs = cutAtMs;
-      this.#pace = learnPace(this.#pace, { tookMs: now.monotonicMs - cutAtMs, bytes });
+      this.#estimate = updateTransferEstimate(this.#estimate, { tookMs: now.monotonicMs - cutAtMs, bytes });
     }
   }
 
   /** Ends the session. The segment in flight will be sent again, and its timing is discarded. */
-  whenFailed(failure: CourierFailure): void {
+  onFailure(failure: CourierFailure): void {
     this.#failure = failure;
-    this.mayHaveParts ||= this.isSending;
-    this.#piece = undefined;
+    this.mayHavePartialPoint ||= this.isSending;
+    this.#segment = undefined;
     this.#copyBytes = undefined;
     this.#sentLog = undefined;
     this.#cutAtMs = undefined;
@@ -161,22 +161,22 @@ export class CourierStatus {
 
   /** Whether a segment is in flight. */
   get isSending(): boolean {
-    return this.#copyBytes !== undefined || (this.#piece !== undefined && this.#piece.endedAtMs === undefined);
+    return this.#copyBytes !== undefined || (this.#segment !== undefined && this.#segment.endedAtMs === undefined);
   }
 
   /** Whether the vault has the final point of a planned move. */
-  get isLastKept(): boolean {
-    return this.move !== undefined && this.move === this.lastKeptOf;
+  get isFinalPointCommitted(): boolean {
+    return this.move !== undefined && this.move === this.committedMove;
   }
 
   viewCut(objectiveSeconds: number, now: Now): CutView {
     return {
       // During a move points are cut at once, so that the guest can start at the vault's site sooner.
-      objectiveMs: this.move === undefined ? objectiveSeconds * 1000 : 0,
+      rpoMs: this.move === undefined ? objectiveSeconds * 1000 : 0,
       sinceCutMs: now.monotonicMs - (this.#cutAtMs ?? -Infinity),
       ageMs: this.#ageMs(now) ?? Infinity,
       backlog: this.backlog,
-      pace: this.#pace,
+      estimate: this.#estimate,
     };
   }
 
@@ -186,7 +186,7 @@ export class CourierStatus {
 
   report(objectiveSeconds: number, now: Now): CourierReport {
     const ageMs = this.#ageMs(now);
-    const needed = this.#findNeeded(objectiveSeconds, now);
+    const needed = this.#findRequiredBandwidth(objectiveSeconds, now);
     return {
       state: this.move === undefined ? this.state : "standsStill",
       points: this.#points.map((point) => (this.#memoryTimes.has(point.at) ? { ...point, hasMemory: true } : point)),
@@ -196,15 +196,15 @@ export class CourierStatus {
       ...(needed === undefined ? {} : { neededMiBPerSecond: needed }),
       ...(this.#notFrozen === undefined ? {} : { notFrozen: this.#notFrozen }),
       ...(this.#notTogether === undefined ? {} : { notTogether: this.#notTogether }),
-      ...this.#outlook,
+      ...this.#vaultHealth,
       ...(this.comparison === undefined ? {} : { comparison: this.comparison }),
       clockSkewMs: this.#clockSkewMs,
-      ...this.#encodeTrouble(needed),
+      ...this.#encodeProblem(needed),
     };
   }
 
   get #unsentBytes(): number {
-    const { bytes = 0, doneBytes = 0 } = this.#piece ?? {};
+    const { bytes = 0, doneBytes = 0 } = this.#segment ?? {};
     return Math.max(0, bytes - doneBytes) + (this.#copyBytes ?? 0);
   }
 
@@ -215,19 +215,19 @@ export class CourierStatus {
       : Math.max(wallMs - Date.parse(newest.at), monotonicMs - (this.#pointSinceMs ?? monotonicMs));
   }
 
-  #findNeeded(objectiveSeconds: number, now: Now): number | undefined {
-    const piece = this.#sentLog ?? this.#piece;
-    if (piece === undefined) {
+  #findRequiredBandwidth(objectiveSeconds: number, now: Now): number | undefined {
+    const segment = this.#sentLog ?? this.#segment;
+    if (segment === undefined) {
       return undefined;
     }
     const objectiveMs = objectiveSeconds * 1000;
     // A log that is sent during a copy makes no point, however soon it arrives.
     const isLate = this.#sentLog !== undefined && (this.#ageMs(now) ?? Infinity) > objectiveMs;
-    const onLineForMs = (piece.endedAtMs ?? now.monotonicMs) - piece.cutAtMs;
-    return findNeededMiBPerSecond({ ...piece, onLineForMs }, isLate ? 0 : objectiveMs);
+    const inFlightMs = (segment.endedAtMs ?? now.monotonicMs) - segment.cutAtMs;
+    return findNeededMiBPerSecond({ ...segment, inFlightMs }, isLate ? 0 : objectiveMs);
   }
 
-  #encodeTrouble(needed: number | undefined): Pick<CourierReport, "trouble"> {
+  #encodeProblem(needed: number | undefined): Pick<CourierReport, "trouble"> {
     const { detail, message = "" } = this.#failure ?? {};
     if (detail !== undefined) {
       return detail.code === "SourceGone" ? {} : { trouble: { reason: detail.code, message } };
@@ -235,9 +235,9 @@ export class CourierStatus {
     if (needed === undefined) {
       return {};
     }
-    const says =
+    const advice =
       `the VM writes faster than the WAN link can replicate: ${needed} MiB/s is needed; ` +
       "points are sent as fast as possible; increase the link's or the policy's bandwidth, or raise the RPO";
-    return { trouble: { reason: "LinkTooSlow", message: says } };
+    return { trouble: { reason: "LinkTooSlow", message: advice } };
   }
 }

@@ -1,26 +1,26 @@
 import { expect, test } from "@jest/globals";
-import { type CutWish, type SourcePiece } from "../../replication/core/journal/source-port.ts";
+import { type CutRequest, type SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { CutAhead } from "./cut-ahead.ts";
 
-const together: CutWish = { togetherWithinMs: 5_000 };
+const together: CutRequest = { togetherWithinMs: 5_000 };
 
 test("a group is cut once while the last point is in flight, and that cut becomes the next point", async () => {
-  const asked: ((piece: SourcePiece) => void)[] = [];
-  const ahead = new CutAhead({ cut: () => new Promise<SourcePiece>((resolve) => asked.push(resolve)) });
+  const requests: ((segment: SourceSegment) => void)[] = [];
+  const ahead = new CutAhead({ cut: () => new Promise<SourceSegment>((resolve) => requests.push(resolve)) });
   ahead.cut();
-  expect(asked).toHaveLength(0); // No point can be made yet.
+  expect(requests).toHaveLength(0); // No point can be made yet.
 
-  ahead.planWish = () => together;
+  ahead.planRequest = () => together;
   const own = ahead.take({});
   ahead.cut(); // The guest waits for a cut already.
-  expect(asked).toHaveLength(1);
-  asked[0]?.({ number: 1 } as SourcePiece);
-  expect(await own.piece).toEqual({ number: 1 });
+  expect(requests).toHaveLength(1);
+  requests[0]?.({ number: 1 } as SourceSegment);
+  expect(await own.segment).toEqual({ number: 1 });
 
   ahead.cut();
   ahead.cut();
-  expect([asked.length, ahead.isCut]).toEqual([2, true]);
+  expect([requests.length, ahead.isCut]).toEqual([2, true]);
   const next = ahead.take({});
-  asked[1]?.({ number: 2 } as SourcePiece);
-  expect([next.wish, await next.piece, ahead.isCut]).toEqual([together, { number: 2 }, false]);
+  requests[1]?.({ number: 2 } as SourceSegment);
+  expect([next.request, await next.segment, ahead.isCut]).toEqual([together, { number: 2 }, false]);
 });

@@ -2,18 +2,18 @@
  * Early snapshot (cut), taken before the previous point has reached the vault. The guests of a group are cut at one
  * instant, however long their transfers take.
  */
-import { type CutWish, type SourcePiece } from "../../replication/core/journal/source-port.ts";
+import { type CutRequest, type SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { type SourceLink } from "./source-link.ts";
 
-type CutUnderWay = { readonly wish: CutWish; readonly piece: Promise<SourcePiece> };
+type PendingCut = { readonly request: CutRequest; readonly segment: Promise<SourceSegment> };
 
 export class CutAhead {
   readonly #source: Pick<SourceLink, "cut">;
-  #next: CutUnderWay | undefined;
+  #next: PendingCut | undefined;
   /** Whether a cut request to the engine is pending. */
-  #isAsked = false;
+  #isRequested = false;
   /** Returns the request for an immediate cut, or undefined while no cut can become a point. */
-  planWish: () => CutWish | undefined = () => undefined;
+  planRequest: () => CutRequest | undefined = () => undefined;
 
   constructor(source: Pick<SourceLink, "cut">) {
     this.#source = source;
@@ -26,25 +26,25 @@ export class CutAhead {
 
   /** Cuts this guest ahead of time, because another guest of its group is being cut. */
   cut(): void {
-    const wish = this.#next === undefined && !this.#isAsked ? this.planWish() : undefined;
-    if (wish !== undefined) {
-      this.#next = this.#ask(wish);
+    const request = this.#next === undefined && !this.#isRequested ? this.planRequest() : undefined;
+    if (request !== undefined) {
+      this.#next = this.#request(request);
     }
   }
 
-  #ask(wish: CutWish): CutUnderWay {
-    const piece = this.#source.cut(wish);
-    const noteAnswer = (): void => {
-      this.#isAsked = false;
+  #request(request: CutRequest): PendingCut {
+    const segment = this.#source.cut(request);
+    const onResponse = (): void => {
+      this.#isRequested = false;
     };
-    this.#isAsked = true;
-    piece.then(noteAnswer, noteAnswer);
-    return { wish, piece };
+    this.#isRequested = true;
+    segment.then(onResponse, onResponse);
+    return { request, segment };
   }
 
   /** The cut that was made ahead, or else one that is made now. */
-  take(wish: CutWish): CutUnderWay {
-    const next = this.#next ?? this.#ask(wish);
+  take(request: CutRequest): PendingCut {
+    const next = this.#next ?? this.#request(request);
     this.#next = undefined;
     return next;
   }

@@ -1,13 +1,13 @@
 import { expect, test } from "@jest/globals";
-import { type CutView, decideCutWaitMs, findNeededMiBPerSecond, learnPace, type PieceOnLine } from "./cut-schedule.ts";
+import { type CutView, decideCutWaitMs, findNeededMiBPerSecond, updateTransferEstimate, type InFlightSegment } from "./cut-schedule.ts";
 
 const MIB = 1024 * 1024;
 const calm: CutView = {
-  objectiveMs: 60_000,
+  rpoMs: 60_000,
   sinceCutMs: 10_000,
   ageMs: 10_000,
   backlog: { loggedBytes: MIB, markedBytes: 0 },
-  pace: { tookMs: 2_000, bytes: 2 * MIB },
+  estimate: { tookMs: 2_000, bytes: 2 * MIB },
 };
 
 test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
@@ -21,7 +21,7 @@ test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
   { when: "there is no point yet", view: { sinceCutMs: Infinity, ageMs: Infinity }, waitMs: 0 },
   {
     when: "the line is too slow: one right after the other",
-    view: { pace: { tookMs: 90_000, bytes: MIB } },
+    view: { estimate: { tookMs: 90_000, bytes: MIB } },
     waitMs: 0,
   },
   { when: "something has to be copied first", view: { backlog: { loggedBytes: 0, markedBytes: 1 } }, waitMs: 0 },
@@ -32,40 +32,40 @@ test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
 });
 
 test("a steady guest's points are never older than the RPO", () => {
-  const objectiveMs = 15_000;
-  let [pace, ageMs, worstMs] = [calm.pace, Infinity, 0];
+  const rpoMs = 15_000;
+  let [estimate, ageMs, worstMs] = [calm.estimate, Infinity, 0];
   for (let point = 0; point < 50; point += 1) {
     let [sinceCutMs, loggedBytes] = [0, 0];
-    while (decideCutWaitMs({ objectiveMs, sinceCutMs, ageMs, pace, backlog: { loggedBytes, markedBytes: 0 } }) > 0) {
+    while (decideCutWaitMs({ rpoMs, sinceCutMs, ageMs, estimate, backlog: { loggedBytes, markedBytes: 0 } }) > 0) {
       [sinceCutMs, loggedBytes, ageMs] = [sinceCutMs + 100, loggedBytes + 0.3 * MIB, ageMs + 100];
     }
     const tookMs = 200 + (loggedBytes / MIB) * 100;
     worstMs = point === 0 ? 0 : Math.max(worstMs, ageMs + tookMs);
     ageMs = tookMs;
-    pace = learnPace(pace, { tookMs, bytes: loggedBytes });
+    estimate = updateTransferEstimate(estimate, { tookMs, bytes: loggedBytes });
   }
-  expect(worstMs).toBeGreaterThan(objectiveMs / 2);
-  expect(worstMs).toBeLessThan(objectiveMs);
+  expect(worstMs).toBeGreaterThan(rpoMs / 2);
+  expect(worstMs).toBeLessThan(rpoMs);
 });
 
-const slow: PieceOnLine = {
+const slow: InFlightSegment = {
   writtenForMs: 100_000,
-  onLineForMs: 100_000,
+  inFlightMs: 100_000,
   bytes: 100 * MIB,
   doneBytes: 50 * MIB,
   sentBytes: 10 * MIB,
 };
 
-test.each<{ when: string; piece: Partial<PieceOnLine>; needed: number | undefined }>([
+test.each<{ when: string; segment: Partial<InFlightSegment>; needed: number | undefined }>([
   {
     when: "half of a piece took longer than the objective: what the whole needs, and a quarter",
-    piece: {},
+    segment: {},
     needed: 0.3,
   },
-  { when: "it fits the objective", piece: { writtenForMs: 10_000, onLineForMs: 20_000 }, needed: undefined },
-  { when: "the line is fast enough, and only catches up", piece: { onLineForMs: 10_000 }, needed: undefined },
-  { when: "nothing was sent yet", piece: { doneBytes: 0, sentBytes: 0 }, needed: undefined },
-  { when: "nobody knows for how long the guest has written", piece: { writtenForMs: 0 }, needed: undefined },
-])("$when", ({ piece, needed }) => {
-  expect(findNeededMiBPerSecond({ ...slow, ...piece }, 60_000)).toBe(needed);
+  { when: "it fits the objective", segment: { writtenForMs: 10_000, inFlightMs: 20_000 }, needed: undefined },
+  { when: "the line is fast enough, and only catches up", segment: { inFlightMs: 10_000 }, needed: undefined },
+  { when: "nothing was sent yet", segment: { doneBytes: 0, sentBytes: 0 }, needed: undefined },
+  { when: "nobody knows for how long the guest has written", segment: { writtenForMs: 0 }, needed: undefined },
+])("$when", ({ segment, needed }) => {
+  expect(findNeededMiBPerSecond({ ...slow, ...segment }, 60_000)).toBe(needed);
 });

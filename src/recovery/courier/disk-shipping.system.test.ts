@@ -43,7 +43,7 @@ async function ship(difference: Partial<DiskShipping>): Promise<{ frames: readon
     source: { id: "root", bytes, path },
     runs: [all],
     stream,
-    askHashes: undefined,
+    requestHashes: undefined,
     onDone: (done) => (doneBytes += done),
     ...difference,
   });
@@ -61,17 +61,17 @@ test("a hole is sent as zeros and not read, however large it is", async () => {
 });
 
 test("only differences are sent: data to an empty vault, and also zeros to one that has data", async () => {
-  const asked: MarkedRun[] = [];
-  const answer = (byte: number) => async (run: MarkedRun) => {
-    asked.push(run);
+  const requests: MarkedRun[] = [];
+  const respond = (byte: number) => async (run: MarkedRun) => {
+    requests.push(run);
     return new Uint8Array(run.count * HASH_BYTES).fill(byte);
   };
-  const empty = await ship({ askHashes: answer(0) });
+  const empty = await ship({ requestHashes: respond(0) });
   expect(empty.frames.filter(({ tag }) => tag === "blocks")).toEqual([expect.objectContaining(data)]);
-  expect(asked.reduce((sum, { count }) => sum + count, 0)).toBe(all.count);
+  expect(requests.reduce((sum, { count }) => sum + count, 0)).toBe(all.count);
   const zeros = empty.frames.flatMap((frame) => (frame.tag === "zeros" ? frame.runs : []));
   expect(zeros.reduce((sum, run) => sum + run.bytes, 0)).toBeLessThan(MARKED_BYTES);
-  const full = await ship({ runs: [{ first: 5, count: 2 }], askHashes: answer(1) });
+  const full = await ship({ runs: [{ first: 5, count: 2 }], requestHashes: respond(1) });
   expect(full.frames).toEqual([
     { tag: "zeros", disk: 0, runs: [{ offset: 5 * MARKED_BYTES, bytes: 2 * MARKED_BYTES }] },
   ]);

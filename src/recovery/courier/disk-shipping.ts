@@ -21,7 +21,7 @@ export type DiskShipping = {
   readonly runs: AsyncIterable<MarkedRun> | Iterable<MarkedRun>;
   readonly stream: PointStream;
   /** Asks for the vault's hashes of a run; undefined if the vault cannot have the data yet. */
-  readonly askHashes: ((run: MarkedRun) => Promise<Uint8Array>) | undefined;
+  readonly requestHashes: ((run: MarkedRun) => Promise<Uint8Array>) | undefined;
   /** Called with the bytes that were sent or skipped. */
   readonly onDone: (bytes: number) => void;
   /** Awaited between reads, when all that was read is in the stream. */
@@ -29,15 +29,15 @@ export type DiskShipping = {
 };
 
 /** Whole granules of the disk; `data` is null for a hole. */
-type Stretch = { readonly offset: number; readonly bytes: number; readonly data: Buffer | null };
+type Extent = { readonly offset: number; readonly bytes: number; readonly data: Buffer | null };
 
 /** How many granules one request for hashes covers at most. That is 256 MiB, whose hashes take 64 KiB. */
-const ASKED_GRANULES = 4096;
+const REQUEST_GRANULES = 4096;
 /**
  * Limits the granules whose hashes are requested ahead, because long runs would keep the vault from taking blocks.
  * Short runs are requested many at a time, or each would cost a round trip.
  */
-const AHEAD_GRANULES = 2 * ASKED_GRANULES;
+const AHEAD_GRANULES = 2 * REQUEST_GRANULES;
 const AHEAD_RUNS = 64;
 const READ_BYTES = 1024 * 1024;
 const ZERO_HASH = Buffer.alloc(HASH_BYTES);
@@ -47,17 +47,17 @@ export async function shipDisk(shipping: DiskShipping): Promise<void> {
   const { source } = shipping;
   const file = await openDisk(source);
   try {
-    await shipRuns(shipping, (run) => readStretches(file, source, run));
+    await shipRuns(shipping, (run) => readDiskExtents(file, source, run));
   } finally {
     await file.close();
   }
 }
 
-type ReadRun = (run: MarkedRun) => AsyncIterable<Stretch> | Iterable<Stretch>;
+type ReadRun = (run: MarkedRun) => AsyncIterable<Extent> | Iterable<Extent>;
 
 /** Like {@link shipDisk}, for any data that `readRun` reads, such as memory. */
 export async function shipRuns(shipping: Omit<DiskShipping, "source">, readRun: ReadRun): Promise<void> {
-  for await (const run of askAhead(shipping)) {
+  for await (const run of prefetchHashes(shipping)) {
     await shipRun(shipping, readRun, run);
   }
   await shipping.stream.flush();
@@ -68,12 +68,12 @@ async function shipRun(
   readRun: ReadRun,
   { run, hashes }: RunWithHashes,
 ): Promise<void> {
-  for await (const stretch of readRun(run)) {
-    const theirs = hashes?.subarray((stretch.offset / MARKED_BYTES - run.first) * HASH_BYTES);
-    for (const part of theirs === undefined ? [stretch] : listDiffering(stretch, theirs)) {
-      await addStretch(shipping, part);
+  for await (const extent of readRun(run)) {
+    const vaultHashes = hashes?.subarray((extent.offset / MARKED_BYTES - run.first) * HASH_BYTES);
+    for (const part of vaultHashes === undefined ? [extent] : listDiffering(extent, vaultHashes)) {
+      await addExtent(shipping, part);
     }
-    shipping.onDone(stretch.bytes);
+    shipping.onDone(extent.bytes);
     await shipping.betweenReads?.();
   }
 }
@@ -95,9 +95,9 @@ export async function findDiffering(
   const file = await openDisk(source);
   try {
     const granules: number[] = [];
-    for await (const stretch of readStretches(file, source, run)) {
-      const theirs = hashes.subarray((stretch.offset / MARKED_BYTES - run.first) * HASH_BYTES);
-      for (const { offset, bytes } of listDiffering(stretch, theirs)) {
+    for await (const extent of readDiskExtents(file, source, run)) {
+      const vaultHashes = hashes.subarray((extent.offset / MARKED_BYTES - run.first) * HASH_BYTES);
+      for (const { offset, bytes } of listDiffering(extent, vaultHashes)) {
         granules.push(
           ...Array.from({ length: Math.ceil(bytes / MARKED_BYTES) }, (_, at) => offset / MARKED_BYTES + at),
         );
@@ -113,34 +113,34 @@ export async function findDiffering(
 type RunWithHashes = { readonly run: MarkedRun; readonly hashes: Uint8Array | undefined };
 
 /** Requests hashes some runs ahead, to hide the link's round trip. */
-async function* askAhead({ runs, askHashes }: Pick<DiskShipping, "runs" | "askHashes">): AsyncGenerator<RunWithHashes> {
-  const asked: Promise<RunWithHashes>[] = [];
-  let askedGranules = 0;
-  const ask = async (run: MarkedRun): Promise<RunWithHashes> => ({ run, hashes: await askHashes?.(run) });
+async function* prefetchHashes({ runs, requestHashes }: Pick<DiskShipping, "runs" | "requestHashes">): AsyncGenerator<RunWithHashes> {
+  const pending: Promise<RunWithHashes>[] = [];
+  let pendingGranules = 0;
+  const request = async (run: MarkedRun): Promise<RunWithHashes> => ({ run, hashes: await requestHashes?.(run) });
   for await (const marked of runs) {
-    for (const run of splitRun(marked, ASKED_GRANULES)) {
-      const answer = ask(run);
-      answer.catch(() => undefined); // The connection may end before its turn comes.
-      asked.push(answer);
-      askedGranules += run.count;
-      if (asked.length > AHEAD_RUNS || askedGranules > AHEAD_GRANULES) {
-        const [next] = await Promise.all(asked.splice(0, 1));
-        askedGranules -= next?.run.count ?? 0;
+    for (const run of splitRun(marked, REQUEST_GRANULES)) {
+      const response = request(run);
+      response.catch(() => undefined); // The connection may end before its turn comes.
+      pending.push(response);
+      pendingGranules += run.count;
+      if (pending.length > AHEAD_RUNS || pendingGranules > AHEAD_GRANULES) {
+        const [next] = await Promise.all(pending.splice(0, 1));
+        pendingGranules -= next?.run.count ?? 0;
         yield* next === undefined ? [] : [next];
       }
     }
   }
-  for (const answer of asked) {
-    yield await answer;
+  for (const response of pending) {
+    yield await response;
   }
 }
 
 /** Reads a run, clipped to the disk's size, as holes and data extents of at most 1 MiB. */
-export async function* readStretches(
+export async function* readDiskExtents(
   file: FileHandle,
   { id, path, bytes }: LoggedDisk,
   run: MarkedRun,
-): AsyncGenerator<Stretch> {
+): AsyncGenerator<Extent> {
   const end = Math.min((run.first + run.count) * MARKED_BYTES, bytes);
   for (let at = run.first * MARKED_BYTES; at < end;) {
     const dataAt = findData(file.fd, at, end) ?? end;
@@ -151,7 +151,7 @@ export async function* readStretches(
       continue;
     }
     const length = Math.min(READ_BYTES, end - at);
-    const data = await readWhole(file, at, length).catch((error: unknown) => {
+    const data = await readPadded(file, at, length).catch((error: unknown) => {
       throw readFailure(id, path, error);
     });
     yield { offset: at, bytes: length, data };
@@ -160,7 +160,7 @@ export async function* readStretches(
 }
 
 /** Reads `length` bytes, padded with zeros if the file is shorter than its disk. */
-async function readWhole(file: FileHandle, offset: number, length: number): Promise<Buffer> {
+async function readPadded(file: FileHandle, offset: number, length: number): Promise<Buffer> {
   const data = allocateAligned(length);
   for (let filled = 0; filled < length;) {
     const { bytesRead } = await file.read(data, filled, length - filled, offset + filled);
@@ -174,19 +174,19 @@ async function readWhole(file: FileHandle, offset: number, length: number): Prom
 }
 
 /** Yields the granules of an extent that differ from the vault's hashes. Neighbouring granules are joined. */
-export function listDiffering(stretch: Stretch, theirs: Uint8Array): Iterable<Stretch> {
-  const isSameHole = stretch.data === null && areZeroHashes(theirs, Math.ceil(stretch.bytes / MARKED_BYTES));
-  return isSameHole ? [] : compareGranules(stretch, theirs);
+export function listDiffering(extent: Extent, vaultHashes: Uint8Array): Iterable<Extent> {
+  const isSameHole = extent.data === null && areZeroHashes(vaultHashes, Math.ceil(extent.bytes / MARKED_BYTES));
+  return isSameHole ? [] : compareGranules(extent, vaultHashes);
 }
 
-function* compareGranules({ offset, bytes, data }: Stretch, theirs: Uint8Array): Generator<Stretch> {
+function* compareGranules({ offset, bytes, data }: Extent, vaultHashes: Uint8Array): Generator<Extent> {
   let start: number | undefined;
   for (let at = 0; at < bytes; at += MARKED_BYTES) {
     const hashAt = (at / MARKED_BYTES) * HASH_BYTES;
-    const own = data?.subarray(at, Math.min(bytes, at + MARKED_BYTES)) ?? null;
-    if (isSame(own, theirs.subarray(hashAt, hashAt + HASH_BYTES))) {
+    const local = data?.subarray(at, Math.min(bytes, at + MARKED_BYTES)) ?? null;
+    if (isSame(local, vaultHashes.subarray(hashAt, hashAt + HASH_BYTES))) {
       if (start !== undefined) {
-        yield cutStretch({ offset, bytes, data }, start, at);
+        yield sliceExtent({ offset, bytes, data }, start, at);
       }
       start = undefined;
     } else {
@@ -194,7 +194,7 @@ function* compareGranules({ offset, bytes, data }: Stretch, theirs: Uint8Array):
     }
   }
   if (start !== undefined) {
-    yield cutStretch({ offset, bytes, data }, start, bytes);
+    yield sliceExtent({ offset, bytes, data }, start, bytes);
   }
 }
 
@@ -202,33 +202,33 @@ function* compareGranules({ offset, bytes, data }: Stretch, theirs: Uint8Array):
 const areZeroHashes = (hashes: Uint8Array, count: number): boolean =>
   Buffer.alloc(count * HASH_BYTES).equals(hashes.subarray(0, count * HASH_BYTES));
 
-const cutStretch = ({ offset, data }: Stretch, from: number, to: number): Stretch => ({
+const sliceExtent = ({ offset, data }: Extent, from: number, to: number): Extent => ({
   offset: offset + from,
   bytes: to - from,
   data: data?.subarray(from, to) ?? null,
 });
 
 /** Zeros hash to zeros, so that neither a hole nor what the vault never got needs a hash. */
-function isSame(own: Buffer | null, theirs: Uint8Array): boolean {
-  const isZero = own === null || own.compare(ZEROS, 0, own.length) === 0;
-  if (isZero || ZERO_HASH.equals(theirs)) {
-    return isZero && ZERO_HASH.equals(theirs);
+function isSame(local: Buffer | null, vaultHashes: Uint8Array): boolean {
+  const isZero = local === null || local.compare(ZEROS, 0, local.length) === 0;
+  if (isZero || ZERO_HASH.equals(vaultHashes)) {
+    return isZero && ZERO_HASH.equals(vaultHashes);
   }
-  return createHash("sha256").update(own).digest().subarray(0, HASH_BYTES).equals(theirs);
+  return createHash("sha256").update(local).digest().subarray(0, HASH_BYTES).equals(vaultHashes);
 }
 
-async function addStretch(
+async function addExtent(
   { disk, stream }: Pick<DiskShipping, "disk" | "stream">,
-  { offset, bytes, data }: Stretch,
+  { offset, bytes, data }: Extent,
 ): Promise<void> {
   await (data === null ? stream.addZeros({ disk, offset, bytes }) : stream.addBlocks({ disk, offset, data }));
 }
 
 function readFailure(id: string, path: string, cause: unknown): CourierFailure {
   const why = cause instanceof Error ? cause.message : String(cause);
-  const says = `disk ${id} (${path}) cannot be read: ${why}; repair the volume, or move the VM off it`;
-  return new CourierFailure({ code: "DiskReadFailed" }, says, { cause });
+  const message = `disk ${id} (${path}) cannot be read: ${why}; repair the volume, or move the VM off it`;
+  return new CourierFailure({ code: "DiskReadFailed" }, message, { cause });
 }
 
 /** Rounds a size up to whole sectors, as the wire requires. */
-export const wholeSectors = (bytes: number): number => Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
+export const roundUpToSectors = (bytes: number): number => Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;

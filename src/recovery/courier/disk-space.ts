@@ -1,9 +1,9 @@
 /** A linear address space over all disks of a guest. */
 import { assert, present } from "../../lib/assert.ts";
 
-export type DiskPlace = { readonly disk: number; readonly offset: number };
+export type DiskPosition = { readonly disk: number; readonly offset: number };
 
-export class DiskSpace {
+export class DiskAddressSpace {
   readonly #starts: readonly number[];
   readonly #bytes: readonly number[];
 
@@ -19,7 +19,7 @@ export class DiskSpace {
     return start + offset;
   }
 
-  placeOf(address: number): DiskPlace {
+  positionOf(address: number): DiskPosition {
     // The last disk that begins at or before the address is taken, because an empty disk begins where the next does.
     const disk = this.#starts.findLastIndex((start) => start <= address);
     return { disk, offset: address - (this.#starts[disk] ?? 0) };

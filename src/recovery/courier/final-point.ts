@@ -5,12 +5,12 @@ import { type FinalPoint } from "../../replication/core/journal/source-port.ts";
 import { type FromVault } from "../core/wire/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { readNow } from "./courier-status.ts";
-import { DiskSpace } from "./disk-space.ts";
+import { DiskAddressSpace } from "./disk-space.ts";
 import { shipLog } from "./log-shipping.ts";
 import { shipDisks, openPointStream, type PointProducer } from "./point-producer.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 
-export type FinalPointSending = Pick<PointProducer, "vault" | "disks" | "status"> & {
+export type FinalPointOptions = Pick<PointProducer, "vault" | "disks" | "status"> & {
   readonly point: FinalPoint;
   readonly welcome: Extract<FromVault, { readonly tag: "welcome" }>;
 };
@@ -19,8 +19,8 @@ export type FinalPointSending = Pick<PointProducer, "vault" | "disks" | "status"
 const CLOCK_SKEW_MS = 10_000;
 
 /** Resolves when the vault has this point or a later one. */
-export async function sendFinalPoint(sending: FinalPointSending): Promise<void> {
-  const { point, welcome, vault, disks, status } = sending;
+export async function sendFinalPoint(options: FinalPointOptions): Promise<void> {
+  const { point, welcome, vault, disks, status } = options;
   const { id, atMs, log } = point;
   const isBaseKnown = point.points.some((each) => each === welcome.newestPoint);
   const dated = welcome.points.filter(({ at }) => !isFromFuture(Date.parse(at), Math.max(Date.now(), welcome.nowMs)));
@@ -29,21 +29,21 @@ export async function sendFinalPoint(sending: FinalPointSending): Promise<void> 
   if (welcome.newestPoint === id || isOutdated) {
     return;
   }
-  const stream = openPointStream(sending, vault.ended);
+  const stream = openPointStream(options, vault.ended);
   if (isBaseKnown && log !== null && existsSync(log.path)) {
     status.state = "copying";
-    status.whenCut(log.bytes, readNow());
-    await shipLog({ log, space: new DiskSpace(disks), stream, onDone: status.whenDone });
+    status.onCut(log.bytes, readNow());
+    await shipLog({ log, space: new DiskAddressSpace(disks), stream, onDone: status.onLogProgress });
   } else {
     assertUnmodified(point);
     status.state = "comparing";
-    status.whenCut(0, readNow());
-    await shipDisks(sending, "everything", stream);
+    status.onCut(0, readNow());
+    await shipDisks(options, "everything", stream);
     assertUnmodified(point);
   }
-  const kept = await vault.endPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...stream.takeTotals() });
-  status.whenHeard(kept, readNow());
-  status.whenKept(id, readNow());
+  const committed = await vault.commitPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...stream.takeTotals() });
+  status.onVaultUpdate(committed, readNow());
+  status.onCommitted(id, readNow());
 }
 
 function assertUnmodified({ disks, stamps }: FinalPoint): void {

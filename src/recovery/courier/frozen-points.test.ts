@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
-import { type PointSummary } from "../../replication/core/journal/recovery-order.ts";
-import { decideFreezePatienceMs, type FrozenPointView } from "./frozen-points.ts";
+import { type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
+import { decideFreezeTimeoutMs, type FrozenPointView } from "./frozen-points.ts";
 
 const nowMs = Date.parse("2026-01-31T12:00:00Z");
 const pointOf = (kind: PointSummary["kind"], minutesAgo: number): PointSummary => ({
@@ -27,6 +27,6 @@ test.each<[string, Partial<FrozenPointView>, number | undefined]>([
   ["points must not be late for it", { objectiveSeconds: 15 }, 5_000],
   ["the objective allows more", { objectiveSeconds: 180 }, 30_000],
   ["the objective allows all that VSS may take", { objectiveSeconds: 900 }, 60_000],
-])("a point may wait for frozen file systems when %s", (_when, change, patienceMs) => {
-  expect(decideFreezePatienceMs({ ...view, ...change })).toBe(patienceMs);
+])("a point may wait for frozen file systems when %s", (_when, change, timeoutMs) => {
+  expect(decideFreezeTimeoutMs({ ...view, ...change })).toBe(timeoutMs);
 });

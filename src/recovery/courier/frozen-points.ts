@@ -2,7 +2,7 @@
  * Schedules application-consistent points. Pure. One per hour is enough for backups, and the guest cannot write while
  * its file systems are frozen.
  */
-import { type PointKind, type PointSummary } from "../../replication/core/journal/recovery-order.ts";
+import { type PointKind, type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type FrozenPointView = {
@@ -20,25 +20,25 @@ const EVERY_MS = 3_600_000;
 /** The time between attempts to freeze, so that a guest without an agent is not asked at every point. */
 const RETRY_MS = 600_000;
 /** Limits the wait for a freeze, so that it does not make the point late. */
-const PATIENCE_MS_MAX = 10_000;
-const PATIENCE_SHARE = 1 / 3;
+const TIMEOUT_MS_MAX = 10_000;
+const TIMEOUT_SHARE = 1 / 3;
 /** A long RPO allows more, up to the time that the guest agent gives VSS on Windows. */
 const VSS_TIMEOUT_MS = 60_000;
 const VSS_SHARE = 1 / 6;
 
 /** For how long the next point may wait for the guest to be frozen; undefined when it needs no frozen file systems. */
-export function decideFreezePatienceMs(view: FrozenPointView): number | undefined {
+export function decideFreezeTimeoutMs(view: FrozenPointView): number | undefined {
   const { consistency, objectiveSeconds, points, triedForMs, nowMs } = view;
   const newest = points.find(({ kind }) => kind === "Application");
   const isDue = newest === undefined || elapsedSince(Date.parse(newest.at), nowMs) >= EVERY_MS;
   return consistency === "Application" && isDue && triedForMs >= RETRY_MS
     ? Math.max(
-        Math.min(PATIENCE_MS_MAX, objectiveSeconds * 1000 * PATIENCE_SHARE),
+        Math.min(TIMEOUT_MS_MAX, objectiveSeconds * 1000 * TIMEOUT_SHARE),
         Math.min(VSS_TIMEOUT_MS, objectiveSeconds * 1000 * VSS_SHARE),
       )
     : undefined;
 }
 
 /** For how long a point may wait for those of the other guests in its group. */
-export const decideGroupPatienceMs = (objectiveSeconds: number): number =>
-  Math.min(PATIENCE_MS_MAX / 2, objectiveSeconds * 1000 * PATIENCE_SHARE);
+export const decideGroupTimeoutMs = (objectiveSeconds: number): number =>
+  Math.min(TIMEOUT_MS_MAX / 2, objectiveSeconds * 1000 * TIMEOUT_SHARE);

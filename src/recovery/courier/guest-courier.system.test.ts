@@ -7,8 +7,8 @@ import { issueShared, until } from "../../../test/fixtures/replication/agent-hos
 import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
 import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
-import { PlayedSource } from "../../../test/fixtures/recovery/fake-source.ts";
-import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
+import { FakeSource } from "../../../test/fixtures/recovery/fake-source.ts";
+import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import { present } from "../../lib/assert.ts";
 
 jest.setTimeout(120_000);
@@ -18,9 +18,9 @@ const MIB = 1024 * 1024;
 const diskBytes = [8 * MIB, MIB + 512];
 
 let directory: string;
-let source: PlayedSource;
+let source: FakeSource;
 let vault: PlainVault;
-let order: RecoveryOrder;
+let order: RecoverySpec;
 let couriers: CourierChild[] = [];
 
 function startCourier(): CourierChild {
@@ -31,7 +31,7 @@ function startCourier(): CourierChild {
 
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-courier-"));
-  source = await PlayedSource.open(join(directory, "web"), diskBytes);
+  source = await FakeSource.open(join(directory, "web"), diskBytes);
   vault = await PlainVault.open(await issueShared("far", "vault"));
   order = {
     policy: "far-away",
@@ -62,17 +62,17 @@ async function expectPoints(count: number): Promise<void> {
     await until(`${more} more points are there`, () => vault.points.length >= before + more || undefined);
   }
   for (const { atMs, disks } of vault.points) {
-    const held = source.cuts.get(atMs);
-    expect(disks.map((disk, index) => findDifference(disk, held?.[index]))).toEqual(disks.map(() => undefined));
+    const expected = source.cuts.get(atMs);
+    expect(disks.map((disk, index) => findDifference(disk, expected?.[index]))).toEqual(disks.map(() => undefined));
   }
 }
 
 /** Finds the first differing offset. A disk at the vault may be padded to a full sector. */
-function findDifference(kept: Buffer, held: Buffer | undefined): number | undefined {
-  if (held !== undefined && kept.subarray(0, held.length).equals(held)) {
+function findDifference(stored: Buffer, expected: Buffer | undefined): number | undefined {
+  if (expected !== undefined && stored.subarray(0, expected.length).equals(expected)) {
     return undefined;
   }
-  return held?.findIndex((byte, index) => byte !== kept[index]) ?? -1;
+  return expected?.findIndex((byte, index) => byte !== stored[index]) ?? -1;
 }
 
 test("points meet the RPO, and only the guest's writes cross the link", async () => {
@@ -135,13 +135,13 @@ test("[vault-hash-resync] a vault that forgot points, and an engine that knows n
   source.startWriting();
   startCourier();
   await expectPoints(3);
-  vault.forget(2);
+  vault.dropLatest(2);
   await expectPoints(2);
   source.stopWriting();
   await expectPoints(2); // The first one may have been cut before the last write.
-  const { receivedBytes, hashesAskedCount } = vault;
+  const { receivedBytes, hashRequestsCount } = vault;
   source.forget();
-  await until("hashes are asked for", () => vault.hashesAskedCount > hashesAskedCount || undefined);
+  await until("hashes are asked for", () => vault.hashRequestsCount > hashRequestsCount || undefined);
   await expectPoints(1);
   expect(vault.receivedBytes).toBe(receivedBytes);
 });
@@ -165,8 +165,8 @@ test("[vault-outage] an unreachable vault is reported, and one point catches up 
   order = { ...order, vault: { host: "127.0.0.1", port } };
   source.startWriting();
   const courier = startCourier();
-  const trouble = await until("the trouble shows", () => courier.report?.trouble);
-  expect(trouble).toMatchObject({ reason: "VaultUnreachable", message: expect.stringContaining(String(port)) });
+  const problem = await until("the trouble shows", () => courier.report?.trouble);
+  expect(problem).toMatchObject({ reason: "VaultUnreachable", message: expect.stringContaining(String(port)) });
   expect(courier.report).toMatchObject({ state: "connecting", ageSeconds: null });
   await until("the backlog is known", () => (courier.report?.backlogBytes ?? 0) > 0 || undefined);
   await vault.close();
@@ -179,8 +179,8 @@ test("the courier of a superseded guest pauses, and reports who started the gues
   vault.supersededBy = { tag: "superseded", ...by };
   source.startWriting();
   const courier = startCourier();
-  const told = await until("the agent is told", () => courier.heard.find(({ tag }) => tag === "superseded"));
-  expect(told).toEqual({ tag: "superseded", ...by });
+  const reported = await until("the agent is told", () => courier.received.find(({ tag }) => tag === "superseded"));
+  expect(reported).toEqual({ tag: "superseded", ...by });
   expect(courier.report).toMatchObject({ state: "standsStill", trouble: { reason: "Superseded" } });
   vault.supersededBy = undefined;
   courier.send({

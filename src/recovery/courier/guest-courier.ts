@@ -8,10 +8,10 @@ import { dirname } from "node:path";
 import {
   type CourierConfig,
   type FromCourier,
-  type Whereabouts,
-  type RecoveryOrder,
+  type GuestLocation,
+  type RecoverySpec,
   type ToCourier,
-} from "../../replication/core/journal/recovery-order.ts";
+} from "../../replication/core/journal/recovery-spec.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { DEVICES_BYTES, DEVICES_DISK, MEMORY_DISK } from "../core/wire/saved-memory.ts";
@@ -22,13 +22,13 @@ import { sleep } from "../../platform/telemetry/sleep.ts";
 import { CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
 import { CourierStatus, readNow } from "./courier-status.ts";
 import { CutAhead } from "./cut-ahead.ts";
-import { wholeSectors } from "./disk-shipping.ts";
+import { roundUpToSectors } from "./disk-shipping.ts";
 import { MemoryProducer } from "./memory-producer.ts";
 import { sendFinalPoint } from "./final-point.ts";
-import { makePoints } from "./point-producer.ts";
+import { producePoints } from "./point-producer.ts";
 import { ScheduledComparison } from "./scheduled-comparison.ts";
-import { askForOtherSite, explainForgotten } from "./site-query.ts";
-import { type Begun, SourceLink } from "./source-link.ts";
+import { queryOtherSite, explainForgotten } from "./site-query.ts";
+import { type SourceHandshake, SourceLink } from "./source-link.ts";
 import { Throttle } from "../../platform/telemetry/throttle.ts";
 import { VaultLink } from "./vault-link.ts";
 
@@ -41,7 +41,7 @@ export type GuestCourierOptions = {
 type VaultDisk = Pick<LoggedDisk, "id" | "bytes">;
 
 const QUERY_TIMEOUT_MS = 10_000;
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 const REPORT_MS_MAX = 5_000;
 
 export class GuestCourier {
@@ -55,7 +55,7 @@ export class GuestCourier {
   #ahead: CutAhead | undefined;
   /** Consecutive failures with the same code. */
   #failures: { readonly code: CourierFailure["detail"]["code"]; readonly count: number } | undefined;
-  #toldAtMs = -Infinity;
+  #reportedAtMs = -Infinity;
   /** The id of the final point that waits to be sent. */
   #finalId: string | undefined;
 
@@ -68,13 +68,13 @@ export class GuestCourier {
         this.#finalId = finalId;
         this.#restart("the VM was shut down or started");
       }
-      if (this.#status.isSending || readNow().monotonicMs - this.#toldAtMs >= REPORT_MS_MAX) {
-        this.#tell();
+      if (this.#status.isSending || readNow().monotonicMs - this.#reportedAtMs >= REPORT_MS_MAX) {
+        this.#report();
       }
-    }, LOOK_MS);
+    }, POLL_INTERVAL_MS);
   }
 
-  take(message: ToCourier): void {
+  onMessage(message: ToCourier): void {
     if (message.tag === "share") {
       this.#throttle.setRate(message.bytesPerSecond ?? undefined);
       return;
@@ -83,12 +83,12 @@ export class GuestCourier {
       this.#ahead?.cut();
       return;
     }
-    const isOther = JSON.stringify(endsOf(message.config)) !== JSON.stringify(endsOf(this.#config));
+    const needsNewSession = JSON.stringify(sessionKeyOf(message.config)) !== JSON.stringify(sessionKeyOf(this.#config));
     this.#config = message.config;
     if (message.config.order.consistency !== "Application") {
       this.#status.forgetFreeze();
     }
-    if (isOther) {
+    if (needsNewSession) {
       this.#restart("the configuration has changed");
     }
   }
@@ -110,16 +110,16 @@ export class GuestCourier {
       try {
         await this.#runSession(signal);
       } catch (error) {
-        await this.#rest(parseCourierFailure(signal.aborted ? signal.reason : error), signal);
+        await this.#backOff(parseCourierFailure(signal.aborted ? signal.reason : error), signal);
       }
     }
   }
 
   /** Reports the failure, and waits until it is time to try again or the order changes. */
-  async #rest(failure: CourierFailure, signal: AbortSignal): Promise<void> {
+  async #backOff(failure: CourierFailure, signal: AbortSignal): Promise<void> {
     const { detail, message } = failure;
-    this.#status.whenFailed(failure);
-    this.#tell();
+    this.#status.onFailure(failure);
+    this.#report();
     if (detail.code === "Superseded") {
       const { generation, by, reason, at, isPlanned } = detail;
       this.#options.sendToAgent({ tag: "superseded", generation, by, reason, at, isPlanned });
@@ -146,7 +146,7 @@ export class GuestCourier {
       await this.#assertNotForgotten();
       vault = await connect();
       vault.onSite = (elsewhere): void => {
-        this.#followMove(elsewhere);
+        this.#onPlannedMove(elsewhere);
       };
       await (source instanceof SourceLink
         ? this.#serve(await source.begun, vault, order, connect)
@@ -155,7 +155,7 @@ export class GuestCourier {
       signal.removeEventListener("abort", close);
       vault?.close();
       credentials.close();
-      if (this.#source?.hasUnkept === true) {
+      if (this.#source?.hasUncommitted === true) {
         this.#source.close(); // So that the engine marks again what the vault may lack.
       }
     }
@@ -168,21 +168,21 @@ export class GuestCourier {
       return;
     }
     const query = { order, superseded, takesBack: false, timeoutMs: QUERY_TIMEOUT_MS };
-    const answer = await askForOtherSite(query).catch((cause: unknown) => {
+    const response = await queryOtherSite(query).catch((cause: unknown) => {
       throw new CourierFailure({ code: "VaultUnreachable" }, messageOf(cause), { cause });
     });
-    if (answer === "forgotten") {
+    if (response === "forgotten") {
       throw new CourierFailure({ ...superseded, code: "Superseded" }, explainForgotten(superseded));
     }
   }
 
-  #greet(
+  #handshake(
     vault: VaultLink,
-    order: RecoveryOrder,
+    order: RecoverySpec,
     disks: readonly VaultDisk[],
     term: number,
-  ): ReturnType<VaultLink["greet"]> {
-    return vault.greet({
+  ): ReturnType<VaultLink["handshake"]> {
+    return vault.handshake({
       tag: "hello",
       ...describeOrder(order),
       disks: disks.map(({ id, bytes }) => ({ id, bytes })),
@@ -192,31 +192,31 @@ export class GuestCourier {
     });
   }
 
-  async #sendFinal(point: FinalPoint, vault: VaultLink, order: RecoveryOrder): Promise<void> {
+  async #sendFinal(point: FinalPoint, vault: VaultLink, order: RecoverySpec): Promise<void> {
     const status = this.#status;
     const disks = roundUp(point.disks);
-    const welcome = await this.#greet(vault, order, disks, point.term);
-    status.whenHeard(welcome, readNow());
+    const welcome = await this.#handshake(vault, order, disks, point.term);
+    status.onVaultUpdate(welcome, readNow());
     await sendFinalPoint({ point, welcome, vault, disks, status });
     this.#options.log.info({ point: point.id }, "the vault has the last writes before the shutdown");
     if (this.#readFinalPoint()?.id === point.id) {
       removeFinalPoint(dirname(this.#config.sourceSocket));
     }
-    status.mayHaveParts = true; // The next engine still has these writes marked.
+    status.mayHavePartialPoint = true; // The next engine still has these writes marked.
     this.#failures = undefined;
   }
 
   async #serve(
-    first: Begun,
+    first: SourceHandshake,
     vault: VaultLink,
-    order: RecoveryOrder,
+    order: RecoverySpec,
     connect: (protocols: readonly string[]) => Promise<VaultLink>,
   ): Promise<never> {
     const disks = roundUp(first.disks);
-    const sayHello = (link: VaultLink, sent: readonly VaultDisk[]): ReturnType<VaultLink["greet"]> =>
-      this.#greet(link, order, sent, first.term);
-    const welcome = await sayHello(vault, disks);
-    this.#status.whenHeard(welcome, readNow());
+    const sendHello = (link: VaultLink, sent: readonly VaultDisk[]): ReturnType<VaultLink["handshake"]> =>
+      this.#handshake(link, order, sent, first.term);
+    const welcome = await sendHello(vault, disks);
+    this.#status.onVaultUpdate(welcome, readNow());
     this.#status.newestPoint = welcome.newestPoint;
     const source = await this.#openSource(welcome.newestPoint);
     const begun = await source.begun;
@@ -227,7 +227,7 @@ export class GuestCourier {
       vault.close(source.ended.reason as CourierFailure);
     };
     source.ended.addEventListener("abort", close, { signal: vault.ended });
-    const isKnown = begun.isKnown || source.hasKept;
+    const isKnown = begun.isKnown || source.hasCommitted;
     this.#options.log.info({ newestPoint: welcome.newestPoint, isKnown }, "sending recovery points");
     this.#ahead = new CutAhead(source);
     const memory = new MemoryProducer({
@@ -238,16 +238,16 @@ export class GuestCourier {
           { id: MEMORY_DISK, bytes: source.memoryBytes ?? 0 },
           { id: DEVICES_DISK, bytes: DEVICES_BYTES },
         ];
-        return { ...(await sayHello(link, sent)), vault: link };
+        return { ...(await sendHello(link, sent)), vault: link };
       },
       everyMinutes: () => (source.memoryBytes === undefined ? undefined : this.#config.order.memory?.everyMinutes),
-      isLineBusy: () => this.#status.isSending,
-      onPoints: this.#status.whenMemoryHeard,
+      isLinkBusy: () => this.#status.isSending,
+      onPoints: this.#status.onMemoryPoints,
       log: this.#options.log,
       signal: AbortSignal.any([source.ended, vault.ended]),
     });
     void memory.run();
-    return makePoints({
+    return producePoints({
       ahead: this.#ahead,
       source,
       vault,
@@ -256,9 +256,9 @@ export class GuestCourier {
       status: this.#status,
       order: () => this.#config.order,
       onChanged: () => {
-        this.#tell();
+        this.#report();
       },
-      onKept: () => {
+      onCommitted: () => {
         this.#failures = undefined;
       },
       memory,
@@ -279,7 +279,7 @@ export class GuestCourier {
    */
   async #openSource(newestPoint: string | null): Promise<SourceLink> {
     const open = this.#source;
-    if (open !== undefined && !open.ended.aborted && !open.hasUnkept && open.newestPoint === newestPoint) {
+    if (open !== undefined && !open.ended.aborted && !open.hasUncommitted && open.newestPoint === newestPoint) {
       return open;
     }
     open?.close();
@@ -293,34 +293,34 @@ export class GuestCourier {
   }
 
   /** Passes a planned move on to the agent. The engine then stops the guest for its last point. */
-  #followMove(elsewhere: Whereabouts | null): void {
+  #onPlannedMove(elsewhere: GuestLocation | null): void {
     this.#status.move = elsewhere?.at;
     if (elsewhere !== null) {
       const { generation, by, reason, at, isPlanned } = elsewhere;
       this.#options.sendToAgent({ tag: "superseded", generation, by, reason, at, isPlanned });
     }
-    this.#tell();
+    this.#report();
   }
 
-  #tell(): void {
+  #report(): void {
     const now = readNow();
-    this.#toldAtMs = now.monotonicMs;
+    this.#reportedAtMs = now.monotonicMs;
     const report = this.#status.report(this.#config.order.objectiveSeconds, now);
     this.#options.sendToAgent({ tag: "report", report, isSending: this.#status.isSending });
   }
 }
 
 /** The part of an order that is sent in `hello`. */
-const describeOrder = ({ guest, objectiveSeconds, tests }: RecoveryOrder) => ({
+const describeOrder = ({ guest, objectiveSeconds, tests }: RecoverySpec) => ({
   guest,
   objectiveSeconds,
   testEveryDays: tests?.everyDays,
 });
 
 /** The parts of a configuration whose change needs a new session. */
-function endsOf({ order, sourceSocket }: CourierConfig): unknown {
+function sessionKeyOf({ order, sourceSocket }: CourierConfig): unknown {
   return [sourceSocket, order.vault, order.tls, describeOrder(order)];
 }
 
 const roundUp = (disks: readonly LoggedDisk[]): readonly LoggedDisk[] =>
-  disks.map((disk) => ({ ...disk, bytes: wholeSectors(disk.bytes) }));
+  disks.map((disk) => ({ ...disk, bytes: roundUpToSectors(disk.bytes) }));

@@ -1,15 +1,15 @@
 /** Sends a segment's write log, with overlapping writes coalesced. */
 import { type FileHandle } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
-import { type SourcePiece } from "../../replication/core/journal/source-port.ts";
-import { type DiskSpace } from "./disk-space.ts";
-import { type LoggedWrite, type LogRead, planReads, readLoggedWrites, thinOut } from "./logged-writes.ts";
+import { type SourceSegment } from "../../replication/core/journal/source-port.ts";
+import { type DiskAddressSpace } from "./disk-space.ts";
+import { type LoggedWrite, type LogRead, planReads, readLoggedWrites, coalesceWrites } from "./logged-writes.ts";
 import { type PointStream } from "./point-stream.ts";
 import { openSourceFile } from "./source-file.ts";
 
 export type LogShipping = {
-  readonly log: NonNullable<SourcePiece["log"]>;
-  readonly space: DiskSpace;
+  readonly log: NonNullable<SourceSegment["log"]>;
+  readonly space: DiskAddressSpace;
   readonly stream: PointStream;
   /** Called with the number of further bytes of the log that were sent or skipped. */
   readonly onDone: (bytes: number) => void;
@@ -20,11 +20,11 @@ export async function shipLog({ log, space, stream, onDone }: LogShipping): Prom
   try {
     let doneBytes = 0;
     for await (const writes of readLoggedWrites(file, log.bytes, space)) {
-      const left = await thinOut(writes);
-      for (const { address, bytes } of left.filter(({ dataAt }) => dataAt === null)) {
-        await stream.addZeros({ ...space.placeOf(address), bytes });
+      const coalesced = await coalesceWrites(writes);
+      for (const { address, bytes } of coalesced.filter(({ dataAt }) => dataAt === null)) {
+        await stream.addZeros({ ...space.positionOf(address), bytes });
       }
-      for (const read of planReads(left)) {
+      for (const read of planReads(coalesced)) {
         await shipRead(file, read, { space, stream });
         onDone(read.at - doneBytes);
         doneBytes = read.at;
@@ -46,7 +46,7 @@ async function shipRead(
   const { bytesRead } = await file.read(data, 0, bytes, at);
   assert(bytesRead === bytes, `the log ends before ${at + bytes}`);
   for (const write of writes) {
-    await stream.addBlocks({ ...space.placeOf(write.address), data: cutData(data, at, write) });
+    await stream.addBlocks({ ...space.positionOf(write.address), data: cutData(data, at, write) });
   }
 }
 

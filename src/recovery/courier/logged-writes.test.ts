@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { encodeDiskWrite, encodeDiskZero } from "../../replication/core/frames.ts";
-import { DiskSpace } from "./disk-space.ts";
-import { type LoggedWrite, planReads, readLoggedWrites, thinOut, WINDOW_WRITES } from "./logged-writes.ts";
+import { DiskAddressSpace } from "./disk-space.ts";
+import { type LoggedWrite, planReads, readLoggedWrites, coalesceWrites, WINDOW_WRITES } from "./logged-writes.ts";
 
 const write = (address: number, bytes: number, dataAt: number | null = 0): LoggedWrite => ({ address, bytes, dataAt });
 
@@ -32,7 +32,7 @@ test("coalesced writes are disjoint, and produce the same disk in any order", as
   await fc.assert(
     fc.asyncProperty(writes, async (made) => {
       const log = made.map(({ address, bytes, isZero }, index) => write(address, bytes, isZero ? null : index * 100));
-      const left = await thinOut(log);
+      const left = await coalesceWrites(log);
       expect(paint(left)).toEqual(paint(log));
       expect(paint(left, left.toReversed())).toEqual(paint(log));
       const positions = left.flatMap(({ dataAt }) => dataAt ?? []);
@@ -43,14 +43,14 @@ test("coalesced writes are disjoint, and produce the same disk in any order", as
 
 test("a block that is written a thousand times is sent once", async () => {
   const again = Array.from({ length: 1000 }, (_, index) => write(4096, 4096, index * 5000));
-  expect(await thinOut(again)).toEqual([write(4096, 4096, 999 * 5000)]);
+  expect(await coalesceWrites(again)).toEqual([write(4096, 4096, 999 * 5000)]);
 });
 
 test("a whole window of scattered writes keeps its order in the log", async () => {
   const scattered = Array.from({ length: WINDOW_WRITES }, (_, index) =>
     write(((index * 7919) % 50_000) * 4096, 8192, index * 8224),
   );
-  const left = await thinOut(scattered);
+  const left = await coalesceWrites(scattered);
   const positions = left.map(({ dataAt }) => dataAt ?? 0);
   expect(positions).toEqual(positions.toSorted((one, other) => one - other));
   const covered = new Set(scattered.flatMap(({ address }) => [address, address + 4096]));
@@ -74,7 +74,7 @@ test("writes are found in a log of any length, and read in few parts", async () 
     for await (const writes of readLoggedWrites(
       file,
       log.length,
-      new DiskSpace([{ bytes: 2 ** 30 }, { bytes: 2 ** 41 }]),
+      new DiskAddressSpace([{ bytes: 2 ** 30 }, { bytes: 2 ** 41 }]),
     )) {
       windows.push(...writes);
     }

@@ -8,11 +8,11 @@ import { type FileHandle } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
 import { FRAME_TYPES, HEADER_BYTES, MAGIC } from "../../replication/core/frames.ts";
 import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
-import { type DiskSpace } from "./disk-space.ts";
+import { type DiskAddressSpace } from "./disk-space.ts";
 
 /** A write, or what is left of one. */
 export type LoggedWrite = {
-  /** The write's address in the {@link DiskSpace} of the guest. */
+  /** The write's address in the {@link DiskAddressSpace} of the guest. */
   readonly address: number;
   readonly bytes: number;
   /** Where the data begins in the log; null for zeros. */
@@ -23,18 +23,18 @@ export const WINDOW_WRITES = 32 * 1024;
 /** How many writes are coalesced in one turn of the event loop. That takes 10 ms. */
 const TURN_WRITES = 4 * 1024;
 const CHUNK_BYTES = 64 * 1024;
-const RECORD_HEAD_BYTES = HEADER_BYTES + 24;
+const RECORD_HEADER_BYTES = HEADER_BYTES + 24;
 
 export async function* readLoggedWrites(
   file: FileHandle,
   logBytes: number,
-  space: DiskSpace,
+  space: DiskAddressSpace,
 ): AsyncGenerator<readonly LoggedWrite[]> {
   const chunk = Buffer.alloc(CHUNK_BYTES);
   let writes: LoggedWrite[] = [];
   let [chunkAt, filled] = [0, 0];
   for (let at = 0; at < logBytes;) {
-    if (at + RECORD_HEAD_BYTES > chunkAt + filled && chunkAt + filled < logBytes) {
+    if (at + RECORD_HEADER_BYTES > chunkAt + filled && chunkAt + filled < logBytes) {
       chunkAt = at;
       filled = (await file.read(chunk, 0, Math.min(CHUNK_BYTES, logBytes - at), at)).bytesRead;
       assert(filled > 0, `the log ends after ${at} of ${logBytes} bytes`);
@@ -54,21 +54,21 @@ export async function* readLoggedWrites(
 
 /** The engine that wrote the log is of the same build, so anything but a valid record is a bug. */
 function parseRecord(
-  head: Buffer,
+  header: Buffer,
   at: number,
-  space: DiskSpace,
+  space: DiskAddressSpace,
 ): { readonly write: LoggedWrite; readonly endAt: number } {
-  const type = head.readUInt8(3);
-  const isRecord = head.readUInt16LE(0) === MAGIC && head.readUInt8(2) === PROTOCOL_VERSION;
+  const type = header.readUInt8(3);
+  const isRecord = header.readUInt16LE(0) === MAGIC && header.readUInt8(2) === PROTOCOL_VERSION;
   assert(
     isRecord && (type === FRAME_TYPES.diskWrite || type === FRAME_TYPES.diskZero),
     `no record at ${at} of the log`,
   );
-  const payloadBytes = head.readUInt32LE(12);
-  const disk = head.readUInt8(HEADER_BYTES);
-  const offset = Number(head.readBigUInt64LE(HEADER_BYTES + 8));
+  const payloadBytes = header.readUInt32LE(12);
+  const disk = header.readUInt8(HEADER_BYTES);
+  const offset = Number(header.readBigUInt64LE(HEADER_BYTES + 8));
   const isZero = type === FRAME_TYPES.diskZero;
-  const bytes = isZero ? Number(head.readBigUInt64LE(HEADER_BYTES + 16)) : payloadBytes - 16;
+  const bytes = isZero ? Number(header.readBigUInt64LE(HEADER_BYTES + 16)) : payloadBytes - 16;
   const dataAt = isZero ? null : at + HEADER_BYTES + 16;
   return {
     write: { address: space.addressOf(disk, offset, bytes), bytes, dataAt },
@@ -82,7 +82,7 @@ function parseRecord(
  * The edges of all writes divide the address space into intervals. From last to first, each write claims the intervals
  * that are still free; `next` skips those that are taken.
  */
-export async function thinOut(writes: readonly LoggedWrite[]): Promise<readonly LoggedWrite[]> {
+export async function coalesceWrites(writes: readonly LoggedWrite[]): Promise<readonly LoggedWrite[]> {
   const edges = new Float64Array(2 * writes.length);
   for (const [index, { address, bytes }] of writes.entries()) {
     edges[2 * index] = address;
@@ -90,34 +90,34 @@ export async function thinOut(writes: readonly LoggedWrite[]): Promise<readonly 
   }
   edges.sort();
   const next = new Uint32Array(edges.length + 1).map((_, index) => index);
-  const left: LoggedWrite[] = [];
+  const remaining: LoggedWrite[] = [];
   for (let end = writes.length; end > 0; end -= TURN_WRITES) {
     await new Promise((resolve) => setImmediate(resolve));
     for (const write of writes.slice(Math.max(0, end - TURN_WRITES), end).reverse()) {
-      left.push(...takeFree(write, edges, next));
+      remaining.push(...takeFree(write, edges, next));
     }
   }
-  return left.reverse();
+  return remaining.reverse();
 }
 
 /** The parts of a write that no later write covers, the last part first. */
 function takeFree(write: LoggedWrite, edges: Float64Array, next: Uint32Array): readonly LoggedWrite[] {
   const end = findEdge(edges, write.address + write.bytes);
   const parts: { from: number; to: number }[] = [];
-  for (let stretch = findFree(next, findEdge(edges, write.address)); stretch < end; stretch = findFree(next, stretch)) {
-    const [from = 0, to = 0] = [edges[stretch], edges[stretch + 1]];
+  for (let interval = findFree(next, findEdge(edges, write.address)); interval < end; interval = findFree(next, interval)) {
+    const [from = 0, to = 0] = [edges[interval], edges[interval + 1]];
     const last = parts.at(-1);
     if (last?.to === from) {
       last.to = to;
     } else if (to > from) {
       parts.push({ from, to });
     }
-    next[stretch] = stretch + 1;
+    next[interval] = interval + 1;
   }
-  return parts.reverse().map(({ from, to }) => cutOut(write, from, to));
+  return parts.reverse().map(({ from, to }) => sliceWrite(write, from, to));
 }
 
-function cutOut({ address, dataAt }: LoggedWrite, from: number, to: number): LoggedWrite {
+function sliceWrite({ address, dataAt }: LoggedWrite, from: number, to: number): LoggedWrite {
   return { address: from, bytes: to - from, dataAt: dataAt === null ? null : dataAt + from - address };
 }
 
@@ -154,24 +154,24 @@ const GAP_BYTES_MAX = 4 * 1024;
 
 /** Puts parts with data, in the order of the log, into as few reads as make sense. */
 export function* planReads(writes: Iterable<LoggedWrite>): Generator<LogRead> {
-  let together: LoggedWrite[] = [];
+  let batch: LoggedWrite[] = [];
   let [at, endAt] = [0, 0];
   for (const { dataAt, bytes, address } of writes) {
     for (let done = 0; dataAt !== null && done < bytes; done += READ_BYTES_MAX) {
       const part = { address: address + done, bytes: Math.min(READ_BYTES_MAX, bytes - done), dataAt: dataAt + done };
       if (
-        together.length > 0 &&
+        batch.length > 0 &&
         (part.dataAt - endAt > GAP_BYTES_MAX || part.dataAt + part.bytes - at > READ_BYTES_MAX)
       ) {
-        yield { at, bytes: endAt - at, writes: together };
-        together = [];
+        yield { at, bytes: endAt - at, writes: batch };
+        batch = [];
       }
-      at = together.length === 0 ? part.dataAt : at;
-      together.push(part);
+      at = batch.length === 0 ? part.dataAt : at;
+      batch.push(part);
       endAt = part.dataAt + part.bytes;
     }
   }
-  if (together.length > 0) {
-    yield { at, bytes: endAt - at, writes: together };
+  if (batch.length > 0) {
+    yield { at, bytes: endAt - at, writes: batch };
   }
 }

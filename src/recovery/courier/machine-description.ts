@@ -9,9 +9,9 @@ import { type SavedArgument, type SavedMachine } from "../core/wire/saved-memory
  * `first` is the implied key of a leading value. `keys` lists the keys sent to the vault; default: all. Paths are
  * always omitted.
  */
-type KeptArgument = { readonly as?: string; readonly first: string; readonly keys?: readonly string[] };
+type ArgumentRule = { readonly as?: string; readonly first: string; readonly keys?: readonly string[] };
 
-const KEPT: Readonly<Record<string, KeptArgument>> = {
+const ARGUMENT_RULES: Readonly<Record<string, ArgumentRule>> = {
   machine: { first: "type" },
   M: { as: "machine", first: "type" },
   cpu: { first: "model" },
@@ -60,25 +60,25 @@ const WITHOUT_EFFECT = new Set([
 export type DescribedQemu = Pick<SavedMachine, "qemuVersion" | "type" | "drives" | "ramBlocks"> & {
   /** Its command line, the program first. */
   readonly command: readonly string[];
-  /** The CPU of this host; see `describeProcessor`. */
+  /** The CPU of this host; see `describeHostCpu`. */
   readonly processor: string;
 };
 
 export function describeMachine({ command, processor, ...machine }: DescribedQemu): SavedMachine {
   const given = [...listArguments(command)];
-  const kept = given.flatMap(({ name, value }) => {
-    const rule = KEPT[name];
+  const retained = given.flatMap(({ name, value }) => {
+    const rule = ARGUMENT_RULES[name];
     const picked = rule && pickValues(parseQemuValues(value, rule.first), rule);
     return picked === undefined ? [] : [{ name: rule?.as ?? name, value: encodeQemuValues(picked) }];
   });
-  const unknown = given.map(({ name }) => name).filter((name) => KEPT[name] === undefined && !WITHOUT_EFFECT.has(name));
-  const accelerator = given.some(asksForKvm) ? "kvm" : "tcg";
-  const model = parseQemuValues(kept.findLast(({ name }) => name === "cpu")?.value ?? "", "model")["model"];
-  const isOfHost = accelerator === "kvm" && (model === "host" || model === "max");
-  return { ...machine, accelerator, processor: isOfHost ? processor : null, arguments: kept, unknown };
+  const unknown = given.map(({ name }) => name).filter((name) => ARGUMENT_RULES[name] === undefined && !WITHOUT_EFFECT.has(name));
+  const accelerator = given.some(enablesKvm) ? "kvm" : "tcg";
+  const model = parseQemuValues(retained.findLast(({ name }) => name === "cpu")?.value ?? "", "model")["model"];
+  const isHostCpu = accelerator === "kvm" && (model === "host" || model === "max");
+  return { ...machine, accelerator, processor: isHostCpu ? processor : null, arguments: retained, unknown };
 }
 
-const asksForKvm = ({ name, value }: SavedArgument): boolean =>
+const enablesKvm = ({ name, value }: SavedArgument): boolean =>
   name === "enable-kvm" || (name === "accel" && /^(accel=)?kvm\b/.test(value)) || /\baccel=kvm\b/.test(value);
 
 /** One or two dashes begin an argument's name; what follows without any is its value. */
@@ -92,8 +92,8 @@ function* listArguments(command: readonly string[]): Generator<SavedArgument> {
 }
 
 /** Leaves paths out: they are useless at another site, and private. */
-function pickValues(values: QemuValues, { keys }: KeptArgument): QemuValues {
-  const isKept = ([key, value]: readonly [string, string]): boolean =>
+function pickValues(values: QemuValues, { keys }: ArgumentRule): QemuValues {
+  const isRetained = ([key, value]: readonly [string, string]): boolean =>
     !value.includes("/") && (keys?.includes(key) ?? true);
-  return Object.fromEntries(Object.entries(values).filter(isKept));
+  return Object.fromEntries(Object.entries(values).filter(isRetained));
 }

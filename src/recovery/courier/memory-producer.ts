@@ -5,8 +5,8 @@
  * to the first disk point cut after it is due.
  */
 import { VAULT_MEMORY_PROTOCOL } from "../core/wire/vault-wire.ts";
-import { type PointSummary } from "../../replication/core/journal/recovery-order.ts";
-import { type SourceMemory, type SourcePiece } from "../../replication/core/journal/source-port.ts";
+import { type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
+import { type SourceMemory, type SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { CourierFailure } from "./courier-failure.ts";
@@ -19,11 +19,11 @@ import { elapsedSince } from "../../lib/elapsed.ts";
 export type MemoryProducerOptions = {
   readonly source: SourceLink;
   /** Connects and completes the handshake of {@link VAULT_MEMORY_PROTOCOL}. */
-  readonly connect: (protocols: readonly string[]) => Promise<GreetedVault>;
+  readonly connect: (protocols: readonly string[]) => Promise<ConnectedVault>;
   /** The current interval; undefined if memory snapshots are disabled. */
   readonly everyMinutes: () => number | undefined;
   /** Whether a disk point is in flight. */
-  readonly isLineBusy: () => boolean;
+  readonly isLinkBusy: () => boolean;
   /** Called with the points whose memory the vault has. */
   readonly onPoints: (points: readonly PointSummary[]) => void;
   readonly log: Log;
@@ -31,26 +31,26 @@ export type MemoryProducerOptions = {
   readonly signal: AbortSignal;
 };
 
-export type GreetedVault = {
+export type ConnectedVault = {
   readonly vault: VaultLink;
   readonly points: readonly PointSummary[];
   readonly newestPoint: string | null;
 };
 
 /** A point of the disks, and the memory of the same moment. */
-type Image = { readonly memory: SourceMemory; readonly piece: SourcePiece; readonly point: string };
-type Wish = { readonly since: string | null; readonly resolve: (image: Image) => void };
+type Image = { readonly memory: SourceMemory; readonly segment: SourceSegment; readonly point: string };
+type ImageRequest = { readonly since: string | null; readonly resolve: (image: Image) => void };
 
 const MINUTE_MS = 60_000;
-const LOOK_MS = 10_000;
+const POLL_INTERVAL_MS = 10_000;
 const RETRY_MS = MINUTE_MS;
 /** The longest that a batch of memory yields, so that it is sent even if the link is always busy. */
-const GIVE_WAY_MS = 2_000;
-const GIVE_WAY_LOOK_MS = 50;
+const YIELD_MS_MAX = 2_000;
+const YIELD_POLL_MS = 50;
 
 export class MemoryProducer {
   readonly #options: MemoryProducerOptions;
-  #wish: Wish | undefined;
+  #request: ImageRequest | undefined;
   /** When the newest memory at the vault was taken, by this host's clock; undefined until it is known. */
   #newestAtMs: number | undefined;
 
@@ -61,21 +61,21 @@ export class MemoryProducer {
   /**
    * Called for each sent segment. `point` is the resulting recovery point, or undefined if a disk copy had to come first.
    */
-  take(piece: SourcePiece, point: string | undefined): void {
+  onSegmentSent(segment: SourceSegment, point: string | undefined): void {
     const { source } = this.#options;
-    const { memory, number } = piece;
-    const wish = number === source.memoryPiece ? this.#wish : undefined;
-    if (wish !== undefined && memory !== undefined && point !== undefined) {
-      this.#wish = undefined;
-      wish.resolve({ memory, piece, point });
+    const { memory, number } = segment;
+    const request = number === source.memorySegment ? this.#request : undefined;
+    if (request !== undefined && memory !== undefined && point !== undefined) {
+      this.#request = undefined;
+      request.resolve({ memory, segment, point });
       return;
     }
     if (memory !== undefined) {
-      source.tellMemoryKept(null);
+      source.confirmMemory(null);
     }
-    if (wish !== undefined) {
+    if (request !== undefined) {
       // The standby had not caught up, or the segment did not become a point, so retry with the next segment.
-      source.askMemory(wish.since);
+      source.requestMemory(request.since);
     }
   }
 
@@ -83,23 +83,23 @@ export class MemoryProducer {
   async run(): Promise<void> {
     const { signal } = this.#options;
     while (!signal.aborted) {
-      await sleep(await this.#look(), signal);
+      await sleep(await this.#poll(), signal);
     }
   }
 
   /** Returns the delay until the next poll, in milliseconds. */
-  async #look(): Promise<number> {
+  async #poll(): Promise<number> {
     const { source, everyMinutes, log, signal } = this.#options;
     const everyMs = (everyMinutes() ?? Infinity) * MINUTE_MS;
     if (everyMs === Infinity || !this.#isDue(everyMs)) {
-      return LOOK_MS;
+      return POLL_INTERVAL_MS;
     }
     try {
-      await this.#makeDue(everyMs);
-      return LOOK_MS;
+      await this.#sendSnapshot(everyMs);
+      return POLL_INTERVAL_MS;
     } catch (error) {
-      this.#wish = undefined;
-      source.tellMemoryKept(null);
+      this.#request = undefined;
+      source.confirmMemory(null);
       if (!signal.aborted) {
         log.warn({ error, againInMs: RETRY_MS }, "cannot send the VM's memory to the vault; sending only its disks");
       }
@@ -108,13 +108,13 @@ export class MemoryProducer {
   }
 
   /** Connects with the memory protocol. A vault of an earlier release does not know it and ends the handshake. */
-  async #connect(): Promise<GreetedVault> {
+  async #connect(): Promise<ConnectedVault> {
     try {
       return await this.#options.connect([VAULT_MEMORY_PROTOCOL]);
     } catch (error) {
       if (/no[ _]application[ _]protocol/i.test(String(error))) {
-        const says = "the vault runs an earlier release, which does not store VM memory: upgrade it";
-        throw new CourierFailure({ code: "Refused" }, says, { cause: error });
+        const message = "the vault runs an earlier release, which does not store VM memory: upgrade it";
+        throw new CourierFailure({ code: "Refused" }, message, { cause: error });
       }
       throw error;
     }
@@ -124,25 +124,25 @@ export class MemoryProducer {
     return elapsedSince(this.#newestAtMs ?? -Infinity, Date.now()) >= everyMs;
   }
 
-  async #makeDue(everyMs: number): Promise<void> {
+  async #sendSnapshot(everyMs: number): Promise<void> {
     const { source, log } = this.#options;
     const { vault, points, newestPoint } = await this.#connect();
     // One stream serves all tries: the vault counts everything since the last point, also inconsistent images.
     const stream = new PointStream({
       send: async (parts) => {
-        await this.#giveWay();
+        await this.#yieldLink();
         source.ended.throwIfAborted();
         await vault.send(parts);
       },
     });
     try {
-      this.#note(points);
+      this.#recordPoints(points);
       while (this.#isDue(everyMs)) {
         const image = await this.#awaitImage(newestPoint, vault.ended);
-        const kept = await this.#ship(image, vault, stream);
-        if (kept !== undefined) {
-          this.#note(kept);
-          log.info({ at: new Date(image.piece.atMs).toISOString() }, "a recovery point has the VM's memory");
+        const committed = await this.#ship(image, vault, stream);
+        if (committed !== undefined) {
+          this.#recordPoints(committed);
+          log.info({ at: new Date(image.segment.atMs).toISOString() }, "a recovery point has the VM's memory");
         }
       }
     } finally {
@@ -150,7 +150,7 @@ export class MemoryProducer {
     }
   }
 
-  #note(points: readonly PointSummary[]): void {
+  #recordPoints(points: readonly PointSummary[]): void {
     const [newest] = points;
     this.#newestAtMs = newest === undefined ? undefined : Date.parse(newest.at);
     this.#options.onPoints(points);
@@ -163,8 +163,8 @@ export class MemoryProducer {
         reject(ended.reason as Error);
       };
       ended.addEventListener("abort", fail, { once: true });
-      this.#wish = { since, resolve };
-      this.#options.source.askMemory(since);
+      this.#request = { since, resolve };
+      this.#options.source.requestMemory(since);
       if (ended.aborted) {
         fail();
       }
@@ -176,32 +176,32 @@ export class MemoryProducer {
    * next image then needs fewer of them.
    */
   async #ship(
-    { memory, piece, point }: Image,
+    { memory, segment, point }: Image,
     vault: VaultLink,
     stream: PointStream,
   ): Promise<readonly PointSummary[] | undefined> {
     const { source } = this.#options;
     vault.beginMemory(point);
-    const isWhole = await shipMemory({
+    const isConsistent = await shipMemory({
       memory,
       stream,
-      askHashes: (run) => vault.askHashes(0, run),
+      requestHashes: (run) => vault.requestHashes(0, run),
       endReading: () => source.endMemory(),
     });
-    if (!isWhole) {
+    if (!isConsistent) {
       return undefined;
     }
-    const { atMs, epoch } = piece;
+    const { atMs, epoch } = segment;
     const end = { tag: "pointEnd", id: point, atMs, epoch, kind: "Crash", ...stream.takeTotals() } as const;
-    const { points } = await vault.endPoint(end);
-    source.tellMemoryKept(point);
+    const { points } = await vault.commitPoint(end);
+    source.confirmMemory(point);
     return points;
   }
 
-  async #giveWay(): Promise<void> {
-    const { isLineBusy, signal } = this.#options;
-    for (let waitedMs = 0; isLineBusy() && waitedMs < GIVE_WAY_MS; waitedMs += GIVE_WAY_LOOK_MS) {
-      await sleep(GIVE_WAY_LOOK_MS, signal);
+  async #yieldLink(): Promise<void> {
+    const { isLinkBusy, signal } = this.#options;
+    for (let waitedMs = 0; isLinkBusy() && waitedMs < YIELD_MS_MAX; waitedMs += YIELD_POLL_MS) {
+      await sleep(YIELD_POLL_MS, signal);
     }
   }
 }

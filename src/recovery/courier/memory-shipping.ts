@@ -9,15 +9,15 @@ import { readStartTime } from "../../platform/memory/guest-process.ts";
 import { PageRuns } from "../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../platform/memory/ram-blocks.ts";
 import {
-  describeProcessor,
-  DEVICES_PLACE,
+  describeHostCpu,
+  DEVICES_DISK_INDEX,
   encodeDevices,
-  MEMORY_PLACE,
+  MEMORY_DISK_INDEX,
   type SavedMachine,
 } from "../core/wire/saved-memory.ts";
 import { type SourceFile, type SourceMemory } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
-import { shipRuns, wholeSectors } from "./disk-shipping.ts";
+import { shipRuns, roundUpToSectors } from "./disk-shipping.ts";
 import { describeMachine } from "./machine-description.ts";
 import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 import { type PointStream } from "./point-stream.ts";
@@ -26,7 +26,7 @@ export type MemoryShipping = {
   readonly memory: SourceMemory;
   readonly stream: PointStream;
   /** Asks for the vault's hashes of the memory, granule by granule as for a disk. */
-  readonly askHashes: (run: MarkedRun) => Promise<Uint8Array>;
+  readonly requestHashes: (run: MarkedRun) => Promise<Uint8Array>;
   /** To be called when every marked page is read. */
   readonly endReading: () => Promise<SourceFile | null>;
 };
@@ -34,7 +34,7 @@ export type MemoryShipping = {
 const READ_BYTES = 1024 * 1024;
 
 /** Returns false if the pages were sent but are inconsistent, because the log ran out of space. */
-export async function shipMemory({ memory, stream, askHashes, endReading }: MemoryShipping): Promise<boolean> {
+export async function shipMemory({ memory, stream, requestHashes, endReading }: MemoryShipping): Promise<boolean> {
   const { pid, startTime, ramBlocks, marks, isKnown } = memory;
   const machine = await readMachine(memory);
   const blocks = ramBlocks.map(({ address, ...block }) => ({ ...block, address: BigInt(address) }));
@@ -44,7 +44,7 @@ export async function shipMemory({ memory, stream, askHashes, endReading }: Memo
       await shipPages(guest, readMarks(marks, 0), stream);
     } else {
       const all = { first: 0, count: Math.ceil((guest.pageCount * PAGE_BYTES) / MARKED_BYTES) };
-      const shipping = { disk: MEMORY_PLACE, runs: [all], stream, askHashes, onDone: () => undefined };
+      const shipping = { disk: MEMORY_DISK_INDEX, runs: [all], stream, requestHashes, onDone: () => undefined };
       await shipRuns(shipping, (run) => readGranules(guest, run));
     }
   } finally {
@@ -61,10 +61,10 @@ export async function shipMemory({ memory, stream, askHashes, endReading }: Memo
   await shipSaved(saved, stream);
   const state = await readFile(memory.deviceState.path);
   const devices = encodeDevices({ version: 1, takenAtMs: memory.takenAtMs, machine }, state);
-  const data = Buffer.alloc(wholeSectors(devices.length));
+  const data = Buffer.alloc(roundUpToSectors(devices.length));
   data.set(devices);
   for (let at = 0; at < data.length; at += READ_BYTES) {
-    await stream.addBlocks({ disk: DEVICES_PLACE, offset: at, data: data.subarray(at, at + READ_BYTES) });
+    await stream.addBlocks({ disk: DEVICES_DISK_INDEX, offset: at, data: data.subarray(at, at + READ_BYTES) });
   }
   await stream.flush();
   return true;
@@ -81,7 +81,7 @@ async function readMachine({ pid, ...memory }: SourceMemory): Promise<SavedMachi
     drives,
     command: command.replace(/\0$/, "").split("\0"),
     ramBlocks: ramBlocks.map(({ name, bytes }) => ({ name, bytes })),
-    processor: describeProcessor(await readFile("/proc/cpuinfo", "utf8")),
+    processor: describeHostCpu(await readFile("/proc/cpuinfo", "utf8")),
   });
 }
 
@@ -97,7 +97,7 @@ async function shipPages(guest: GuestMemory, marks: AsyncIterable<MarkedRun>, st
   for await (const marked of marks) {
     for (const { first, count } of splitRun(marked, READ_BYTES / PAGE_BYTES)) {
       const data = readPages(guest, first, count);
-      await stream.addBlocks({ disk: MEMORY_PLACE, offset: first * PAGE_BYTES, data });
+      await stream.addBlocks({ disk: MEMORY_DISK_INDEX, offset: first * PAGE_BYTES, data });
     }
   }
   await stream.flush();
@@ -134,7 +134,7 @@ async function shipSaved({ path, bytes }: SourceFile, stream: PointStream): Prom
       for (let run = 0; run < runs.length; run += 8) {
         const [first, count] = [runs.readUInt32LE(run), runs.readUInt32LE(run + 4)];
         const data = await read(at, count * PAGE_BYTES);
-        await stream.addBlocks({ disk: MEMORY_PLACE, offset: first * PAGE_BYTES, data });
+        await stream.addBlocks({ disk: MEMORY_DISK_INDEX, offset: first * PAGE_BYTES, data });
         at += data.length;
       }
     }

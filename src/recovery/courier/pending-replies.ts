@@ -1,27 +1,27 @@
 /** FIFO queue of callers that wait for the peer's replies. */
-type Waiting<Answer> = { readonly resolve: (answer: Answer) => void; readonly reject: (failure: unknown) => void };
+type Waiter<Reply> = { readonly resolve: (reply: Reply) => void; readonly reject: (failure: unknown) => void };
 
-export class Answers<Answer> {
-  #waiting: Waiting<Answer>[] = [];
+export class PendingReplies<Reply> {
+  #waiting: Waiter<Reply>[] = [];
 
   get isAwaited(): boolean {
     return this.#waiting.length > 0;
   }
 
-  next(): Promise<Answer> {
-    const answer = new Promise<Answer>((resolve, reject) => this.#waiting.push({ resolve, reject }));
-    answer.catch(() => undefined); // The caller may no longer be waiting when the connection ends.
-    return answer;
+  next(): Promise<Reply> {
+    const reply = new Promise<Reply>((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    reply.catch(() => undefined); // The caller may no longer be waiting when the connection ends.
+    return reply;
   }
 
   /** Resolves the oldest waiter. Returns false if there is none. */
-  take(answer: Answer): boolean {
+  resolveNext(reply: Reply): boolean {
     const first = this.#waiting.shift();
-    first?.resolve(answer);
+    first?.resolve(reply);
     return first !== undefined;
   }
 
-  end(failure: unknown): void {
+  rejectAll(failure: unknown): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     waiting.forEach(({ reject }) => {

@@ -21,7 +21,7 @@ const COMPRESSION = { chunkSize: 256 * 1024, params: { [constants.ZSTD_c_compres
 const BATCH_BYTES = 1024 * 1024;
 const BATCH_PARTS_MAX = 4096;
 /** Data that does not compress to less than this share is sent as it is, so that the vault need not unpack it. */
-const WORTH_RATIO = 0.9;
+const COMPRESSION_RATIO_MAX = 0.9;
 /** After a batch that did not compress, this many are sent without trying. */
 const TRY_EVERY_BATCHES = 8;
 
@@ -81,9 +81,9 @@ export class PointStream {
       this.#batchesUntilTry -= 1;
       return encodeBlocks(disk, runs, data);
     }
-    const small = await compress(data, COMPRESSION);
-    if (small.length < data.length * WORTH_RATIO) {
-      return encodeBlocks(disk, runs, small, data.length);
+    const compressed = await compress(data, COMPRESSION);
+    if (compressed.length < data.length * COMPRESSION_RATIO_MAX) {
+      return encodeBlocks(disk, runs, compressed, data.length);
     }
     this.#batchesUntilTry = TRY_EVERY_BATCHES;
     return encodeBlocks(disk, runs, data);

@@ -7,7 +7,7 @@
 import { join } from "node:path";
 import { readStateFile, writeStateFile } from "../../platform/linux/state-file.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { type CourierConfig } from "../../replication/core/journal/recovery-order.ts";
+import { type CourierConfig } from "../../replication/core/journal/recovery-spec.ts";
 import { COMPARED_GRANULES_MAX, type LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { type CourierStatus } from "./courier-status.ts";
@@ -111,7 +111,7 @@ export class ScheduledComparison {
   async #compare(index: number, disk: LoggedDisk, first: number): Promise<number> {
     const { source, vault, log } = this.#options;
     const run = { first, count: Math.min(COMPARED_GRANULES_MAX, Math.ceil(disk.bytes / MARKED_BYTES) - first) };
-    const hashes = await vault.askHashes(index, run);
+    const hashes = await vault.requestHashes(index, run);
     const differing = await findDiffering(disk, run, hashes);
     const suspects = differing.length === 0 ? [] : await source.findMismatched(index, differing, false);
     if (suspects.length === 0) {

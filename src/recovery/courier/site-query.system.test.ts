@@ -2,9 +2,9 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
-import { RETURN_POLICY } from "../../api/return-order.ts";
+import { FAILBACK_POLICY } from "../../api/failback-order.ts";
 import { filesOf } from "../../platform/net/pki.ts";
-import { askForOtherSite } from "./site-query.ts";
+import { queryOtherSite } from "./site-query.ts";
 
 const site = { service: "site", name: "hamburg" } as const;
 let bench: VaultBench;
@@ -17,10 +17,10 @@ afterAll(() => bench.remove());
 
 test("a guest unknown to the vault may run, but not one whose failback it has forgotten", async () => {
   const order = buildRecoveryOrder({ vault: { host: "127.0.0.1", port: bench.port }, tls: filesOf(bench.pki, site) });
-  const question = { order, takesBack: true, timeoutMs: 10_000 };
-  expect(await askForOtherSite(question)).toBeNull();
+  const query = { order, takesBack: true, timeoutMs: 10_000 };
+  expect(await queryOtherSite(query)).toBeNull();
   const superseded = { generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
-  expect(await askForOtherSite({ ...question, superseded })).toBe("forgotten");
-  const ofReturn = { ...order, policy: RETURN_POLICY, guest: { ...order.guest, uid: "return-1" } };
-  await expect(askForOtherSite({ ...question, order: ofReturn })).rejects.toThrow(failureWith("NotFound"));
+  expect(await queryOtherSite({ ...query, superseded })).toBe("forgotten");
+  const ofReturn = { ...order, policy: FAILBACK_POLICY, guest: { ...order.guest, uid: "return-1" } };
+  await expect(queryOtherSite({ ...query, order: ofReturn })).rejects.toThrow(failureWith("NotFound"));
 });

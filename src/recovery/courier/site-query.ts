@@ -1,15 +1,15 @@
 /** Queries a guest's vault for its location. The query is read-only, and does not displace a connected courier. */
-import { isOrderOfReturn } from "../../api/return-order.ts";
+import { isFailbackOrder } from "../../api/failback-order.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
 import {
-  type Whereabouts,
-  type RecoveryOrder,
+  type GuestLocation,
+  type RecoverySpec,
   type Supersession,
-} from "../../replication/core/journal/recovery-order.ts";
+} from "../../replication/core/journal/recovery-spec.ts";
 
 export type SiteQuery = {
-  readonly order: RecoveryOrder;
+  readonly order: RecoverySpec;
   /** Whether this host can perform a failback. */
   readonly takesBack: boolean;
   readonly timeoutMs: number;
@@ -27,30 +27,30 @@ export const explainForgotten = ({ by, at }: Supersession): string =>
  * Null: no other site runs it. "forgotten": the vault does not know of `superseded`, so it cannot know where the VM runs.
  * Rejects when the vault does not answer within the time.
  */
-export async function askForOtherSite({
+export async function queryOtherSite({
   order,
   takesBack,
   timeoutMs,
   superseded,
-}: SiteQuery): Promise<Whereabouts | null | "forgotten"> {
+}: SiteQuery): Promise<GuestLocation | null | "forgotten"> {
   const { vault: target, tls, guest } = order;
   const signal = AbortSignal.timeout(timeoutMs);
   const credentials = await TlsCredentials.open(tls);
   try {
-    const vault = await VaultReader.open({ target, credentials, signal, silenceMs: timeoutMs });
-    const leave = (): void => {
+    const vault = await VaultReader.open({ target, credentials, signal, idleTimeoutMs: timeoutMs });
+    const disconnect = (): void => {
       vault.close();
     };
-    signal.addEventListener("abort", leave);
+    signal.addEventListener("abort", disconnect);
     try {
       return await vault.findOtherSite(guest.uid, takesBack, superseded);
     } finally {
-      signal.removeEventListener("abort", leave);
+      signal.removeEventListener("abort", disconnect);
       vault.close();
     }
   } catch (error) {
     // A vault accepts a failback before it is ordered. If it has lost that record, the source site may be running the guest.
-    if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isOrderOfReturn(order)) {
+    if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isFailbackOrder(order)) {
       return superseded === undefined ? null : "forgotten";
     }
     throw error;

@@ -2,27 +2,27 @@
 import { createConnection, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 import {
-  type CutWish,
+  type CutRequest,
   type FromSource,
   SOURCE_PORT_VERSION,
   type SourceFile,
-  type SourcePiece,
+  type SourceSegment,
   type ToSource,
 } from "../../replication/core/journal/source-port.ts";
-import { Answers } from "./pending-replies.ts";
+import { PendingReplies } from "./pending-replies.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { type Backlog } from "./cut-schedule.ts";
 
-export type Begun = Extract<FromSource, { readonly tag: "begun" }>;
+export type SourceHandshake = Extract<FromSource, { readonly tag: "begun" }>;
 
 export class SourceLink {
-  readonly begun: Promise<Begun>;
+  readonly begun: Promise<SourceHandshake>;
   /** The newest point at the vault: the initial one, or a later one that was committed. */
   newestPoint: string | null;
   /** Whether a segment was cut that is not yet part of a committed point. */
-  hasUnkept = false;
+  hasUncommitted = false;
   /** Whether a point was committed during this connection. From then on the engine tracks what the vault is missing. */
-  hasKept = false;
+  hasCommitted = false;
   /** The size of the guest's memory; undefined while the engine offers none. */
   memoryBytes: number | undefined;
   onBacklog: (backlog: Backlog) => void = () => undefined;
@@ -30,13 +30,13 @@ export class SourceLink {
   readonly #end = new AbortController();
   /** Segments are numbered from 1. */
   #cutsCount = 0;
-  readonly #beginnings = new Answers<Begun>();
-  readonly #pieces = new Answers<SourcePiece>();
-  readonly #mismatches = new Answers<readonly number[]>();
+  readonly #handshakes = new PendingReplies<SourceHandshake>();
+  readonly #segments = new PendingReplies<SourceSegment>();
+  readonly #mismatches = new PendingReplies<readonly number[]>();
   #memorySince: string | null | undefined;
   /** The number of the segment that is to have memory; undefined before it is cut. */
-  memoryPiece: number | undefined;
-  readonly #memoryLogs = new Answers<SourceFile | null>();
+  memorySegment: number | undefined;
+  readonly #memoryLogs = new PendingReplies<SourceFile | null>();
 
   /** `newestPoint`: the id of the newest point that the vault has; null where it has none. */
   constructor(path: string, newestPoint: string | null) {
@@ -52,9 +52,9 @@ export class SourceLink {
     lines.on("error", () => undefined); // The socket's own error handler reports the same error.
     lines.on("line", (line) => {
       // The engine is from the same build, so its messages need no validation.
-      this.#take(JSON.parse(line) as FromSource);
+      this.#onMessage(JSON.parse(line) as FromSource);
     });
-    this.begun = this.#beginnings.next();
+    this.begun = this.#handshakes.next();
     this.#send({ tag: "begin", version: SOURCE_PORT_VERSION, newestPoint });
   }
 
@@ -63,24 +63,24 @@ export class SourceLink {
     return this.#end.signal;
   }
 
-  cut(wish: CutWish = {}): Promise<SourcePiece> {
+  cut(request: CutRequest = {}): Promise<SourceSegment> {
     this.ended.throwIfAborted();
-    this.hasUnkept = true;
+    this.hasUncommitted = true;
     this.#cutsCount += 1;
-    const piece = this.#pieces.next();
+    const segment = this.#segments.next();
     const memorySince = this.#memorySince;
     this.#memorySince = undefined;
     if (memorySince !== undefined) {
-      this.memoryPiece = this.#cutsCount;
+      this.memorySegment = this.#cutsCount;
     }
-    this.#send({ tag: "cut", ...wish, memorySince });
-    return piece;
+    this.#send({ tag: "cut", ...request, memorySince });
+    return segment;
   }
 
   /** Requests memory with the next segment. `since` is the point whose memory the vault has, or null if it has none. */
-  askMemory(since: string | null): void {
+  requestMemory(since: string | null): void {
     this.#memorySince = since;
-    this.memoryPiece = undefined;
+    this.memorySegment = undefined;
   }
 
   /**
@@ -98,20 +98,20 @@ export class SourceLink {
    * Notifies the engine of the point whose memory the vault has committed. Null: everything sent since the last one was
    * discarded.
    */
-  tellMemoryKept(point: string | null): void {
+  confirmMemory(point: string | null): void {
     if (!this.ended.aborted) {
       this.#send({ tag: "memoryKept", point });
     }
   }
 
   /** Throws if the engine is gone, because a point that no engine knows costs a comparison of all disks. */
-  offer(piece: number, point: string): void {
+  offer(segment: number, point: string): void {
     this.ended.throwIfAborted();
-    this.#send({ tag: "offered", piece, point });
+    this.#send({ tag: "offered", piece: segment, point });
   }
 
-  releaseLog(piece: number): void {
-    this.#send({ tag: "logSent", piece });
+  releaseLog(segment: number): void {
+    this.#send({ tag: "logSent", piece: segment });
   }
 
   /** Resolves with those of the differing granules that no recent write explains. With `repair` the next segment marks them. */
@@ -121,11 +121,11 @@ export class SourceLink {
     return this.#mismatches.next();
   }
 
-  tellKept(piece: number, point: string): void {
+  confirmPoint(segment: number, point: string): void {
     this.newestPoint = point;
-    this.hasUnkept = piece < this.#cutsCount;
-    this.hasKept = true;
-    this.#send({ tag: "kept", piece, point });
+    this.hasUncommitted = segment < this.#cutsCount;
+    this.hasCommitted = true;
+    this.#send({ tag: "kept", piece: segment, point });
   }
 
   close(): void {
@@ -136,19 +136,19 @@ export class SourceLink {
     this.#socket.write(`${JSON.stringify(message)}\n`);
   }
 
-  #take(message: FromSource): void {
+  #onMessage(message: FromSource): void {
     switch (message.tag) {
       case "begun":
-        this.#beginnings.take(message);
+        this.#handshakes.resolveNext(message);
         break;
       case "cut":
-        this.#pieces.take(message.piece);
+        this.#segments.resolveNext(message.piece);
         break;
       case "memoryLog":
-        this.#memoryLogs.take(message.log);
+        this.#memoryLogs.resolveNext(message.log);
         break;
       case "mismatched":
-        this.#mismatches.take(message.granules);
+        this.#mismatches.resolveNext(message.granules);
         break;
       case "backlog":
         this.memoryBytes = message.memoryBytes;
@@ -173,9 +173,9 @@ export class SourceLink {
     const failure = new CourierFailure({ code: "SourceGone" }, why);
     this.#end.abort(failure);
     this.#socket.destroy();
-    this.#beginnings.end(failure);
-    this.#pieces.end(failure);
-    this.#mismatches.end(failure);
-    this.#memoryLogs.end(failure);
+    this.#handshakes.rejectAll(failure);
+    this.#segments.rejectAll(failure);
+    this.#mismatches.rejectAll(failure);
+    this.#memoryLogs.rejectAll(failure);
   }
 }

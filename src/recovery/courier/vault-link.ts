@@ -9,7 +9,7 @@ import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type ClosedReason, FrameConnection } from "../../platform/net/frame-connection.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 import { type Endpoint } from "../../lib/endpoint.ts";
-import { type Whereabouts } from "../../replication/core/journal/recovery-order.ts";
+import { type GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import {
   encodeVaultMessage,
@@ -22,13 +22,13 @@ import {
   type VaultRefusalCode,
 } from "../core/wire/vault-wire.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { Answers } from "./pending-replies.ts";
+import { PendingReplies } from "./pending-replies.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { MARKED_BYTES, type MarkedRun } from "./marked-runs.ts";
 import { type Throttle } from "../../platform/telemetry/throttle.ts";
 
 type MessageOf<Tag extends FromVault["tag"]> = Extract<FromVault, { readonly tag: Tag }>;
-type HashesWanted = { readonly run: MarkedRun; readonly hashes: Uint8Array; filledGranules: number };
+type HashRequest = { readonly run: MarkedRun; readonly hashes: Uint8Array; filledGranules: number };
 
 export type VaultLinkOptions = {
   readonly vault: Endpoint;
@@ -41,40 +41,40 @@ export type VaultLinkOptions = {
 
 const CONNECT_TIMEOUT_MS = 10_000;
 const KEEP_ALIVE_MS = 10_000;
-const LOOK_MS = 5_000;
-const STUCK_MS_MAX = 30_000;
+const CHECK_INTERVAL_MS = 5_000;
+const SEND_TIMEOUT_MS = 30_000;
 /** A vault on slow disks flushes a large point for a while. */
-const ANSWER_MS_MAX = 180_000;
+const RESPONSE_TIMEOUT_MS = 180_000;
 
 export class VaultLink {
   /** Called when a planned move starts, and with null when it is cancelled. */
-  onSite: (elsewhere: Whereabouts | null) => void = () => undefined;
+  onSite: (elsewhere: GuestLocation | null) => void = () => undefined;
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #throttle: Throttle;
   readonly #end = new AbortController();
-  readonly #messages = new Answers<FromVault>();
-  readonly #wanted: HashesWanted[] = [];
-  readonly #hashes = new Answers<Uint8Array>();
-  readonly #watch: NodeJS.Timeout;
+  readonly #messages = new PendingReplies<FromVault>();
+  readonly #pending: HashRequest[] = [];
+  readonly #hashes = new PendingReplies<Uint8Array>();
+  readonly #timer: NodeJS.Timeout;
   /** When the last request was sent or data was received. */
-  #heardAtMs = 0;
+  #lastActivityAtMs = 0;
 
   private constructor(connection: FrameConnection<VaultFrame>, throttle: Throttle) {
     this.#connection = connection;
     this.#throttle = throttle;
     connection.onFrame = (frame) => {
-      this.#heardAtMs = monotonicMs();
-      this.#take(frame);
+      this.#lastActivityAtMs = monotonicMs();
+      this.#onFrame(frame);
     };
     connection.onPart = (): void => {
-      this.#heardAtMs = monotonicMs();
+      this.#lastActivityAtMs = monotonicMs();
     };
     connection.onClosed = (reason) => {
-      this.#fail(whyClosed(reason));
+      this.#fail(toCloseFailure(reason));
     };
-    this.#watch = setInterval(() => {
-      this.#look();
-    }, LOOK_MS);
+    this.#timer = setInterval(() => {
+      this.#checkTimeouts();
+    }, CHECK_INTERVAL_MS);
   }
 
   /** Throws a NetFailure. */
@@ -100,8 +100,8 @@ export class VaultLink {
     return this.#connection.sentBytes;
   }
 
-  greet(hello: Extract<ToVault, { readonly tag: "hello" }>): Promise<MessageOf<"welcome">> {
-    return this.#ask(hello, "welcome");
+  handshake(hello: Extract<ToVault, { readonly tag: "hello" }>): Promise<MessageOf<"welcome">> {
+    return this.#request(hello, "welcome");
   }
 
   /** What is sent from now on is the memory of this point, which the vault has already. */
@@ -111,14 +111,14 @@ export class VaultLink {
   }
 
   /** Resolves once the point is complete and durable at the vault. */
-  endPoint(end: Extract<ToVault, { readonly tag: "pointEnd" }>): Promise<MessageOf<"pointKept">> {
-    return this.#ask(end, "pointKept");
+  commitPoint(end: Extract<ToVault, { readonly tag: "pointEnd" }>): Promise<MessageOf<"pointKept">> {
+    return this.#request(end, "pointKept");
   }
 
   /** Asks for the hashes of these granules as the vault has them now, HASH_BYTES for each. */
-  askHashes(disk: number, run: MarkedRun): Promise<Uint8Array> {
+  requestHashes(disk: number, run: MarkedRun): Promise<Uint8Array> {
     this.ended.throwIfAborted();
-    this.#wanted.push({ run, hashes: new Uint8Array(run.count * HASH_BYTES), filledGranules: 0 });
+    this.#pending.push({ run, hashes: new Uint8Array(run.count * HASH_BYTES), filledGranules: 0 });
     this.#post({ tag: "hashesWanted", disk, firstGranule: run.first, count: run.count });
     return this.#hashes.next();
   }
@@ -126,7 +126,7 @@ export class VaultLink {
   /** Resolves when the send buffer has drained. */
   async send(parts: VaultFrameParts): Promise<void> {
     const bytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
-    await this.#throttle.pass(bytes, this.ended);
+    await this.#throttle.acquire(bytes, this.ended);
     this.ended.throwIfAborted();
     this.#connection.send(parts);
     await this.#connection.drained();
@@ -138,71 +138,71 @@ export class VaultLink {
     this.#fail(failure);
   }
 
-  async #ask<Tag extends FromVault["tag"]>(question: ToVault, tag: Tag): Promise<MessageOf<Tag>> {
+  async #request<Tag extends FromVault["tag"]>(request: ToVault, tag: Tag): Promise<MessageOf<Tag>> {
     this.ended.throwIfAborted();
-    this.#post(question);
-    const answer = await this.#messages.next();
-    if (answer.tag === tag) {
-      return answer as MessageOf<Tag>;
+    this.#post(request);
+    const response = await this.#messages.next();
+    if (response.tag === tag) {
+      return response as MessageOf<Tag>;
     }
-    const failure = whyRefused(answer, question.tag);
+    const failure = toRefusalFailure(response, request.tag);
     this.#fail(failure);
     throw failure;
   }
 
   #post(message: ToVault): void {
-    this.#heardAtMs = monotonicMs();
+    this.#lastActivityAtMs = monotonicMs();
     this.#connection.send(encodeVaultMessage(message));
   }
 
-  #take(frame: VaultFrame): void {
+  #onFrame(frame: VaultFrame): void {
     if (frame.tag === "hashes") {
-      this.#takeHashes(frame.firstGranule, frame.hashes.length / HASH_BYTES, frame.hashes);
+      this.#onHashes(frame.firstGranule, frame.hashes.length / HASH_BYTES, frame.hashes);
     } else if (frame.tag === "zeros") {
       for (const { offset, bytes } of frame.runs) {
-        this.#takeHashes(offset / MARKED_BYTES, bytes / MARKED_BYTES);
+        this.#onHashes(offset / MARKED_BYTES, bytes / MARKED_BYTES);
       }
     } else if (frame.tag === "message") {
-      this.#takeMessage(frame.message as FromVault);
+      this.#onMessage(frame.message as FromVault);
     } else {
       this.#fail(unexpected(frame.tag));
     }
   }
 
   /** A vault may send a refusal or a location change at any time. */
-  #takeMessage(message: FromVault): void {
+  #onMessage(message: FromVault): void {
     if (message.tag === "site") {
       this.onSite(message.elsewhere);
-    } else if (!this.#messages.take(message)) {
-      this.#fail(whyRefused(message, "nothing"));
+    } else if (!this.#messages.resolveNext(message)) {
+      this.#fail(toRefusalFailure(message, "nothing"));
     }
   }
 
   /** Without `hashes` the granules are zeros. */
-  #takeHashes(firstGranule: number, count: number, hashes: ArrayLike<number> = []): void {
-    const [wanted] = this.#wanted;
-    const isNext = wanted !== undefined && firstGranule === wanted.run.first + wanted.filledGranules;
-    if (!isNext || !Number.isInteger(count) || wanted.filledGranules + count > wanted.run.count) {
+  #onHashes(firstGranule: number, count: number, hashes: ArrayLike<number> = []): void {
+    const [pending] = this.#pending;
+    const isNext = pending !== undefined && firstGranule === pending.run.first + pending.filledGranules;
+    if (!isNext || !Number.isInteger(count) || pending.filledGranules + count > pending.run.count) {
       this.#fail(unexpected("hashes"));
       return;
     }
-    wanted.hashes.set(hashes, wanted.filledGranules * HASH_BYTES);
-    wanted.filledGranules += count;
-    if (wanted.filledGranules === wanted.run.count) {
-      this.#wanted.shift();
-      this.#hashes.take(wanted.hashes);
+    pending.hashes.set(hashes, pending.filledGranules * HASH_BYTES);
+    pending.filledGranules += count;
+    if (pending.filledGranules === pending.run.count) {
+      this.#pending.shift();
+      this.#hashes.resolveNext(pending.hashes);
     }
   }
 
-  #look(): void {
+  #checkTimeouts(): void {
     const nowMs = monotonicMs();
     const { backlogBytes, progressedAtMs } = this.#connection;
-    const isStuck = backlogBytes > 0 && nowMs - progressedAtMs > STUCK_MS_MAX;
+    const isStuck = backlogBytes > 0 && nowMs - progressedAtMs > SEND_TIMEOUT_MS;
     const isAwaited = this.#messages.isAwaited || this.#hashes.isAwaited;
-    if (isStuck || (isAwaited && nowMs - Math.max(progressedAtMs, this.#heardAtMs) > ANSWER_MS_MAX)) {
-      const says = isStuck ? "the vault has accepted no data" : "the vault has not answered";
-      const seconds = (isStuck ? STUCK_MS_MAX : ANSWER_MS_MAX) / 1000;
-      const message = `${says} for ${seconds} seconds: check the WAN link and the vault's log`;
+    if (isStuck || (isAwaited && nowMs - Math.max(progressedAtMs, this.#lastActivityAtMs) > RESPONSE_TIMEOUT_MS)) {
+      const description = isStuck ? "the vault has accepted no data" : "the vault has not answered";
+      const seconds = (isStuck ? SEND_TIMEOUT_MS : RESPONSE_TIMEOUT_MS) / 1000;
+      const message = `${description} for ${seconds} seconds: check the WAN link and the vault's log`;
       this.#fail(new CourierFailure({ code: "VaultUnreachable" }, message));
     }
   }
@@ -211,39 +211,39 @@ export class VaultLink {
     if (this.ended.aborted) {
       return;
     }
-    clearInterval(this.#watch);
+    clearInterval(this.#timer);
     this.#end.abort(failure);
     this.#connection.destroy();
-    this.#messages.end(failure);
-    this.#hashes.end(failure);
+    this.#messages.rejectAll(failure);
+    this.#hashes.rejectAll(failure);
   }
 }
 
 const REFUSED_FOR: Readonly<Partial<Record<VaultRefusalCode, "VaultFull">>> = { StorageFull: "VaultFull" };
 
-function whyRefused(answer: FromVault, to: ToVault["tag"] | "nothing"): CourierFailure {
-  if (answer.tag === "refused") {
-    const code = REFUSED_FOR[answer.code] ?? "Refused";
-    return new CourierFailure({ code }, `the vault refuses: ${answer.message}`);
+function toRefusalFailure(response: FromVault, to: ToVault["tag"] | "nothing"): CourierFailure {
+  if (response.tag === "refused") {
+    const code = REFUSED_FOR[response.code] ?? "Refused";
+    return new CourierFailure({ code }, `the vault refuses: ${response.message}`);
   }
-  if (answer.tag === "superseded") {
-    const { generation, by, reason, at, isPlanned } = answer;
-    const says = `${by} has started this VM at another site at ${at} (${reason}): it stays paused here until an administrator decides`;
-    return new CourierFailure({ code: "Superseded", generation, by, reason, at, isPlanned }, says);
+  if (response.tag === "superseded") {
+    const { generation, by, reason, at, isPlanned } = response;
+    const description = `${by} has started this VM at another site at ${at} (${reason}): it stays paused here until an administrator decides`;
+    return new CourierFailure({ code: "Superseded", generation, by, reason, at, isPlanned }, description);
   }
-  return unexpected(`${answer.tag} in response to ${to}`);
+  return unexpected(`${response.tag} in response to ${to}`);
 }
 
 function unexpected(what: string): CourierFailure {
-  const says = `the vault unexpectedly sent ${what}: run compatible versions at both sites`;
-  return new CourierFailure({ code: "Refused" }, says);
+  const description = `the vault unexpectedly sent ${what}: run compatible versions at both sites`;
+  return new CourierFailure({ code: "Refused" }, description);
 }
 
-function whyClosed(reason: ClosedReason): CourierFailure {
-  const says = reason.tag === "failed" ? reason.failure.message : "the vault closed the connection";
+function toCloseFailure(reason: ClosedReason): CourierFailure {
+  const description = reason.tag === "failed" ? reason.failure.message : "the vault closed the connection";
   return new CourierFailure(
     { code: "VaultUnreachable" },
-    says,
+    description,
     reason.tag === "failed" ? { cause: reason.failure } : {},
   );
 }

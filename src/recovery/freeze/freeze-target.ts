@@ -1,7 +1,7 @@
 /** Finds the socket through which a local guest's file systems can be frozen. */
 import { readFileSync } from "node:fs";
 import { findGuestAgentChannel } from "../core/node/guest-agent-channel.ts";
-import { nameInRoot } from "../../platform/linux/pinned-path.ts";
+import { resolveInRoot } from "../../platform/linux/pinned-path.ts";
 import { type FoundGuest, type QemuOrigin } from "../../replication/core/assignment.ts";
 import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
 
@@ -25,7 +25,7 @@ export function findFreezeTarget(qemu: QemuOrigin, found: FoundGuest | undefined
   if (domain?.startsWith(`${namespace}_`) !== true) {
     return "its QEMU does not have a KubeVirt domain name";
   }
-  const socketPath = nameInRoot(found.qemuRoot, LAUNCHER_SOCKET);
+  const socketPath = resolveInRoot(found.qemuRoot, LAUNCHER_SOCKET);
   return { tag: "launcher", socketPath, namespace, name: domain.slice(namespace.length + 1) };
 }
 

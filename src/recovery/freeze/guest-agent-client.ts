@@ -4,9 +4,9 @@ import { connect, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { messageOf } from "../../lib/failure.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
-import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
+import { type Freezer, FreezeRefusal } from "./freeze-session.ts";
 
-type Answer = { readonly return?: unknown; readonly error?: { readonly desc?: string } };
+type AgentResponse = { readonly return?: unknown; readonly error?: { readonly desc?: string } };
 
 /** Timeout of guest-sync for an idle guest agent. */
 const SYNC_MS = 3_000;
@@ -18,7 +18,7 @@ const LINE_LENGTH_MAX = 64 * 1024;
 export class GuestAgentClient implements Freezer {
   readonly #path: string;
   #socket: Socket | undefined;
-  #hear: (answer: Answer) => void = () => undefined;
+  #onResponse: (response: AgentResponse) => void = () => undefined;
   #fail: (error: Error) => void = () => undefined;
 
   constructor(path: string) {
@@ -58,23 +58,23 @@ export class GuestAgentClient implements Freezer {
   }
 
   /** Responses to an earlier client may still be in the channel; they come first and are skipped. */
-  async #execute(command: string): Promise<Answer> {
+  async #execute(command: string): Promise<AgentResponse> {
     this.#socket ??= this.#connect();
     const id = randomInt(1, 2 ** 31);
-    await this.#ask({ execute: "guest-sync", arguments: { id } }, SYNC_MS, (answer) => answer.return === id);
-    return this.#ask({ execute: command }, COMMAND_MS, () => true);
+    await this.#request({ execute: "guest-sync", arguments: { id } }, SYNC_MS, (response) => response.return === id);
+    return this.#request({ execute: command }, COMMAND_MS, () => true);
   }
 
-  #ask(message: object, timeoutMs: number, isMeant: (answer: Answer) => boolean): Promise<Answer> {
+  #request(message: object, timeoutMs: number, matches: (response: AgentResponse) => boolean): Promise<AgentResponse> {
     this.#fail(new Error("superseded by a newer request"));
-    return new Promise<Answer>((resolve, reject) => {
+    return new Promise<AgentResponse>((resolve, reject) => {
       const stopTimer = startLateTimer(timeoutMs, () => {
         reject(new Error("the guest agent does not respond: install qemu-guest-agent in the VM, and start it"));
       });
-      this.#hear = (answer): void => {
-        if (isMeant(answer)) {
+      this.#onResponse = (response): void => {
+        if (matches(response)) {
           stopTimer();
-          resolve(answer);
+          resolve(response);
         }
       };
       this.#fail = (error): void => {
@@ -100,16 +100,16 @@ export class GuestAgentClient implements Freezer {
     const lines = createInterface({ input: socket });
     lines.on("error", () => undefined); // These are the socket's own errors, passed on.
     lines.on("line", (line) => {
-      this.#hear(parseAnswer(line));
+      this.#onResponse(parseResponse(line));
     });
     return socket;
   }
 }
 
 /** The guest's output is untrusted. */
-function parseAnswer(line: string): Answer {
+function parseResponse(line: string): AgentResponse {
   try {
-    return line.length > LINE_LENGTH_MAX ? {} : (Object(JSON.parse(line)) as Answer);
+    return line.length > LINE_LENGTH_MAX ? {} : (Object(JSON.parse(line)) as AgentResponse);
   } catch {
     return {};
   }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
-import { PlayedGuestAgent } from "../../../test/fixtures/recovery/fake-guest-agent.ts";
+import { FakeGuestAgent } from "../../../test/fixtures/recovery/fake-guest-agent.ts";
 import { type FreezeUpdate } from "../../replication/core/journal/freeze.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { GuestFreezer } from "./guest-freezer.ts";
@@ -16,14 +16,14 @@ jest.setTimeout(240_000);
 
 let directory: string;
 let socketPath: string;
-let guest: PlayedGuestAgent;
-let news: FreezeUpdate[];
+let guest: FakeGuestAgent;
+let updates: FreezeUpdate[];
 
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-freezer-"));
   socketPath = join(directory, "agent.sock");
-  guest = await PlayedGuestAgent.open(socketPath);
-  news = [];
+  guest = await FakeGuestAgent.open(socketPath);
+  updates = [];
 });
 
 afterEach(async () => {
@@ -35,7 +35,7 @@ const startFreezer = (): GuestFreezer =>
   new GuestFreezer({
     runDirectory: directory,
     findTarget: () => ({ tag: "guestAgent", socketPath }),
-    onNews: (each) => news.push(each),
+    onUpdate: (each) => updates.push(each),
     log: silentLog,
   });
 
@@ -45,34 +45,34 @@ const listWorkers = (): readonly number[] =>
     ({ identity }) => identity.pid,
   );
 
-const waitForNews = (tag: FreezeUpdate["tag"]): Promise<FreezeUpdate> =>
-  until(`the guest is ${tag}`, () => news.find((each) => each.tag === tag));
+const waitForUpdate = (tag: FreezeUpdate["tag"]): Promise<FreezeUpdate> =>
+  until(`the guest is ${tag}`, () => updates.find((each) => each.tag === tag));
 
 test("the guest stays frozen until a thaw is requested, and no state remains", async () => {
   const freezer = startFreezer();
-  freezer.follow("freeze");
-  await waitForNews("frozen");
+  freezer.request("freeze");
+  await waitForUpdate("frozen");
   expect(guest.isFrozen).toBe(true);
-  freezer.follow("thaw");
+  freezer.request("thaw");
   // On a busy host the freeze may have timed out by then.
-  expect(await waitForNews("thawed")).toMatchObject({ why: expect.stringMatching(/^$|\b8 s/) });
+  expect(await waitForUpdate("thawed")).toMatchObject({ why: expect.stringMatching(/^$|\b8 s/) });
   expect(guest.isFrozen).toBe(false);
   await until("its process ends", () => (listWorkers().length === 0 ? true : undefined));
   await until("no file says that it is frozen", () => !readdirSync(directory).includes("frozen.json") || undefined);
 });
 
 test("without a request the guest is thawed after a timeout, which is reported", async () => {
-  startFreezer().follow("freeze");
-  await waitForNews("frozen");
-  expect(await waitForNews("thawed")).toMatchObject({ why: textWith("8 s") });
+  startFreezer().request("freeze");
+  await waitForUpdate("frozen");
+  expect(await waitForUpdate("thawed")).toMatchObject({ why: textWith("8 s") });
   expect(guest.isFrozen).toBe(false);
 });
 
 test("the process that holds it is killed: another one thaws it", async () => {
-  startFreezer().follow("freeze");
-  await waitForNews("frozen");
+  startFreezer().request("freeze");
+  await waitForUpdate("frozen");
   listWorkers().forEach((pid) => process.kill(pid, "SIGKILL"));
-  await waitForNews("thawed");
+  await waitForUpdate("thawed");
   await until("it is thawed", () => !guest.isFrozen || undefined);
 });
 
@@ -112,13 +112,13 @@ function withoutProcesses(act: () => void): void {
 
 test("no process can be started: a freeze is aborted, a thaw is retried", async () => {
   withoutProcesses(() => {
-    startFreezer().follow("freeze");
+    startFreezer().request("freeze");
   });
-  expect(news).toEqual([{ tag: "thawed", why: textWith() }]);
+  expect(updates).toEqual([{ tag: "thawed", why: textWith() }]);
   expect(readdirSync(directory)).not.toContain("frozen.json");
   guest.isFrozen = true;
   withoutProcesses(() => {
-    startFreezer().thawFound();
+    startFreezer().ensureThawed();
   });
   expect(readdirSync(directory)).toContain("frozen.json");
   await until("it is thawed", () => !guest.isFrozen || undefined);
@@ -149,9 +149,9 @@ test.each([
   const freezer = startFreezer();
   await until("the reason is said", () => {
     if (listWorkers().length === 0) {
-      freezer.follow("freeze"); // Again, if a busy machine has answered too late.
+      freezer.request("freeze"); // Again, if a busy machine has answered too late.
     }
-    return news.find((each) => each.tag === "thawed" && each.why.includes(why));
+    return updates.find((each) => each.tag === "thawed" && each.why.includes(why));
   });
   await until("its process ends", () => (listWorkers().length === 0 ? true : undefined));
   expect(guest).toMatchObject({ ...state, freezesCount: 0 });

@@ -17,13 +17,13 @@ import {
   type ToFreezer,
 } from "../../replication/core/journal/freeze.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { keepStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
+import { tryWriteStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
 
 export type GuestFreezerOptions = {
   readonly runDirectory: string;
   /** Returns the current freeze target, or a user-facing reason why there is none. */
   readonly findTarget: () => FreezeTarget | string;
-  readonly onNews: (news: FreezeUpdate) => void;
+  readonly onUpdate: (update: FreezeUpdate) => void;
   readonly log: Log;
 };
 
@@ -43,11 +43,11 @@ export class GuestFreezer {
     this.#path = join(options.runDirectory, "frozen.json");
   }
 
-  follow(wish: FreezeRequest): void {
-    if (wish === "thaw") {
+  request(request: FreezeRequest): void {
+    if (request === "thaw") {
       this.thaw();
     } else if (this.#process !== undefined) {
-      this.#options.onNews({ tag: "thawed", why: "they are still being thawed after the last recovery point" });
+      this.#options.onUpdate({ tag: "thawed", why: "they are still being thawed after the last recovery point" });
     } else {
       this.#start("freeze");
     }
@@ -64,79 +64,79 @@ export class GuestFreezer {
   /** To be called when an agent starts: the one before may have died with all its processes. */
   thawLeftover(): void {
     if (existsSync(this.#path)) {
-      this.thawFound();
+      this.ensureThawed();
     }
   }
 
   /** Call when a guest resumes here that may have been frozen on the other side. */
-  thawFound(): void {
+  ensureThawed(): void {
     if (this.#process === undefined) {
       this.#start("thaw");
     }
   }
 
-  #start(wish: FreezeRequest): void {
-    const { findTarget, onNews, log } = this.#options;
+  #start(request: FreezeRequest): void {
+    const { findTarget, onUpdate, log } = this.#options;
     const target = findTarget();
     if (typeof target === "string") {
       removeStateFile(this.#path);
-      onNews({ tag: "thawed", why: target });
+      onUpdate({ tag: "thawed", why: target });
       return;
     }
-    const mayBeFrozen = wish === "thaw" || existsSync(this.#path);
-    keepStateFile(this.#path, { version: 1 }, log);
+    const mayBeFrozen = request === "thaw" || existsSync(this.#path);
+    tryWriteStateFile(this.#path, { version: 1 }, log);
     try {
-      this.#fork({ tag: wish, target }, mayBeFrozen);
+      this.#fork({ tag: request, target }, mayBeFrozen);
     } catch (error) {
-      this.#whenNotStarted(error, mayBeFrozen); // The host has no memory for another process.
+      this.#onSpawnError(error, mayBeFrozen); // The host has no memory for another process.
     }
   }
 
-  #fork(order: ToFreezer, mayBeFrozen: boolean): void {
-    const { runDirectory, onNews } = this.#options;
+  #fork(command: ToFreezer, mayBeFrozen: boolean): void {
+    const { runDirectory, onUpdate } = this.#options;
     const child = forkDetached(PROGRAM, NODE_FLAGS, { [MARKER]: runDirectory });
     this.#process = child;
-    child.on("message", (news) => {
-      onNews(news as FreezeUpdate); // The child is of the same build as this process.
+    child.on("message", (update) => {
+      onUpdate(update as FreezeUpdate); // The child is of the same build as this process.
     });
     child.on("error", (error) => {
       if (child.pid === undefined) {
-        this.#whenNotStarted(error, mayBeFrozen);
+        this.#onSpawnError(error, mayBeFrozen);
       }
     });
     child.on("exit", (code) => {
-      this.#whenEnded(code);
+      this.#onExit(code);
     });
     // Without file descriptors the child has no channel and no `send`; its error follows.
     if (child.connected) {
-      child.send(order, () => undefined);
+      child.send(command, () => undefined);
     }
   }
 
   /** A point can do without a freeze, but a guest that may be frozen has to be thawed. */
-  #whenNotStarted(error: unknown, mayBeFrozen: boolean): void {
+  #onSpawnError(error: unknown, mayBeFrozen: boolean): void {
     this.#process = undefined;
     this.#options.log.error({ error }, "cannot start the process that freezes and thaws the VM");
-    this.#options.onNews({ tag: "thawed", why: `no process could be started for it: ${messageOf(error)}` });
+    this.#options.onUpdate({ tag: "thawed", why: `no process could be started for it: ${messageOf(error)}` });
     if (mayBeFrozen) {
       setTimeout(() => {
-        this.thawFound();
+        this.ensureThawed();
       }, RETRY_MS).unref();
     } else {
       removeStateFile(this.#path);
     }
   }
 
-  #whenEnded(code: number | null): void {
+  #onExit(code: number | null): void {
     this.#process = undefined;
     if (code === 0) {
       removeStateFile(this.#path);
       return;
     }
     this.#options.log.error({ code }, "the process that freezes the VM has died; another one thaws it");
-    this.#options.onNews({ tag: "thawed", why: "the process that freezes them has died" });
+    this.#options.onUpdate({ tag: "thawed", why: "the process that freezes them has died" });
     setTimeout(() => {
-      this.thawFound();
+      this.ensureThawed();
     }, RETRY_MS);
   }
 }

@@ -13,7 +13,7 @@ let server: Http2Server;
 let client: LauncherClient;
 let calls: Call[];
 /** By method: the message of the response, or the reason of a refusal. */
-let answers: Readonly<Record<string, Buffer | string>>;
+let responses: Readonly<Record<string, Buffer | string>>;
 
 const frame = (message: Buffer): Buffer => Buffer.concat([Buffer.from([0, 0, 0, 0, message.length]), message]);
 const success = Buffer.from([0x08, 1]);
@@ -21,19 +21,19 @@ const success = Buffer.from([0x08, 1]);
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-launcher-"));
   calls = [];
-  answers = { GetGuestInfo: Buffer.alloc(0), FreezeVirtualMachine: success, UnfreezeVirtualMachine: success };
+  responses = { GetGuestInfo: Buffer.alloc(0), FreezeVirtualMachine: success, UnfreezeVirtualMachine: success };
   server = createServer((request, response) => {
     const parts: Buffer[] = [];
     request.on("data", (part: Buffer) => parts.push(part));
     request.on("end", () => {
       const method = request.url.replace("/kubevirt.cmd.v1.Cmd/", "");
       calls.push({ method, body: Buffer.concat(parts).toString("latin1") });
-      const answer = answers[method] ?? "there is no such method";
+      const reply = responses[method] ?? "there is no such method";
       response.writeHead(200, { "content-type": "application/grpc" });
-      if (typeof answer === "string") {
-        response.addTrailers({ "grpc-status": "13", "grpc-message": answer });
+      if (typeof reply === "string") {
+        response.addTrailers({ "grpc-status": "13", "grpc-message": reply });
       } else {
-        response.write(frame(answer));
+        response.write(frame(reply));
         response.addTrailers({ "grpc-status": "0" });
       }
       response.end();
@@ -71,6 +71,6 @@ test.each([
     "another client",
   ],
 ])("a launcher that %s: the guest is not frozen, and why", async (_what, changes, why) => {
-  answers = { ...answers, ...changes };
+  responses = { ...responses, ...changes };
   await expect(client.freeze()).rejects.toThrow(why);
 });

@@ -18,12 +18,12 @@ import {
   GRPC_PREFIX_BYTES,
 } from "../../platform/net/protobuf.ts";
 import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
-import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
+import { type Freezer, FreezeRefusal } from "./freeze-session.ts";
 
 /** This time is longer than Twinrun ever keeps a guest frozen. */
 const THAW_AFTER_SECONDS = 20;
 const CALL_MS = 60_000;
-const ANSWER_BYTES_MAX = 64 * 1024;
+const RESPONSE_BYTES_MAX = 64 * 1024;
 
 type Launcher = Extract<FreezeTarget, { readonly tag: "launcher" }>;
 
@@ -62,9 +62,9 @@ export class LauncherClient implements Freezer {
   }
 
   async #call(method: string, message: Buffer): Promise<void> {
-    const { success, message: says } = parseResponse(await this.#post(method, message));
+    const { success, message: detail } = parseResponse(await this.#post(method, message));
     if (!success) {
-      throw new Error(`KubeVirt's launcher refuses: ${says === "" ? "no reason given" : says}`);
+      throw new Error(`KubeVirt's launcher refuses: ${detail === "" ? "no reason given" : detail}`);
     }
   }
 
@@ -83,15 +83,15 @@ export class LauncherClient implements Freezer {
       call.on("data", (part: Buffer) => {
         bytes += part.length;
         parts.push(part);
-        if (bytes > ANSWER_BYTES_MAX) {
+        if (bytes > RESPONSE_BYTES_MAX) {
           call.destroy(new Error("the response of KubeVirt's launcher is too large"));
         }
       });
       let status: string | string[] | undefined;
-      let says: string | string[] | undefined;
+      let detail: string | string[] | undefined;
       const readStatus = (headers: IncomingHttpHeaders): void => {
         status = headers["grpc-status"] ?? status;
-        says = headers["grpc-message"] ?? says;
+        detail = headers["grpc-message"] ?? detail;
       };
       call.on("response", readStatus);
       call.on("trailers", readStatus);
@@ -103,7 +103,7 @@ export class LauncherClient implements Freezer {
         if (status === "0") {
           resolve(Buffer.concat(parts));
         } else {
-          const why = says?.toString() ?? `status ${status?.toString() ?? "unknown"} of gRPC`;
+          const why = detail?.toString() ?? `status ${status?.toString() ?? "unknown"} of gRPC`;
           reject(new Error(`KubeVirt's launcher refuses: ${why}`));
         }
       });
@@ -124,9 +124,9 @@ export class LauncherClient implements Freezer {
 }
 
 /** Missing fields have their protobuf defaults: false and the empty string. */
-function parseResponse(answer: Buffer): { readonly success: boolean; readonly message: string } {
+function parseResponse(response: Buffer): { readonly success: boolean; readonly message: string } {
   const { integers, buffers } = decodeProtobuf(
-    answer.subarray(GRPC_PREFIX_BYTES),
+    response.subarray(GRPC_PREFIX_BYTES),
     (reason) =>
       new LauncherFailure({ code: "MessageMalformed" }, `cannot decode the response of KubeVirt's launcher: ${reason}`),
   );

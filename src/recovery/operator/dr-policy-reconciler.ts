@@ -4,7 +4,7 @@ import {
   planDrPolicyStatus,
   type PolicyCredentials,
   type PolicyGuest,
-  withoutPolicyFigures,
+  withoutPolicyMetrics,
 } from "../core/plan/dr-policy-status.ts";
 import { decideStatusWrite } from "../../cluster/core/objects/status-write.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -19,7 +19,7 @@ export type DrPolicyReconcilerOptions = {
   readonly caches: ObjectCaches;
   /** The namespace that holds the GuestPairs. */
   readonly namespace: string;
-  readonly credentials: Pick<RecoveryCredentials, "keep" | "checkAfterMs">;
+  readonly credentials: Pick<RecoveryCredentials, "reconcile" | "checkAfterMs">;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
   /** Unix time in milliseconds, for timestamps in objects. */
@@ -34,13 +34,13 @@ type Written = { readonly status: DrPolicyStatus; readonly atMs: number };
  */
 export const NO_POLICY = "";
 /** Rate limit: every guest report triggers a reconcile, and there may be a thousand guests. */
-const LOOK_EVERY_MS = 1_000;
+const RECONCILE_INTERVAL_MS = 1_000;
 
 export class DrPolicyReconciler {
   readonly #options: DrPolicyReconcilerOptions;
   /** The last written status by name, because the cache may be a moment old. */
   readonly #written = new Map<string, Written>();
-  readonly #lookedAtMs = new Map<string, number>();
+  readonly #reconciledAtMs = new Map<string, number>();
 
   constructor(options: DrPolicyReconcilerOptions) {
     this.#options = options;
@@ -50,21 +50,21 @@ export class DrPolicyReconciler {
   async reconcile(name: string): Promise<number | undefined> {
     const { caches, credentials, nowMs } = this.#options;
     if (!caches.drPolicies.isSynced) {
-      return name === NO_POLICY ? LOOK_EVERY_MS : undefined; // The initial list will queue each policy.
+      return name === NO_POLICY ? RECONCILE_INTERVAL_MS : undefined; // The initial list will queue each policy.
     }
     const now = nowMs();
-    const sinceMs = now - (this.#lookedAtMs.get(name) ?? -Infinity);
-    if (sinceMs >= 0 && sinceMs < LOOK_EVERY_MS) {
-      return LOOK_EVERY_MS - sinceMs;
+    const sinceMs = now - (this.#reconciledAtMs.get(name) ?? -Infinity);
+    if (sinceMs >= 0 && sinceMs < RECONCILE_INTERVAL_MS) {
+      return RECONCILE_INTERVAL_MS - sinceMs;
     }
-    const found = await credentials.keep(caches.drPolicies.list().map((each) => parseDrPolicy(each, "DRPolicy")));
+    const found = await credentials.reconcile(caches.drPolicies.list().map((each) => parseDrPolicy(each, "DRPolicy")));
     const own = found.get(name);
     if (own === undefined || caches.drPolicies.get(name) === undefined) {
       this.#written.delete(name);
-      this.#lookedAtMs.delete(name);
+      this.#reconciledAtMs.delete(name);
       return name === NO_POLICY ? credentials.checkAfterMs : undefined;
     }
-    this.#lookedAtMs.set(name, now);
+    this.#reconciledAtMs.set(name, now);
     return Math.min(credentials.checkAfterMs, (await this.#report(name, own, now)) ?? Infinity);
   }
 
@@ -84,7 +84,7 @@ export class DrPolicyReconciler {
       nowMs: now,
     });
     const decision = decideStatusWrite({ status: previous, atMs: written?.atMs }, status, {
-      withoutFigures: withoutPolicyFigures,
+      withoutMetrics: withoutPolicyMetrics,
       nowMs: now,
     });
     if (decision.tag === "write" && isLeader()) {

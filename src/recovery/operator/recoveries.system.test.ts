@@ -7,8 +7,8 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { ScriptedVault } from "../../../test/fixtures/recovery/scripted-vault.ts";
 import { buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
 import { parseProtectedVm, type ProtectedVm } from "../../api/protected-vm.ts";
-import { RETURN_SECRET } from "../../api/recovery-return.ts";
-import { type RecoveryStep } from "../../cluster/core/guest/recovery-facts.ts";
+import { FAILBACK_SECRET } from "../../api/failback.ts";
+import { type RecoveryStep } from "../../cluster/core/guest/recovery-types.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
@@ -17,7 +17,7 @@ import { TlsCredentials } from "../../platform/net/tls.ts";
 import { Recoveries } from "./recoveries.ts";
 
 const machine = { processors: 1, memoryMiB: 1, firmware: "BIOS", chipset: "pc", disks: [], nics: [] } as const;
-const kept = { guest: { uid: "1", name: "shop/web", machine }, site: "far", disks: [], generation: 0, points: [] };
+const stored = { guest: { uid: "1", name: "shop/web", machine }, site: "far", disks: [], generation: 0, points: [] };
 
 let directory: string;
 let vault: ScriptedVault;
@@ -49,7 +49,7 @@ const cluster = {
 
 beforeAll(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-recoveries-"));
-  vault = await ScriptedVault.start(join(directory, "pki"), { guests: [kept], disks: [] });
+  vault = await ScriptedVault.start(join(directory, "pki"), { guests: [stored], disks: [] });
   const identity = { service: "operator", name: "twinrun" } as const;
   credentials = await TlsCredentials.open(await issueCertificate(join(directory, "pki"), { identity }));
 });
@@ -84,19 +84,19 @@ const open = (port = vault.port, nowMs = 5, allowsSameNamespace = false): Recove
     nowMs: () => nowMs,
   });
 
-async function answerTo(step: RecoveryStep, protectedVm = build(), recoveries = open()): Promise<unknown> {
+async function responseTo(step: RecoveryStep, protectedVm = build(), recoveries = open()): Promise<unknown> {
   await recoveries.perform(step, protectedVm);
-  return recoveries.observe(protectedVm)?.answer;
+  return recoveries.observe(protectedVm)?.response;
 }
 
 test("the vault is queried at its Service's address, and the Namespace lists the allowed sources", async () => {
   put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
   const annotations = { "twinrun.dev/may-recover": "bank, far:shop," };
   objects.set("Namespace /shop", { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop", annotations } });
-  expect(await answerTo({ tag: "askVault", guest: "shop/web" })).toEqual({
+  expect(await responseTo({ tag: "askVault", guest: "shop/web" })).toEqual({
     tag: "listed",
     atMs: 5,
-    guests: [kept],
+    guests: [stored],
     sources: ["bank", "far:shop"],
     started: undefined,
   });
@@ -106,7 +106,7 @@ test("the vault is queried at its Service's address, and the Namespace lists the
 
 test("without consent nothing reaches the vault, unless the installation allows the same namespace", async () => {
   const unannotated = { ...build(), metadata: { ...build().metadata, namespace: "mail" } };
-  const ask = { tag: "askVault", guest: "mail/web" } as const;
+  const query = { tag: "askVault", guest: "mail/web" } as const;
   const stop = {
     tag: "supersedeSource",
     guest: "shop/web",
@@ -115,18 +115,18 @@ test("without consent nothing reaches the vault, unless the installation allows 
     reason: "",
     isPlanned: true,
   } as const;
-  const count = vault.questions.length;
-  expect(await answerTo(ask, unannotated)).toMatchObject({ guests: [], sources: [] });
-  expect(await answerTo(stop)).toMatchObject({ guests: [], started: undefined });
-  expect(vault.questions).toHaveLength(count);
-  expect(await answerTo(ask, unannotated, open(vault.port, 5, true))).toMatchObject({ sources: ["mail"] });
-  expect(vault.questions).toHaveLength(count + 1);
+  const count = vault.requests.length;
+  expect(await responseTo(query, unannotated)).toMatchObject({ guests: [], sources: [] });
+  expect(await responseTo(stop)).toMatchObject({ guests: [], started: undefined });
+  expect(vault.requests).toHaveLength(count);
+  expect(await responseTo(query, unannotated, open(vault.port, 5, true))).toMatchObject({ sources: ["mail"] });
+  expect(vault.requests).toHaveLength(count + 1);
 });
 
 test("the VM is requested as it was at its point", async () => {
   const scope = { uid: "1", point: 7 };
-  expect(await answerTo({ tag: "askVault", guest: "shop/web", ...scope })).toMatchObject(scope);
-  expect(vault.questions.at(-1)?.question).toEqual({ tag: "guestsWanted", name: "shop/web", ...scope });
+  expect(await responseTo({ tag: "askVault", guest: "shop/web", ...scope })).toMatchObject(scope);
+  expect(vault.requests.at(-1)?.request).toEqual({ tag: "guestsWanted", name: "shop/web", ...scope });
 });
 
 test("a takeover is sent with the requester's name, and cached", async () => {
@@ -141,15 +141,15 @@ test("a takeover is sent with the requester's name, and cached", async () => {
     isPlanned: false,
   } as const;
   const started = { uid: "1", generation: 1 };
-  expect(await answerTo(step, protectedVm, recoveries)).toMatchObject({ tag: "listed", started });
-  expect(vault.questions.map(({ question }) => question)).toContainEqual({
+  expect(await responseTo(step, protectedVm, recoveries)).toMatchObject({ tag: "listed", started });
+  expect(vault.requests.map(({ request }) => request)).toContainEqual({
     tag: "startWanted",
     guest: "1",
     by: "ann",
     reason: "fire",
     isPlanned: false,
   });
-  expect(await answerTo({ tag: "askVault", guest: "shop/web" }, protectedVm, recoveries)).toMatchObject({ started });
+  expect(await responseTo({ tag: "askVault", guest: "shop/web" }, protectedVm, recoveries)).toMatchObject({ started });
 });
 
 test("a point is pinned, and an unreachable vault is not retried immediately", async () => {
@@ -158,17 +158,17 @@ test("a point is pinned, and an unreachable vault is not retried immediately", a
     await recoveries.perform(step, build());
     expect(recoveries.observe(build())?.pinned).toEqual({ point: 7, atMs: 5 });
   }
-  expect(vault.questions.at(-1)?.question).toEqual({ tag: "pinWanted", guest: "1", point: 7 });
+  expect(vault.requests.at(-1)?.request).toEqual({ tag: "pinWanted", guest: "1", point: 7 });
 });
 
 test("a test result is sent to the vault, and a failed delivery is recorded", async () => {
   const at = "2026-01-31T08:30:00Z";
   const seen = { point: 7, pointAt: at, at, result: "Passed", message: "it answered", durationSeconds: 9 } as const;
-  for (const [recoveries, isKept] of [[open(), true] as const, [open(1), false] as const]) {
+  for (const [recoveries, isStored] of [[open(), true] as const, [open(1), false] as const]) {
     await recoveries.perform({ tag: "tellTest", uid: "1", test: seen }, build());
-    expect(recoveries.observe(build())?.toldTest).toEqual({ at, atMs: 5, isKept });
+    expect(recoveries.observe(build())?.reportedTest).toEqual({ at, atMs: 5, isStored });
   }
-  expect(vault.questions.at(-1)?.question).toEqual({ tag: "tested", guest: "1", by: "ProtectedVM shop/web", ...seen });
+  expect(vault.requests.at(-1)?.request).toEqual({ tag: "tested", guest: "1", by: "ProtectedVM shop/web", ...seen });
 });
 
 test("a blocker is reported with its consequence", async () => {
@@ -180,13 +180,13 @@ test("a blocker is reported with its consequence", async () => {
     reason: "fire",
     isPlanned: false,
   } as const;
-  expect(await answerTo(step, build(), open(1))).toMatchObject({
+  expect(await responseTo(step, build(), open(1))).toMatchObject({
     tag: "failed",
     message: textWith(),
   });
   objects.delete("Service twinrun/twinrun-vault");
-  const answer = await answerTo({ tag: "askVault", guest: "shop/web" });
-  expect(answer).toMatchObject({ message: textWith("vault.enabled") });
+  const response = await responseTo({ tag: "askVault", guest: "shop/web" });
+  expect(response).toMatchObject({ message: textWith("vault.enabled") });
 });
 
 test("a volume is given to another claim once, however often that is asked for", async () => {
@@ -224,7 +224,7 @@ test("the network of a test counts as closed only if no other policy opens it", 
 test("progress is read from the last complete line of the pod's log", async () => {
   const recoveries = open();
   await recoveries.perform({ tag: "readFilledBytes", pod: "recovery-web" }, build());
-  expect(recoveries.observe(build())?.filledBytes).toEqual(new Map([["recovery-web", 5]]));
+  expect(recoveries.observe(build())?.restoredBytes).toEqual(new Map([["recovery-web", 5]]));
 });
 
 test("no failback starts with an expired certificate", async () => {
@@ -233,12 +233,12 @@ test("no failback starts with an expired certificate", async () => {
   const files = await issueCertificate(pki, { identity: { service: "site", name: "returns" }, days: 1 });
   const encode = (path: string): string => readFileSync(path).toString("base64");
   const data = { "tls.crt": encode(files.certPath), "tls.key": encode(files.keyPath), "ca.crt": encode(files.caPath) };
-  put("Secret", "twinrun", RETURN_SECRET, { data });
-  const [recoveries, { length }] = [open(vault.port, Date.now() + 2 * 86_400_000), vault.questions];
+  put("Secret", "twinrun", FAILBACK_SECRET, { data });
+  const [recoveries, { length }] = [open(vault.port, Date.now() + 2 * 86_400_000), vault.requests];
   await recoveries.perform({ tag: "followReturn", id: "return-1", uid: "1", generation: 1, disks: [] }, build());
-  expect(recoveries.observe(build())?.returnAnswer).toMatchObject({
+  expect(recoveries.observe(build())?.failbackResult).toMatchObject({
     tag: "failed",
     message: textWith("twinrun-return-tls"),
   });
-  expect(vault.questions).toHaveLength(length);
+  expect(vault.requests).toHaveLength(length);
 });

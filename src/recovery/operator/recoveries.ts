@@ -4,19 +4,19 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ProtectedVm } from "../../api/protected-vm.ts";
-import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
-import { RETURN_SECRET } from "../../api/recovery-return.ts";
+import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
+import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { type ClusterObject, type ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
 import { guestNameOf } from "../../api/guest-names.ts";
 import {
-  type RecoveryFacts,
+  type ObservedRecovery,
   type RecoveryStep,
-  type ReturnAnswer,
-  type ReturnStep,
-  type VaultAnswer,
-  type VaultQuestion,
-} from "../../cluster/core/guest/recovery-facts.ts";
+  type FailbackStepResult,
+  type FailbackStep,
+  type VaultQueryResult,
+  type VaultQueryStep,
+} from "../../cluster/core/guest/recovery-types.ts";
 import { findOpenPolicy } from "../core/plan/open-policies.ts";
 import { TEST_LABEL } from "../core/plan/recovery-names.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -29,11 +29,11 @@ import { readCertificate } from "../../platform/net/certificate.ts";
 import { type Target } from "../../platform/net/net-failure.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
-import { readSecretText, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
-import { judgeCredentials } from "./site-secret.ts";
+import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
+import { validateSiteCredentials } from "./site-secret.ts";
 import { type VaultFlags } from "./vault-flags.ts";
-import { type KeptGuest } from "../../replication/core/journal/recovery-order.ts";
-import { CONSENT_ANNOTATION, mayAskVault } from "../core/plan/recovery-consent.ts";
+import { type StoredGuest } from "../../replication/core/journal/recovery-spec.ts";
+import { CONSENT_ANNOTATION, mayQueryVault } from "../core/plan/recovery-consent.ts";
 
 export type RecoveriesOptions = {
   readonly cluster: Cluster;
@@ -60,24 +60,24 @@ const MOVE_MS_MAX = 120_000;
 const NAME_LENGTH_MAX = 253;
 
 /** Short, because the vault reports failback progress immediately and the operator has other work on the guest. */
-const RETURN_SILENCE_MS = 10_000;
+const FAILBACK_TIMEOUT_MS = 10_000;
 
-type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
+type ReportTestStep = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
 
-type Known = {
-  answer?: VaultAnswer;
-  returnAnswer?: ReturnAnswer;
+type RecoveryState = {
+  response?: VaultQueryResult;
+  failbackResponse?: FailbackStepResult;
   started?: { readonly uid: string; readonly generation: number };
-  pinned?: RecoveryFacts["pinned"];
-  toldTest?: RecoveryFacts["toldTest"];
-  isolation?: RecoveryFacts["isolation"];
+  pinned?: ObservedRecovery["pinned"];
+  reportedTest?: ObservedRecovery["reportedTest"];
+  isolation?: ObservedRecovery["isolation"];
   readonly filledBytes: Map<string, number>;
 };
 
 export class Recoveries {
   readonly #options: RecoveriesOptions;
   /** By the uid of the ProtectedVM. */
-  readonly #known = new Map<string, Known>();
+  readonly #states = new Map<string, RecoveryState>();
 
   constructor(options: RecoveriesOptions) {
     this.#options = options;
@@ -94,12 +94,12 @@ export class Recoveries {
   }
 
   /** Returns undefined for a ProtectedVM that recovers nothing. */
-  observe({ metadata, spec }: ProtectedVm): RecoveryFacts | undefined {
+  observe({ metadata, spec }: ProtectedVm): ObservedRecovery | undefined {
     if (spec.recoverFrom === undefined) {
       return undefined;
     }
     const { vault } = this.#options;
-    const known = this.#recall(metadata.uid);
+    const state = this.#stateOf(metadata.uid);
     const template: unknown = spec.virtualMachineTemplate;
     return {
       template: isJson(template) ? template : undefined,
@@ -111,47 +111,47 @@ export class Recoveries {
         image: vault.image,
         pullSecrets: vault.pullSecrets,
       },
-      answer: known.answer,
-      returnAnswer: known.returnAnswer,
-      pinned: known.pinned,
-      toldTest: known.toldTest,
-      filledBytes: known.filledBytes,
-      isolation: known.isolation,
+      response: state.response,
+      failbackResult: state.failbackResponse,
+      pinned: state.pinned,
+      reportedTest: state.reportedTest,
+      restoredBytes: state.filledBytes,
+      isolation: state.isolation,
     };
   }
 
-  #recall(uid = ""): Known {
-    const known = this.#known.get(uid) ?? { filledBytes: new Map<string, number>() };
-    this.#known.set(uid, known);
-    return known;
+  #stateOf(uid = ""): RecoveryState {
+    const state = this.#states.get(uid) ?? { filledBytes: new Map<string, number>() };
+    this.#states.set(uid, state);
+    return state;
   }
 
   async perform(step: RecoveryStep, protectedVm: ProtectedVm): Promise<void> {
-    const known = this.#recall(protectedVm.metadata.uid);
+    const state = this.#stateOf(protectedVm.metadata.uid);
     if (step.tag === "followReturn" || step.tag === "callOffReturn") {
-      known.returnAnswer = await this.#askOfReturn(step, protectedVm);
+      state.failbackResponse = await this.#requestFailback(step, protectedVm);
     } else {
-      await this.#recover(step, protectedVm, known);
+      await this.#recover(step, protectedVm, state);
     }
   }
 
-  async #recover(step: Exclude<RecoveryStep, ReturnStep>, protectedVm: ProtectedVm, known: Known): Promise<void> {
+  async #recover(step: Exclude<RecoveryStep, FailbackStep>, protectedVm: ProtectedVm, state: RecoveryState): Promise<void> {
     const { cluster, namespace } = this.#options;
     switch (step.tag) {
       case "askVault":
       case "supersedeSource":
-        known.answer = await this.#ask(step, protectedVm, known);
+        state.response = await this.#query(step, protectedVm, state);
         return;
       case "pinPoint":
-        known.pinned = await this.#pin(step.uid, step.point);
+        state.pinned = await this.#pin(step.uid, step.point);
         return;
       case "tellTest":
-        known.toldTest = await this.#tellTest(step, protectedVm);
+        state.reportedTest = await this.#reportTest(step, protectedVm);
         return;
       case "readFilledBytes":
-        known.filledBytes.set(
+        state.filledBytes.set(
           step.pod,
-          (await this.#readFilledBytes(step.pod)) ?? known.filledBytes.get(step.pod) ?? 0,
+          (await this.#readFilledBytes(step.pod)) ?? state.filledBytes.get(step.pod) ?? 0,
         );
         return;
       case "moveVolume":
@@ -159,21 +159,21 @@ export class Recoveries {
       case "removePod":
         return cluster.remove({ kind: pods, namespace, name: step.name });
       case "isolate":
-        known.isolation = await this.#isolate(step.name, step.label, protectedVm);
+        state.isolation = await this.#isolate(step.name, step.label, protectedVm);
         return;
       case "removeIsolation":
         await cluster.remove({ kind: policies, ...step.name });
-        this.#known.delete(protectedVm.metadata.uid ?? "");
+        this.#states.delete(protectedVm.metadata.uid ?? "");
         return;
     }
   }
 
   /** Errors are returned, for the status. */
-  async #ask(step: VaultQuestion, protectedVm: ProtectedVm, known: Known): Promise<VaultAnswer> {
+  async #query(step: VaultQueryStep, protectedVm: ProtectedVm, state: RecoveryState): Promise<VaultQueryResult> {
     const { nowMs = Date.now } = this.#options;
     try {
       const sources = await this.#readSources(protectedVm.metadata.namespace ?? "");
-      const guests = mayAskVault(sources, step) ? await this.#talk(step, protectedVm, known) : [];
+      const guests = mayQueryVault(sources, step) ? await this.#callVault(step, protectedVm, state) : [];
       return {
         tag: "listed",
         atMs: nowMs(),
@@ -181,23 +181,23 @@ export class Recoveries {
         sources,
         uid: step.uid,
         point: step.point,
-        started: known.started,
+        started: state.started,
       };
     } catch (error) {
-      return { tag: "failed", atMs: nowMs(), message: sayFailure(step, error) };
+      return { tag: "failed", atMs: nowMs(), message: formatFailure(step, error) };
     }
   }
 
-  async #talk(step: VaultQuestion, protectedVm: ProtectedVm, known: Known): Promise<readonly KeptGuest[]> {
+  async #callVault(step: VaultQueryStep, protectedVm: ProtectedVm, state: RecoveryState): Promise<readonly StoredGuest[]> {
     const credentials = await this.#options.openCredentials();
     // In a planned move the vault responds only after the guest has stopped.
-    const silenceMs = step.tag === "supersedeSource" && step.isPlanned ? MOVE_MS_MAX : undefined;
-    const reader = await VaultReader.open({ target: await this.#findVault(), credentials, silenceMs });
+    const idleTimeoutMs = step.tag === "supersedeSource" && step.isPlanned ? MOVE_MS_MAX : undefined;
+    const reader = await VaultReader.open({ target: await this.#findVault(), credentials, idleTimeoutMs });
     try {
       if (step.tag === "supersedeSource") {
         const { uid, reason, isPlanned } = step;
-        const generation = await reader.supersede({ guest: uid, by: nameAsker(protectedVm), reason, isPlanned });
-        known.started = { uid: step.uid, generation };
+        const generation = await reader.supersede({ guest: uid, by: formatRequester(protectedVm), reason, isPlanned });
+        state.started = { uid: step.uid, generation };
       }
       return await reader.listGuests(step.guest, { uid: step.uid, point: step.point });
     } finally {
@@ -206,13 +206,13 @@ export class Recoveries {
   }
 
   /** Errors are returned, for the status. */
-  async #askOfReturn(step: ReturnStep, protectedVm: ProtectedVm): Promise<ReturnAnswer> {
+  async #requestFailback(step: FailbackStep, protectedVm: ProtectedVm): Promise<FailbackStepResult> {
     const { openCredentials, nowMs = Date.now } = this.#options;
     const { id, uid: guest, tag: asked } = step;
     let reader: VaultReader | undefined;
     try {
       const { host, port } = await this.#findVault();
-      const wanted: Parameters<VaultReader["followReturn"]>[0] =
+      const request: Parameters<VaultReader["advanceFailback"]>[0] =
         step.tag === "callOffReturn"
           ? { tag: "returnCalledOff", guest, uid: id, unlessOvertaken: step.unlessOvertaken }
           : {
@@ -222,14 +222,14 @@ export class Recoveries {
               generation: step.generation,
               disks: step.disks,
               site: await this.#readOwnSite(),
-              by: nameAsker(protectedVm),
+              by: formatRequester(protectedVm),
             };
       const credentials = await openCredentials();
-      reader = await VaultReader.open({ target: { host, port }, credentials, silenceMs: RETURN_SILENCE_MS });
-      const progress = await reader.followReturn(wanted);
-      return { tag: "told", id, asked, atMs: nowMs(), progress, vault: { host, port } };
+      reader = await VaultReader.open({ target: { host, port }, credentials, idleTimeoutMs: FAILBACK_TIMEOUT_MS });
+      const progress = await reader.advanceFailback(request);
+      return { tag: "told", id, step: asked, atMs: nowMs(), progress, vault: { host, port } };
     } catch (error) {
-      return { tag: "failed", id, asked, atMs: nowMs(), message: sayReturnFailure(error, reader !== undefined) };
+      return { tag: "failed", id, step: asked, atMs: nowMs(), message: formatFailbackFailure(error, reader !== undefined) };
     } finally {
       reader?.close();
     }
@@ -238,39 +238,39 @@ export class Recoveries {
   /** The site name in the certificate that couriers present for a failback. Throws an error that includes the fix. */
   async #readOwnSite(): Promise<string> {
     const { cluster, namespace, nowMs = Date.now } = this.#options;
-    const secret = await cluster.read<SecretObject>({ kind: kindOf("v1", "Secret"), namespace, name: RETURN_SECRET });
-    const judged = judgeCredentials(secret, `${namespace}/${RETURN_SECRET}`, nowMs());
-    if (judged.tag === "unusable") {
+    const secret = await cluster.read<SecretObject>({ kind: kindOf("v1", "Secret"), namespace, name: FAILBACK_SECRET });
+    const credentials = validateSiteCredentials(secret, `${namespace}/${FAILBACK_SECRET}`, nowMs());
+    if (credentials.tag === "unusable") {
       const remedy = this.isVaultOurs
         ? "the operator fixes that within a minute"
         : "a site certificate from the vault's CA is required";
-      throw new Error(`the nodes cannot send to the vault: ${judged.message}; ${remedy}`);
+      throw new Error(`the nodes cannot send to the vault: ${credentials.message}; ${remedy}`);
     }
     const certificate = secret && readCertificate(readSecretText(secret, "tls.crt"));
     return present(certificate?.identity, "usable credentials name their site").name;
   }
 
   /** Errors are ignored: the pod that reads the point hits the same one and reports it. */
-  async #pin(uid: string, point: number): Promise<RecoveryFacts["pinned"]> {
+  async #pin(uid: string, point: number): Promise<ObservedRecovery["pinned"]> {
     const { nowMs = Date.now } = this.#options;
-    await this.#tryTo((reader) => reader.pin(uid, point));
+    await this.#tryRequest((reader) => reader.pin(uid, point));
     return { point, atMs: nowMs() };
   }
 
-  async #tellTest({ uid, test }: TellTest, { metadata }: ProtectedVm): Promise<RecoveryFacts["toldTest"]> {
+  async #reportTest({ uid, test }: ReportTestStep, { metadata }: ProtectedVm): Promise<ObservedRecovery["reportedTest"]> {
     const { nowMs = Date.now } = this.#options;
     const by = `ProtectedVM ${metadata.namespace ?? ""}/${metadata.name}`.slice(0, NAME_LENGTH_MAX);
-    const isKept = await this.#tryTo((reader) => reader.tellTested(uid, { ...test, by }));
-    return { at: test.at, atMs: nowMs(), isKept };
+    const isStored = await this.#tryRequest((reader) => reader.reportTest(uid, { ...test, by }));
+    return { at: test.at, atMs: nowMs(), isStored };
   }
 
   /** False if it failed. For requests that are repeated a minute later. */
-  async #tryTo(tell: (reader: VaultReader) => Promise<void>): Promise<boolean> {
+  async #tryRequest(send: (reader: VaultReader) => Promise<void>): Promise<boolean> {
     let reader: VaultReader | undefined;
     try {
       const credentials = await this.#options.openCredentials();
       reader = await VaultReader.open({ target: await this.#findVault(), credentials });
-      await tell(reader);
+      await send(reader);
       return true;
     } catch {
       return false;
@@ -311,8 +311,8 @@ export class Recoveries {
     const log = await cluster
       .readText({ kind: pods, namespace, name }, "log", { tailLines: 10, limitBytes: 10_000 })
       .catch(() => "");
-    const told = log.split("\n").flatMap((line) => /^[{]"filledBytes":([0-9]{1,16})[}]$/.exec(line)?.[1] ?? []);
-    const last = told.at(-1);
+    const reported = log.split("\n").flatMap((line) => /^[{]"filledBytes":([0-9]{1,16})[}]$/.exec(line)?.[1] ?? []);
+    const last = reported.at(-1);
     return last === undefined ? undefined : Number(last);
   }
 
@@ -338,7 +338,7 @@ export class Recoveries {
     await sleep(MOVE_SETTLES_MS);
   }
 
-  async #isolate(name: ObjectName, label: string, { metadata }: ProtectedVm): Promise<RecoveryFacts["isolation"]> {
+  async #isolate(name: ObjectName, label: string, { metadata }: ProtectedVm): Promise<ObservedRecovery["isolation"]> {
     const { cluster } = this.#options;
     const policy = {
       apiVersion: "networking.k8s.io/v1",
@@ -365,18 +365,18 @@ export class Recoveries {
   }
 }
 
-function nameAsker({ metadata: { name, namespace = "", annotations } }: ProtectedVm): string {
-  const by = annotations?.[RECOVERY_ASKED_BY_ANNOTATION] ?? `ProtectedVM ${namespace}/${name}`;
+function formatRequester({ metadata: { name, namespace = "", annotations } }: ProtectedVm): string {
+  const by = annotations?.[RECOVERY_REQUESTER_ANNOTATION] ?? `ProtectedVM ${namespace}/${name}`;
   return by.slice(0, NAME_LENGTH_MAX);
 }
 
 /** A vault that does not support failback from a cluster closes the connection without an error. */
-function sayReturnFailure(error: unknown, wasConnected: boolean): string {
-  const isCutOff = wasConnected && !(error instanceof VaultReadFailure);
-  return `${messageOf(error)}${isCutOff ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
+function formatFailbackFailure(error: unknown, wasConnected: boolean): string {
+  const wasDisconnected = wasConnected && !(error instanceof VaultReadFailure);
+  return `${messageOf(error)}${wasDisconnected ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
 }
 
-function sayFailure({ tag, guest }: VaultQuestion, error: unknown): string {
+function formatFailure({ tag, guest }: VaultQueryStep, error: unknown): string {
   const why = messageOf(error);
   return tag === "askVault"
     ? `cannot list the recovery points at this site's vault: ${why}`

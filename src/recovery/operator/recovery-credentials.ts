@@ -2,9 +2,9 @@
  * Client certificates for vaults. Each DRPolicy names a user-provided Secret. The usable ones are copied into one
  * Secret that is mounted into the agents' pods (api/recovery-credentials.ts), because agents may not read Secrets.
  */
-import { CREDENTIAL_ENTRIES, nameCredential, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
-import { RETURN_SECRET } from "../../api/recovery-return.ts";
-import { RETURN_POLICY } from "../../api/return-order.ts";
+import { CREDENTIAL_ENTRIES, credentialFileName, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
+import { FAILBACK_SECRET } from "../../api/failback.ts";
+import { FAILBACK_POLICY } from "../../api/failback-order.ts";
 import { type DrPolicy } from "../../api/dr-policy.ts";
 import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -14,9 +14,9 @@ import {
   MANAGED_LABELS,
   readSecretText,
   type SecretObject,
-} from "../../cluster/certificates/authority-secret.ts";
+} from "../../cluster/certificates/ca-secret.ts";
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
-import { judgeCredentials } from "./site-secret.ts";
+import { validateSiteCredentials } from "./site-secret.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
@@ -41,9 +41,9 @@ const CHECK_BAD_MS = 5_000;
 
 export class RecoveryCredentials {
   readonly #options: RecoveryCredentialsOptions;
-  #last: { readonly wanted: string; readonly atMs: number; readonly found: Found } | undefined;
+  #last: { readonly desired: string; readonly atMs: number; readonly found: Found } | undefined;
   /** The content of the shared Secret; undefined before the first read. */
-  #kept: string | undefined;
+  #stored: string | undefined;
 
   constructor(options: RecoveryCredentialsOptions) {
     this.#options = options;
@@ -56,34 +56,34 @@ export class RecoveryCredentials {
   }
 
   /** Returns each DRPolicy's credential status by name. `policies` must be complete: all other entries are removed. */
-  async keep(policies: readonly PolicyNames[]): Promise<Found> {
+  async reconcile(policies: readonly PolicyNames[]): Promise<Found> {
     const { namespace, nowMs } = this.#options;
-    const ofPolicies = policies.map(({ metadata, spec }) => ({
+    const policyRefs = policies.map(({ metadata, spec }) => ({
       policy: metadata.name,
       name: spec.target.credentialsSecretRef.name,
     }));
-    const isReturnKept = this.#options.hasVault === true && !ofPolicies.some(({ policy }) => policy === RETURN_POLICY);
-    const ofReturns = isReturnKept ? [{ policy: RETURN_POLICY, name: RETURN_SECRET }] : [];
-    const refs = [...ofPolicies, ...ofReturns];
-    const wanted = JSON.stringify(refs);
+    const needsFailbackRef = this.#options.hasVault === true && !policyRefs.some(({ policy }) => policy === FAILBACK_POLICY);
+    const failbackRefs = needsFailbackRef ? [{ policy: FAILBACK_POLICY, name: FAILBACK_SECRET }] : [];
+    const refs = [...policyRefs, ...failbackRefs];
+    const desired = JSON.stringify(refs);
     const atMs = nowMs();
-    if (this.#last?.wanted === wanted && elapsedSince(this.#last.atMs, atMs) < this.checkAfterMs) {
+    if (this.#last?.desired === desired && elapsedSince(this.#last.atMs, atMs) < this.checkAfterMs) {
       return this.#last.found;
     }
     const read = await Promise.all(
       refs.map(async ({ policy, name }) => {
         const secret = await this.#read(name);
-        return { policy, secret, credentials: judgeCredentials(secret, `${namespace}/${name}`, atMs) };
+        return { policy, secret, credentials: validateSiteCredentials(secret, `${namespace}/${name}`, atMs) };
       }),
     );
     const usable = read.flatMap(({ policy, secret, credentials }) =>
       credentials.tag === "usable" && secret !== undefined
-        ? CREDENTIAL_ENTRIES.map((entry) => [nameCredential(policy, entry), readSecretText(secret, entry)] as const)
+        ? CREDENTIAL_ENTRIES.map((entry) => [credentialFileName(policy, entry), readSecretText(secret, entry)] as const)
         : [],
     );
     await this.#write(Object.fromEntries(usable));
-    const found = new Map(read.slice(0, ofPolicies.length).map(({ policy, credentials }) => [policy, credentials]));
-    this.#last = { wanted, atMs, found };
+    const found = new Map(read.slice(0, policyRefs.length).map(({ policy, credentials }) => [policy, credentials]));
+    this.#last = { desired, atMs, found };
     return found;
   }
 
@@ -95,15 +95,15 @@ export class RecoveryCredentials {
   async #write(texts: Readonly<Record<string, string>>): Promise<void> {
     const { cluster, namespace, isLeader } = this.#options;
     const data = encodeData(texts);
-    this.#kept ??= encodeEntries((await this.#read(RECOVERY_CREDENTIALS_SECRET))?.data);
-    const wanted = encodeEntries(data);
-    if (wanted === this.#kept || !isLeader()) {
+    this.#stored ??= encodeEntries((await this.#read(RECOVERY_CREDENTIALS_SECRET))?.data);
+    const desired = encodeEntries(data);
+    if (desired === this.#stored || !isLeader()) {
       return;
     }
     const metadata = { name: RECOVERY_CREDENTIALS_SECRET, namespace, labels: MANAGED_LABELS };
     const secret = { apiVersion: "v1", kind: "Secret", metadata, type: "Opaque", data };
     await cluster.apply<KubeObject>(secret, OPERATOR_FIELD_MANAGER);
-    this.#kept = wanted;
+    this.#stored = desired;
   }
 }
 

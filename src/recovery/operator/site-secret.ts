@@ -2,36 +2,36 @@
 import { CREDENTIAL_ENTRIES } from "../../api/recovery-credentials.ts";
 import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
 import { hasKey, isIssuedBy, readCertificate, readCertificates, readExpiries } from "../../platform/net/certificate.ts";
-import { readSecretText, type SecretObject } from "../../cluster/certificates/authority-secret.ts";
+import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 
-/** `place` is NAMESPACE/NAME of the Secret. Messages never include its content. */
-export function judgeCredentials(secret: SecretObject | undefined, place: string, nowMs: number): PolicyCredentials {
+/** `secretName` is NAMESPACE/NAME of the Secret. Messages never include its content. */
+export function validateSiteCredentials(secret: SecretObject | undefined, secretName: string, nowMs: number): PolicyCredentials {
   if (secret === undefined) {
-    const message = `there is no Secret ${place}: create it with ${CREDENTIAL_ENTRIES.join(", ")}`;
+    const message = `there is no Secret ${secretName}: create it with ${CREDENTIAL_ENTRIES.join(", ")}`;
     return { tag: "unusable", reason: "SecretNotFound", message };
   }
-  const [cert, key, authorities] = CREDENTIAL_ENTRIES.map((entry) => readSecretText(secret, entry)) as [
+  const [cert, key, caBundle] = CREDENTIAL_ENTRIES.map((entry) => readSecretText(secret, entry)) as [
     string,
     string,
     string,
   ];
-  const fault = findFault({ cert, key, authorities });
-  if (fault !== undefined) {
-    return { tag: "unusable", reason: "SecretUnusable", message: `Secret ${place}: ${fault}` };
+  const problem = validatePems({ cert, key, caBundle });
+  if (problem !== undefined) {
+    return { tag: "unusable", reason: "SecretUnusable", message: `Secret ${secretName}: ${problem}` };
   }
-  const endsAtMs = Math.min(...readExpiries(cert, authorities).map(({ expiresAtMs }) => expiresAtMs));
+  const endsAtMs = Math.min(...readExpiries(cert, caBundle).map(({ expiresAtMs }) => expiresAtMs));
   if (endsAtMs <= nowMs) {
     const ended = new Date(endsAtMs).toISOString();
-    const message = `the certificate in Secret ${place} expired at ${ended}: put a new one there, with its key`;
+    const message = `the certificate in Secret ${secretName} expired at ${ended}: put a new one there, with its key`;
     return { tag: "unusable", reason: "CertificateExpired", message };
   }
   return { tag: "usable", endsAtMs };
 }
 
-type Pems = { readonly cert: string; readonly key: string; readonly authorities: string };
+type Pems = { readonly cert: string; readonly key: string; readonly caBundle: string };
 
-function findFault({ cert, key, authorities }: Pems): string | undefined {
-  const missing = CREDENTIAL_ENTRIES.filter((_, index) => [cert, key, authorities][index] === "");
+function validatePems({ cert, key, caBundle }: Pems): string | undefined {
+  const missing = CREDENTIAL_ENTRIES.filter((_, index) => [cert, key, caBundle][index] === "");
   if (missing.length > 0) {
     return `${missing.join(" and ")} ${missing.length === 1 ? "is" : "are"} missing`;
   }
@@ -45,7 +45,7 @@ function findFault({ cert, key, authorities }: Pems): string | undefined {
   if (facts.identity?.service !== "site") {
     return "tls.crt is not a site certificate: its alternative name has to be the URI twinrun://site/NAME";
   }
-  return readCertificates(authorities).some(({ pem }) => isIssuedBy(cert, pem))
+  return readCertificates(caBundle).some(({ pem }) => isIssuedBy(cert, pem))
     ? undefined
     : "tls.crt was not issued by a CA in ca.crt";
 }

@@ -23,26 +23,26 @@ afterEach(() => {
 });
 
 test("reloads a changed file except for fields that need a restart, and ignores an invalid one", async () => {
-  const said: { readonly fields: object; readonly message: string }[] = [];
-  const note = (fields: object, message: string): void => void said.push({ fields, message });
+  const messages: { readonly fields: object; readonly message: string }[] = [];
+  const note = (fields: object, message: string): void => void messages.push({ fields, message });
   const log: Log = { ...silentLog, info: note, error: note };
   const changes: VaultConfig[] = [];
   file = ConfigFile.open(path);
-  file.follow(log, (config) => changes.push(config), 5);
+  file.watch(log, (config) => changes.push(config), 5);
   const until = async (count: number): Promise<void> => {
-    while (said.length < count) {
+    while (messages.length < count) {
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
   };
 
   writeFileSync(path, `${sample}lokedFor: 1d\n`);
   await until(1);
-  expect(said[0]?.message).toEqual(textWith());
+  expect(messages[0]?.message).toEqual(textWith());
   expect(changes).toEqual([]);
 
   writeFileSync(path, `${sample.replace("/var/lib/twinrun-vault", "/srv/points")}lockedFor: 1d\n`);
   await until(2);
-  expect(said[1]).toMatchObject({ fields: { later: ["directory"] } });
+  expect(messages[1]).toMatchObject({ fields: { later: ["directory"] } });
   expect(changes).toMatchObject([{ lockedFor: 86_400_000, directory: "/var/lib/twinrun-vault" }]);
 });
 

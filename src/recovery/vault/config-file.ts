@@ -13,9 +13,9 @@ import { type Log } from "../../platform/telemetry/log.ts";
 
 export class ConfigFileFailure extends Failure<{ readonly code: "ConfigUnreadable"; readonly path: string }> {}
 
-const LOOK_EVERY_MS = 5_000;
+const POLL_INTERVAL_MS = 5_000;
 /** Fields whose change needs a restart. */
-const FIXED = [
+const RESTART_FIELDS = [
   "listen",
   "directory",
   "runDirectory",
@@ -47,7 +47,7 @@ export class ConfigFile {
     return this.#config;
   }
 
-  follow(log: Log, onChanged: (config: VaultConfig) => void, everyMs: number = LOOK_EVERY_MS): void {
+  watch(log: Log, onChanged: (config: VaultConfig) => void, intervalMs: number = POLL_INTERVAL_MS): void {
     this.#timer = setInterval(() => {
       const stamp = readStamp(this.#path);
       if (stamp === this.#stamp) {
@@ -56,9 +56,9 @@ export class ConfigFile {
       this.#stamp = stamp;
       try {
         const next = readConfig(this.#path);
-        const later = FIXED.filter((field) => JSON.stringify(next[field]) !== JSON.stringify(this.#config[field]));
-        const kept = Object.fromEntries(FIXED.map((field) => [field, this.#config[field]])) as Partial<VaultConfig>;
-        this.#config = { ...next, ...kept };
+        const later = RESTART_FIELDS.filter((field) => JSON.stringify(next[field]) !== JSON.stringify(this.#config[field]));
+        const unchanged = Object.fromEntries(RESTART_FIELDS.map((field) => [field, this.#config[field]])) as Partial<VaultConfig>;
+        this.#config = { ...next, ...unchanged };
         log.info(
           { later },
           `configuration reloaded${later.length === 0 ? "" : `, except for ${later.join(", ")}: these need a restart`}`,
@@ -67,7 +67,7 @@ export class ConfigFile {
       } catch (error) {
         log.error({ error }, "the changed configuration is invalid; the previous one stays in use");
       }
-    }, everyMs).unref();
+    }, intervalMs).unref();
   }
 
   close(): void {
@@ -84,8 +84,8 @@ function readYaml(path: string): unknown {
   try {
     return parse(decodeText(readFileSync(path)));
   } catch (cause) {
-    const says = `${path} cannot be read as YAML (${cause instanceof Error ? cause.message : String(cause)}): specify the vault's configuration with --config FILE`;
-    throw new ConfigFileFailure({ code: "ConfigUnreadable", path }, says, { cause });
+    const message = `${path} cannot be read as YAML (${cause instanceof Error ? cause.message : String(cause)}): specify the vault's configuration with --config FILE`;
+    throw new ConfigFileFailure({ code: "ConfigUnreadable", path }, message, { cause });
   }
 }
 

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import { encodeBlocks, type VaultFrameParts } from "../core/wire/vault-wire.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { askVault } from "./cli/control-client.ts";
+import { sendVaultControlRequest } from "./cli/control-client.ts";
 import { openControlServer } from "./control-server.ts";
 import { copyDiskFrames } from "./cli/disk-image.ts";
 import { VaultStoreFailure } from "./store/vault-store-failure.ts";
@@ -39,10 +39,10 @@ test.each([
   }
   const ended: string[] = [];
   const end = (): Promise<void> => Promise.resolve(void ended.push("ended"));
-  const control = { carryOut: () => Promise.resolve({ result: "disk", stream: { frames: frames(), end } }) };
+  const control = { execute: () => Promise.resolve({ result: "disk", stream: { frames: frames(), end } }) };
   server = await openControlServer(directory, control as unknown as VaultControl, silentLog);
   const request = { tag: "export", guest: "shop/web", point: { tag: "newest" }, disk: null } as never;
-  const { rest, close } = await askVault(directory, request, () => undefined);
+  const { rest, close } = await sendVaultControlRequest(directory, request, () => undefined);
   await expect(copyDiskFrames(rest, new VaultDecoder("vault"), file)).rejects.toMatchObject({
     detail: { code },
     message: expect.stringContaining("the volume is gone"),

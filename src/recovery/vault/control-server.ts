@@ -10,7 +10,7 @@ import { CONTROL_SOCKET, type ControlLine, type ControlRequest } from "./cli/con
 import { type ControlOutcome, type VaultControl } from "./vault-control.ts";
 import { toRefusal, VaultRefusal } from "./guests/vault-refusal.ts";
 
-export class VaultRunsFailure extends Failure<{ readonly code: "VaultRuns" }> {}
+export class VaultAlreadyRunningFailure extends Failure<{ readonly code: "VaultRuns" }> {}
 
 const REQUEST_BYTES_MAX = 64 * 1024;
 const MESSAGE_LENGTH_MAX = 4_096;
@@ -18,14 +18,14 @@ const MESSAGE_LENGTH_MAX = 4_096;
 type FrameStream = NonNullable<ControlOutcome["stream"]>;
 
 /** Throws if another vault is listening, because this one would adopt its guests and tests. */
-export async function assertAlone(runDirectory: string): Promise<void> {
-  if (await isAnswered(join(runDirectory, CONTROL_SOCKET))) {
-    const says = `a vault is already running with the run directory ${runDirectory}: stop it, or give this one its own runDirectory`;
-    throw new VaultRunsFailure({ code: "VaultRuns" }, says);
+export async function assertNoOtherVault(runDirectory: string): Promise<void> {
+  if (await isListening(join(runDirectory, CONTROL_SOCKET))) {
+    const message = `a vault is already running with the run directory ${runDirectory}: stop it, or give this one its own runDirectory`;
+    throw new VaultAlreadyRunningFailure({ code: "VaultRuns" }, message);
   }
 }
 
-/** Replaces an existing socket, which is assumed to be stale; see {@link assertAlone}. */
+/** Replaces an existing socket, which is assumed to be stale; see {@link assertNoOtherVault}. */
 export async function openControlServer(runDirectory: string, control: VaultControl, log: Log): Promise<Server> {
   const path = join(runDirectory, CONTROL_SOCKET);
   mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
@@ -46,7 +46,7 @@ export async function openControlServer(runDirectory: string, control: VaultCont
   return server;
 }
 
-function isAnswered(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path);
     socket.once("connect", () => {
@@ -60,27 +60,27 @@ function isAnswered(path: string): Promise<boolean> {
 }
 
 async function serve(socket: Socket, control: VaultControl, log: Log): Promise<void> {
-  const left = new AbortController();
+  const disconnected = new AbortController();
   socket.once("close", () => {
-    left.abort(new VaultRefusal("BadRequest", "the client disconnected"));
+    disconnected.abort(new VaultRefusal("BadRequest", "the client disconnected"));
   });
   try {
     const request = parseRequest(await readLine(socket));
-    const onProgress = (says: string): void => {
-      say(socket, { tag: "progress", says });
+    const onProgress = (message: string): void => {
+      sendLine(socket, { tag: "progress", says: message });
     };
-    const { result, stream } = await control.carryOut(request, { onProgress, signal: left.signal });
-    say(socket, { tag: "done", result });
+    const { result, stream } = await control.execute(request, { onProgress, signal: disconnected.signal });
+    sendLine(socket, { tag: "done", result });
     if (stream !== undefined) {
       await sendFrames(socket, stream, log);
     }
   } catch (error) {
-    say(socket, { tag: "failed", ...explain(error, log) });
+    sendLine(socket, { tag: "failed", ...toErrorResponse(error, log) });
   }
   socket.end();
 }
 
-function say(socket: Socket, line: ControlLine): void {
+function sendLine(socket: Socket, line: ControlLine): void {
   socket.write(`${JSON.stringify(line)}\n`);
 }
 
@@ -92,7 +92,7 @@ async function sendFrames(socket: Socket, { frames, end }: FrameStream, log: Log
     }
     await send(socket, encodeVaultMessage({ tag: "readEnd" }));
   } catch (error) {
-    const { code, message } = explain(error, log);
+    const { code, message } = toErrorResponse(error, log);
     const refused = { code: code === "Failed" ? "StorageFailed" : code, message: message.slice(0, MESSAGE_LENGTH_MAX) };
     if (!socket.destroyed) {
       await send(socket, encodeVaultMessage({ tag: "refused", ...refused }));
@@ -102,7 +102,7 @@ async function sendFrames(socket: Socket, { frames, end }: FrameStream, log: Log
   }
 }
 
-function explain(error: unknown, log: Log): { readonly code: VaultRefusalCode | "Failed"; readonly message: string } {
+function toErrorResponse(error: unknown, log: Log): { readonly code: VaultRefusalCode | "Failed"; readonly message: string } {
   const refusal = toRefusal(error);
   if (refusal !== undefined) {
     return { code: refusal.detail.code, message: refusal.message };
@@ -137,8 +137,8 @@ function readLine(socket: Socket): Promise<string> {
 }
 
 async function send(socket: Socket, parts: VaultFrameParts): Promise<void> {
-  const isTaken = parts.map((part) => socket.write(part)).at(-1);
-  if (isTaken === false && !socket.destroyed) {
+  const isFlushed = parts.map((part) => socket.write(part)).at(-1);
+  if (isFlushed === false && !socket.destroyed) {
     await new Promise<void>((resolve) => {
       socket.once("drain", resolve).once("close", resolve);
     });

@@ -30,7 +30,7 @@ function extract(kind: string): OldVault {
 }
 
 async function hashPoints(store: GuestStore): Promise<OldVault["points"]> {
-  await store.tidy();
+  await store.compact();
   expect((await store.verify(() => undefined)).badPoints).toEqual([]);
   const hashes: Record<string, readonly string[]> = {};
   for (const { id, number } of store.points) {
@@ -55,7 +55,7 @@ test.each(["plain", "encrypted"])(
     expect(await guest.store.use(hashPoints)).toEqual(old.points);
     expect(await guest.memory.store.use(hashPoints)).toEqual({ "old-8": old.memory });
 
-    await vault.starts.keepStopped(guest);
+    await vault.starts.commitStoppedRun(guest);
     const ofRun = present(guest.points[0], "the run's point");
     const disks = await guest.store.use((store) => readPoint(store, ofRun.number));
     expect(disks.map(hashDisk)).toEqual(old.run);
@@ -76,7 +76,7 @@ test.each(["plain", "encrypted"])(
       expected[`new-${count}`] = disks.map(hashDisk);
     }
     courier.close();
-    await guest.store.use((store) => store.tidy());
+    await guest.store.use((store) => store.compact());
     await bench.stop();
     expect(await (await bench.start(config)).guests[0]?.store.use(hashPoints)).toEqual(expected);
     expect(readdirSync(join(guest.directory, "store/layers"))).toHaveLength(2 * 6);

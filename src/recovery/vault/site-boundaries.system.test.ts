@@ -5,7 +5,7 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, plainMachine, VaultPeer } from "../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../lib/assert.ts";
-import { type KeptGuest, MANIFEST_LENGTH_MAX } from "../../replication/core/journal/recovery-order.ts";
+import { type StoredGuest, MANIFEST_LENGTH_MAX } from "../../replication/core/journal/recovery-spec.ts";
 import { encodeBlocks, type GuestScope, VAULT_PROTOCOL_1 } from "../core/wire/vault-wire.ts";
 import { type Vault } from "./vault.ts";
 
@@ -34,7 +34,7 @@ async function send(greeting: Hello, ...points: readonly string[]): Promise<void
   courier.close();
 }
 
-async function list(name: string, scope: GuestScope = {}): Promise<readonly KeptGuest["guest"][]> {
+async function list(name: string, scope: GuestScope = {}): Promise<readonly StoredGuest["guest"][]> {
   const reader = await bench.connect("operator", "admin");
   const { guests } = await reader.ask({ tag: "guestsWanted", name, ...scope }, "guests");
   reader.close();
@@ -45,12 +45,12 @@ test("nothing that a site sends later changes the VM of a point, or of a run on 
   const [clean, later] = [hello("web", "shop/web", '"clean"'), hello("web", "shop/web", '"later"', 1)];
   await send(clean, "one");
   const guest = present(vault.guests[0], "the VM");
-  await guest.change((record) => ({ ...record, manifests: undefined })); // As 0.1.0 has stored it.
+  await guest.updateRecord((record) => ({ ...record, manifests: undefined })); // As 0.1.0 has stored it.
   await send(later);
   expect(await list("shop/web")).toEqual([clean.guest]);
   await send(later, "two");
-  const disks = await guest.store.use((store) => store.makeOverlays(1, join(guest.directory, "test")));
-  await guest.keepRun({ base: 1, files: [disks] });
+  const disks = await guest.store.use((store) => store.createOverlays(1, join(guest.directory, "test")));
+  await guest.commitRun({ base: 1, files: [disks] });
   for (const [index, expected] of [clean, later, clean].entries()) {
     expect(await list("shop/web", { uid: "web", point: index + 1 })).toEqual([expected.guest]);
   }
@@ -90,5 +90,5 @@ test("a namespace that has used up its storage does not affect the others", asyn
     code: "StorageFull",
     message: textWith("sites.hamburg.gibPerNamespaceMax"),
   });
-  expect(vault.roomOf("hamburg", "other/web")).toBe(2 * GIB);
+  expect(vault.remainingQuotaOf("hamburg", "other/web")).toBe(2 * GIB);
 });

@@ -1,9 +1,9 @@
 /** Handlers of the control requests; see control-messages.ts. All throw a VaultRefusal with the remedy. */
 import { statfs } from "node:fs/promises";
 import { basename } from "node:path";
-import { writeSize } from "../../lib/size.ts";
+import { formatSize } from "../../lib/size.ts";
 import { type VaultFrameParts } from "../core/wire/vault-wire.ts";
-import { judgeFreshness } from "./guests/age-watch.ts";
+import { evaluatePointFreshness } from "./guests/rpo-monitor.ts";
 import {
   type ControlRequest,
   type ControlResults,
@@ -15,11 +15,11 @@ import {
 import { type PlannedMove, type TestEvent } from "./guests/guest-history.ts";
 import { type GuestRunRecord } from "./guests/guest-record.ts";
 import { socketsOf } from "./guests/guest-starts.ts";
-import { objectiveSecondsOf } from "./guests/machine-plan.ts";
-import { dayOf, sumDays } from "./guests/objective-days.ts";
+import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
+import { dayOf, sumDays } from "./guests/rpo-days.ts";
 import { openDiskExport } from "./guests/disk-export.ts";
 import { findRun, listStoredRuns } from "./guests/guest-runs.ts";
-import { describeDamage, namesPoint, selectPoint } from "./guests/point-selection.ts";
+import { formatPointDamage, isExplicitSelector, selectPoint } from "./guests/point-selection.ts";
 import { type StoredPoint, summaryOf } from "./store/stored-point.ts";
 import { type Vault } from "./vault.ts";
 import { chooseGroupInstant } from "./guests/group-choice.ts";
@@ -29,7 +29,7 @@ import { type CertificateWatch } from "../../platform/net/certificate-watch.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 
 export type ControlCall = {
-  readonly onProgress: (says: string) => void;
+  readonly onProgress: (message: string) => void;
   /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 };
@@ -52,7 +52,7 @@ export class VaultControl {
     this.#vault = vault;
   }
 
-  async carryOut(request: ControlRequest, call: ControlCall): Promise<ControlOutcome> {
+  async execute(request: ControlRequest, call: ControlCall): Promise<ControlOutcome> {
     switch (request.tag) {
       case "status":
         return { result: await this.#readStatus() };
@@ -76,7 +76,7 @@ export class VaultControl {
       case "move":
         return { result: await this.#move(request, call) };
       case "return":
-        return { result: await this.#return(request, call) };
+        return { result: await this.#failBack(request, call) };
       case "verify":
         return { result: await this.#verify(this.#select(request.guest), call) };
       case "group":
@@ -95,7 +95,7 @@ export class VaultControl {
     const refusals = this.#vault.refusals.list();
     const describe = (guest: VaultGuest): VaultGuestStatus => {
       const { site, start, sourceAheadMs, guest: described } = guest.record;
-      const objectiveSeconds = objectiveSecondsOf(config, guest);
+      const objectiveSeconds = effectiveRpoSeconds(config, guest);
       return {
         site,
         guest: guest.name,
@@ -105,10 +105,10 @@ export class VaultControl {
         objectiveSeconds,
         sourceAheadMs,
         start,
-        freshness: judgeFreshness(config, guest, nowMs),
+        freshness: evaluatePointFreshness(config, guest, nowMs),
         ageSeconds: Math.round(guest.ageMs(nowMs) / 1_000),
         isConnected: guest.isConnected,
-        heardAt: new Date(guest.heardAtMs).toISOString(),
+        heardAt: new Date(guest.lastSeenAtMs).toISOString(),
         pointsCount: guest.points.length,
         usedBytes: guest.usedBytes + guest.memory.usedBytes,
         lastTest: guest.history.lastTest ?? null,
@@ -117,16 +117,16 @@ export class VaultControl {
       };
     };
     const growthBytesPerDay = guests.reduce((sum, guest) => sum + (guest.growthBytesPerDay ?? 0), 0);
-    const ofCopies = copies.problem === undefined ? [] : [`points are not copied: ${copies.problem}`];
+    const copyErrors = copies.problem === undefined ? [] : [`points are not copied: ${copies.problem}`];
     const expiry = this.#certificates?.condition;
     const errors = [
       ...problems,
       ...guests.flatMap(listDamage),
       ...refusals.map(({ site, name, message }) => `points of ${site}:${name} are refused: ${message}`),
-      ...ofCopies,
+      ...copyErrors,
       ...(expiry === undefined ? [] : [expiry.message]),
     ];
-    const oldRuns = (await describeRuns(guests)).filter(({ isCurrent }) => !isCurrent).map(describeOldRun);
+    const oldRuns = (await describeRuns(guests)).filter(({ isCurrent }) => !isCurrent).map(formatOldRun);
     const described = guests.map(describe);
     return {
       guests: described,
@@ -193,7 +193,7 @@ export class VaultControl {
     // The only copy of the guest's work depends on that point, so a run continues in spite of damage.
     const base = "directory" in from ? guest.points.find(({ number }) => number === from.point) : undefined;
     if (base?.damage !== undefined) {
-      onProgress(`warning: ${describeDamage(guest.name, base)}`);
+      onProgress(`warning: ${formatPointDamage(guest.name, base)}`);
     }
     const run = await this.#vault.starts.start(guest, { from, by, reason, isForced, onProgress });
     return { ...this.#describeStart(guest, run), memory: run.memory };
@@ -210,9 +210,9 @@ export class VaultControl {
     return { ...this.#describeStart(guest, run), bytes, durationSeconds };
   }
 
-  async #return({ guest: name, ...request }: Request<"return">, call: ControlCall): Promise<ControlResults["return"]> {
+  async #failBack({ guest: name, ...request }: Request<"return">, call: ControlCall): Promise<ControlResults["return"]> {
     const guest = this.#find(name);
-    const returned = await this.#vault.moves.bringBack(guest, { ...request, ...call });
+    const returned = await this.#vault.moves.failBack(guest, { ...request, ...call });
     return { guest: guest.name, site: guest.record.site, ...returned };
   }
 
@@ -227,7 +227,7 @@ export class VaultControl {
     const verified: VerifiedGuest[] = [];
     for (const guest of guests.filter(({ points }) => points.length > 0)) {
       signal.throwIfAborted();
-      const result = await this.#vault.checks.verify(guest, ({ readBytes, donePoints, allPoints }) => {
+      const result = await this.#vault.scrubber.verify(guest, ({ readBytes, donePoints, allPoints }) => {
         onProgress(`${guest.name}: ${donePoints} of ${allPoints} points, ${(readBytes / GIB).toFixed(1)} GiB read`);
       });
       const badPoints = result.badPoints.map((bad) => ({ ...bad, copy: this.#findCopy(guest, bad.number) }));
@@ -245,7 +245,7 @@ export class VaultControl {
   #report(sinceMs: number): readonly ReportRow[] {
     const { guests, config } = this.#vault;
     const nowMs = Date.now();
-    return guests.map((guest) => writeReport(guest, objectiveSecondsOf(config, guest), { sinceMs, nowMs }));
+    return guests.map((guest) => buildReportRow(guest, effectiveRpoSeconds(config, guest), { sinceMs, nowMs }));
   }
 
   #select(name: string | null): readonly VaultGuest[] {
@@ -253,11 +253,11 @@ export class VaultControl {
   }
 
   /** Finds a guest by its name, its uid or `NAME@UID`, each with or without `SITE:` before it. */
-  #find(wanted: string): VaultGuest {
+  #find(requested: string): VaultGuest {
     const { guests } = this.#vault;
     const found = guests.filter(({ name, record }) =>
       [name, record.guest.uid, `${name}@${record.guest.uid}`].some((each) =>
-        [each, `${record.site}:${each}`].includes(wanted),
+        [each, `${record.site}:${each}`].includes(requested),
       ),
     );
     const [guest] = found;
@@ -265,12 +265,12 @@ export class VaultControl {
       const known = guests.map(({ name }) => name).slice(0, 10);
       throw new VaultRefusal(
         "NotFound",
-        `there is no VM ${wanted}; ${known.length === 0 ? "no source has sent any yet" : `VMs are ${known.join(", ")}`}`,
+        `there is no VM ${requested}; ${known.length === 0 ? "no source has sent any yet" : `VMs are ${known.join(", ")}`}`,
       );
     }
     if (found.length > 1) {
       const names = found.map(({ name, record }) => `${record.site}:${name}@${record.guest.uid}`).join(", ");
-      throw new VaultRefusal("BadRequest", `several VMs are named ${wanted}: use one of ${names}`);
+      throw new VaultRefusal("BadRequest", `several VMs are named ${requested}: use one of ${names}`);
     }
     return guest;
   }
@@ -278,8 +278,8 @@ export class VaultControl {
 
 function listDamage({ label, damagedPoints, record }: VaultGuest): readonly string[] {
   const point = record.start?.run?.point ?? 0;
-  const ofRun = damagedPoints.includes(point) ? `; it was started here from point ${point}` : "";
-  const damage = `points of ${label} are damaged: ${damagedPoints.join(", ")}${ofRun}; \`twinrun vault verify ${label}\` shows details`;
+  const runSuffix = damagedPoints.includes(point) ? `; it was started here from point ${point}` : "";
+  const damage = `points of ${label} are damaged: ${damagedPoints.join(", ")}${runSuffix}; \`twinrun vault verify ${label}\` shows details`;
   return damagedPoints.length === 0 ? [] : [damage];
 }
 
@@ -291,7 +291,7 @@ async function chooseSource(
   if (run !== undefined) {
     return (await findRun(guest, run)).record;
   }
-  return (namesPoint(point) ? undefined : guest.record.start?.run) ?? selectPoint(guest, point, warn);
+  return (isExplicitSelector(point) ? undefined : guest.record.start?.run) ?? selectPoint(guest, point, warn);
 }
 
 async function describeRuns(guests: readonly VaultGuest[]): Promise<readonly ListedRun[]> {
@@ -308,24 +308,24 @@ async function describeRuns(guests: readonly VaultGuest[]): Promise<readonly Lis
   return (await Promise.all(lists)).flat();
 }
 
-const describeOldRun = ({ site, guest, name, point, usedBytes }: ListedRun): string =>
-  `an earlier run of ${guest} takes ${writeSize(usedBytes)} and holds point ${point}; ` +
+const formatOldRun = ({ site, guest, name, point, usedBytes }: ListedRun): string =>
+  `an earlier run of ${guest} takes ${formatSize(usedBytes)} and holds point ${point}; ` +
   `to delete it: twinrun vault remove-run ${site}:${guest} --run ${name}`;
 
 type Span = { readonly sinceMs: number; readonly nowMs: number };
 
-function writeReport(
+function buildReportRow(
   { record, name, history, points }: VaultGuest,
   objectiveSeconds: number,
   { sinceMs, nowMs }: Span,
 ): ReportRow {
-  const firstHeardMs = isFromFuture(Date.parse(record.firstHeardAt), nowMs) ? sinceMs : Date.parse(record.firstHeardAt);
-  const fromMs = Math.max(sinceMs, firstHeardMs);
+  const firstSeenMs = isFromFuture(Date.parse(record.firstHeardAt), nowMs) ? sinceMs : Date.parse(record.firstHeardAt);
+  const fromMs = Math.max(sinceMs, firstSeenMs);
   const from = dayOf(fromMs);
   const sum = sumDays(history.days, from, dayOf(nowMs));
   const isSince = ({ at }: { readonly at: string }): boolean => Date.parse(at) >= sinceMs;
   const events = history.events.filter(isSince);
-  const daysStartMs = Math.max(Date.parse(from), firstHeardMs);
+  const daysStartMs = Math.max(Date.parse(from), firstSeenMs);
   const spanSeconds = Math.max(1, (nowMs - daysStartMs) / 1_000);
   return {
     site: record.site,

@@ -1,9 +1,9 @@
 /** Prometheus metrics of a vault. Those of guests are collected at scrape time. */
 import { type VaultConfig } from "../api/vault-config.ts";
 import { type Counter, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
-import { judgeFreshness } from "./guests/age-watch.ts";
-import { objectiveSecondsOf } from "./guests/machine-plan.ts";
-import { sumDays } from "./guests/objective-days.ts";
+import { evaluatePointFreshness } from "./guests/rpo-monitor.ts";
+import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
+import { sumDays } from "./guests/rpo-days.ts";
 import { type GuestCopyState } from "./guests/vault-copies.ts";
 import { type VaultGuest } from "./guests/vault-guest.ts";
 
@@ -45,7 +45,7 @@ export class VaultMetrics {
     const guests = new MetricsRegistry();
     const gauge = gaugesOf(guests);
     const age = gauge("twinrun_vault_guest_point_age_seconds", "Age of the latest recovery point.");
-    const objective = gauge(
+    const rpo = gauge(
       "twinrun_vault_guest_objective_seconds",
       "RPO: the maximum age of the latest recovery point.",
     );
@@ -81,8 +81,8 @@ export class VaultMetrics {
       }
       const { record, history } = guest;
       age(guest, guest.ageMs(nowMs) / 1_000);
-      objective(guest, objectiveSecondsOf(this.#config(), guest));
-      late(guest, judgeFreshness(this.#config(), guest, nowMs) === "Late" ? 1 : 0);
+      rpo(guest, effectiveRpoSeconds(this.#config(), guest));
+      late(guest, evaluatePointFreshness(this.#config(), guest, nowMs) === "Late" ? 1 : 0);
       outside(guest, sumDays(history.days, "").outsideSeconds);
       points(guest, guest.points.length);
       used(guest, guest.usedBytes + guest.memory.usedBytes);
@@ -92,7 +92,7 @@ export class VaultMetrics {
         testedAt(guest, Date.parse(history.lastTest.at) / 1_000);
       }
     }
-    return this.#registry.write() + guests.write() + writeWarnings(this.#listGuests());
+    return this.#registry.write() + guests.write() + formatWarningMetrics(this.#listGuests());
   }
 }
 
@@ -107,7 +107,7 @@ function gaugesOf(
   };
 }
 
-function writeWarnings(guests: readonly VaultGuest[]): string {
+function formatWarningMetrics(guests: readonly VaultGuest[]): string {
   const registry = new MetricsRegistry();
   const gauge = gaugesOf(registry);
   const damaged = gauge("twinrun_vault_guest_damaged_points", "Stored points that are known to be damaged.");

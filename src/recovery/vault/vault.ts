@@ -11,12 +11,12 @@ import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type VaultConfig } from "../api/vault-config.ts";
 import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
-import { type VaultOutlook } from "../../replication/core/journal/recovery-order.ts";
+import { type VaultHealthSummary } from "../../replication/core/journal/recovery-spec.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { AgeWatch } from "./guests/age-watch.ts";
-import { findClusterReturn, findOpenReturn } from "./guests/cluster-return-record.ts";
-import { ClusterReturns } from "./guests/cluster-returns.ts";
-import { GuestChecks } from "./guests/scrubber.ts";
+import { VaultRpoMonitor } from "./guests/rpo-monitor.ts";
+import { findClusterFailback, findActiveFailback } from "./guests/cluster-failback-record.ts";
+import { ClusterFailbacks } from "./guests/cluster-failbacks.ts";
+import { PointScrubber } from "./guests/scrubber.ts";
 import { GuestStarts } from "./guests/guest-starts.ts";
 import { GuestTests } from "./guests/guest-tests.ts";
 import { PlannedMoves } from "./guests/planned-moves.ts";
@@ -30,26 +30,26 @@ import { VaultRefusal } from "./guests/vault-refusal.ts";
 import { type VaultHost } from "./server/vault-server.ts";
 import { planRetention } from "../api/retention-policy.ts";
 import { type RefusedSender, RefusedSenders } from "./guests/refused-senders.ts";
-import { assertPlaceLeft, shareNamespace } from "./guests/site-limits.ts";
+import { assertWithinGuestQuota, shareNamespace } from "./guests/site-limits.ts";
 import { changeGuestKey } from "./guests/key-change.ts";
 import { messageOf } from "../../lib/failure.ts";
 
 const GIB = 1024 ** 3;
-const WARNED_DAYS = 7;
+const FULL_WARNING_DAYS = 7;
 const TEST_MESSAGE_LENGTH_MAX = 1_024;
 const BY_LENGTH_MAX = 256;
 
 export class Vault implements VaultHost {
   readonly tests: GuestTests;
-  readonly checks: GuestChecks;
+  readonly scrubber: PointScrubber;
   readonly starts: GuestStarts;
   readonly copies: VaultCopies;
   readonly moves: PlannedMoves;
   readonly metrics: VaultMetrics;
   readonly refusals = new RefusedSenders(({ site, uid }) => this.#guests.get(`${site}/${uid}`));
   readonly #log: Log;
-  readonly #ages: AgeWatch;
-  readonly #returns = new ClusterReturns();
+  readonly #rpoMonitor: VaultRpoMonitor;
+  readonly #hasFailback = new ClusterFailbacks();
   readonly #guests = new Map<string, VaultGuest>();
   readonly #creating = new Map<string, { readonly name: string; readonly guest: Promise<VaultGuest> }>();
   /** The load error of each guest directory that is not served. */
@@ -62,7 +62,7 @@ export class Vault implements VaultHost {
     this.#config = config;
     this.#log = log;
     this.tests = new GuestTests({ config: getConfig, listGuests, log });
-    this.checks = new GuestChecks(getConfig, listGuests);
+    this.scrubber = new PointScrubber(getConfig, listGuests);
     this.starts = new GuestStarts(getConfig, log);
     this.moves = new PlannedMoves(this.starts, log);
     this.copies = new VaultCopies({
@@ -74,15 +74,15 @@ export class Vault implements VaultHost {
       },
     });
     this.metrics = new VaultMetrics(getConfig, listGuests, (guest) => this.copies.stateOf(guest));
-    this.#ages = new AgeWatch(getConfig, listGuests, log);
+    this.#rpoMonitor = new VaultRpoMonitor(getConfig, listGuests, log);
   }
 
   /** A guest whose files cannot be read is skipped, and the others are served. */
   static async open(config: VaultConfig, log: Log): Promise<Vault> {
     const vault = new Vault(config, log);
     await mkdir(config.directory, { recursive: true, mode: 0o700 });
-    for (const site of await listFolders(config.directory)) {
-      for (const uid of await listFolders(join(config.directory, site))) {
+    for (const site of await listDirectories(config.directory)) {
+      for (const uid of await listDirectories(join(config.directory, site))) {
         await vault.#changeKey(join(config.directory, site, uid));
         await vault.#load(`${site}/${uid}`);
       }
@@ -100,7 +100,7 @@ export class Vault implements VaultHost {
   /** Takes effect at once, except for options of stores that are already open. */
   set config(config: VaultConfig) {
     this.#config = config;
-    this.copies.takeUpRate();
+    this.copies.applyRate();
   }
 
   /** All guests, sorted by site and name. */
@@ -135,11 +135,11 @@ export class Vault implements VaultHost {
       }
       return known;
     }
-    const ofSite = [...this.#guests, ...this.#creating].filter(([other]) => other.startsWith(`${site}/`));
-    assertPlaceLeft(
+    const siteGuests = [...this.#guests, ...this.#creating].filter(([other]) => other.startsWith(`${site}/`));
+    assertWithinGuestQuota(
       site,
       limits,
-      ofSite.map(([, other]) => other.name),
+      siteGuests.map(([, other]) => other.name),
       name,
     );
     // On plain hosts the uid is the guest's name, so sites can share one.
@@ -161,11 +161,11 @@ export class Vault implements VaultHost {
     }
   }
 
-  findReturning(site: string, uid: string): ReturnType<VaultHost["findReturning"]> {
+  findFailback(site: string, uid: string): ReturnType<VaultHost["findFailback"]> {
     for (const guest of this.#guests.values()) {
-      const back = findClusterReturn(guest.record, uid);
-      if (back?.site === site) {
-        return { guest, back };
+      const failback = findClusterFailback(guest.record, uid);
+      if (failback?.site === site) {
+        return { guest, failback };
       }
     }
     return undefined;
@@ -173,36 +173,36 @@ export class Vault implements VaultHost {
 
   /** A site that an operator has named for a failback need not be in the configuration. */
   #isKnownSite(name: string): boolean {
-    const returns = ({ record }: VaultGuest): boolean =>
+    const hasFailback = ({ record }: VaultGuest): boolean =>
       record.clusterReturns?.some(({ site }) => site === name) === true;
-    return this.#config.sites[name] !== undefined || [...this.#guests.values()].some(returns);
+    return this.#config.sites[name] !== undefined || [...this.#guests.values()].some(hasFailback);
   }
 
-  takesMemory(site: string): boolean {
+  acceptsMemory(site: string): boolean {
     return this.#config.sites[site]?.memory === true;
   }
 
-  roomOf(site: string, name = ""): number {
+  remainingQuotaOf(site: string, name = ""): number {
     const { gibMax, gibPerNamespaceMax } = this.#config.sites[site] ?? {};
-    const ofSite = [...this.#guests.values()].filter(({ record }) => record.site === site);
-    const ofNamespace = ofSite.filter((other) => shareNamespace(name, other.name));
+    const siteGuests = [...this.#guests.values()].filter(({ record }) => record.site === site);
+    const namespaceGuests = siteGuests.filter((other) => shareNamespace(name, other.name));
     return Math.min(
-      countBytesLeft(gibMax, ofSite),
-      countBytesLeft(name.includes("/") ? gibPerNamespaceMax : undefined, ofNamespace),
+      countBytesLeft(gibMax, siteGuests),
+      countBytesLeft(name.includes("/") ? gibPerNamespaceMax : undefined, namespaceGuests),
     );
   }
 
-  outlookOf({ name, record: { site }, history: { lastTest } }: VaultGuest, freeBytes: number): VaultOutlook {
+  healthOf({ name, record: { site }, history: { lastTest } }: VaultGuest, freeBytes: number): VaultHealthSummary {
     const all = [...this.#guests.values()];
-    const ofSite = all.filter(({ record }) => record.site === site);
-    const ofNamespace = ofSite.filter((other) => shareNamespace(name, other.name));
+    const siteGuests = all.filter(({ record }) => record.site === site);
+    const namespaceGuests = siteGuests.filter((other) => shareNamespace(name, other.name));
     const days = Math.min(
       countDaysLeft(freeBytes, all),
-      countDaysLeft(this.roomOf(site), ofSite),
-      countDaysLeft(this.roomOf(site, name), ofNamespace),
+      countDaysLeft(this.remainingQuotaOf(site), siteGuests),
+      countDaysLeft(this.remainingQuotaOf(site, name), namespaceGuests),
     );
     return {
-      fullInDays: days < WARNED_DAYS ? days : undefined,
+      fullInDays: days < FULL_WARNING_DAYS ? days : undefined,
       lastTest: lastTest && {
         at: lastTest.at,
         passed: lastTest.result === "Passed",
@@ -212,11 +212,11 @@ export class Vault implements VaultHost {
     };
   }
 
-  noteReceived({ record }: VaultGuest, bytes: number): void {
+  recordReceived({ record }: VaultGuest, bytes: number): void {
     this.metrics.receivedBytes.add(bytes, { site: record.site });
   }
 
-  noteRefused(refusal: VaultRefusal, sender?: RefusedSender): void {
+  recordRefusal(refusal: VaultRefusal, sender?: RefusedSender): void {
     this.metrics.refusals.add(1, { code: refusal.detail.code });
     if (sender !== undefined) {
       this.refusals.add(sender, refusal);
@@ -232,9 +232,9 @@ export class Vault implements VaultHost {
         `${service} ${name} may not read: add it to ${field} in the vault's configuration`,
       );
     }
-    const assertOperator = (does: string): void => {
+    const assertOperator = (action: string): void => {
       if (!isOperator) {
-        throw new VaultRefusal("NotAllowed", `only an operator of the vault's own site ${does}`);
+        throw new VaultRefusal("NotAllowed", `only an operator of the vault's own site ${action}`);
       }
     };
     return {
@@ -244,31 +244,31 @@ export class Vault implements VaultHost {
       allowsDamage: ({ record }) => !isOperator && record.start?.returnsDamaged === true,
       mayRead: ({ record: { start } }, point) =>
         isOperator || (start?.returning !== undefined && (point === undefined || point === start.returning.number)),
-      findReturning: (uid) => (isOperator ? undefined : this.findReturning(name, uid)?.guest),
-      followReturn: async (guest, wanted) => {
+      findFailback: (uid) => (isOperator ? undefined : this.findFailback(name, uid)?.guest),
+      advanceFailback: async (guest, request) => {
         assertOperator("may fail VMs back from a cluster");
-        return wanted.tag === "returnCalledOff"
-          ? this.#returns.callOff(guest, wanted.uid, wanted.unlessOvertaken)
-          : this.#returns.advance(guest, { ...wanted, by: `${wanted.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
+        return request.tag === "returnCalledOff"
+          ? this.#hasFailback.cancel(guest, request.uid, request.unlessOvertaken)
+          : this.#hasFailback.advance(guest, { ...request, by: `${request.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
       },
-      startElsewhere: async (guest, { by: asker, reason, isPlanned = false }) => {
+      recordRemoteStart: async (guest, { by: requester, reason, isPlanned = false }) => {
         assertOperator("may start VMs elsewhere");
-        const by = `${asker} (operator ${name})`.slice(0, BY_LENGTH_MAX);
-        return isPlanned ? this.moves.moveElsewhere(guest, by, reason) : this.#startElsewhere(guest, by, reason);
+        const by = `${requester} (operator ${name})`.slice(0, BY_LENGTH_MAX);
+        return isPlanned ? this.moves.moveToCluster(guest, by, reason) : this.#recordRemoteStart(guest, by, reason);
       },
       pin: async (guest, point) => {
         assertOperator("may pin points");
         return guest.pin(point);
       },
-      noteTest: async (guest, test) => {
+      recordTest: async (guest, test) => {
         assertOperator("may report tests");
-        return this.tests.noteOfCluster(guest, test);
+        return this.tests.recordClusterTest(guest, test);
       },
-      takeBack: async (guest, point) => {
+      confirmFailbackPoint: async (guest, point) => {
         if (isOperator) {
           throw new VaultRefusal("NotAllowed", "only a VM's source site may confirm its failback");
         }
-        return (findOpenReturn(guest.record) === undefined ? this.moves : this.#returns).takeBack(guest, point);
+        return (findActiveFailback(guest.record) === undefined ? this.moves : this.#hasFailback).confirmFailbackPoint(guest, point);
       },
     };
   }
@@ -280,24 +280,24 @@ export class Vault implements VaultHost {
 
   /** The points stay as they are, and guests that were started here keep running. */
   async close(): Promise<void> {
-    this.#ages.close();
+    this.#rpoMonitor.close();
     await this.copies.close();
     this.moves.close();
-    await this.#returns.close();
+    await this.#hasFailback.close();
     await this.tests.close();
-    await this.checks.close();
+    await this.scrubber.close();
     await this.starts.close();
     await Promise.all([...this.#guests.values()].map((guest) => guest.close()));
   }
 
-  async #startElsewhere(guest: VaultGuest, by: string, reason: string): Promise<number> {
+  async #recordRemoteStart(guest: VaultGuest, by: string, reason: string): Promise<number> {
     if (this.starts.stateOf(guest) !== undefined) {
       throw new VaultRefusal("NotAllowed", `${guest.name} is running on the vault's host: stop it there first`);
     }
-    const kept = await this.starts.keepStopped(guest);
+    const committedRun = await this.starts.commitStoppedRun(guest);
     const generation = await guest.supersede({ by, reason, run: null });
-    if (kept !== undefined && guest.points[0]?.damage === undefined) {
-      await rm(kept.directory, { recursive: true, force: true });
+    if (committedRun !== undefined && guest.points[0]?.damage === undefined) {
+      await rm(committedRun.directory, { recursive: true, force: true });
     }
     const at = new Date().toISOString();
     await guest.history.add({ tag: "started", at, by, reason, generation, point: null });
@@ -306,11 +306,11 @@ export class Vault implements VaultHost {
   }
 
   #add(key: string, guest: VaultGuest): void {
-    guest.namesakes = [...this.#guests.values()].filter(
+    guest.sameNameGuests = [...this.#guests.values()].filter(
       ({ name, record }) => name === guest.name && record.site === guest.record.site,
     );
-    for (const other of guest.namesakes) {
-      other.namesakes = [...other.namesakes, guest];
+    for (const other of guest.sameNameGuests) {
+      other.sameNameGuests = [...other.sameNameGuests, guest];
     }
     this.#guests.set(key, guest);
   }
@@ -334,9 +334,9 @@ export class Vault implements VaultHost {
     try {
       this.#add(key, await VaultGuest.load(this.#optionsOf(key)));
     } catch (error) {
-      const says = `the VM in ${join(this.#config.directory, key)} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
-      this.#unreadable.set(key, says);
-      this.#log.error({ error }, says);
+      const message = `the VM in ${join(this.#config.directory, key)} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
+      this.#unreadable.set(key, message);
+      this.#log.error({ error }, message);
     }
   }
 
@@ -364,7 +364,7 @@ function countDaysLeft(bytes: number, guests: readonly VaultGuest[]): number {
   return growth > 0 ? Math.floor(bytes / growth) : Infinity;
 }
 
-async function listFolders(directory: string): Promise<readonly string[]> {
+async function listDirectories(directory: string): Promise<readonly string[]> {
   const entries = await readdir(directory, { withFileTypes: true });
   return entries.filter((entry) => entry.isDirectory() && !entry.name.startsWith(".")).map(({ name }) => name);
 }

@@ -21,7 +21,7 @@ function effectsOf(side: Side, event: SideEvent): readonly Effect["tag"][] {
 describe("a standby that may have to take over", () => {
   const holds = (links: readonly string[]): Side => sideIn("b", { ...holding, link: "one" }, links);
   const lost = (link: string): SideEvent => ({ tag: "linkDown", link, by: "silent" });
-  const told = (message: Message): SideEvent => ({ tag: "received", link: "one", message });
+  const received = (message: Message): SideEvent => ({ tag: "received", link: "one", message });
 
   test("announces the guest when the last link goes down, before it requests the takeover", () => {
     const effects = effectsOf(holds(["one"]), lost("one"));
@@ -37,7 +37,7 @@ describe("a standby that may have to take over", () => {
     { tag: "guestDied", epoch: 7 },
     { tag: "handOver", session, epoch: 7, term: 3 },
   ])("announces it immediately on $tag", (message) => {
-    const effects = effectsOf(holds(["one", "two"]), told(message));
+    const effects = effectsOf(holds(["one", "two"]), received(message));
     expect(effects).toContain("announceGuest");
     expect(effects.indexOf("announceGuest")).toBeLessThan(effects.findIndex((tag) => /activate|readRecord/.test(tag)));
   });
@@ -65,9 +65,9 @@ describe("a hand-over", () => {
 
   test("makes the standby announce the guest and queue inbound packets, even if the last epoch arrives later", () => {
     const standby = sideIn("b", { ...holding, link: "one" }, ["one"]);
-    const told = step(standby, { tag: "received", link: "one", message: expectGuest });
-    expect(told.effects.map(({ tag }) => tag)).toEqual(["announceGuest"]);
-    const held = step(told.side, { tag: "epochHeld", session, epoch: 8 }).side;
+    const received = step(standby, { tag: "received", link: "one", message: expectGuest });
+    expect(received.effects.map(({ tag }) => tag)).toEqual(["announceGuest"]);
+    const held = step(received.side, { tag: "epochHeld", session, epoch: 8 }).side;
     expect(held.state).toMatchObject({ tag: "holding", epoch: 8, expectsGuest: true });
   });
 

@@ -15,7 +15,7 @@
  *   agent  -> retuned              the mode, latency limits, detection timeout or recovery settings changed, or a full
  *                                  resync or a verification of the standby is requested
  *   engine -> freezeWished         freeze or thaw the guest's file systems (journal/freeze.ts); response: freezeNews
- *   engine -> groupCutNews         progress of a group's simultaneous recovery points (journal/group-cut.ts)
+ *   engine -> groupCutUpdated         progress of a group's simultaneous recovery points (journal/group-cut.ts)
  *   agent  -> groupCut             the engine's next step for those points
  *   agent  -> superseded           another site runs the guest: it is paused on both sides here until that ends
  *   agent  -> linkShared           the engine's share of link bandwidth among the node's guests
@@ -34,14 +34,14 @@
 import { type Endpoint, type TlsFiles } from "../../lib/endpoint.ts";
 import { type EngineTotals } from "./engine-totals.ts";
 import { type Fault, type Repair } from "./faults.ts";
-import { type MigrationOrder } from "./migration-order.ts";
-import { type Override, type QuorumSeat } from "./quorum-record.ts";
+import { type MigrationSpec } from "./migration-spec.ts";
+import { type Override, type QuorumName } from "./quorum-record.ts";
 import { type FreezeUpdate, type FreezeRequest } from "./journal/freeze.ts";
 import { type GroupCutUpdate, type GroupCutStep } from "./journal/group-cut.ts";
-import { type RecoveryOrder } from "./journal/recovery-order.ts";
+import { type RecoverySpec } from "./journal/recovery-spec.ts";
 
 /** A request to make this side the owner, with its audit fields; `term` is the latest one reported. */
-export type OverrideOrder = Override;
+export type ForceOwnerRequest = Override;
 
 import { type AvailabilityMode } from "./messages.ts";
 
@@ -78,7 +78,7 @@ export type QemuOrigin =
       readonly namespace: string;
     };
 
-export type CheckpointContract = {
+export type CheckpointLimits = {
   readonly maxAddedLatencyMs: number;
   readonly minIntervalMs: number;
   readonly maxIntervalMs: number;
@@ -114,10 +114,10 @@ export type GuestAssignment = {
   readonly links: readonly Link[];
   readonly disks: readonly DiskAssignment[];
   readonly qemu: QemuOrigin;
-  readonly checkpoint: CheckpointContract;
+  readonly checkpoint: CheckpointLimits;
   readonly failover: FailoverTiming;
   readonly tracker: "auto" | TrackerMethod;
-  /** The guest's own quorums, which are used instead of the node's; see quorum-seat.ts. */
+  /** The guest's own quorums, which are used instead of the node's; see active-quorum.ts. */
   readonly quorums?: Quorums | undefined;
   /** Protection is being removed; see `release` above. */
   readonly isReleasing?: boolean | undefined;
@@ -130,9 +130,9 @@ export type GuestAssignment = {
   /** When this value changes, the running engine compares the standby with the guest. */
   readonly verify?: string | undefined;
   /** Recovery point settings; undefined if disaster recovery is off. */
-  readonly recovery?: RecoveryOrder | undefined;
+  readonly recovery?: RecoverySpec | undefined;
   /** Set while the guest migrates from an ordinary VMI. Not passed to engines. */
-  readonly migration?: MigrationOrder | undefined;
+  readonly migration?: MigrationSpec | undefined;
   /** The uids of the pods that may have the VM's QEMU. Undefined with an earlier operator: any pod of the namespace may. */
   readonly launcherPods?: readonly string[] | undefined;
 };
@@ -189,7 +189,7 @@ export type CheckpointPhase =
   "hold" | "pause" | "stop" | "mark" | "deviceState" | "scan" | "copy" | "resume" | "ship" | "acknowledge";
 
 /** Quantiles over the last samples; `count` and `sumMs` over the life of the engine, so they only grow. */
-export type DurationFigures = {
+export type DurationStats = {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
@@ -197,11 +197,11 @@ export type DurationFigures = {
   readonly count: number;
 };
 
-export type CheckpointFigures = {
+export type CheckpointStats = {
   /** Checkpoints taken since the engine started. */
   readonly count: number;
   readonly perSecond: number;
-  readonly phases: Readonly<Partial<Record<CheckpointPhase, DurationFigures>>>;
+  readonly phases: Readonly<Partial<Record<CheckpointPhase, DurationStats>>>;
   readonly dirtyPagesP50: number;
   readonly dirtyPagesMax: number;
   /** Page and device state bytes put on the wire since the engine started. */
@@ -210,13 +210,13 @@ export type CheckpointFigures = {
   readonly diskBytes: number;
 };
 
-export type LinkShareFigures = {
+export type LinkShareStats = {
   readonly bytesPerSecond: number;
   /** The guest is throttled because it exceeds that rate, or recently did. */
   readonly isHeldTo: boolean;
 };
 
-export type LinkFigures = {
+export type LinkStats = {
   readonly name: string;
   readonly alive: boolean;
   readonly rttMs: number | null;
@@ -225,8 +225,8 @@ export type LinkFigures = {
 };
 
 /** One of a guest's quorums as this side sees it. `seat` is its name, and `inForce` marks the active one. */
-export type QuorumSeatFigures = {
-  readonly seat: QuorumSeat;
+export type QuorumStats = {
+  readonly seat: QuorumName;
   readonly reachable: boolean;
   /** Response time; null while the quorum is unreachable. */
   readonly latencyMs: number | null;
@@ -294,20 +294,20 @@ export type EngineReport = {
   readonly disks: readonly { readonly id: string; readonly syncPercent: number; readonly dirtyBytes: number }[];
   /** The progress of the copy of memory and disks; null while there is none. `secondsLeft` is null while it is unknown. */
   readonly resync: { readonly leftBytes: number; readonly secondsLeft: number | null } | null;
-  readonly checkpoint: CheckpointFigures;
+  readonly checkpoint: CheckpointStats;
   /** The time that packets spent in the output buffer. */
-  readonly addedLatency: DurationFigures;
+  readonly addedLatency: DurationStats;
   /** The engine's share of link bandwidth; absent while unlimited. */
-  readonly linkShare?: LinkShareFigures | undefined;
+  readonly linkShare?: LinkShareStats | undefined;
   /** Share of time that the guest is paused so that the standby can keep up; absent while it is not throttled. */
   readonly slowdownPercent?: number | undefined;
   /** Age of the newest state that the standby acknowledged; null while there is none. */
   readonly lagMs: number | null;
   readonly heldPacketsCount: number;
-  readonly links: readonly LinkFigures[];
+  readonly links: readonly LinkStats[];
   /** Revision (revision.ts) of the latest connection to the peer, even if it closed immediately; absent before the first. */
   readonly peerRevision?: number | undefined;
-  readonly quorums?: readonly QuorumSeatFigures[] | undefined;
+  readonly quorums?: readonly QuorumStats[] | undefined;
   readonly tracker: TrackerMethod | "none";
   /** The preferred trackers that were skipped, each as "method: reason". */
   readonly trackersPassedOver?: readonly string[] | undefined;
@@ -383,12 +383,12 @@ export type AgentMessage =
   | {
       readonly tag: "retuned";
       readonly mode: AvailabilityMode;
-      readonly checkpoint: CheckpointContract;
+      readonly checkpoint: CheckpointLimits;
       readonly failover: FailoverTiming;
       readonly fullResync?: string | undefined;
       readonly verify?: string | undefined;
       /** Undefined: recovery points are turned off. */
-      readonly recovery?: RecoveryOrder | undefined;
+      readonly recovery?: RecoverySpec | undefined;
     }
   /** The vault reports that `by` has started the guest at another site; null: the guest may run here again. */
   | {
@@ -403,8 +403,8 @@ export type AgentMessage =
   /** Null: unlimited. */
   | { readonly tag: "linkShared"; readonly bytesPerSecond: number | null }
   | { readonly tag: "quorumChanged"; readonly quorum: readonly Endpoint[] }
-  | { readonly tag: "moveQuorum"; readonly to: QuorumSeat }
-  | { readonly tag: "force"; readonly override: OverrideOrder }
+  | { readonly tag: "moveQuorum"; readonly to: QuorumName }
+  | { readonly tag: "force"; readonly override: ForceOwnerRequest }
   | { readonly tag: "health"; readonly isImpaired: boolean }
   | { readonly tag: "switchover"; readonly requestId: string }
   | { readonly tag: "totalsWanted" }

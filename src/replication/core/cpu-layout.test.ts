@@ -3,7 +3,7 @@ import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { compareLayouts } from "./machine-layout.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { type CpuLayout, type MachineLayout, type Message } from "./messages.ts";
-import { fitMessage } from "./revision.ts";
+import { downgradeMessage } from "./revision.ts";
 
 const older: MachineLayout = { qemuVersion: "10.0.0", machine: "pc-q35-10.0", ramBlocks: [], disks: [], devices: [] };
 const word = (bits: number): Pick<CpuLayout, "features"> => ({ features: [{ name: "CPUID.1.ECX", bits }] });
@@ -36,7 +36,7 @@ test.each<[Names, Partial<CpuLayout>, Partial<CpuLayout>]>([
 
 test("a peer of an older release gets no CPU, and is accepted without one", () => {
   const hello: Message = { tag: "hello", version: 4, guest: "web", node: "a", term: 1, shape: layout({}) };
-  expect(parseMessageText(encodeMessageText(fitMessage(hello, 5)))).toEqual(hello);
-  expect(parseMessageText(encodeMessageText(fitMessage(hello, 4)))).toEqual({ ...hello, shape: older });
+  expect(parseMessageText(encodeMessageText(downgradeMessage(hello, 5)))).toEqual(hello);
+  expect(parseMessageText(encodeMessageText(downgradeMessage(hello, 4)))).toEqual({ ...hello, shape: older });
   expect(compareLayouts(older, layout({}))).toBeUndefined();
 });

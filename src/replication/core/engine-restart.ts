@@ -13,7 +13,7 @@ export type RestartHistory = { readonly failuresCount: number };
 export const freshHistory: RestartHistory = { failuresCount: 0 };
 
 /** `reason` is undefined if the process exited without reporting one. */
-export type EngineEnd = { readonly reason: EngineExitReason | undefined; readonly livedMs: number };
+export type EngineTermination = { readonly reason: EngineExitReason | undefined; readonly uptimeMs: number };
 
 export type RestartDecision =
   { readonly tag: "restart"; readonly afterMs: number; readonly history: RestartHistory } | { readonly tag: "rest" };
@@ -21,19 +21,19 @@ export type RestartDecision =
 const FIRST_DELAY_MS = 50;
 const DELAY_MS_MAX = 5_000;
 const STABLE_AFTER_MS = 10_000;
-const ORDERLY_LIFE_MS_MIN = 1_000;
-const AFTER_MOVE_MS = 700;
+const CLEAN_EXIT_UPTIME_MS_MIN = 1_000;
+const FENCED_DELAY_MS = 700;
 
-export function decideRestart(end: EngineEnd, history: RestartHistory): RestartDecision {
-  if (end.reason === "ended" || end.reason === "released") {
+export function decideRestart(termination: EngineTermination, history: RestartHistory): RestartDecision {
+  if (termination.reason === "ended" || termination.reason === "released") {
     return { tag: "rest" };
   }
-  const failuresBefore = end.livedMs >= STABLE_AFTER_MS ? 0 : history.failuresCount;
-  const inOrder = end.reason === "fenced" || end.reason === "restart" || end.reason === "stopped";
-  if (inOrder && end.livedMs >= ORDERLY_LIFE_MS_MIN) {
+  const failuresBefore = termination.uptimeMs >= STABLE_AFTER_MS ? 0 : history.failuresCount;
+  const isCleanExit = termination.reason === "fenced" || termination.reason === "restart" || termination.reason === "stopped";
+  if (isCleanExit && termination.uptimeMs >= CLEAN_EXIT_UPTIME_MS_MIN) {
     return {
       tag: "restart",
-      afterMs: end.reason === "fenced" ? AFTER_MOVE_MS : 0,
+      afterMs: termination.reason === "fenced" ? FENCED_DELAY_MS : 0,
       history: { failuresCount: failuresBefore },
     };
   }

@@ -17,7 +17,7 @@ import {
   DEVICE_STATE_BYTES_MAX,
   DISK_HASH_BYTES,
   FLAG_COMPRESSED,
-  FREEZE_WORDS,
+  FREEZE_TAGS,
   type Frame,
   FRAME_TYPES,
   FrameFailure,
@@ -54,11 +54,11 @@ type Payload = {
 
 export class FrameDecoder {
   /** Buffer for a header that spans chunks. */
-  readonly #head = new Uint8Array(HEADER_BYTES);
-  #headFilled = 0;
+  readonly #headerBuffer = new Uint8Array(HEADER_BYTES);
+  #headerFilled = 0;
   /** State of a payload that spans chunks. */
   #header: Header | undefined;
-  #payload = NOTHING;
+  #payload = EMPTY;
   #payloadFilled = 0;
   #failure: unknown;
   readonly #allocate: (bytes: number) => Uint8Array<ArrayBuffer>;
@@ -78,10 +78,10 @@ export class FrameDecoder {
     }
     const frames: Frame[] = [];
     try {
-      this.#cut(chunk, frames);
+      this.#decodeChunk(chunk, frames);
     } catch (error) {
       this.#failure = error;
-      this.#payload = NOTHING;
+      this.#payload = EMPTY;
       throw error;
     }
     if (frames.length === 0 && chunk.length === chunk.buffer.byteLength) {
@@ -90,7 +90,7 @@ export class FrameDecoder {
     return frames;
   }
 
-  #cut(chunk: Uint8Array, frames: Frame[]): void {
+  #decodeChunk(chunk: Uint8Array, frames: Frame[]): void {
     const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength);
     let at = 0;
     for (;;) {
@@ -101,19 +101,19 @@ export class FrameDecoder {
         return;
       }
       let header: Header;
-      if (this.#headFilled === 0 && chunk.length - at >= HEADER_BYTES) {
+      if (this.#headerFilled === 0 && chunk.length - at >= HEADER_BYTES) {
         header = decodeHeader(view, at);
         at += HEADER_BYTES;
       } else {
-        at = this.#fillHead(chunk, at);
-        if (this.#headFilled < HEADER_BYTES) {
+        at = this.#fillHeader(chunk, at);
+        if (this.#headerFilled < HEADER_BYTES) {
           return;
         }
-        this.#headFilled = 0;
-        header = decodeHeader(new DataView(this.#head.buffer), 0);
+        this.#headerFilled = 0;
+        header = decodeHeader(new DataView(this.#headerBuffer.buffer), 0);
       }
       if (chunk.length - at >= header.length) {
-        frames.push(decodePayload(cutPayload(header, chunk, at)));
+        frames.push(decodePayload(slicePayload(header, chunk, at)));
         at += header.length;
       } else {
         this.#header = header;
@@ -124,10 +124,10 @@ export class FrameDecoder {
   }
 
   /** Copies header bytes and returns the offset of the rest. */
-  #fillHead(chunk: Uint8Array, at: number): number {
-    const end = Math.min(chunk.length, at + HEADER_BYTES - this.#headFilled);
-    this.#head.set(chunk.subarray(at, end), this.#headFilled);
-    this.#headFilled += end - at;
+  #fillHeader(chunk: Uint8Array, at: number): number {
+    const end = Math.min(chunk.length, at + HEADER_BYTES - this.#headerFilled);
+    this.#headerBuffer.set(chunk.subarray(at, end), this.#headerFilled);
+    this.#headerFilled += end - at;
     return end;
   }
 
@@ -140,7 +140,7 @@ export class FrameDecoder {
     if (this.#payloadFilled === payload.length) {
       const header = present(this.#header, "a payload has a header");
       this.#header = undefined;
-      this.#payload = NOTHING;
+      this.#payload = EMPTY;
       const view = new DataView(payload.buffer, payload.byteOffset, payload.length);
       frames.push(decodePayload({ header, bytes: payload, view, owned: true }));
     }
@@ -148,7 +148,7 @@ export class FrameDecoder {
   }
 }
 
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
 /** Frees the buffer at once; its length is 0 afterwards. */
 function freeMemory({ buffer }: Uint8Array): void {
@@ -164,29 +164,29 @@ const TAG_OF = new Map<number, FrameTag>(
 function decodeHeader(view: DataView, at: number): Header {
   const magic = view.getUint16(at, true);
   if (magic !== MAGIC) {
-    const says = "the peer does not speak Twinrun's protocol here: check that the port is a Twinrun engine's";
-    throw new FrameFailure({ code: "BadMagic", found: magic }, says);
+    const message = "the peer does not speak Twinrun's protocol here: check that the port is a Twinrun engine's";
+    throw new FrameFailure({ code: "BadMagic", found: magic }, message);
   }
   const theirs = view.getUint8(at + 2);
   if (theirs !== PROTOCOL_VERSION) {
-    const says = `the peer speaks protocol version ${theirs}, this replica ${PROTOCOL_VERSION}: run the same release of Twinrun on both nodes`;
-    throw new FrameFailure({ code: "UnsupportedVersion", theirs, ours: PROTOCOL_VERSION }, says);
+    const message = `the peer speaks protocol version ${theirs}, this replica ${PROTOCOL_VERSION}: run the same release of Twinrun on both nodes`;
+    throw new FrameFailure({ code: "UnsupportedVersion", theirs, ours: PROTOCOL_VERSION }, message);
   }
   const type = view.getUint8(at + 3);
   const tag = TAG_OF.get(type);
   if (tag === undefined) {
-    const says = `the peer sent a frame of the unknown type ${type}: run the same release of Twinrun on both nodes`;
-    throw new FrameFailure({ code: "UnknownFrame", type }, says);
+    const message = `the peer sent a frame of the unknown type ${type}: run the same release of Twinrun on both nodes`;
+    throw new FrameFailure({ code: "UnknownFrame", type }, message);
   }
   const flags = view.getUint16(at + 4, true);
   const epoch = view.getUint16(at + 6, true) * 2 ** 32 + view.getUint32(at + 8, true);
   const header = { tag, compressed: flags === FLAG_COMPRESSED, epoch, length: view.getUint32(at + 12, true) };
   checkLength(header);
   if (flags !== 0 && !(header.compressed && tag === "pages")) {
-    throw bad(tag, `flags ${flags}`);
+    throw malformedFrame(tag, `flags ${flags}`);
   }
   if (!isEpochAllowed(tag, epoch)) {
-    throw bad(tag, `epoch ${epoch}`);
+    throw malformedFrame(tag, `epoch ${epoch}`);
   }
   return header;
 }
@@ -194,20 +194,20 @@ function decodeHeader(view: DataView, at: number): Header {
 function checkLength({ tag, length }: Header): void {
   const { minBytes, maxBytes } = PAYLOAD_LIMITS[tag];
   if (length > maxBytes) {
-    const says = `the peer sent a ${tag} frame of ${length} bytes, more than ${maxBytes}: run the same release of Twinrun on both nodes`;
-    throw new FrameFailure({ code: "FrameTooLong", frame: tag, bytes: length, limitBytes: maxBytes }, says);
+    const message = `the peer sent a ${tag} frame of ${length} bytes, more than ${maxBytes}: run the same release of Twinrun on both nodes`;
+    throw new FrameFailure({ code: "FrameTooLong", frame: tag, bytes: length, limitBytes: maxBytes }, message);
   }
   if (length < minBytes) {
-    throw bad(tag, `${length} bytes are too few`);
+    throw malformedFrame(tag, `${length} bytes are too few`);
   }
 }
 
-function bad(frame: FrameTag, problem: string): FrameFailure {
-  const says = `the peer sent a ${frame} frame that is malformed (${problem}): this is a bug, please report it`;
-  return new FrameFailure({ code: "BadFrame", frame, problem }, says);
+function malformedFrame(frame: FrameTag, problem: string): FrameFailure {
+  const message = `the peer sent a ${frame} frame that is malformed (${problem}): this is a bug, please report it`;
+  return new FrameFailure({ code: "BadFrame", frame, problem }, message);
 }
 
-function cutPayload(header: Header, chunk: Uint8Array, at: number): Payload {
+function slicePayload(header: Header, chunk: Uint8Array, at: number): Payload {
   const { length } = header;
   // Not subarray: a Buffer's would be a Buffer again, with other semantics of slice.
   const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset + at, length);
@@ -224,12 +224,12 @@ const DECODERS: Readonly<Record<FrameTag, (payload: Payload) => Frame>> = {
   deviceState: decodeDeviceState,
   epochEnd: decodeEpochEnd,
   diskHashes: decodeDiskHashes,
-  diskHashesWanted: decodeDiskHashesWanted,
+  diskHashesWanted: decodeDiskHashesRequest,
   diskHashesEnd: (payload) => ({ tag: "diskHashesEnd", disk: readDisk(payload, 4) }),
   bulkEnd: () => ({ tag: "bulkEnd" }),
   pageDeltas: decodePageDeltas,
   stateDelta: decodeStateDelta,
-  verifyWanted: decodeVerifyWanted,
+  verifyWanted: decodeVerifyRequest,
   verifyHashes: decodeVerifyHashes,
   recoveryPoint: decodeRecoveryPoint,
   guestFreeze: decodeGuestFreeze,
@@ -246,18 +246,18 @@ function decodePages(payload: Payload): Frame {
   const tableAt = compressed ? 8 : 4;
   const dataAt = tableAt + 8 * runCount;
   if (runCount === 0 || dataAt >= length) {
-    throw bad(tag, `${runCount} runs`);
+    throw malformedFrame(tag, `${runCount} runs`);
   }
   const rawBytes = compressed ? view.getUint32(4, true) : length - dataAt;
   const runs = readRuns(payload, tableAt, runCount);
   const pages = countPages(runs, tag);
   if (pages > PAGES_PER_FRAME_MAX) {
-    throw bad(tag, `${pages} pages`);
+    throw malformedFrame(tag, `${pages} pages`);
   }
   if (pages * WIRE_PAGE_BYTES !== rawBytes) {
-    throw bad(tag, `${pages} pages with ${rawBytes} bytes`);
+    throw malformedFrame(tag, `${pages} pages with ${rawBytes} bytes`);
   }
-  return { tag: "pages", epoch, payloadBytes: length, ...runs, data: keep(payload, dataAt), compressed, rawBytes };
+  return { tag: "pages", epoch, payloadBytes: length, ...runs, data: retainPayload(payload, dataAt), compressed, rawBytes };
 }
 
 function decodeZeroPages(payload: Payload): Frame {
@@ -265,7 +265,7 @@ function decodeZeroPages(payload: Payload): Frame {
   const { epoch, length } = header;
   const runCount = view.getUint32(0, true);
   if (length !== 4 + 8 * runCount) {
-    throw bad("zeroPages", `${runCount} runs in ${length} bytes`);
+    throw malformedFrame("zeroPages", `${runCount} runs in ${length} bytes`);
   }
   const runs = readRuns(payload, 4, runCount);
   countPages(runs, "zeroPages");
@@ -278,9 +278,9 @@ function decodeDiskWrite(payload: Payload): Frame {
   const disk = readDisk(payload, 8);
   const offset = readUint64(view, 8);
   if (!Number.isSafeInteger(offset + length)) {
-    throw bad(tag, `offset ${offset}`);
+    throw malformedFrame(tag, `offset ${offset}`);
   }
-  return { tag: "diskWrite", epoch, payloadBytes: length, disk, offset, data: keep(payload, 16) };
+  return { tag: "diskWrite", epoch, payloadBytes: length, disk, offset, data: retainPayload(payload, 16) };
 }
 
 function decodeDiskZero(payload: Payload): Frame {
@@ -290,21 +290,21 @@ function decodeDiskZero(payload: Payload): Frame {
   const offset = readUint64(view, 8);
   const bytes = readUint64(view, 16);
   if (bytes === 0 || !Number.isSafeInteger(offset + bytes)) {
-    throw bad(tag, `offset ${offset}, ${bytes} bytes`);
+    throw malformedFrame(tag, `offset ${offset}, ${bytes} bytes`);
   }
   return { tag: "diskZero", epoch, payloadBytes: length, disk, offset, bytes };
 }
 
 function decodeDeviceState(payload: Payload): Frame {
   const { epoch, length } = payload.header;
-  const data = keep(payload, 0);
+  const data = retainPayload(payload, 0);
   return { tag: "deviceState", epoch, payloadBytes: length, data, compressed: false, rawBytes: length };
 }
 
 function decodeEpochEnd({ header, view }: Payload): Frame {
   const bytes = readUint64(view, 8);
   if (!Number.isSafeInteger(bytes)) {
-    throw bad(header.tag, `${bytes} bytes`);
+    throw malformedFrame(header.tag, `${bytes} bytes`);
   }
   return {
     tag: "epochEnd",
@@ -322,19 +322,19 @@ function decodeDiskHashes(payload: Payload): Frame {
   const firstGranule = view.getUint32(4, true);
   const count = view.getUint32(8, true);
   if (header.length !== 12 + count * DISK_HASH_BYTES) {
-    throw bad(header.tag, `${count} hashes in ${header.length} bytes`);
+    throw malformedFrame(header.tag, `${count} hashes in ${header.length} bytes`);
   }
   if (firstGranule + count > 2 ** 32) {
-    throw bad(header.tag, `${count} granules from ${firstGranule}`);
+    throw malformedFrame(header.tag, `${count} granules from ${firstGranule}`);
   }
-  return { tag: "diskHashes", disk, firstGranule, count, hashes: keep(payload, 12) };
+  return { tag: "diskHashes", disk, firstGranule, count, hashes: retainPayload(payload, 12) };
 }
 
-function decodeDiskHashesWanted(payload: Payload): Frame {
+function decodeDiskHashesRequest(payload: Payload): Frame {
   const disk = readDisk(payload, 4);
   const granuleBytes = payload.view.getUint32(4, true);
   if (granuleBytes === 0) {
-    throw bad(payload.header.tag, "granules without a size");
+    throw malformedFrame(payload.header.tag, "granules without a size");
   }
   return { tag: "diskHashesWanted", disk, granuleBytes };
 }
@@ -345,12 +345,12 @@ function decodePageDeltas(payload: Payload): Frame {
   const count = view.getUint32(0, true);
   const dataAt = 4 + 12 * count;
   if (count === 0 || count > PAGES_PER_FRAME_MAX || dataAt >= length) {
-    throw bad(tag, `deltas of ${count} pages`);
+    throw malformedFrame(tag, `deltas of ${count} pages`);
   }
   const table = readTable(payload, 4, 3 * count);
   const masks = table.subarray(count);
   checkBlocks(tag, masks, length - dataAt);
-  const data = keep(payload, dataAt);
+  const data = retainPayload(payload, dataAt);
   return { tag: "pageDeltas", epoch, payloadBytes: length, pages: table.subarray(0, count), masks, data };
 }
 
@@ -361,24 +361,24 @@ function decodeStateDelta(payload: Payload): Frame {
   const maskCount = Math.ceil(rawBytes / STATE_MASK_BYTES);
   const dataAt = 4 + 4 * maskCount;
   if (rawBytes === 0 || rawBytes > DEVICE_STATE_BYTES_MAX || dataAt > length) {
-    throw bad(tag, `${rawBytes} raw bytes`);
+    throw malformedFrame(tag, `${rawBytes} raw bytes`);
   }
   const masks = readTable(payload, 4, maskCount);
   const blocksOfLast = Math.ceil(rawBytes / WIRE_BLOCK_BYTES) - 32 * (maskCount - 1);
   if (blocksOfLast < 32 && (masks[maskCount - 1] ?? 0) >>> blocksOfLast !== 0) {
-    throw bad(tag, "a block past the end");
+    throw malformedFrame(tag, "a block past the end");
   }
   checkBlocks(tag, masks, length - dataAt);
-  return { tag: "stateDelta", epoch, payloadBytes: length, rawBytes, masks, data: keep(payload, dataAt) };
+  return { tag: "stateDelta", epoch, payloadBytes: length, rawBytes, masks, data: retainPayload(payload, dataAt) };
 }
 
-function decodeVerifyWanted({ header, view }: Payload): Frame {
+function decodeVerifyRequest({ header, view }: Payload): Frame {
   const area = view.getUint32(0, true);
   const [offset, bytes] = [readUint64(view, 4), readUint64(view, 12)];
   const unitBytes = verifiedUnitBytes(area);
-  const isGood = offset % unitBytes === 0 && bytes > 0 && bytes <= VERIFIED_UNITS_MAX * unitBytes;
-  if (!isGood || !Number.isSafeInteger(offset + bytes)) {
-    throw bad(header.tag, `offset ${offset}, ${bytes} bytes`);
+  const isValid = offset % unitBytes === 0 && bytes > 0 && bytes <= VERIFIED_UNITS_MAX * unitBytes;
+  if (!isValid || !Number.isSafeInteger(offset + bytes)) {
+    throw malformedFrame(header.tag, `offset ${offset}, ${bytes} bytes`);
   }
   return { tag: "verifyWanted", epoch: header.epoch, area, offset, bytes };
 }
@@ -386,39 +386,39 @@ function decodeVerifyWanted({ header, view }: Payload): Frame {
 function decodeVerifyHashes(payload: Payload): Frame {
   const { header, view } = payload;
   const [area, offset] = [view.getUint32(0, true), readUint64(view, 4)];
-  const isWhole = (header.length - 12) % DISK_HASH_BYTES === 0;
-  if (!isWhole || offset % verifiedUnitBytes(area) !== 0 || !Number.isSafeInteger(offset)) {
-    throw bad(header.tag, `offset ${offset}, ${header.length} bytes`);
+  const isAligned = (header.length - 12) % DISK_HASH_BYTES === 0;
+  if (!isAligned || offset % verifiedUnitBytes(area) !== 0 || !Number.isSafeInteger(offset)) {
+    throw malformedFrame(header.tag, `offset ${offset}, ${header.length} bytes`);
   }
-  return { tag: "verifyHashes", epoch: header.epoch, area, offset, hashes: keep(payload, 12) };
+  return { tag: "verifyHashes", epoch: header.epoch, area, offset, hashes: retainPayload(payload, 12) };
 }
 
 function decodeRecoveryPoint({ header, bytes }: Payload): Frame {
   if (bytes.some((byte) => byte <= 0x20 || byte >= 0x7f)) {
-    throw bad(header.tag, "invalid characters in the id");
+    throw malformedFrame(header.tag, "invalid characters in the id");
   }
   return { tag: "recoveryPoint", epoch: header.epoch, id: String.fromCharCode(...bytes) };
 }
 
 function decodeGuestFreeze({ header, bytes }: Payload): Frame {
   const { epoch } = header;
-  const tag = FREEZE_WORDS[bytes[0] ?? FREEZE_WORDS.length];
+  const tag = FREEZE_TAGS[bytes[0] ?? FREEZE_TAGS.length];
   if (tag === undefined) {
-    throw bad(header.tag, "an unknown freeze message");
+    throw malformedFrame(header.tag, "an unknown freeze message");
   }
   const why = new TextDecoder().decode(bytes.subarray(1));
-  return { tag: "guestFreeze", word: tag === "thawed" ? { tag, epoch, why } : { tag, epoch } };
+  return { tag: "guestFreeze", message: tag === "thawed" ? { tag, epoch, why } : { tag, epoch } };
 }
 
 function checkBlocks(tag: FrameTag, masks: Uint32Array, bytes: number): void {
   const blocks = countSetBits(masks);
   if (blocks * WIRE_BLOCK_BYTES !== bytes) {
-    throw bad(tag, `${blocks} blocks with ${bytes} bytes`);
+    throw malformedFrame(tag, `${blocks} blocks with ${bytes} bytes`);
   }
 }
 
 /** Returns the payload from offset `from`, in unshared memory. */
-function keep({ bytes, owned }: Payload, from: number): Uint8Array {
+function retainPayload({ bytes, owned }: Payload, from: number): Uint8Array {
   return owned ? bytes.subarray(from) : bytes.slice(from);
 }
 
@@ -441,7 +441,7 @@ function countPages({ starts, counts }: RunTable, tag: FrameTag): number {
     const start = starts[run] ?? 0;
     const count = counts[run] ?? 0;
     if (count === 0 || start + count > 2 ** 32) {
-      throw bad(tag, `${count} pages from ${start}`);
+      throw malformedFrame(tag, `${count} pages from ${start}`);
     }
     pages += count;
   }
@@ -450,12 +450,12 @@ function countPages({ starts, counts }: RunTable, tag: FrameTag): number {
 
 /** Reads the disk number and checks that the field is zero-padded to `bytes`. */
 function readDisk({ header, view }: Payload, bytes: 4 | 8): number {
-  const filled = view.getUint32(0, true);
+  const padded = view.getUint32(0, true);
   const rest = bytes === 8 ? view.getUint32(4, true) : 0;
-  if (filled > 0xff || rest !== 0) {
-    throw bad(header.tag, "non-zero padding");
+  if (padded > 0xff || rest !== 0) {
+    throw malformedFrame(header.tag, "non-zero padding");
   }
-  return filled;
+  return padded;
 }
 
 function readUint64(view: DataView, at: number): number {

@@ -58,7 +58,7 @@ test.each<{ what: string; parts: frames.FrameParts; are: string }>([
   },
   {
     what: "the wish for hashes",
-    parts: frames.encodeDiskHashesWanted(1, 65536),
+    parts: frames.encodeDiskHashesRequest(1, 65536),
     are: "5457 04 09 0000 0000 00000000 08000000  01 000000 00000100",
   },
   {
@@ -68,7 +68,7 @@ test.each<{ what: string; parts: frames.FrameParts; are: string }>([
   },
   {
     what: "the question what a standby holds",
-    parts: frames.encodeVerifyWanted(7, { area: 2, offset: 65536, bytes: 513 }),
+    parts: frames.encodeVerifyRequest(7, { area: 2, offset: 65536, bytes: 513 }),
     are: "5457 04 0e 0000 0000 07000000 14000000  02000000 0000010000000000 0102000000000000",
   },
   {

@@ -30,7 +30,7 @@
  *   14 verifyWanted       > 0  u32 area, u64 offset, u64 bytes                              (revision 1)
  *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                      (revision 1, from the standby)
  *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII                 (revision 3)
- *   17 guestFreeze       >= 0  u8 index into `FREEZE_WORDS`, text in UTF-8                  (revision 4)
+ *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8                  (revision 4)
  *
  * The epoch is the one whose state the frame is part of; 0 is the bulk copy before the first. 32 bits would be used up
  * within a year at 200 checkpoints a second. A run is `counts[i]` guest pages from global page number `starts[i]`; page
@@ -57,7 +57,7 @@ import { countSetBits } from "../../lib/bits.ts";
 import { encodeMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { Failure } from "../../lib/failure.ts";
-import { FREEZE_REASON_MAX, type FreezeWord } from "./journal/freeze.ts";
+import { FREEZE_REASON_MAX, type FreezeMessage } from "./journal/freeze.ts";
 
 export const HEADER_BYTES = 16;
 export const MAGIC = 0x5754;
@@ -100,7 +100,7 @@ export const DEVICE_STATE_BYTES_MAX = 64 * 1024 * 1024;
 export const DISK_HASHES_PER_FRAME_MAX = 64 * 1024;
 export const VERIFIED_UNITS_MAX = 16 * 1024;
 export const POINT_ID_BYTES_MAX = 256;
-export const FREEZE_WORDS = ["freeze", "thaw", "frozen", "thawed"] as const;
+export const FREEZE_TAGS = ["freeze", "thaw", "frozen", "thawed"] as const;
 
 /** Shortest and longest payload of each type. */
 export const PAYLOAD_LIMITS: Readonly<Record<FrameTag, { readonly minBytes: number; readonly maxBytes: number }>> = {
@@ -229,7 +229,7 @@ export type Frame =
       readonly hashes: Uint8Array;
     }
   | { readonly tag: "recoveryPoint"; readonly epoch: number; readonly id: string }
-  | { readonly tag: "guestFreeze"; readonly word: FreezeWord };
+  | { readonly tag: "guestFreeze"; readonly message: FreezeMessage };
 
 export type FrameFailureDetail =
   /** A different protocol, or a desynchronized stream. */
@@ -332,7 +332,7 @@ export function encodeDiskHashes(disk: number, firstGranule: number, hashes: Uin
   return [head, hashes];
 }
 
-export function encodeDiskHashesWanted(disk: number, granuleBytes: number): FrameParts {
+export function encodeDiskHashesRequest(disk: number, granuleBytes: number): FrameParts {
   assert(granuleBytes > 0, "a granule has a size");
   const head = encodeHead({ tag: "diskHashesWanted", epoch: 0, bodyBytes: 8 });
   const view = viewOf(head);
@@ -347,7 +347,7 @@ export function encodeDiskHashesEnd(disk: number): FrameParts {
   return [head];
 }
 
-export function encodeVerifyWanted(epoch: number, { area, offset, bytes }: VerifiedPart): FrameParts {
+export function encodeVerifyRequest(epoch: number, { area, offset, bytes }: VerifiedPart): FrameParts {
   const unitBytes = verifiedUnitBytes(area);
   assert(offset % unitBytes === 0 && bytes > 0 && bytes <= VERIFIED_UNITS_MAX * unitBytes, `${bytes} from ${offset}`);
   const head = encodeHead({ tag: "verifyWanted", epoch, bodyBytes: 20 });
@@ -377,10 +377,10 @@ export function encodeRecoveryPoint(epoch: number, id: string): FrameParts {
   return [encodeHead({ tag: "recoveryPoint", epoch, bodyBytes: 0, data }), data];
 }
 
-export function encodeGuestFreeze(word: FreezeWord): FrameParts {
-  const why = word.tag === "thawed" ? word.why.slice(0, FREEZE_REASON_MAX) : "";
-  const data = new Uint8Array([FREEZE_WORDS.indexOf(word.tag), ...new TextEncoder().encode(why)]);
-  return [encodeHead({ tag: "guestFreeze", epoch: word.epoch, bodyBytes: 0, data }), data];
+export function encodeGuestFreeze(message: FreezeMessage): FrameParts {
+  const why = message.tag === "thawed" ? message.why.slice(0, FREEZE_REASON_MAX) : "";
+  const data = new Uint8Array([FREEZE_TAGS.indexOf(message.tag), ...new TextEncoder().encode(why)]);
+  return [encodeHead({ tag: "guestFreeze", epoch: message.epoch, bodyBytes: 0, data }), data];
 }
 
 export function encodePageDeltas(epoch: number, { pages, masks, data }: PageDeltas): FrameParts {

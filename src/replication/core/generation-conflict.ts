@@ -5,7 +5,7 @@
  * not know that it is stale, and boot its old disks. So a replica without a session listens for the peer, and its
  * refusal pauses that VM.
  */
-import { describeGeneration, findPeerConflict, findRecordConflict } from "./generation.ts";
+import { formatGeneration, findPeerConflict, findRecordConflict } from "./generation.ts";
 import { type Message, type RefusalCode } from "./messages.ts";
 import { type QuorumRecord } from "./quorum-record.ts";
 import { type Side, type SideEvent } from "./side-state.ts";
@@ -14,7 +14,7 @@ import { type Draft } from "./step.ts";
 type Hello = Extract<Message, { readonly tag: "hello" }>;
 
 /** Returns the event as the state machine is to see it: without a record that is behind this replica. */
-export function screenRecord(draft: Draft, event: SideEvent): SideEvent {
+export function filterOutdatedRecord(draft: Draft, event: SideEvent): SideEvent {
   if (event.tag === "recordRead") {
     return acceptRecord(draft, event.record) ? event : { tag: "recordUnread" };
   }
@@ -64,7 +64,7 @@ export function decideGenerationRefusal(
     return undefined;
   }
   const code = findPeerConflict(own, primary);
-  const message = `${node} (${describeGeneration(own)}) has data that ${peer} (${describeGeneration(primary)}) may lack`;
+  const message = `${node} (${formatGeneration(own)}) has data that ${peer} (${formatGeneration(primary)}) may lack`;
   return code && { code, message };
 }
 

@@ -4,7 +4,7 @@ import { present } from "../../lib/assert.ts";
 import { advanceAsOwner, findPeerConflict, findRecordConflict, type Generation } from "./generation.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
-import { fitMessage } from "./revision.ts";
+import { downgradeMessage } from "./revision.ts";
 import { type Side, type Step } from "./side-state.ts";
 import { step } from "./side.ts";
 
@@ -69,8 +69,8 @@ describe("the state machine", () => {
 
   test.each([hello, inSync])("sends $tag to an older release without the generation", (old) => {
     const message = { ...old, generation: owner };
-    expect(fitMessage(message, 5)).toStrictEqual(old);
-    expect(parseMessageText(encodeMessageText(fitMessage(message, 6)))).toEqual(message);
+    expect(downgradeMessage(message, 5)).toStrictEqual(old);
+    expect(parseMessageText(encodeMessageText(downgradeMessage(message, 6)))).toEqual(message);
   });
 
   test("refuses a stale peer while it runs alone, unless it is the side that dials", () => {

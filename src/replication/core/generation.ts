@@ -101,5 +101,5 @@ export function advanceAsStandby(own: Generation | undefined, primary: Generatio
   return { ...primary, isOwner: false, syncedVersion: isInSync ? primary.syncedVersion : syncedBefore };
 }
 
-export const describeGeneration = ({ term, isOwner, recordVersion }: Generation): string =>
+export const formatGeneration = ({ term, isOwner, recordVersion }: Generation): string =>
   `${isOwner ? "primary" : "standby"} in term ${term}, version ${recordVersion}`;

@@ -1,31 +1,31 @@
 import { expect, test } from "@jest/globals";
-import { addLink, type Liveness, noteHeard, noteHeartbeat, silenceInMs, stepLiveness } from "./liveness.ts";
+import { addLink, type Liveness, recordLinkActivity, recordLinkHeartbeat, nextLinkTimeoutMs, stepLiveness } from "./liveness.ts";
 
 const limits = { heartbeatMs: 60, silenceMs: 400 };
 
 test("a silent link times out, and not before the predicted time", () => {
   const opened = stepLiveness(addLink(addLink({}, "r0", 1_000), "r1", 1_000), 1_000, limits);
   expect(opened.actions.map(({ tag }) => tag)).toEqual(["sendHeartbeat", "sendHeartbeat"]);
-  const liveness = noteHeard(opened.liveness, "r1", 1_070);
+  const liveness = recordLinkActivity(opened.liveness, "r1", 1_070);
   const look = { ...limits, heartbeatMs: Infinity };
-  expect(silenceInMs(liveness, 1_100, limits.silenceMs)).toBe(300);
+  expect(nextLinkTimeoutMs(liveness, 1_100, limits.silenceMs)).toBe(300);
   expect(stepLiveness(liveness, 1_400, look).actions).toEqual([]);
   const { actions, liveness: left } = stepLiveness(liveness, 1_401, look);
   expect(actions).toEqual([{ tag: "giveUp", link: "r0" }]);
-  expect(silenceInMs(left, 1_401, limits.silenceMs)).toBe(69);
-  expect(silenceInMs(left, 2_000, limits.silenceMs)).toBe(0);
-  expect(silenceInMs({}, 2_000, limits.silenceMs)).toBeUndefined();
+  expect(nextLinkTimeoutMs(left, 1_401, limits.silenceMs)).toBe(69);
+  expect(nextLinkTimeoutMs(left, 2_000, limits.silenceMs)).toBe(0);
+  expect(nextLinkTimeoutMs({}, 2_000, limits.silenceMs)).toBeUndefined();
 });
 
-type Heartbeat = Parameters<typeof noteHeartbeat>[2];
+type Heartbeat = Parameters<typeof recordLinkHeartbeat>[2];
 
 /** Simulates two sides that exchange heartbeats, and returns the first one's round-trip estimate. */
-function measure(heartbeatMs: number, wayMs: number, encode: (sent: Heartbeat) => Heartbeat): number | null {
+function measure(heartbeatMs: number, oneWayMs: number, encode: (sent: Heartbeat) => Heartbeat): number | null {
   const sides: [Liveness, Liveness] = [addLink({}, "r0", 0), addLink({}, "r0", 0)];
   const underWay: { readonly to: 0 | 1; readonly atMs: number; readonly heartbeat: Heartbeat }[] = [];
   for (let nowMs = 0; nowMs < 20 * heartbeatMs; nowMs += 0.5) {
     for (const { to, heartbeat } of underWay.filter(({ atMs }) => atMs === nowMs)) {
-      sides[to] = noteHeartbeat(sides[to], "r0", heartbeat, nowMs);
+      sides[to] = recordLinkHeartbeat(sides[to], "r0", heartbeat, nowMs);
     }
     for (const from of [0, 1] as const) {
       // The second side is offset by a third of an interval.
@@ -34,7 +34,7 @@ function measure(heartbeatMs: number, wayMs: number, encode: (sent: Heartbeat) =
       sides[from] = step?.liveness ?? sides[from];
       for (const action of step?.actions ?? []) {
         if (action.tag === "sendHeartbeat") {
-          underWay.push({ to: from === 0 ? 1 : 0, atMs: nowMs + wayMs, heartbeat: encode(action) });
+          underWay.push({ to: from === 0 ? 1 : 0, atMs: nowMs + oneWayMs, heartbeat: encode(action) });
         }
       }
     }
@@ -48,8 +48,8 @@ test.each([
   [1_430, 0.5],
 ])(
   "[heartbeat-round-trip] with heartbeats every %d ms the round trip is that of the link alone: twice %d ms",
-  (heartbeatMs, wayMs) => {
-    expect(measure(heartbeatMs, wayMs, (sent) => sent)).toBeCloseTo(2 * wayMs, 3);
+  (heartbeatMs, oneWayMs) => {
+    expect(measure(heartbeatMs, oneWayMs, (sent) => sent)).toBeCloseTo(2 * oneWayMs, 3);
   },
 );
 

@@ -8,8 +8,8 @@
  * the shell supplies the time.
  */
 export type LinkLiveness = {
-  readonly heardAtMs: number;
-  readonly heardSequence: number;
+  readonly lastSeenAtMs: number;
+  readonly receivedSequence: number;
   /** When that sequence number arrived. */
   readonly sequenceAtMs: number;
   readonly sentSequence: number;
@@ -17,9 +17,9 @@ export type LinkLiveness = {
   /** When each of the last few sequence numbers was sent, newest last. */
   readonly sent: readonly { readonly sequence: number; readonly atMs: number }[];
   /** The last round trips, newest last. */
-  readonly tripsMs: readonly number[];
+  readonly rttSamplesMs: readonly number[];
   /**
-   * The lowest of `tripsMs`; null before the first round trip, and with a peer that does not report how long it waited.
+   * The lowest of `rttSamplesMs`; null before the first round trip, and with a peer that does not report how long it waited.
    */
   readonly rttMs: number | null;
 };
@@ -36,12 +36,12 @@ export type LivenessAction =
     }
   | { readonly tag: "giveUp"; readonly link: string };
 
-const SENT_KEPT = 16;
-const TRIPS_KEPT = 8;
+const SENT_HISTORY_MAX = 16;
+const RTT_SAMPLES_MAX = 8;
 
 export function addLink(liveness: Liveness, link: string, nowMs: number): Liveness {
-  const heard = { heardAtMs: nowMs, heardSequence: 0, sequenceAtMs: nowMs };
-  const fresh = { ...heard, sentSequence: 0, sentAtMs: -Infinity, sent: [], tripsMs: [], rttMs: null };
+  const received = { lastSeenAtMs: nowMs, receivedSequence: 0, sequenceAtMs: nowMs };
+  const fresh = { ...received, sentSequence: 0, sentAtMs: -Infinity, sent: [], rttSamplesMs: [], rttMs: null };
   return { ...liveness, [link]: fresh };
 }
 
@@ -50,12 +50,12 @@ export function removeLink(liveness: Liveness, link: string): Liveness {
 }
 
 /** Records that a frame arrived on the link. */
-export function noteHeard(liveness: Liveness, link: string, nowMs: number): Liveness {
+export function recordLinkActivity(liveness: Liveness, link: string, nowMs: number): Liveness {
   const state = liveness[link];
-  return state === undefined ? liveness : { ...liveness, [link]: { ...state, heardAtMs: nowMs } };
+  return state === undefined ? liveness : { ...liveness, [link]: { ...state, lastSeenAtMs: nowMs } };
 }
 
-export function noteHeartbeat(
+export function recordLinkHeartbeat(
   liveness: Liveness,
   link: string,
   heartbeat: { readonly sequence: number; readonly echo: number; readonly waitedUs?: number | undefined },
@@ -67,12 +67,12 @@ export function noteHeartbeat(
   }
   const { sequence, echo, waitedUs } = heartbeat;
   const echoed = state.sent.find((each) => each.sequence === echo);
-  const isTrip = echoed !== undefined && waitedUs !== undefined;
-  const trip = isTrip ? [Math.max(0, nowMs - echoed.atMs - waitedUs / 1000)] : [];
-  const tripsMs = [...state.tripsMs, ...trip].slice(-TRIPS_KEPT);
-  const rttMs = tripsMs.length === 0 ? null : Math.min(...tripsMs);
-  const heard = { heardAtMs: nowMs, heardSequence: sequence, sequenceAtMs: nowMs };
-  return { ...liveness, [link]: { ...state, ...heard, tripsMs, rttMs } };
+  const hasSample = echoed !== undefined && waitedUs !== undefined;
+  const sample = hasSample ? [Math.max(0, nowMs - echoed.atMs - waitedUs / 1000)] : [];
+  const rttSamplesMs = [...state.rttSamplesMs, ...sample].slice(-RTT_SAMPLES_MAX);
+  const rttMs = rttSamplesMs.length === 0 ? null : Math.min(...rttSamplesMs);
+  const received = { lastSeenAtMs: nowMs, receivedSequence: sequence, sequenceAtMs: nowMs };
+  return { ...liveness, [link]: { ...state, ...received, rttSamplesMs, rttMs } };
 }
 
 /**
@@ -84,11 +84,11 @@ export function echoedAtMs(liveness: Liveness, link: string, heartbeat: { readon
 }
 
 /** Discounts time in which this process was stalled and could not receive anything. */
-export function excuse(liveness: Liveness, standstillMs: number): Liveness {
-  const excused = Object.entries(liveness).map(([link, state]) => {
-    return [link, { ...state, heardAtMs: state.heardAtMs + standstillMs }] as const;
+export function discountStall(liveness: Liveness, stallMs: number): Liveness {
+  const adjusted = Object.entries(liveness).map(([link, state]) => {
+    return [link, { ...state, lastSeenAtMs: state.lastSeenAtMs + stallMs }] as const;
   });
-  return Object.fromEntries(excused);
+  return Object.fromEntries(adjusted);
 }
 
 /** Returns the actions that are due. Call it every heartbeat interval, or more often for more precise detection. */
@@ -100,7 +100,7 @@ export function stepLiveness(
   const actions: LivenessAction[] = [];
   const next: Record<string, LinkLiveness> = {};
   for (const [link, state] of Object.entries(liveness)) {
-    if (nowMs - state.heardAtMs > limits.silenceMs) {
+    if (nowMs - state.lastSeenAtMs > limits.silenceMs) {
       actions.push({ tag: "giveUp", link });
       continue;
     }
@@ -110,15 +110,15 @@ export function stepLiveness(
     }
     const sequence = state.sentSequence + 1;
     const waitedUs = Math.round(Math.max(0, nowMs - state.sequenceAtMs) * 1000);
-    actions.push({ tag: "sendHeartbeat", link, sequence, echo: state.heardSequence, waitedUs });
-    const sent = [...state.sent, { sequence, atMs: nowMs }].slice(-SENT_KEPT);
+    actions.push({ tag: "sendHeartbeat", link, sequence, echo: state.receivedSequence, waitedUs });
+    const sent = [...state.sent, { sequence, atMs: nowMs }].slice(-SENT_HISTORY_MAX);
     next[link] = { ...state, sentSequence: sequence, sentAtMs: nowMs, sent };
   }
   return { liveness: next, actions };
 }
 
 /** Returns the time until the next link times out if nothing more arrives; undefined without links. */
-export function silenceInMs(liveness: Liveness, nowMs: number, silenceMs: number): number | undefined {
-  const heardAtMs = Object.values(liveness).map((state) => state.heardAtMs);
-  return heardAtMs.length === 0 ? undefined : Math.max(0, Math.min(...heardAtMs) + silenceMs - nowMs);
+export function nextLinkTimeoutMs(liveness: Liveness, nowMs: number, silenceMs: number): number | undefined {
+  const lastSeenAtMs = Object.values(liveness).map((state) => state.lastSeenAtMs);
+  return lastSeenAtMs.length === 0 ? undefined : Math.max(0, Math.min(...lastSeenAtMs) + silenceMs - nowMs);
 }

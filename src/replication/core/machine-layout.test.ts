@@ -14,38 +14,38 @@ const shape: MachineLayout = {
   ],
 };
 
-test.each<{ what: string; primary?: Partial<MachineLayout>; standby?: Partial<MachineLayout>; says?: Names }>([
+test.each<{ what: string; primary?: Partial<MachineLayout>; standby?: Partial<MachineLayout>; message?: Names }>([
   { what: "equal machines" },
   {
     what: "another machine type",
     standby: { machine: "pc-q35-9.2" },
-    says: ["pc-q35-10.0", "pc-q35-9.2"],
+    message: ["pc-q35-10.0", "pc-q35-9.2"],
   },
-  { what: "another QEMU", standby: { qemuVersion: "10.1.0" }, says: ["10.0.0", "10.1.0"] },
-  { what: "less memory", standby: { ramBlocks: [{ name: "pc.ram", bytes: 1 }] }, says: ["RAM", "pc.ram"] },
-  { what: "a smaller disk", standby: { disks: [{ id: "root", bytes: 1 }] }, says: [] },
-  { what: "no such disk", standby: { disks: [] }, says: "root" },
+  { what: "another QEMU", standby: { qemuVersion: "10.1.0" }, message: ["10.0.0", "10.1.0"] },
+  { what: "less memory", standby: { ramBlocks: [{ name: "pc.ram", bytes: 1 }] }, message: ["RAM", "pc.ram"] },
+  { what: "a smaller disk", standby: { disks: [{ id: "root", bytes: 1 }] }, message: [] },
+  { what: "no such disk", standby: { disks: [] }, message: "root" },
   {
     what: "a disk that the primary does not copy",
     standby: { disks: [...shape.disks, { id: "data", bytes: 1 }] },
-    says: "data",
+    message: "data",
   },
   { what: "a disk that takes any size", standby: { disks: [{ id: "root", bytes: null }] } },
   {
     what: "a device plugged into the guest",
     primary: { devices: [{ model: "virtio-blk-pci", count: 2 }, ...shape.devices.slice(1)] },
-    says: ["2", "virtio-blk-pci", "1"],
+    message: ["2", "virtio-blk-pci", "1"],
   },
   {
     what: "a device that only the standby has",
     standby: { devices: [...shape.devices, { model: "vmgenid", count: 1 }] },
-    says: ["0", "vmgenid", "1"],
+    message: ["0", "vmgenid", "1"],
   },
-])("$what", ({ primary, standby, says }) => {
+])("$what", ({ primary, standby, message }) => {
   const refusal = compareLayouts({ ...shape, ...primary }, { ...shape, ...standby });
-  if (says === undefined) {
+  if (message === undefined) {
     expect(refusal).toBeUndefined();
   } else {
-    expect(refusal?.message).toEqual(textWith(says));
+    expect(refusal?.message).toEqual(textWith(message));
   }
 });

@@ -12,14 +12,14 @@ export function compareLayouts(
   record: QuorumRecord | null = null,
 ): LayoutRefusal | undefined {
   if (primary.machine !== standby.machine) {
-    const says = `machine type is ${primary.machine} on the primary and ${standby.machine} on the standby`;
-    return { code: "MachineMismatch", message: `${says}: start both with the same versioned machine type` };
+    const difference = `machine type is ${primary.machine} on the primary and ${standby.machine} on the standby`;
+    return { code: "MachineMismatch", message: `${difference}: start both with the same versioned machine type` };
   }
   if (primary.qemuVersion !== standby.qemuVersion) {
-    const says = `QEMU is ${primary.qemuVersion} on the primary and ${standby.qemuVersion} on the standby`;
+    const difference = `QEMU is ${primary.qemuVersion} on the primary and ${standby.qemuVersion} on the standby`;
     return {
       code: "MachineMismatch",
-      message: `${says}: device state is only safe between equal versions; upgrade one`,
+      message: `${difference}: device state is only safe between equal versions; upgrade one`,
     };
   }
   return (
@@ -48,24 +48,24 @@ function compareRam(primary: MachineLayout, standby: MachineLayout): LayoutRefus
   const name = differs?.name ?? standby.ramBlocks[primary.ramBlocks.length]?.name ?? "";
   const bytes = (side: MachineLayout): string =>
     side.ramBlocks.find((block) => block.name === name)?.bytes.toString() ?? "no";
-  const says = `RAM block ${name} has ${bytes(primary)} bytes on the primary and ${bytes(standby)} on the standby`;
-  return { code: "RamMismatch", message: `${says}: give both replicas the same memory and devices` };
+  const difference = `RAM block ${name} has ${bytes(primary)} bytes on the primary and ${bytes(standby)} on the standby`;
+  return { code: "RamMismatch", message: `${difference}: give both replicas the same memory and devices` };
 }
 
 /** Devices differ after a hot-plug or unplug, or if the two sides were started differently. */
 function compareDevices(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
-  const countOf = ({ devices }: MachineLayout, wanted: string): number =>
-    devices.find(({ model }) => model === wanted)?.count ?? 0;
+  const countOf = ({ devices }: MachineLayout, deviceModel: string): number =>
+    devices.find(({ model }) => model === deviceModel)?.count ?? 0;
   const differs = [...primary.devices, ...standby.devices].find(
     ({ model }) => countOf(primary, model) !== countOf(standby, model),
   );
   if (differs === undefined) {
     return undefined;
   }
-  const [here, there] = [countOf(primary, differs.model), countOf(standby, differs.model)];
-  const says = `the VM has ${here.toString()} ${differs.model} devices and the standby ${there.toString()}`;
-  const remedy = "hot-plugging is not supported: undo the change, or restart the VM";
-  return { code: "MachineMismatch", message: `${says}; ${remedy}` };
+  const [primaryCount, standbyCount] = [countOf(primary, differs.model), countOf(standby, differs.model)];
+  const difference = `the VM has ${primaryCount.toString()} ${differs.model} devices and the standby ${standbyCount.toString()}`;
+  const fix = "hot-plugging is not supported: undo the change, or restart the VM";
+  return { code: "MachineMismatch", message: `${difference}; ${fix}` };
 }
 
 function compareDisks(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
@@ -75,21 +75,21 @@ function compareDisks(primary: MachineLayout, standby: MachineLayout): LayoutRef
       return { code: "DiskTooSmall", message: `the standby has no disk ${disk.id}: add it to its assignment` };
     }
     if (other.bytes !== null && other.bytes < (disk.bytes ?? 0)) {
-      const says = `disk ${disk.id} has ${String(disk.bytes)} bytes, the standby's only ${other.bytes.toString()}`;
-      return { code: "DiskTooSmall", message: `${says}: enlarge the standby's volume` };
+      const difference = `disk ${disk.id} has ${String(disk.bytes)} bytes, the standby's only ${other.bytes.toString()}`;
+      return { code: "DiskTooSmall", message: `${difference}: enlarge the standby's volume` };
     }
   }
-  return findUncopied(primary, standby);
+  return findUnreplicatedDisk(primary, standby);
 }
 
 /** Writes to an unreplicated disk would be lost with the primary, without warning. */
-function findUncopied(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
-  const uncopied = standby.disks.find(({ id }) => !primary.disks.some((disk) => disk.id === id));
-  return uncopied === undefined
+function findUnreplicatedDisk(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
+  const unreplicated = standby.disks.find(({ id }) => !primary.disks.some((disk) => disk.id === id));
+  return unreplicated === undefined
     ? undefined
     : {
         code: "MachineMismatch",
-        message: `the primary does not copy disk ${uncopied.id}, which the standby has: assign both the same disks`,
+        message: `the primary does not copy disk ${unreplicated.id}, which the standby has: assign both the same disks`,
       };
 }
 

@@ -11,14 +11,14 @@ import { aMessage, type Message } from "./messages.ts";
 const ENCODER = new TextEncoder();
 
 export function encodeMessageText(message: Message): Uint8Array {
-  return ENCODER.encode(JSON.stringify(clipSentences(message)));
+  return ENCODER.encode(JSON.stringify(truncateTexts(message)));
 }
 
 export function parseMessageText(bytes: Uint8Array): Message {
   return aMessage(parseJsonText(bytes), "message");
 }
 
-function clipSentences(message: Message): Message {
+function truncateTexts(message: Message): Message {
   if (message.tag === "refuse") {
     return { ...message, message: message.message.slice(0, CHARACTERS_MAX) };
   }

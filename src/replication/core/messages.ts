@@ -28,7 +28,7 @@ import {
   aNumber,
   aText,
   aVariant,
-  aWord,
+  anEnum,
   optional,
   orNull,
   type ParsedBy,
@@ -72,11 +72,11 @@ const aLayout = anObject({
 });
 
 /** A complete epoch that a running standby has: the basis of a delta. */
-export type Holding = ParsedBy<typeof aHolding>;
-const aHolding = anObject({ session: aName, epoch: aNumber });
+export type StandbyPosition = ParsedBy<typeof aStandbyPosition>;
+const aStandbyPosition = anObject({ session: aName, epoch: aNumber });
 
 export type RefusalCode = ParsedBy<typeof aRefusalCode>;
-const aRefusalCode = aWord(
+const aRefusalCode = anEnum(
   "ProtocolVersion",
   "WrongGuest",
   "StaleTerm",
@@ -115,7 +115,7 @@ export const aMessage = aVariant({
     version: aNumber,
     node: aName,
     term: aNumber,
-    holds: orNull(aHolding),
+    holds: orNull(aStandbyPosition),
     /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
     disksKnown: aBoolean,
   },

@@ -23,12 +23,12 @@ export const NODE_HEARTBEAT_BYTES = 16;
 const MAGIC = 0x5448;
 const TYPES = ["ping", "pong"] as const;
 const UPLINK_DOWN = 16;
-const HARDWARE_SOUND = 2 ** 31;
+const HARDWARE_HEALTHY = 2 ** 31;
 
-export const markSequence = (sequence: number, isSound: boolean): number =>
-  (sequence % HARDWARE_SOUND) + (isSound ? HARDWARE_SOUND : 0);
+export const markSequence = (sequence: number, isHealthy: boolean): number =>
+  (sequence % HARDWARE_HEALTHY) + (isHealthy ? HARDWARE_HEALTHY : 0);
 
-export const isHardwareSound = (sequence: number): boolean => sequence >= HARDWARE_SOUND;
+export const isHardwareHealthy = (sequence: number): boolean => sequence >= HARDWARE_HEALTHY;
 
 export type NodeHeartbeat = {
   readonly tag: (typeof TYPES)[number];
@@ -39,7 +39,7 @@ export type NodeHeartbeat = {
 
 export type NodeHeartbeatFailureDetail =
   | { readonly code: "NotAHeartbeat" }
-  | { readonly code: "HeartbeatVersionMismatch"; readonly found: number; readonly wanted: number };
+  | { readonly code: "HeartbeatVersionMismatch"; readonly found: number; readonly expected: number };
 export class NodeHeartbeatFailure extends Failure<NodeHeartbeatFailureDetail> {}
 
 export function encodeNodeHeartbeat({ tag, uplinksUp, sequence, sentAtMs }: NodeHeartbeat): Uint8Array {
@@ -88,7 +88,7 @@ function decodeNodeHeartbeat(bytes: Uint8Array): NodeHeartbeat {
   }
   if (version !== NODE_HEARTBEAT_VERSION) {
     throw new NodeHeartbeatFailure(
-      { code: "HeartbeatVersionMismatch", found: version, wanted: NODE_HEARTBEAT_VERSION },
+      { code: "HeartbeatVersionMismatch", found: version, expected: NODE_HEARTBEAT_VERSION },
       `the peer's agent speaks heartbeat version ${version}, this one ${NODE_HEARTBEAT_VERSION}: upgrade the older one`,
     );
   }

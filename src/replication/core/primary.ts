@@ -44,7 +44,7 @@ import {
 import { Draft } from "./step.ts";
 
 type In<Tag extends PrimaryState["tag"]> = Extract<PrimaryState, { readonly tag: Tag }>;
-type Answer = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
+type QuorumResponseEvent = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
 type Session = In<"declaring"> | In<"protected"> | In<"handingOver">;
 
 /**
@@ -61,14 +61,14 @@ export function enterOwner(draft: Draft, found: FoundGuestState): Draft {
   }
   if (draft.side.record?.peerState === "InSync") {
     // The standby may hold the memory that is lost here: it is better than our disks alone.
-    return draft.becomePrimary({ tag: "coldWaiting", asking: false }).arm("coldGrace").arm("look");
+    return draft.becomePrimary({ tag: "coldWaiting", requesting: false }).arm("coldGrace").arm("look");
   }
-  return askToRunAlone(draft.becomePrimary({ tag: "coldWaiting", asking: true }));
+  return requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }));
 }
 
 /** Enters `alone`: the guest runs here, the quorum forbids a takeover, and a standby is needed. */
 export function enterAlone(draft: Draft, last: LastReceived | null): Draft {
-  return greetAll(draft.becomePrimary({ tag: "alone", last }).add({ tag: "openOutput" }, { tag: "announceGuest" }));
+  return sendHelloOnAllLinks(draft.becomePrimary({ tag: "alone", last }).add({ tag: "openOutput" }, { tag: "announceGuest" }));
 }
 
 export function stepPrimary(side: PrimarySide, event: SideEvent): Draft {
@@ -106,20 +106,20 @@ export function stepPrimary(side: PrimarySide, event: SideEvent): Draft {
 function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft | undefined {
   switch (event.tag) {
     case "guestDied":
-      sayGuestDied(draft, state);
+      notifyGuestDied(draft, state);
       return draft.add({ tag: "discardOutput" }).end("restart", "QEMU died");
     case "guestShutDown":
       draft.sendAll({ tag: "guestShutDown" });
       return draft.end("ended", "the VM was shut down from inside");
     case "releaseAsked":
-      return whenReleaseAsked(draft, state);
+      return onReleaseRequested(draft, state);
     case "linkUp":
-      return greet(draft, event.link);
+      return sendHello(draft, event.link);
     case "received":
       if (event.message.tag === "hello" && draft.side.isRefusing === true) {
         return refuseDuringConflict(draft, event.link, event.message);
       }
-      return event.message.tag === "refuse" ? whenRefused(draft, event.link, event.message) : undefined;
+      return event.message.tag === "refuse" ? onRefused(draft, event.link, event.message) : undefined;
     case "recordRead":
       return draft.side.record?.owner === draft.side.node ? undefined : fence(draft);
     default:
@@ -128,7 +128,7 @@ function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft 
 }
 
 /** Notifies a standby that can take over. One without state from this engine will shortly see the links close. */
-function sayGuestDied(draft: Draft, state: PrimaryState): void {
+function notifyGuestDied(draft: Draft, state: PrimaryState): void {
   const session = "session" in state ? state.session : "last" in state ? state.last?.session : undefined;
   if (session !== undefined) {
     draft.sendAll({ tag: "guestDied", epoch: draft.side.epoch, session });
@@ -136,12 +136,12 @@ function sayGuestDied(draft: Draft, state: PrimaryState): void {
 }
 
 /** Repeats the handshake on links that outlived a session, to get a new welcome. */
-function greetAll(draft: Draft): Draft {
-  draft.side.links.forEach((link) => greet(draft, link));
+function sendHelloOnAllLinks(draft: Draft): Draft {
+  draft.side.links.forEach((link) => sendHello(draft, link));
   return draft;
 }
 
-function greet(draft: Draft, link: string): Draft {
+function sendHello(draft: Draft, link: string): Draft {
   const { guest, node, record, shape } = draft.side;
   if (shape === null || record === null) {
     return draft.add({ tag: "closeLink", link });
@@ -151,7 +151,7 @@ function greet(draft: Draft, link: string): Draft {
   return draft.send(link, generation === undefined ? hello : { ...hello, generation });
 }
 
-function whenRefused(draft: Draft, link: string, message: Extract<Message, { tag: "refuse" }>): Draft {
+function onRefused(draft: Draft, link: string, message: Extract<Message, { tag: "refuse" }>): Draft {
   draft.add({ tag: "reportRefusal", code: message.code, message: message.message });
   if (message.code === "StaleTerm") {
     draft.add({ tag: "readRecord" });
@@ -165,7 +165,7 @@ function whenRefused(draft: Draft, link: string, message: Extract<Message, { tag
 
 /** Only this side can declare the peer in sync, so it still has the quorum's permission to run alone. */
 function whileDiverged(draft: Draft, event: SideEvent, state: In<"diverged">): Draft {
-  const isForced = (draft.side.record?.override?.term ?? 0) > state.overrideTerm && ownsStill(draft);
+  const isForced = (draft.side.record?.override?.term ?? 0) > state.overrideTerm && isStillOwner(draft);
   if (isForced || (event.tag === "received" && event.message.tag === "welcome")) {
     return enterAlone(draft, null).add({ tag: "resumeGuest" });
   }
@@ -181,7 +181,7 @@ function fence(draft: Draft): Draft {
 }
 
 /** Ignores the request while a quorum decision is pending, because the event is repeated. */
-function whenReleaseAsked(draft: Draft, state: PrimaryState): Draft {
+function onReleaseRequested(draft: Draft, state: PrimaryState): Draft {
   switch (state.tag) {
     case "alone":
       return release(draft);
@@ -190,11 +190,11 @@ function whenReleaseAsked(draft: Draft, state: PrimaryState): Draft {
         return draft;
       }
       draft.add({ tag: "endSession", session: state.session, acked: 0 });
-      return release(closeData(draft, state.link));
+      return release(closeDataLink(draft, state.link));
     case "declaring":
-      return whenLostInSession(draft, state, state.asked || state.held);
+      return onStandbyLost(draft, state, state.requested || state.held);
     case "protected":
-      return whenLostInSession(draft, state, true);
+      return onStandbyLost(draft, state, true);
     case "arbitrating":
     case "handingOver":
     case "diverged":
@@ -233,10 +233,10 @@ function whileBooting(draft: Draft, event: SideEvent): Draft {
 
 function whileAlone(draft: Draft, event: SideEvent, state: In<"alone">): Draft {
   if (event.tag === "received" && event.message.tag === "welcome") {
-    return beginSync(draft, event.link, event.message, { last: state.last, held: false });
+    return startSync(draft, event.link, event.message, { last: state.last, held: false });
   }
   if (event.tag === "recordUnread" || event.tag === "timerFired") {
-    return lookForOwnRecord(draft, event);
+    return pollOwnRecord(draft, event);
   }
   return event.tag === "stopAsked" ? draft.end("stopped", "stop requested; the VM continues without a standby") : draft;
 }
@@ -245,14 +245,14 @@ function whileAlone(draft: Draft, event: SideEvent, state: In<"alone">): Draft {
  * Polls the record after a hand-over. The new owner learns the term from its peer, but reports the old term until it
  * has read the record, so its report does not yet show that it runs the guest.
  */
-export function lookForOwnRecord(draft: Draft, event: { readonly tag: "recordUnread" | "timerFired" }): Draft {
+export function pollOwnRecord(draft: Draft, event: { readonly tag: "recordUnread" | "timerFired" }): Draft {
   if (draft.side.record?.owner === draft.side.node) {
     return draft;
   }
   return event.tag === "recordUnread" ? draft.arm("look") : draft.add({ tag: "readRecord" });
 }
 
-function beginSync(
+function startSync(
   draft: Draft,
   link: string,
   welcome: Extract<Message, { tag: "welcome" }>,
@@ -281,7 +281,7 @@ function beginSync(
 function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Draft {
   if (isLoss(event, state)) {
     draft.add({ tag: "endSession", session: state.session, acked: 0 });
-    closeData(draft, state.link);
+    closeDataLink(draft, state.link);
     // This session's partial copy is unusable, and has overwritten part of any earlier state on the standby.
     return state.held ? arbitrate(draft, null, false) : enterAlone(draft, null);
   }
@@ -293,11 +293,11 @@ function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Dra
             .becomePrimary({ ...state, copied: true })
             .add({ tag: "startEpochs", session: state.session, first: draft.side.epoch + 1 });
     case "captured":
-      return event.session === state.session ? whenFirstCaptured(draft, event.epoch, state) : draft;
+      return event.session === state.session ? onFirstCaptured(draft, event.epoch, state) : draft;
     case "quorumAnswered":
-      return state.held ? whenAnsweredWhileHeld(draft, event, state) : draft;
+      return state.held ? onResponseWhileHeld(draft, event, state) : draft;
     case "timerFired":
-      return event.timer === "retry" ? askAgain(draft) : draft;
+      return event.timer === "retry" ? retryRequest(draft) : draft;
     case "stopAsked":
       return draft.end("stopped", "stop requested before the standby was in sync");
     default:
@@ -305,11 +305,11 @@ function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Dra
   }
 }
 
-function whenFirstCaptured(draft: Draft, epoch: number, state: In<"syncing">): Draft {
+function onFirstCaptured(draft: Draft, epoch: number, state: In<"syncing">): Draft {
   const epochs = { first: epoch, captured: epoch, acked: epoch - 1 };
   return draft
     .set({ epoch })
-    .forgetAsk()
+    .abandonRequest()
     .becomePrimary({
       tag: "declaring",
       session: state.session,
@@ -317,24 +317,24 @@ function whenFirstCaptured(draft: Draft, epoch: number, state: In<"syncing">): D
       mode: state.mode,
       held: state.held,
       epochs,
-      asked: false,
+      requested: false,
     })
     .arm("ackOverdue");
 }
 
 /** Applies the runAlone response of an arbitration that the returning standby interrupted. */
-function whenAnsweredWhileHeld(draft: Draft, event: Answer, state: In<"syncing">): Draft {
-  if (isNotOurs(draft, event)) {
+function onResponseWhileHeld(draft: Draft, event: QuorumResponseEvent, state: In<"syncing">): Draft {
+  if (isStaleResponse(draft, event)) {
     return draft;
   }
   switch (event.outcome.tag) {
     case "granted":
-      draft.forgetAsk().becomePrimary({ ...state, held: false });
+      draft.abandonRequest().becomePrimary({ ...state, held: false });
       // The first epoch may be in progress, and output opened now would stay open after its pause. It will be released soon.
       draft.add({ tag: "announceGuest" });
       return state.copied ? draft : draft.add({ tag: "openOutput" });
     case "refused":
-      return ownsStill(draft) ? askToRunAlone(draft) : fence(draft);
+      return isStillOwner(draft) ? requestRunAlone(draft) : fence(draft);
     default:
       return draft.arm("retry");
   }
@@ -342,27 +342,27 @@ function whenAnsweredWhileHeld(draft: Draft, event: Answer, state: In<"syncing">
 
 function whileDeclaring(draft: Draft, event: SideEvent, state: In<"declaring">): Draft {
   if (isLoss(event, state)) {
-    return whenLostInSession(draft, state, state.asked || state.held);
+    return onStandbyLost(draft, state, state.requested || state.held);
   }
   switch (event.tag) {
     case "captured":
-      return whenCaptured(draft, event, state);
+      return onCaptured(draft, event, state);
     case "received":
-      return whenAcked(draft, event.message, state, (epochs) => {
-        const next = { ...state, epochs, asked: true };
+      return onAck(draft, event.message, state, (epochs) => {
+        const next = { ...state, epochs, requested: true };
         draft.becomePrimary(next);
-        if (state.asked) {
+        if (state.requested) {
           return draft;
         }
         if (state.mode === "HighAvailability") {
           draft.add({ tag: "leaseOutput" }); // Once requested, InSync may be granted even without a response.
         }
-        return draft.askFor({ tag: "declareInSync", epoch: epochs.acked });
+        return draft.requestChange({ tag: "declareInSync", epoch: epochs.acked });
       });
     case "quorumAnswered":
-      return whenDeclareAnswered(draft, event, state);
+      return onDeclareResponse(draft, event, state);
     case "timerFired":
-      return event.timer === "retry" ? askAgain(draft) : draft;
+      return event.timer === "retry" ? retryRequest(draft) : draft;
     case "stopAsked":
       return draft.end("stopped", "stop requested before the standby was in sync");
     default:
@@ -370,13 +370,13 @@ function whileDeclaring(draft: Draft, event: SideEvent, state: In<"declaring">):
   }
 }
 
-function whenDeclareAnswered(draft: Draft, event: Answer, state: In<"declaring">): Draft {
-  if (isNotOurs(draft, event)) {
+function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: In<"declaring">): Draft {
+  if (isStaleResponse(draft, event)) {
     return draft;
   }
   switch (event.outcome.tag) {
     case "granted": {
-      if (!ownsStill(draft)) {
+      if (!isStillOwner(draft)) {
         return fence(draft); // A later response arrived first and showed that the standby took over.
       }
       const { session, link, mode, epochs } = state;
@@ -386,13 +386,13 @@ function whenDeclareAnswered(draft: Draft, event: Answer, state: In<"declaring">
         ...advanceAsOwner(draft.side.generation, draft.side.record ?? event.outcome.record),
         syncedVersion: version,
       };
-      draft.forgetAsk().set({ generation }).becomePrimary(next);
+      draft.abandonRequest().set({ generation }).becomePrimary(next);
       draft.send(link, { tag: "inSync", session, epoch: epochs.acked, version, generation });
       draft.add({ tag: "announceGuest" });
-      return isDeclared(draft) ? followMode(draft, next) : whenLostInSession(draft, next, true);
+      return isDeclared(draft) ? reconcileMode(draft, next) : onStandbyLost(draft, next, true);
     }
     case "refused":
-      return ownsStill(draft) ? draft.askFor({ tag: "declareInSync", epoch: state.epochs.acked }) : fence(draft);
+      return isStillOwner(draft) ? draft.requestChange({ tag: "declareInSync", epoch: state.epochs.acked }) : fence(draft);
     default:
       return draft.arm("retry");
   }
@@ -401,22 +401,22 @@ function whenDeclareAnswered(draft: Draft, event: Answer, state: In<"declaring">
 function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">): Draft {
   if (isLoss(event, state)) {
     const [link] = event.tag === "linkDown" && isResumable(state) ? draft.side.links : [];
-    return link === undefined ? whenLostInSession(draft, state, true) : resume(draft, link, state);
+    return link === undefined ? onStandbyLost(draft, state, true) : resume(draft, link, state);
   }
   switch (event.tag) {
     case "captured":
-      return whenCaptured(draft, event, state);
+      return onCaptured(draft, event, state);
     case "received":
-      return whenTold(draft, event, state, (epochs) => draft.becomePrimary({ ...state, epochs, isResuming: false }));
+      return onStandbyMessage(draft, event, state, (epochs) => draft.becomePrimary({ ...state, epochs, isResuming: false }));
     case "recordRead":
-      return isDeclared(draft) ? draft : whenLostInSession(draft, state, true);
+      return isDeclared(draft) ? draft : onStandbyLost(draft, state, true);
     case "modeAsked":
-      return followMode(draft, state);
+      return reconcileMode(draft, state);
     case "copied":
-      return isCopyOfMemory(draft, event, state) ? startCheckpoints(draft, state) : draft;
+      return isExpectedMemoryCopy(draft, event, state) ? startCheckpoints(draft, state) : draft;
     case "switchoverAsked":
     case "stopAsked":
-      draft.becomePrimary({ ...state, tag: "handingOver", finalEpoch: 0, asked: false, lost: false });
+      draft.becomePrimary({ ...state, tag: "handingOver", finalEpoch: 0, requested: false, lost: false });
       return state.mode === "HighAvailability"
         ? draft.add({ tag: "copyMemory", session: state.session })
         : captureFinal(draft, state);
@@ -442,21 +442,21 @@ function resume(draft: Draft, link: string, state: In<"protected">): Draft {
 }
 
 type Received = Extract<SideEvent, { tag: "received" }>;
-type Claimed = In<"protected"> | In<"handingOver">;
-type Follow = (epochs: EpochProgress) => Draft;
+type InSyncState = In<"protected"> | In<"handingOver">;
+type OnProgress = (epochs: EpochProgress) => Draft;
 
 /** Tracks the standby's progress. While resuming, only `resumed` on the new link is accepted. */
-function whenTold(draft: Draft, { link, message }: Received, state: Claimed, follow: Follow): Draft {
+function onStandbyMessage(draft: Draft, { link, message }: Received, state: InSyncState, onProgress: OnProgress): Draft {
   if (!state.isResuming) {
-    return whenAcked(draft, message, state, follow);
+    return onAck(draft, message, state, onProgress);
   }
   return message.tag === "resumed" && message.session === state.session && link === state.link
-    ? whenResumed(draft, message.epoch, state, follow)
+    ? onResumed(draft, message.epoch, state, onProgress)
     : draft;
 }
 
 /** The standby's response also counts as an acknowledgement, because an earlier one may have been lost with its link. */
-function whenResumed(draft: Draft, epoch: number, { session, link, epochs }: Claimed, follow: Follow): Draft {
+function onResumed(draft: Draft, epoch: number, { session, link, epochs }: InSyncState, onProgress: OnProgress): Draft {
   if (epoch < epochs.acked || epoch > epochs.captured) {
     return draft; // This epoch is impossible, so let the request time out.
   }
@@ -469,27 +469,27 @@ function whenResumed(draft: Draft, epoch: number, { session, link, epochs }: Cla
   } else {
     draft.disarm("ackOverdue");
   }
-  return follow({ ...epochs, acked: epoch });
+  return onProgress({ ...epochs, acked: epoch });
 }
 
 /** Converts the session to the desired mode while the guest runs. */
-function followMode(draft: Draft, state: In<"protected">): Draft {
+function reconcileMode(draft: Draft, state: In<"protected">): Draft {
   if (state.mode === draft.side.mode) {
     return draft;
   }
   return state.mode === "HighAvailability"
     ? draft.add({ tag: "copyMemory", session: state.session })
-    : whenLostInSession(draft, state, true);
+    : onStandbyLost(draft, state, true);
 }
 
 /** A finished copy is ignored if the session is already FaultTolerant, or no longer needs to be. */
-function isCopyOfMemory(
+function isExpectedMemoryCopy(
   draft: Draft,
   event: Extract<SideEvent, { tag: "copied" }>,
   state: In<"protected"> | In<"handingOver">,
 ): boolean {
-  const isWanted = state.tag === "handingOver" || draft.side.mode === "FaultTolerant";
-  return event.session === state.session && state.mode === "HighAvailability" && isWanted;
+  const needsMemory = state.tag === "handingOver" || draft.side.mode === "FaultTolerant";
+  return event.session === state.session && state.mode === "HighAvailability" && needsMemory;
 }
 
 /** Makes the session FaultTolerant, once the next epoch will complete the standby's copy of the memory. */
@@ -500,7 +500,7 @@ function startCheckpoints(draft: Draft, state: In<"protected"> | In<"handingOver
     .add({ tag: "startEpochs", session: state.session, first });
 }
 
-function whenCaptured(draft: Draft, event: Extract<SideEvent, { tag: "captured" }>, state: Session): Draft {
+function onCaptured(draft: Draft, event: Extract<SideEvent, { tag: "captured" }>, state: Session): Draft {
   if (event.session !== state.session || event.epoch <= state.epochs.captured) {
     return draft;
   }
@@ -510,7 +510,7 @@ function whenCaptured(draft: Draft, event: Extract<SideEvent, { tag: "captured" 
 }
 
 /** Releases the output that an acknowledgement covers. Acknowledgements of other sessions and old ones change nothing. */
-function whenAcked(draft: Draft, message: Message, state: Session, whenNew: (epochs: EpochProgress) => Draft): Draft {
+function onAck(draft: Draft, message: Message, state: Session, onProgress: (epochs: EpochProgress) => Draft): Draft {
   const { session, epochs } = state;
   if (message.tag !== "ack" || message.session !== session) {
     return draft;
@@ -522,7 +522,7 @@ function whenAcked(draft: Draft, message: Message, state: Session, whenNew: (epo
   if (message.epoch < epochs.captured) {
     draft.arm("ackOverdue");
   }
-  return whenNew({ ...epochs, acked: message.epoch });
+  return onProgress({ ...epochs, acked: message.epoch });
 }
 
 function isLoss(event: SideEvent, state: { readonly session: string; readonly link: string }): boolean {
@@ -540,26 +540,26 @@ function isLoss(event: SideEvent, state: { readonly session: string; readonly li
   }
 }
 
-function whenLostInSession(draft: Draft, state: Session, mayBeInSync: boolean): Draft {
+function onStandbyLost(draft: Draft, state: Session, mayBeInSync: boolean): Draft {
   const { session, epochs, mode } = state;
-  const last = lastOf(state);
-  const mustStand = mayBeInSync && mode === "HighAvailability";
-  if (mustStand) {
+  const last = lastReceivedOf(state);
+  const mustPause = mayBeInSync && mode === "HighAvailability";
+  if (mustPause) {
     // Order matters: ending the session completes writes that the standby may not have.
     draft.add({ tag: "holdOutput" }, { tag: "pauseGuest" });
   }
-  draft.forgetAsk().disarm("ackOverdue").add({ tag: "endSession", session, acked: epochs.acked });
-  closeData(draft, state.link);
-  return mayBeInSync ? arbitrate(draft, last, mustStand) : enterAlone(draft, last);
+  draft.abandonRequest().disarm("ackOverdue").add({ tag: "endSession", session, acked: epochs.acked });
+  closeDataLink(draft, state.link);
+  return mayBeInSync ? arbitrate(draft, last, mustPause) : enterAlone(draft, last);
 }
 
 /** The standby has no known state until it has acknowledged the first epoch. */
-function lastOf({ session, epochs, mode }: Session): LastReceived | null {
+function lastReceivedOf({ session, epochs, mode }: Session): LastReceived | null {
   return epochs.acked >= epochs.first ? { session, epoch: epochs.acked, mode } : null;
 }
 
 /** Closes the data link, which is then redialled, so that no frame of the old session can follow. */
-function closeData(draft: Draft, link: string): Draft {
+function closeDataLink(draft: Draft, link: string): Draft {
   return draft.side.links.includes(link)
     ? draft.set({ links: draft.side.links.filter((other) => other !== link) }).add({ tag: "closeLink", link })
     : draft;
@@ -568,11 +568,11 @@ function closeData(draft: Draft, link: string): Draft {
 function arbitrate(draft: Draft, last: LastReceived | null, paused: boolean): Draft {
   draft.becomePrimary({ tag: "arbitrating", last, paused });
   if (mayYield(draft)) {
-    draft.forgetAsk().arm("yield");
+    draft.abandonRequest().arm("yield");
   } else {
-    askToRunAlone(draft);
+    requestRunAlone(draft);
   }
-  return greetAll(paused ? draft : draft.arm("heldTooLong"));
+  return sendHelloOnAllLinks(paused ? draft : draft.arm("heldTooLong"));
 }
 
 /** Returns true if the standby may be healthier and, as far as is known, can take over. */
@@ -583,19 +583,19 @@ function mayYield({ side: { isImpaired, record } }: Draft): boolean {
 function whileArbitrating(draft: Draft, event: SideEvent, state: In<"arbitrating">): Draft {
   switch (event.tag) {
     case "quorumAnswered":
-      return isNotOurs(draft, event) ? draft : whenArbitrated(draft, event, state);
+      return isStaleResponse(draft, event) ? draft : onArbitrated(draft, event, state);
     case "timerFired":
       if (event.timer === "heldTooLong") {
         return draft.becomePrimary({ ...state, paused: true }).add({ tag: "pauseGuest" });
       }
       if (event.timer === "yield") {
-        return draft.side.ask === null ? askToRunAlone(draft) : draft;
+        return draft.side.ask === null ? requestRunAlone(draft) : draft;
       }
-      return event.timer === "retry" ? askAgain(draft) : draft;
+      return event.timer === "retry" ? retryRequest(draft) : draft;
     case "received":
       // In HighAvailability there is no way to run with the output held.
       return event.message.tag === "welcome" && draft.side.mode === "FaultTolerant"
-        ? whenBackBeforeQuorum(draft, event.link, event.message, state)
+        ? onWelcomeWhileArbitrating(draft, event.link, event.message, state)
         : draft;
     case "stopAsked":
       return draft.end("stopped", "stop requested while waiting for the quorum");
@@ -604,21 +604,21 @@ function whileArbitrating(draft: Draft, event: SideEvent, state: In<"arbitrating
   }
 }
 
-function whenArbitrated(draft: Draft, event: Answer, state: In<"arbitrating">): Draft {
+function onArbitrated(draft: Draft, event: QuorumResponseEvent, state: In<"arbitrating">): Draft {
   switch (event.outcome.tag) {
     case "granted":
-      draft.forgetAsk().disarm("heldTooLong");
+      draft.abandonRequest().disarm("heldTooLong");
       enterAlone(draft, state.last);
       return state.paused ? draft.add({ tag: "resumeGuest" }) : draft;
     case "refused":
-      return ownsStill(draft) ? askToRunAlone(draft) : fence(draft);
+      return isStillOwner(draft) ? requestRunAlone(draft) : fence(draft);
     default:
       return draft.arm("retry");
   }
 }
 
 /** The standby returned before the quorum responded: resync with buffered output instead of staying paused. */
-function whenBackBeforeQuorum(
+function onWelcomeWhileArbitrating(
   draft: Draft,
   link: string,
   welcome: Extract<Message, { tag: "welcome" }>,
@@ -629,20 +629,20 @@ function whenBackBeforeQuorum(
     draft.add({ tag: "resumeGuest" });
   }
   if (draft.side.ask === null) {
-    askToRunAlone(draft); // Stop yielding to the standby.
+    requestRunAlone(draft); // Stop yielding to the standby.
   }
-  return beginSync(draft, link, welcome, { last: state.last, held: true });
+  return startSync(draft, link, welcome, { last: state.last, held: true });
 }
 
 function whileHandingOver(draft: Draft, event: SideEvent, state: In<"handingOver">): Draft {
-  if (!state.lost && endsHandOver(event, state)) {
-    return whenLostHandingOver(draft, state);
+  if (!state.lost && abortsHandOver(event, state)) {
+    return onLostDuringHandOver(draft, state);
   }
   switch (event.tag) {
     case "copied":
-      return isCopyOfMemory(draft, event, state) ? startCheckpoints(captureFinal(draft, state), state) : draft;
+      return isExpectedMemoryCopy(draft, event, state) ? startCheckpoints(captureFinal(draft, state), state) : draft;
     case "captured":
-      whenCaptured(draft, event, state);
+      onCaptured(draft, event, state);
       return event.final && event.session === state.session
         ? draft.becomePrimary({
             ...(draft.side.state as PrimarySide["state"] & typeof state),
@@ -650,28 +650,28 @@ function whileHandingOver(draft: Draft, event: SideEvent, state: In<"handingOver
           })
         : draft;
     case "received":
-      return whenTold(draft, event, state, (epochs) => {
-        const isAll = state.finalEpoch !== 0 && epochs.acked >= state.finalEpoch;
-        draft.becomePrimary({ ...state, epochs, asked: isAll, isResuming: false });
+      return onStandbyMessage(draft, event, state, (epochs) => {
+        const isFinalAcked = state.finalEpoch !== 0 && epochs.acked >= state.finalEpoch;
+        draft.becomePrimary({ ...state, epochs, requested: isFinalAcked, isResuming: false });
         // The released output has just made switches relearn this port.
         expectGuest(draft, state);
-        return isAll ? draft.askFor({ tag: "handOver", epoch: epochs.acked }) : draft;
+        return isFinalAcked ? draft.requestChange({ tag: "handOver", epoch: epochs.acked }) : draft;
       });
     case "quorumAnswered":
-      if (isNotOurs(draft, event)) {
+      if (isStaleResponse(draft, event)) {
         return draft;
       }
-      return state.lost ? whenLostHandOverAnswered(draft, event, state) : whenHandOverAnswered(draft, event, state);
+      return state.lost ? onLostHandOverResponse(draft, event, state) : onHandOverResponse(draft, event, state);
     case "timerFired":
-      return event.timer === "retry" ? askAgain(draft) : draft;
+      return event.timer === "retry" ? retryRequest(draft) : draft;
     default:
       return draft;
   }
 }
 
 /** A hand-over cannot be cancelled once the quorum request is sent. */
-const endsHandOver = (event: SideEvent, state: In<"handingOver">): boolean =>
-  event.tag === "stayAsked" ? !state.asked : isLoss(event, state);
+const abortsHandOver = (event: SideEvent, state: In<"handingOver">): boolean =>
+  event.tag === "stayAsked" ? !state.requested : isLoss(event, state);
 
 /** The guest is paused from here on, so client traffic must queue on the side that resumes it. */
 function captureFinal(draft: Draft, state: Pick<Session, "link" | "session">): Draft {
@@ -681,19 +681,19 @@ function captureFinal(draft: Draft, state: Pick<Session, "link" | "session">): D
 const expectGuest = (draft: Draft, { link, session }: Pick<Session, "link" | "session">): Draft =>
   draft.send(link, { tag: "expectGuest", session });
 
-function whenLostHandingOver(draft: Draft, state: In<"handingOver">): Draft {
-  if (state.asked) {
+function onLostDuringHandOver(draft: Draft, state: In<"handingOver">): Draft {
+  if (state.requested) {
     // It may have been granted, or still may be: only the response to another quorum request resolves this.
     const { session, epochs } = state;
     draft.disarm("ackOverdue", "retry").add({ tag: "endSession", session, acked: epochs.acked });
-    closeData(draft, state.link);
-    return askToRunAlone(draft.becomePrimary({ ...state, lost: true }));
+    closeDataLink(draft, state.link);
+    return requestRunAlone(draft.becomePrimary({ ...state, lost: true }));
   }
-  const last = lastOf(state);
-  return whenLostInSession(draft, state, true).becomePrimary({ tag: "arbitrating", last, paused: true });
+  const last = lastReceivedOf(state);
+  return onStandbyLost(draft, state, true).becomePrimary({ tag: "arbitrating", last, paused: true });
 }
 
-function whenHandOverAnswered(draft: Draft, event: Answer, state: In<"handingOver">): Draft {
+function onHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: In<"handingOver">): Draft {
   const { outcome } = event;
   const { session, epochs, link } = state;
   switch (outcome.tag) {
@@ -701,25 +701,25 @@ function whenHandOverAnswered(draft: Draft, event: Answer, state: In<"handingOve
       draft.send(link, { tag: "handOver", session, epoch: epochs.acked, term: outcome.record.term });
       return fence(draft);
     case "refused":
-      if (!ownsStill(draft)) {
+      if (!isStillOwner(draft)) {
         return fence(draft);
       }
       draft.add({ tag: "endSession", session, acked: epochs.acked });
-      closeData(draft, link);
-      return arbitrate(draft.forgetAsk(), lastOf(state), true);
+      closeDataLink(draft, link);
+      return arbitrate(draft.abandonRequest(), lastReceivedOf(state), true);
     default:
       return draft.arm("retry");
   }
 }
 
 /** handOver and runAlone were requested on the same version, so only one was applied; the record shows which. */
-function whenLostHandOverAnswered(draft: Draft, event: Answer, state: In<"handingOver">): Draft {
+function onLostHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: In<"handingOver">): Draft {
   switch (event.outcome.tag) {
     case "granted":
-      enterAlone(draft.forgetAsk(), lastOf(state));
+      enterAlone(draft.abandonRequest(), lastReceivedOf(state));
       return draft.add({ tag: "resumeGuest" });
     case "refused":
-      return ownsStill(draft) ? askToRunAlone(draft) : fence(draft);
+      return isStillOwner(draft) ? requestRunAlone(draft) : fence(draft);
     default:
       return draft.arm("retry");
   }
@@ -729,14 +729,14 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: In<"coldWaiting
   switch (event.tag) {
     case "timerFired":
       if (event.timer === "coldGrace") {
-        return askToRunAlone(draft.becomePrimary({ tag: "coldWaiting", asking: true }));
+        return requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }));
       }
-      return state.asking ? askAgain(draft) : draft.add({ tag: "readRecord" });
+      return state.requesting ? retryRequest(draft) : draft.add({ tag: "readRecord" });
     case "recordRead":
     case "recordUnread":
-      return state.asking ? draft : draft.arm("look");
+      return state.requesting ? draft : draft.arm("look");
     case "quorumAnswered":
-      return isNotOurs(draft, event) ? draft : whenColdAnswered(draft, event);
+      return isStaleResponse(draft, event) ? draft : onColdStartResponse(draft, event);
     case "stopAsked":
       return draft.end("stopped", "stop requested");
     default:
@@ -744,13 +744,13 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: In<"coldWaiting
   }
 }
 
-function whenColdAnswered(draft: Draft, event: Answer): Draft {
+function onColdStartResponse(draft: Draft, event: QuorumResponseEvent): Draft {
   switch (event.outcome.tag) {
     case "granted":
-      return boot(draft.forgetAsk());
+      return boot(draft.abandonRequest());
     case "refused":
-      if (ownsStill(draft)) {
-        return askToRunAlone(draft);
+      if (isStillOwner(draft)) {
+        return requestRunAlone(draft);
       }
       return fence(draft); // Taken over: the next engine is the standby.
     default:
@@ -762,24 +762,24 @@ function whenColdAnswered(draft: Draft, event: Answer): Draft {
  * Requests permission to run without a standby. If the record names a different peer, the pair was recreated: the same
  * request replaces the peer, so that the old one cannot take over.
  */
-function askToRunAlone(draft: Draft): Draft {
+function requestRunAlone(draft: Draft): Draft {
   const { record, peer } = draft.side;
-  return draft.askFor(record === null || record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer });
+  return draft.requestChange(record === null || record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer });
 }
 
 /** Resends the pending request, unless it is in flight or was abandoned. */
-function askAgain(draft: Draft): Draft {
+function retryRequest(draft: Draft): Draft {
   const { ask } = draft.side;
-  if (ask === null || ask.underWay) {
+  if (ask === null || ask.inFlight) {
     return draft;
   }
-  return draft.set({ ask: { ...ask, underWay: true } }).add({ tag: "askQuorum", request: ask.request });
+  return draft.set({ ask: { ...ask, inFlight: true } }).add({ tag: "askQuorum", request: ask.request });
 }
 
-function isNotOurs(draft: Draft, event: Answer): boolean {
+function isStaleResponse(draft: Draft, event: QuorumResponseEvent): boolean {
   return draft.side.ask?.request.requestId !== event.requestId;
 }
 
-function ownsStill(draft: Draft): boolean {
+function isStillOwner(draft: Draft): boolean {
   return draft.side.record?.owner === draft.side.node;
 }

@@ -8,7 +8,7 @@
  *   declareInSync   by the owner                 InSync, at a given epoch
  *   handOver        by the owner, InSync         owner and peer are swapped, term + 1, Stale
  *   replacePeer     by the owner                 a new peer, Stale
- *   moveAway        by the owner or the peer     frozen here; continues at the other quorum (quorum-seat.ts)
+ *   moveAway        by the owner or the peer     frozen here; continues at the other quorum (active-quorum.ts)
  *   settle          by the owner or the peer     the other quorum adopts the frozen record
  *   force           by either, manually          owner = by, term + 1, Stale, regardless of the owner (see Override)
  *
@@ -27,7 +27,7 @@ import {
   aNameOf,
   aNumber,
   aText,
-  aWord,
+  anEnum,
   optional,
   type Parse,
   type ParsedBy,
@@ -51,9 +51,9 @@ const aRequestId = aNameOf(128);
 const aForcedTerm = refined(aNumber, (term) => term <= TERM_MAX, `is above ${TERM_MAX}`);
 const auditFields = { who: aNameOf(253), why: aNameOf(1024), at: aNameOf(64) };
 
-/** The two quorums that a guest may have, of which one is active at a time; see quorum-seat.ts. */
-export type QuorumSeat = ParsedBy<typeof aQuorumName>;
-const aQuorumName = aWord("preferred", "alternate");
+/** The two quorums that a guest may have, of which one is active at a time; see active-quorum.ts. */
+export type QuorumName = ParsedBy<typeof aQuorumName>;
+const aQuorumName = anEnum("preferred", "alternate");
 
 /**
  * A manual override, for a permanently lost quorum or site: an administrator asserts that no other side runs or will
@@ -72,7 +72,7 @@ export const aQuorumRecord = aLenientObject({
   term: aNumber,
   owner: aNode,
   peer: aNode,
-  peerState: aWord("InSync", "Stale"),
+  peerState: anEnum("InSync", "Stale"),
   /** Epoch of the last declareInSync or handOver; 0 until the pair has been in sync. No rule of the quorum reads it. */
   epoch: aNumber,
   /** The request that created this version. */
@@ -116,7 +116,7 @@ export const aQuorumRequest = aLenientObject({
 });
 
 export type QuorumRefusal = ParsedBy<typeof aQuorumRefusal>;
-export const aQuorumRefusal = aWord(
+export const aQuorumRefusal = anEnum(
   /** The record has changed; decide again based on the returned one. */
   "VersionMismatch",
   "NoRecord",
@@ -145,7 +145,7 @@ export type QuorumOutcome =
 export function decideQuorumRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
   const { change, by } = request;
   if (!mayChangeRecord(record, by)) {
-    return { tag: "refused", reason: explainToThirdNode(record, request), record };
+    return { tag: "refused", reason: findThirdNodeRefusal(record, request), record };
   }
   return change.tag === "moveAway" && change.reserveWith !== undefined
     ? decideReservation(record, request, change.to, change.reserveWith)
@@ -161,10 +161,10 @@ export const unlessPlaceholder = (record: QuorumRecord | undefined): QuorumRecor
   record?.version === 0 ? undefined : record;
 
 /** Not a valid node name, so that an older engine cannot settle a placeholder. */
-const NOBODY = "-";
+const NO_NODE = "-";
 
 /** A replaced node is a third node too, and learns from the reason that it has to read the record again. */
-function explainToThirdNode(
+function findThirdNodeRefusal(
   record: QuorumRecord | undefined,
   { change, expectedVersion }: QuorumRequest,
 ): QuorumRefusal {
@@ -181,18 +181,18 @@ function explainToThirdNode(
 function decideReservation(
   record: QuorumRecord | undefined,
   { guest, by, expectedVersion }: QuorumRequest,
-  movedTo: QuorumSeat,
+  movedTo: QuorumName,
   peer: string,
 ): QuorumDecision {
   const stored: QuorumRecord = record ?? {
     guest,
     version: 0,
     term: 0,
-    owner: NOBODY,
-    peer: NOBODY,
+    owner: NO_NODE,
+    peer: NO_NODE,
     peerState: "Stale",
     epoch: 0,
-    lastRequestId: NOBODY,
+    lastRequestId: NO_NODE,
     movedTo,
   };
   if (stored.movedTo === undefined || stored.version !== expectedVersion) {
@@ -204,11 +204,11 @@ function decideReservation(
 }
 
 function decideMembersRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
-  if (record?.lastRequestId === request.requestId && wasMadeBy(record, request)) {
+  if (record?.lastRequestId === request.requestId && wasWrittenBy(record, request)) {
     return { tag: "granted", record, changed: false };
   }
   if (record === undefined) {
-    return decideFirst(request);
+    return decideWithoutRecord(request);
   }
   if (record.version !== request.expectedVersion) {
     return { tag: "refused", reason: request.change.tag === "create" ? "RecordExists" : "VersionMismatch", record };
@@ -217,7 +217,7 @@ function decideMembersRequest(record: QuorumRecord | undefined, request: QuorumR
 }
 
 /** After a hand-over the record names the requester as the peer, after most other changes as the owner. */
-function wasMadeBy(record: QuorumRecord, { change, by }: QuorumRequest): boolean {
+function wasWrittenBy(record: QuorumRecord, { change, by }: QuorumRequest): boolean {
   if (change.tag === "moveAway" || change.tag === "settle") {
     return isSide(record, by);
   }
@@ -226,7 +226,7 @@ function wasMadeBy(record: QuorumRecord, { change, by }: QuorumRequest): boolean
 
 const isSide = ({ owner, peer }: QuorumRecord, node: string): boolean => node === owner || node === peer;
 
-function decideFirst(request: QuorumRequest): QuorumDecision {
+function decideWithoutRecord(request: QuorumRequest): QuorumDecision {
   const { change, expectedVersion } = request;
   if (change.tag === "create" && expectedVersion === 0) {
     return granted(createRecord(request, change.peer));
@@ -264,13 +264,13 @@ function decideChange(record: QuorumRecord, request: QuorumRequest): QuorumDecis
  * Adopts a frozen record only if it is newer than the stored one, so a delayed duplicate of an earlier move is refused.
  * An older live record is one that an override abandoned.
  */
-function decideSettle(present: QuorumRecord | undefined, request: QuorumRequest, frozen: QuorumRecord): QuorumDecision {
-  const isFree = present === undefined || present.version < frozen.version;
+function decideSettle(current: QuorumRecord | undefined, request: QuorumRequest, frozen: QuorumRecord): QuorumDecision {
+  const isFree = current === undefined || current.version < frozen.version;
   if (!isFree) {
-    return { tag: "refused", reason: "RecordExists", record: present };
+    return { tag: "refused", reason: "RecordExists", record: current };
   }
   if (frozen.movedTo === undefined || frozen.guest !== request.guest || !isSide(frozen, request.by)) {
-    return { tag: "refused", reason: "NotOwner", record: present };
+    return { tag: "refused", reason: "NotOwner", record: current };
   }
   return granted(next(frozen, request, { movedTo: undefined, reservedFor: undefined }));
 }

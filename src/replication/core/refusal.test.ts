@@ -11,9 +11,9 @@ test.each([
   ["pc", "MachineMismatch"],
 ])("during a takeover request, a primary with the machine type %s receives %s", (machine, code) => {
   const standby = { ...buildSide("b", holding, ["one"], 8), shape };
-  const asking = step(standby, { tag: "received", link: "one", message: { tag: "guestDied", epoch: 8 } }).side;
+  const requesting = step(standby, { tag: "received", link: "one", message: { tag: "guestDied", epoch: 8 } }).side;
   const hello = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 2 } as const;
-  const { effects } = step(asking, {
+  const { effects } = step(requesting, {
     tag: "received",
     link: "one",
     message: { ...hello, shape: { ...shape, machine } },

@@ -10,7 +10,7 @@ const epochs = { first: 5, captured: 9, acked: 8 };
 
 const sideIn = (state: PrimaryState): Side => buildSide("a", { role: "primary", ...state }, ["one"], 9);
 
-function tell(
+function applyEvents(
   side: Side,
   ...events: readonly SideEvent[]
 ): { readonly side: Side; readonly effects: readonly Effect[] } {
@@ -31,7 +31,7 @@ const release: SideEvent = { tag: "releaseAsked" };
 
 describe("an owner that releases its guest", () => {
   test("exits immediately with open output if it runs alone", () => {
-    const { side, effects } = tell(sideIn({ tag: "alone", last: null }), release);
+    const { side, effects } = applyEvents(sideIn({ tag: "alone", last: null }), release);
     expect(side.state).toEqual({ tag: "ended", reason: "released" });
     expect(effects.filter(({ tag }) => tag === "openOutput" || tag === "exit")).toEqual([
       { tag: "openOutput" },
@@ -40,7 +40,7 @@ describe("an owner that releases its guest", () => {
   });
 
   test("discards an undeclared copy and exits", () => {
-    const { side, effects } = tell(
+    const { side, effects } = applyEvents(
       sideIn({
         tag: "syncing",
         session,
@@ -56,18 +56,18 @@ describe("an owner that releases its guest", () => {
   });
 
   test("first drops an in-sync standby: gets the quorum's permission, opens the output, then exits", () => {
-    const asked = tell(sideIn({ tag: "protected", session, link: "one", mode, epochs, isResuming: false }), release);
-    expect(asked.side.state).toMatchObject({
+    const requested = applyEvents(sideIn({ tag: "protected", session, link: "one", mode, epochs, isResuming: false }), release);
+    expect(requested.side.state).toMatchObject({
       role: "primary",
       tag: "arbitrating",
     });
-    expect(tags(asked.effects)).not.toContain("openOutput");
-    const ask = asked.effects.find((effect) => effect.tag === "askQuorum");
-    const requestId = ask?.tag === "askQuorum" ? ask.request.requestId : "";
-    expect(ask).toMatchObject({ request: { change: { tag: "runAlone" } } });
+    expect(tags(requested.effects)).not.toContain("openOutput");
+    const quorumEffect = requested.effects.find((effect) => effect.tag === "askQuorum");
+    const requestId = quorumEffect?.tag === "askQuorum" ? quorumEffect.request.requestId : "";
+    expect(quorumEffect).toMatchObject({ request: { change: { tag: "runAlone" } } });
 
-    const waiting = tell(asked.side, release);
-    expect(waiting).toEqual({ side: asked.side, effects: [] });
+    const waiting = applyEvents(requested.side, release);
+    expect(waiting).toEqual({ side: requested.side, effects: [] });
 
     const alone: QuorumRecord = { ...record, version: 5, peerState: "Stale" };
     const granted: SideEvent = {
@@ -75,14 +75,14 @@ describe("an owner that releases its guest", () => {
       requestId,
       outcome: { tag: "granted", changed: true, record: alone },
     };
-    const { side, effects } = tell(asked.side, granted, release);
+    const { side, effects } = applyEvents(requested.side, granted, release);
     expect(side.state).toEqual({ tag: "ended", reason: "released" });
     expect(tags(effects)).not.toContain("killGuest");
     expect(tags(effects).at(-1)).toBe("exit");
   });
 
   test("is fenced like any other when the standby was faster", () => {
-    const asked = tell(
+    const requested = applyEvents(
       sideIn({
         tag: "declaring",
         session,
@@ -90,7 +90,7 @@ describe("an owner that releases its guest", () => {
         mode,
         held: false,
         epochs,
-        asked: true,
+        requested: true,
       }),
       release,
     );
@@ -102,10 +102,10 @@ describe("an owner that releases its guest", () => {
       peer: "a",
       peerState: "Stale",
     };
-    const ask = asked.effects.find((effect) => effect.tag === "askQuorum");
-    const { side, effects } = tell(asked.side, {
+    const quorumEffect = requested.effects.find((effect) => effect.tag === "askQuorum");
+    const { side, effects } = applyEvents(requested.side, {
       tag: "quorumAnswered",
-      requestId: ask?.tag === "askQuorum" ? ask.request.requestId : "",
+      requestId: quorumEffect?.tag === "askQuorum" ? quorumEffect.request.requestId : "",
       outcome: { tag: "refused", reason: "VersionMismatch", record: taken },
     });
     expect(side.state).toEqual({ tag: "ended", reason: "fenced" });
@@ -123,14 +123,14 @@ describe("an owner that releases its guest", () => {
       epochs,
       isResuming: false,
       finalEpoch: 0,
-      asked: false,
+      requested: false,
       lost: false,
     },
-    { tag: "coldWaiting", asking: true },
+    { tag: "coldWaiting", requesting: true },
     { tag: "booting" },
   ])("waits for the pending operation while it is $tag", (state) => {
     const side = sideIn(state);
-    expect(tell(side, release)).toEqual({ side, effects: [] });
+    expect(applyEvents(side, release)).toEqual({ side, effects: [] });
   });
 });
 
@@ -148,25 +148,25 @@ describe("a hand-over that takes too long", () => {
   const stay: SideEvent = { tag: "stayAsked" };
 
   test("is aborted: the guest resumes here with the quorum's permission before its engine exits", () => {
-    const asked = tell(sideIn({ ...handingOver, asked: false }), stay, release);
-    expect(asked.side.state).toMatchObject({ tag: "arbitrating", paused: true });
-    const ask = asked.effects.find((effect) => effect.tag === "askQuorum");
-    expect(ask).toMatchObject({ request: { change: { tag: "runAlone" } } });
-    const requestId = ask?.tag === "askQuorum" ? ask.request.requestId : "";
+    const requested = applyEvents(sideIn({ ...handingOver, requested: false }), stay, release);
+    expect(requested.side.state).toMatchObject({ tag: "arbitrating", paused: true });
+    const quorumEffect = requested.effects.find((effect) => effect.tag === "askQuorum");
+    expect(quorumEffect).toMatchObject({ request: { change: { tag: "runAlone" } } });
+    const requestId = quorumEffect?.tag === "askQuorum" ? quorumEffect.request.requestId : "";
     const alone: QuorumRecord = { ...record, version: 5, peerState: "Stale" };
     const outcome = { tag: "granted", changed: true, record: alone } as const;
-    const { side, effects } = tell(asked.side, { tag: "quorumAnswered", requestId, outcome }, release);
+    const { side, effects } = applyEvents(requested.side, { tag: "quorumAnswered", requestId, outcome }, release);
     expect(side.state).toEqual({ tag: "ended", reason: "released" });
     expect(tags(effects)).toContain("resumeGuest");
   });
 
   test("is completed if the quorum request was already sent", () => {
-    const side = sideIn({ ...handingOver, asked: true });
-    expect(tell(side, stay)).toEqual({ side, effects: [] });
+    const side = sideIn({ ...handingOver, requested: true });
+    expect(applyEvents(side, stay)).toEqual({ side, effects: [] });
   });
 });
 
 test("a standby ignores a release request", () => {
   const side = buildSide("b", holding, ["one"], 9);
-  expect(tell(side, release)).toEqual({ side, effects: [] });
+  expect(applyEvents(side, release)).toEqual({ side, effects: [] });
 });

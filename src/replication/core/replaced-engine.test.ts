@@ -1,12 +1,12 @@
 /** Engine replacement on a standby: the old engine stops, and the new one adopts the waiting QEMU. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
-import { type Holding, PROTOCOL_VERSION } from "./messages.ts";
+import { type StandbyPosition, PROTOCOL_VERSION } from "./messages.ts";
 import { startSide, step } from "./side.ts";
 import { type Side, type SideEvent, type Step } from "./side-state.ts";
 
 const shape = { qemuVersion: "10.0.0", machine: "q35", ramBlocks: [], disks: [], devices: [] };
-const held: Holding = { session, epoch: 8 };
+const held: StandbyPosition = { session, epoch: 8 };
 const hello: SideEvent = {
   tag: "received",
   link: "one",
@@ -17,7 +17,7 @@ const takeAll = (side: Side, events: readonly SideEvent[]): Side =>
   events.reduce((before, event) => step(before, event).side, side);
 
 /** Starts node b's next engine and sends it the primary's hello; `holds`: the epoch found in its QEMU. */
-function greet(holds: Holding | null): Step {
+function receiveHello(holds: StandbyPosition | null): Step {
   const mode = "FaultTolerant";
   const fresh = startSide({ guest: "web", node: "b", peer: "a", createsRecord: false, mode, nonce: "m" });
   const waiting = takeAll(fresh, [
@@ -55,10 +55,10 @@ describe("a standby that is asked to stop", () => {
     const expecting = takeAll(buildSide("b", holding, ["one"], 8), [
       { tag: "received", link: "one", message: { tag: "expectGuest", session } },
     ]);
-    const asked = step(expecting, { tag: "stopAsked" });
-    expect(asked.effects).toEqual([]);
+    const requested = step(expecting, { tag: "stopAsked" });
+    expect(requested.effects).toEqual([]);
     const message = { tag: "handOver", session, epoch: 8, term: 3 } as const;
-    expect(step(asked.side, { tag: "received", link: "one", message }).side.state.tag).toBe("activating");
+    expect(step(requested.side, { tag: "received", link: "one", message }).side.state.tag).toBe("activating");
   });
 
   test("exits immediately if it has no state", () => {
@@ -69,11 +69,11 @@ describe("a standby that is asked to stop", () => {
 
 describe("the next engine", () => {
   test.each([held, null])("reports the position of its adopted QEMU to the primary: %j", (holds) => {
-    expect(listSent(greet(holds))).toMatchObject([{ tag: "welcome", holds, disksKnown: holds !== null }]);
+    expect(listSent(receiveHello(holds))).toMatchObject([{ tag: "welcome", holds, disksKnown: holds !== null }]);
   });
 
   test("does not request a takeover based on that position", () => {
-    const alone = step(greet(held).side, { tag: "linkDown", link: "one", by: "silent" });
+    const alone = step(receiveHello(held).side, { tag: "linkDown", link: "one", by: "silent" });
     expect(alone.effects.map(({ tag }) => tag)).toEqual(["startTimer"]);
     expect(alone.side.timers).toEqual(["look"]);
   });
@@ -81,7 +81,7 @@ describe("the next engine", () => {
   test("discards the position at the first frame of another session", () => {
     const full = { tag: "full" } as const;
     const message = { tag: "syncBegin", session: "2.n.2", ram: full, disks: full } as const;
-    const broken = takeAll(greet(held).side, [
+    const broken = takeAll(receiveHello(held).side, [
       { tag: "received", link: "one", message },
       { tag: "linkDown", link: "one", by: "closed" },
       { tag: "linkUp", link: "one" },
@@ -92,9 +92,9 @@ describe("the next engine", () => {
 
 test("after a hand-over the new owner polls the record until it has its term, despite a quorum outage", () => {
   const message = { tag: "handOver", session, epoch: 8, term: 3 } as const;
-  const told = step(buildSide("b", holding, ["one"], 8), { tag: "received", link: "one", message });
-  expect(told.effects.map(({ tag }) => tag)).toContain("readRecord");
-  const running = takeAll(told.side, [{ tag: "recordUnread" }, { tag: "activated" }]);
+  const received = step(buildSide("b", holding, ["one"], 8), { tag: "received", link: "one", message });
+  expect(received.effects.map(({ tag }) => tag)).toContain("readRecord");
+  const running = takeAll(received.side, [{ tag: "recordUnread" }, { tag: "activated" }]);
   expect([running.state.tag, running.timers]).toEqual(["alone", ["look"]]);
   const looked = step(running, { tag: "timerFired", timer: "look" });
   expect(looked.effects).toEqual([{ tag: "readRecord" }]);
@@ -106,8 +106,8 @@ test("after a hand-over the new owner polls the record until it has its term, de
 
 describe("the beginning of a session", () => {
   const full = { tag: "full" } as const;
-  const hear = (links: readonly string[], told: string): string => {
-    const message = { tag: "syncBegin", session: told, ram: full, disks: full } as const;
+  const receive = (links: readonly string[], received: string): string => {
+    const message = { tag: "syncBegin", session: received, ram: full, disks: full } as const;
     return step(buildSide("b", holding, links, 8), { tag: "received", link: "two", message }).side.state.tag;
   };
 
@@ -115,20 +115,20 @@ describe("the beginning of a session", () => {
     ["of the next engine", ["one", "two"], "2.m.1", "receiving"],
     ["of the same one", ["two", "one"], "2.n.2", "receiving"],
     ["of an engine that is gone, which a cut link has kept back,", ["two", "one"], "2.m.1", "holding"],
-  ])("%s on links that came up in the order %j", (_, links, told, becomes) => {
-    expect(hear(links, told)).toBe(becomes);
+  ])("%s on links that came up in the order %j", (_, links, received, becomes) => {
+    expect(receive(links, received)).toBe(becomes);
   });
 });
 
 describe("the guestDied message", () => {
   const standby = buildSide("b", holding, ["one", "two"], 8);
-  const hear = (told?: string): string => {
-    const message = { tag: "guestDied", epoch: 7, ...(told === undefined ? {} : { session: told }) } as const;
+  const receive = (received?: string): string => {
+    const message = { tag: "guestDied", epoch: 7, ...(received === undefined ? {} : { session: received }) } as const;
     return step(standby, { tag: "received", link: "two", message }).side.state.tag;
   };
 
   test("triggers a takeover request only in its own session, because a partition may have delayed it", () => {
-    expect([hear(session), hear(), hear("2.n.0")]).toEqual(["asking", "asking", "holding"]);
+    expect([receive(session), receive(), receive("2.n.0")]).toEqual(["asking", "asking", "holding"]);
   });
 
   test("names the session, and is not sent without one", () => {

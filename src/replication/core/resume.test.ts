@@ -14,7 +14,7 @@ function sideIn(node: "a" | "b", state: SideState, links: readonly string[] = ["
 }
 
 const lose = (side: Side, link = "one"): Step => step(side, { tag: "linkDown", link, by: "silent" });
-const hear = (side: Side, message: Message, link = "two"): Step => step(side, { tag: "received", link, message });
+const receive = (side: Side, message: Message, link = "two"): Step => step(side, { tag: "received", link, message });
 const tags = (effects: readonly Effect[]): readonly Effect["tag"][] => effects.map(({ tag }) => tag);
 
 describe("a primary that loses its data link", () => {
@@ -28,7 +28,7 @@ describe("a primary that loses its data link", () => {
   });
 
   test("resumes from there: releases epochs whose acks were lost, and resends the rest", () => {
-    const { side, effects } = hear(resuming.side, { tag: "resumed", session, epoch: 8 });
+    const { side, effects } = receive(resuming.side, { tag: "resumed", session, epoch: 8 });
     expect(side.state).toMatchObject({ tag: "protected", isResuming: false, epochs: { captured: 9, acked: 8 } });
     expect(effects).toContainEqual({ tag: "releaseOutput", throughEpoch: 8 });
     expect(effects).toContainEqual({ tag: "resumeStream", session, link: "two", from: 9 });
@@ -36,7 +36,7 @@ describe("a primary that loses its data link", () => {
   });
 
   test("has nothing to wait for when the standby has it all", () => {
-    const { side } = hear(resuming.side, { tag: "resumed", session, epoch: 9 });
+    const { side } = receive(resuming.side, { tag: "resumed", session, epoch: 9 });
     expect(side.timers).not.toContain("ackOverdue");
   });
 
@@ -58,21 +58,21 @@ describe("a primary that loses its data link", () => {
     ["epochs that were never captured", 10],
     ["fewer epochs than it has acknowledged", 6],
   ])("ignores a standby that claims %s", (_, epoch) => {
-    const { side, effects } = hear(resuming.side, { tag: "resumed", session, epoch });
+    const { side, effects } = receive(resuming.side, { tag: "resumed", session, epoch });
     expect(side.state).toMatchObject({ isResuming: true, epochs });
     expect(effects).toEqual([]);
   });
 
   test("ignores a response that arrives on another link", () => {
-    expect(hear(resuming.side, { tag: "resumed", session, epoch: 8 }, "one").effects).toEqual([]);
+    expect(receive(resuming.side, { tag: "resumed", session, epoch: 8 }, "one").effects).toEqual([]);
   });
 
   test("hands over as requested, once the standby has the last epoch", () => {
-    const asked = step(resuming.side, { tag: "switchoverAsked" }).side;
-    const captured = step(asked, { tag: "captured", session, epoch: 10, final: true }).side;
-    const resumed = hear(captured, { tag: "resumed", session, epoch: 9 });
+    const requested = step(resuming.side, { tag: "switchoverAsked" }).side;
+    const captured = step(requested, { tag: "captured", session, epoch: 10, final: true }).side;
+    const resumed = receive(captured, { tag: "resumed", session, epoch: 9 });
     expect(resumed.effects).toContainEqual({ tag: "resumeStream", session, link: "two", from: 10 });
-    expect(tags(hear(resumed.side, { tag: "ack", session, epoch: 10 }).effects)).toContain("askQuorum");
+    expect(tags(receive(resumed.side, { tag: "ack", session, epoch: 10 }).effects)).toContain("askQuorum");
   });
 
   test.each<[string, SideState, readonly string[]]>([
@@ -93,7 +93,7 @@ describe("a standby that receives resume on another link", () => {
     ["one that is still up here", "one"],
     ["one that is gone here as well", null],
   ])("discards incomplete epochs and reports its position, for %s", (_, link) => {
-    const { side, effects } = hear(sideIn("b", { ...holding, link }), { tag: "resume", session });
+    const { side, effects } = receive(sideIn("b", { ...holding, link }), { tag: "resume", session });
     expect(side.state).toMatchObject({ tag: "holding", link: "two", epoch: 8 });
     expect(effects).toEqual([
       { tag: "discardStaged" },
@@ -106,7 +106,7 @@ describe("a standby that receives resume on another link", () => {
     ["holds another session", { ...holding, session: "2.n.0" }],
     ["is being copied to", { role: "standby", tag: "receiving", session, link: "one", term: 2 }],
   ])("immediately reports itself stale when it %s", (_, state) => {
-    const { side, effects } = hear(sideIn("b", state), { tag: "resume", session });
+    const { side, effects } = receive(sideIn("b", state), { tag: "resume", session });
     expect(side.state).toEqual(state);
     expect(effects).toMatchObject([{ tag: "send", link: "two", message: { tag: "stale", session } }]);
   });

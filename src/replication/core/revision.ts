@@ -50,7 +50,7 @@ export function withoutGeneration(message: Message): Message {
 }
 
 /** Removes the fields that a peer of that revision does not know and would refuse. */
-export function fitMessage(full: Message, revision: number): Message {
+export function downgradeMessage(full: Message, revision: number): Message {
   const message = revision < GENERATION_REVISION ? withoutGeneration(full) : full;
   if (message.tag === "heartbeat" && revision < ROUND_TRIP_REVISION) {
     const { tag, sequence, echo } = message;

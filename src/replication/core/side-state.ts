@@ -7,7 +7,7 @@
 import { type Generation, type RecordConflict } from "./generation.ts";
 import {
   type AvailabilityMode,
-  type Holding,
+  type StandbyPosition,
   type MachineLayout,
   type Message,
   type RefusalCode,
@@ -42,10 +42,10 @@ export type LostBy = "closed" | "silent";
 export type FoundGuestState = "none" | "incoming" | "running";
 
 /** A quorum request without a definite response yet. */
-export type Ask = {
+export type PendingQuorumRequest = {
   readonly request: QuorumRequest;
   /** The shell is currently sending it or awaiting the response. */
-  readonly underWay: boolean;
+  readonly inFlight: boolean;
   /** An earlier attempt may have been applied although no response arrived. */
   readonly mayBeDelivered: boolean;
 };
@@ -57,12 +57,12 @@ export type Ask = {
 export type EpochProgress = { readonly first: number; readonly captured: number; readonly acked: number };
 
 /** The standby's known position in the last session. In HighAvailability it covers only the disks. */
-export type LastReceived = Holding & { readonly mode: AvailabilityMode };
+export type LastReceived = StandbyPosition & { readonly mode: AvailabilityMode };
 
 type InSession = { readonly session: SessionId; readonly link: string; readonly mode: AvailabilityMode };
 
 /** `isResuming`: the data link was lost, and the standby's position has been requested on this one. */
-type WithClaim = InSession & { readonly epochs: EpochProgress; readonly isResuming: boolean };
+type InSyncSession = InSession & { readonly epochs: EpochProgress; readonly isResuming: boolean };
 
 export type PrimaryState =
   /** The quorum forbids a takeover, so output is open. */
@@ -71,25 +71,25 @@ export type PrimaryState =
    * Initial copy or resync while the guest runs. `held`: there is no permission to run alone yet, so output stays buffered.
    */
   | (InSession & { readonly tag: "syncing"; readonly held: boolean; readonly copied: boolean })
-  /** Epochs are running, but InSync is not confirmed. `asked`: it may already be granted. */
+  /** Epochs are running, but InSync is not confirmed. `requested`: it may already be granted. */
   | (InSession & {
       readonly tag: "declaring";
       readonly held: boolean;
       readonly epochs: EpochProgress;
-      readonly asked: boolean;
+      readonly requested: boolean;
     })
-  | (WithClaim & { readonly tag: "protected" })
+  | (InSyncSession & { readonly tag: "protected" })
   /** The standby is lost, and permission to run alone is requested; output is buffered. */
   | { readonly tag: "arbitrating"; readonly last: LastReceived | null; readonly paused: boolean }
   /** Planned switchover: the guest is paused at `finalEpoch` (0 until captured). */
-  | (WithClaim & {
+  | (InSyncSession & {
       readonly tag: "handingOver";
       readonly finalEpoch: number;
-      readonly asked: boolean;
+      readonly requested: boolean;
       readonly lost: boolean;
     })
   /** The owner's guest is gone and the record is InSync: a standby that has the memory gets priority. */
-  | { readonly tag: "coldWaiting"; readonly asking: boolean }
+  | { readonly tag: "coldWaiting"; readonly requesting: boolean }
   /** The peer has writes that these disks lack. The VM is paused until an override later than `overrideTerm` selects a replica. */
   | { readonly tag: "diverged"; readonly overrideTerm: number }
   /** Starting the guest from its own disks. */
@@ -97,7 +97,7 @@ export type PrimaryState =
 
 export type StandbyState =
   /** Listening, or (`ready` false) starting QEMU. `holds`: the position that a previous engine left in it. */
-  | { readonly tag: "waiting"; readonly ready: boolean; readonly holds: Holding | null }
+  | { readonly tag: "waiting"; readonly ready: boolean; readonly holds: StandbyPosition | null }
   | { readonly tag: "receiving"; readonly session: SessionId; readonly link: string; readonly term: number }
   /**
    * Complete at `epoch`, so it may take over. `link` is null if the stream was lost. `expectsGuest`: the primary has
@@ -144,7 +144,7 @@ export type Side = {
   readonly recordConflict?: RecordConflict | undefined;
   /** Because of that conflict this side listens and refuses its peer. The side that dials never refuses, or both could pause. */
   readonly isRefusing?: boolean | undefined;
-  readonly ask: Ask | null;
+  readonly ask: PendingQuorumRequest | null;
   /** Links with a connection, in the order they came up. */
   readonly links: readonly string[];
   /** Timers that are armed, sorted. */
@@ -174,7 +174,7 @@ export type SideEvent =
   | { readonly tag: "recordUnread" }
   | { readonly tag: "quorumAnswered"; readonly requestId: string; readonly outcome: QuorumOutcome }
   /** The QEMU of `startGuest` is attached and stopped, with output buffered. `holds`: saved by an earlier `keepHolding`. */
-  | { readonly tag: "guestReady"; readonly shape: MachineLayout; readonly holds: Holding | null }
+  | { readonly tag: "guestReady"; readonly shape: MachineLayout; readonly holds: StandbyPosition | null }
   | { readonly tag: "guestFailed" }
   /** QEMU has exited, or the guest cannot continue because its disk or the engine's attachment failed. */
   | { readonly tag: "guestDied" }
@@ -282,7 +282,7 @@ export type Effect =
    * Standby, before exit: record for the next engine that QEMU and disks are at this epoch. Always completes with
    * `holdingKept`.
    */
-  | ({ readonly tag: "keepHolding" } & Holding)
+  | ({ readonly tag: "keepHolding" } & StandbyPosition)
   /** Resume the guest from `epoch`, or boot it if the session has no memory; output is buffered until `activated`. */
   | { readonly tag: "activate"; readonly epoch: number; readonly term: number }
   /** Show a refusal to the user. */
@@ -297,16 +297,16 @@ export type EffectOf<Tag extends Effect["tag"]> = {
  * A shell's handler for each effect. The shells are the engine, the simulator (test/sim) and the model (test/model); a
  * missing handler is a compile error. `Context`: additional handler arguments.
  */
-export type Performers<Context extends readonly unknown[] = []> = {
+export type EffectHandlers<Context extends readonly unknown[] = []> = {
   readonly [Tag in Effect["tag"]]: (effect: EffectOf<Tag>, ...context: Context) => void;
 };
 
-export function perform<Tag extends Effect["tag"], Context extends readonly unknown[]>(
-  performers: Performers<Context>,
+export function runEffect<Tag extends Effect["tag"], Context extends readonly unknown[]>(
+  handlers: EffectHandlers<Context>,
   effect: EffectOf<Tag>,
   ...context: Context
 ): void {
-  performers[effect.tag](effect, ...context);
+  handlers[effect.tag](effect, ...context);
 }
 
 export type Step = { readonly side: Side; readonly effects: readonly Effect[] };

@@ -27,7 +27,7 @@
  * - A standby with only the disks may take over like any other, and boots the guest instead of resuming it.
  */
 import { unreachable } from "../../lib/assert.ts";
-import { refuseDuringConflict, screenRecord } from "./generation-conflict.ts";
+import { refuseDuringConflict, filterOutdatedRecord } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceToTerm, type Generation } from "./generation.ts";
 import { type QuorumRecord } from "./quorum-record.ts";
 import { enterOwner, stepPrimary } from "./primary.ts";
@@ -59,8 +59,8 @@ export function step(side: Side, event: SideEvent): Step {
     return { side, effects: [] };
   }
   const draft = new Draft(side);
-  const screened = screenRecord(draft, event);
-  const stepped = stepRole(draft.side, screened);
+  const filtered = filterOutdatedRecord(draft, event);
+  const stepped = stepRole(draft.side, filtered);
   const generation = advanceGeneration(stepped.side);
   return {
     side: generation === stepped.side.generation ? stepped.side : { ...stepped.side, generation },
@@ -80,11 +80,11 @@ function stepRole(side: Side, event: SideEvent): Step {
   if (side.state.tag === "ended") {
     return { side, effects: [] };
   }
-  const noted = note(side, event);
-  if (!("role" in noted.state)) {
-    return whileStarting(new Draft(noted), event).finish();
+  const updated = recordEvent(side, event);
+  if (!("role" in updated.state)) {
+    return whileStarting(new Draft(updated), event).finish();
   }
-  return isPrimary(noted) ? stepPrimary(noted, event).finish() : stepStandby(noted as StandbySide, event).finish();
+  return isPrimary(updated) ? stepPrimary(updated, event).finish() : stepStandby(updated as StandbySide, event).finish();
 }
 
 export function isPrimary(side: Side): side is PrimarySide {
@@ -92,7 +92,7 @@ export function isPrimary(side: Side): side is PrimarySide {
 }
 
 /** Bookkeeping common to all states: links, fired timers, the latest record and the pending request. */
-function note(side: Side, event: SideEvent): Side {
+function recordEvent(side: Side, event: SideEvent): Side {
   switch (event.tag) {
     case "linkUp":
       return { ...side, links: [...side.links.filter((link) => link !== event.link), event.link] };
@@ -107,7 +107,7 @@ function note(side: Side, event: SideEvent): Side {
     case "recordRead":
       return { ...side, record: newer(side.record, event.record) };
     case "quorumAnswered":
-      return noteAnswer(side, event);
+      return recordResponse(side, event);
     case "healthChanged":
       return { ...side, isImpaired: event.isImpaired };
     case "modeAsked":
@@ -117,14 +117,14 @@ function note(side: Side, event: SideEvent): Side {
   }
 }
 
-function noteAnswer(side: Side, event: Extract<SideEvent, { tag: "quorumAnswered" }>): Side {
+function recordResponse(side: Side, event: Extract<SideEvent, { tag: "quorumAnswered" }>): Side {
   const { outcome } = event;
   const record = "record" in outcome ? newer(side.record, outcome.record ?? null) : side.record;
   if (side.ask?.request.requestId !== event.requestId) {
     return { ...side, record };
   }
   const mayBeDelivered = side.ask.mayBeDelivered || outcome.tag === "unknown";
-  return { ...side, record, ask: { ...side.ask, underWay: false, mayBeDelivered } };
+  return { ...side, record, ask: { ...side.ask, inFlight: false, mayBeDelivered } };
 }
 
 function newer(known: QuorumRecord | null, read: QuorumRecord | null): QuorumRecord | null {
@@ -143,7 +143,7 @@ function whileStarting(draft: Draft, event: SideEvent): Draft {
     case "recordRead":
       return event.record === null ? withoutRecord(draft) : enterRole(draft, event.record);
     case "quorumAnswered":
-      return whenCreateAnswered(draft, event);
+      return onCreateResponse(draft, event);
     case "received":
       return event.message.tag === "hello" ? refuseDuringConflict(draft, event.link, event.message) : draft;
     case "guestDied":
@@ -156,10 +156,10 @@ function whileStarting(draft: Draft, event: SideEvent): Draft {
 }
 
 function withoutRecord(draft: Draft): Draft {
-  return draft.side.createsRecord ? draft.askFor({ tag: "create", peer: draft.side.peer }) : draft.arm("look");
+  return draft.side.createsRecord ? draft.requestChange({ tag: "create", peer: draft.side.peer }) : draft.arm("look");
 }
 
-function whenCreateAnswered(draft: Draft, event: Extract<SideEvent, { tag: "quorumAnswered" }>): Draft {
+function onCreateResponse(draft: Draft, event: Extract<SideEvent, { tag: "quorumAnswered" }>): Draft {
   draft.set({ ask: null });
   const { outcome } = event;
   switch (outcome.tag) {

@@ -24,13 +24,13 @@ import { unreachable } from "../../lib/assert.ts";
 import { decideGenerationRefusal } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { compareLayouts } from "./machine-layout.ts";
-import { type Holding, type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
-import { enterAlone, lookForOwnRecord } from "./primary.ts";
+import { type StandbyPosition, type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
+import { enterAlone, pollOwnRecord } from "./primary.ts";
 import { type SideEvent, type StandbySide, type StandbyState } from "./side-state.ts";
 import { Draft } from "./step.ts";
 
 type In<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag: Tag }>;
-type Answer = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
+type QuorumResponseEvent = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
 type Hello = Extract<Message, { readonly tag: "hello" }>;
 
 /** Enters the standby role. Any guest running here is from an old term, so a QEMU that waits for state replaces it. */
@@ -56,7 +56,7 @@ export function stepStandby(side: StandbySide, event: SideEvent): Draft {
     case "holding":
       return whileHolding(draft, event, state);
     case "asking":
-      return whileAsking(draft, event, state);
+      return whileRequestingTakeover(draft, event, state);
     case "activating":
       return whileActivating(draft, event);
     case "leaving":
@@ -71,13 +71,13 @@ function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft 
     case "guestDied":
       return draft.end("restart", "the standby's QEMU died");
     case "stopAsked":
-      return mayLeave(state) ? leave(draft, state) : undefined;
+      return mayStop(state) ? stop(draft, state) : undefined;
     case "received":
       if (event.message.tag === "hello") {
-        return whenGreeted(draft, event.link, event.message, state);
+        return onHello(draft, event.link, event.message, state);
       }
       if (event.message.tag === "resume") {
-        return whenToResume(draft, event.link, event.message.session, state);
+        return onResume(draft, event.link, event.message.session, state);
       }
       if (event.message.tag === "guestShutDown" && state.tag !== "activating") {
         return draft.add({ tag: "killGuest" }).end("ended", "the VM was shut down from inside");
@@ -91,13 +91,13 @@ function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft 
 /**
  * False while this side may become the owner: the primary would kill its QEMU, and the next engine here could only boot.
  */
-function mayLeave(state: StandbyState): boolean {
+function mayStop(state: StandbyState): boolean {
   return state.tag === "holding" ? !state.expectsGuest : state.tag === "waiting" || state.tag === "receiving";
 }
 
 /** Disconnects first, so that the primary does not wait while the disks are flushed. */
-function leave(draft: Draft, state: StandbyState): Draft {
-  const holds = holdingOf(state);
+function stop(draft: Draft, state: StandbyState): Draft {
+  const holds = positionOf(state);
   if (holds === null) {
     return draft.end("stopped", "stop requested");
   }
@@ -108,16 +108,16 @@ function leave(draft: Draft, state: StandbyState): Draft {
     .add(...draft.side.links.map((link) => ({ tag: "closeLink", link }) as const), { tag: "keepHolding", ...holds });
 }
 
-function whenGreeted(draft: Draft, link: string, hello: Hello, state: StandbyState): Draft {
+function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState): Draft {
   const refusal = decideRefusal(draft, hello, state);
   const term = draft.side.record?.term ?? 0;
   if (refusal !== undefined) {
     draft.send(link, { tag: "refuse", code: refusal.code, message: refusal.message, term });
     return draft.add({ tag: "closeLink", link });
   }
-  const holds = holdingOf(state);
+  const holds = positionOf(state);
   if (state.tag === "asking") {
-    draft.forgetAsk();
+    draft.abandonRequest();
     becomeHolding(draft, state);
   }
   draft.disarm("grace", "retry", "look");
@@ -132,7 +132,7 @@ function whenGreeted(draft: Draft, link: string, hello: Hello, state: StandbySta
 }
 
 /** The primary buffers its output until it has a response, so a standby without the session reports that immediately. */
-function whenToResume(draft: Draft, link: string, session: string, state: StandbyState): Draft {
+function onResume(draft: Draft, link: string, session: string, state: StandbyState): Draft {
   if (state.tag !== "holding" || state.session !== session) {
     return draft.send(link, { tag: "stale", session, reason: "the standby does not have this session" });
   }
@@ -163,18 +163,18 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
   return (
     conflict ??
     (shape === null ? undefined : compareLayouts(hello.shape, shape, record)) ??
-    decideRefusalForNow(draft, state)
+    decideTransientRefusal(draft, state)
   );
 }
 
-function decideRefusalForNow({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
-  if (state.tag === "activating" || (state.tag === "asking" && (ask === null || ask.underWay || ask.mayBeDelivered))) {
+function decideTransientRefusal({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
+  if (state.tag === "activating" || (state.tag === "asking" && (ask === null || ask.inFlight || ask.mayBeDelivered))) {
     return { code: "TakeoverPending", message: "a failover request is pending: try again" };
   }
   return shape === null ? { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" } : undefined;
 }
 
-function holdingOf(state: StandbyState): Holding | null {
+function positionOf(state: StandbyState): StandbyPosition | null {
   switch (state.tag) {
     case "holding":
     case "asking":
@@ -201,27 +201,27 @@ function whileWaiting(draft: Draft, event: SideEvent, state: In<"waiting">): Dra
     case "guestFailed":
       return draft.end("failed", "the standby's QEMU could not be started");
     case "received":
-      return whenSyncBegins(draft, event.link, event.message);
+      return onSyncBegin(draft, event.link, event.message);
     case "timerFired":
       return draft.side.links.length === 0 ? draft.add({ tag: "readRecord" }) : draft;
     case "recordRead":
       return draft.side.record?.owner === draft.side.node
         ? draft.end("restart", "this replica owns the VM but has only its disks")
-        : lookAgain(draft);
+        : schedulePoll(draft);
     case "recordUnread":
     case "linkDown":
-      return lookAgain(draft);
+      return schedulePoll(draft);
     default:
       return draft;
   }
 }
 
-function lookAgain(draft: Draft): Draft {
+function schedulePoll(draft: Draft): Draft {
   return draft.side.links.length === 0 ? draft.arm("look") : draft;
 }
 
-function whenSyncBegins(draft: Draft, link: string, message: Message): Draft {
-  if (message.tag !== "syncBegin" || isOfFormerEngine(draft.side, link, message.session)) {
+function onSyncBegin(draft: Draft, link: string, message: Message): Draft {
+  if (message.tag !== "syncBegin" || isFromPreviousEngine(draft.side, link, message.session)) {
     return draft;
   }
   const { session, ram, disks } = message;
@@ -236,7 +236,7 @@ function whenSyncBegins(draft: Draft, link: string, message: Message): Draft {
  * After a partition, a link may deliver syncBegin from an engine that has since died, which must not end the current
  * session. An engine's links come up after those of its predecessor.
  */
-function isOfFormerEngine({ state, links }: Draft["side"], link: string, session: string): boolean {
+function isFromPreviousEngine({ state, links }: Draft["side"], link: string, session: string): boolean {
   return (
     "session" in state &&
     "link" in state &&
@@ -252,19 +252,19 @@ const engineOf = (session: string): string | undefined => session.split(".")[1];
 function whileReceiving(draft: Draft, event: SideEvent, state: In<"receiving">): Draft {
   switch (event.tag) {
     case "epochHeld":
-      return event.session === state.session ? hold(draft, event.epoch, state) : draft;
+      return event.session === state.session ? acceptEpoch(draft, event.epoch, state) : draft;
     case "linkDown":
-      return event.link === state.link ? forget(draft) : draft;
+      return event.link === state.link ? discardSession(draft) : draft;
     case "applyFailed":
       return event.session === state.session ? declareStale(draft, state.link, event) : draft;
     case "received":
-      return whenSyncBegins(draft, event.link, event.message);
+      return onSyncBegin(draft, event.link, event.message);
     default:
       return draft;
   }
 }
 
-function hold(draft: Draft, epoch: number, from: In<"receiving"> | (In<"holding"> & { readonly link: string })): Draft {
+function acceptEpoch(draft: Draft, epoch: number, from: In<"receiving"> | (In<"holding"> & { readonly link: string })): Draft {
   const { session, link, term } = from;
   const expectsGuest = from.tag === "holding" && from.expectsGuest;
   return draft
@@ -274,8 +274,8 @@ function hold(draft: Draft, epoch: number, from: In<"receiving"> | (In<"holding"
     .add({ tag: "commitEpoch", epoch });
 }
 
-function forget(draft: Draft): Draft {
-  return lookAgain(draft.becomeStandby({ tag: "waiting", ready: true, holds: null }).add({ tag: "discardStaged" }));
+function discardSession(draft: Draft): Draft {
+  return schedulePoll(draft.becomeStandby({ tag: "waiting", ready: true, holds: null }).add({ tag: "discardStaged" }));
 }
 
 /** A partly applied epoch is unusable: notify the primary and restart, without requesting a takeover. */
@@ -294,32 +294,32 @@ function whileHolding(draft: Draft, event: SideEvent, state: In<"holding">): Dra
   switch (event.tag) {
     case "epochHeld":
       return event.session === state.session && state.link !== null
-        ? hold(draft, event.epoch, { ...state, link: state.link })
+        ? acceptEpoch(draft, event.epoch, { ...state, link: state.link })
         : draft;
     case "linkDown":
-      return whenLinkLost(draft, event, state);
+      return onLinkLost(draft, event, state);
     case "timerFired":
-      return draft.side.links.length === 0 ? beginAsking(draft, state) : draft;
+      return draft.side.links.length === 0 ? startTakeover(draft, state) : draft;
     case "applyFailed":
       return event.session === state.session ? declareStale(draft, state.link, event) : draft;
     case "received":
-      return whenToldWhileHolding(draft, event.link, event.message, state);
+      return onMessageWhileHolding(draft, event.link, event.message, state);
     default:
       return draft;
   }
 }
 
-function whenLinkLost(draft: Draft, event: Extract<SideEvent, { tag: "linkDown" }>, state: In<"holding">): Draft {
+function onLinkLost(draft: Draft, event: Extract<SideEvent, { tag: "linkDown" }>, state: In<"holding">): Draft {
   if (event.link === state.link) {
     draft.becomeStandby({ ...state, link: null }).add({ tag: "discardStaged" });
   }
   return draft.side.links.length === 0 ? draft.arm("grace").add({ tag: "announceGuest" }) : draft;
 }
 
-function whenToldWhileHolding(draft: Draft, link: string, message: Message, state: In<"holding">): Draft {
+function onMessageWhileHolding(draft: Draft, link: string, message: Message, state: In<"holding">): Draft {
   switch (message.tag) {
     case "syncBegin":
-      return whenSyncBegins(draft, link, message);
+      return onSyncBegin(draft, link, message);
     case "inSync":
       return message.session === state.session && message.generation !== undefined
         ? draft.set({ generation: advanceAsStandby(draft.side.generation, message.generation, true) })
@@ -330,7 +330,7 @@ function whenToldWhileHolding(draft: Draft, link: string, message: Message, stat
         : draft;
     case "guestDied":
       return (message.session ?? state.session) === state.session
-        ? beginAsking(draft.add({ tag: "announceGuest" }), state)
+        ? startTakeover(draft.add({ tag: "announceGuest" }), state)
         : draft;
     case "handOver": {
       if (message.session !== state.session || message.epoch !== state.epoch) {
@@ -345,22 +345,22 @@ function whenToldWhileHolding(draft: Draft, link: string, message: Message, stat
 }
 
 /** The record is read first: it may have changed since the primary's last message, and only its newest version can be granted. */
-function beginAsking(draft: Draft, state: In<"holding">): Draft {
+function startTakeover(draft: Draft, state: In<"holding">): Draft {
   const { session, term, epoch } = state;
   draft.disarm("grace", "retry", "look").becomeStandby({ tag: "asking", session, term, epoch });
   return draft.add({ tag: "discardStaged" }, { tag: "readRecord" });
 }
 
-function whileAsking(draft: Draft, event: SideEvent, state: In<"asking">): Draft {
+function whileRequestingTakeover(draft: Draft, event: SideEvent, state: In<"asking">): Draft {
   switch (event.tag) {
     case "recordRead":
       return draft.side.ask === null ? decideByRecord(draft, state) : draft;
     case "recordUnread":
-      return draft.side.ask === null ? giveUpOrRetry(draft, state) : draft;
+      return draft.side.ask === null ? abortOrRetry(draft, state) : draft;
     case "quorumAnswered":
-      return draft.side.ask?.request.requestId === event.requestId ? whenAnswered(draft, event, state) : draft;
+      return draft.side.ask?.request.requestId === event.requestId ? onQuorumResponse(draft, event, state) : draft;
     case "timerFired":
-      return event.timer === "retry" ? askAgain(draft) : draft;
+      return event.timer === "retry" ? retryRequest(draft) : draft;
     default:
       return draft;
   }
@@ -372,42 +372,42 @@ function decideByRecord(draft: Draft, state: In<"asking">): Draft {
     return activate(draft, record.term, state); // Handed over, or granted but the response was lost.
   }
   if (record?.peer === node && record.peerState === "InSync") {
-    return draft.askFor({ tag: "takeOver" });
+    return draft.requestChange({ tag: "takeOver" });
   }
-  return becomeHolding(draft.forgetAsk(), state).arm("look");
+  return becomeHolding(draft.abandonRequest(), state).arm("look");
 }
 
-function whenAnswered(draft: Draft, event: Answer, state: In<"asking">): Draft {
+function onQuorumResponse(draft: Draft, event: QuorumResponseEvent, state: In<"asking">): Draft {
   switch (event.outcome.tag) {
     case "granted":
     case "refused":
       return decideByRecord(draft.set({ ask: null }), state);
     default:
-      return giveUpOrRetry(draft, state);
+      return abortOrRetry(draft, state);
   }
 }
 
 /** If a link is back and no request can be in flight, the primary may be accepted again. */
-function giveUpOrRetry(draft: Draft, state: In<"asking">): Draft {
+function abortOrRetry(draft: Draft, state: In<"asking">): Draft {
   const mayBeDelivered = draft.side.ask?.mayBeDelivered ?? false;
   if (!mayBeDelivered && draft.side.links.length > 0) {
-    return becomeHolding(draft.forgetAsk(), state);
+    return becomeHolding(draft.abandonRequest(), state);
   }
   return draft.arm("retry");
 }
 
-function askAgain(draft: Draft): Draft {
+function retryRequest(draft: Draft): Draft {
   const { ask } = draft.side;
   if (ask === null) {
     return draft.add({ tag: "readRecord" });
   }
-  return draft.set({ ask: { ...ask, underWay: true } }).add({ tag: "askQuorum", request: ask.request });
+  return draft.set({ ask: { ...ask, inFlight: true } }).add({ tag: "askQuorum", request: ask.request });
 }
 
 function activate(draft: Draft, term: number, state: In<"holding"> | In<"asking">): Draft {
   const { session, epoch } = state;
   return draft
-    .forgetAsk()
+    .abandonRequest()
     .disarm("grace")
     .becomeStandby({ tag: "activating", term, epoch, session })
     .add({ tag: "discardStaged" }, { tag: "activate", epoch, term });
@@ -419,7 +419,7 @@ function whileActivating(draft: Draft, event: SideEvent): Draft {
       return enterAlone(draft, null).add({ tag: "openLinks", as: "dial" });
     case "recordUnread":
     case "timerFired":
-      return lookForOwnRecord(draft, event);
+      return pollOwnRecord(draft, event);
     case "activateFailed":
       return draft.end("failed", "the VM could not be activated");
     default:

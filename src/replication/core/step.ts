@@ -71,16 +71,16 @@ export class Draft {
   /**
    * Requests a change on the last seen version. The id is derived from process, version and change, so retries are idempotent.
    */
-  askFor(change: QuorumChange): this {
+  requestChange(change: QuorumChange): this {
     const { guest, node, nonce, record } = this.side;
     const expectedVersion = record?.version ?? 0;
     const requestId = `${nonce}:${expectedVersion.toString()}:${change.tag}`;
     const request = { guest, by: node, requestId, expectedVersion, change };
-    return this.set({ ask: { request, underWay: true, mayBeDelivered: false } }).add({ tag: "askQuorum", request });
+    return this.set({ ask: { request, inFlight: true, mayBeDelivered: false } }).add({ tag: "askQuorum", request });
   }
 
   /** Abandons the request: a late response only updates the known record. */
-  forgetAsk(): this {
+  abandonRequest(): this {
     return this.set({ ask: null }).disarm("retry");
   }
 

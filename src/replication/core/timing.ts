@@ -41,7 +41,7 @@ export type Timing = {
   readonly coldGraceMs: number;
   readonly retryFirstMs: number;
   readonly retryMaxMs: number;
-  readonly lookMs: number;
+  readonly pollMs: number;
 };
 
 /** The detection timeout when the user sets none. */
@@ -65,7 +65,7 @@ export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): T
     coldGraceMs: 5_000,
     retryFirstMs: 20,
     retryMaxMs: 1_000,
-    lookMs: 1_000,
+    pollMs: 1_000,
   };
 }
 
@@ -80,14 +80,14 @@ export function timerMs(
     /** Standby: the primary has an output lease. */
     readonly isLeased?: boolean | undefined;
     /** Time since the last contact on any link. */
-    readonly heardForMs?: number | undefined;
+    readonly sinceLastSeenMs?: number | undefined;
   },
 ): number {
   switch (timer) {
     case "retry":
       return Math.min(timing.retryMaxMs, timing.retryFirstMs * 2 ** Math.min(context.attempt, 10));
     case "look":
-      return timing.lookMs;
+      return timing.pollMs;
     case "grace":
       return graceMs(timing, context);
     case "yield":
@@ -102,11 +102,11 @@ export function timerMs(
 }
 
 function graceMs(timing: Timing, context: Parameters<typeof timerMs>[2]): number {
-  const { lostBy, isImpaired, isLeased, heardForMs = 0 } = context;
+  const { lostBy, isImpaired, isLeased, sinceLastSeenMs = 0 } = context;
   const [healthyMs, impairedMs] =
     lostBy === "closed"
       ? [timing.graceClosedMs, timing.graceClosedImpairedMs]
       : [timing.graceSilentMs, timing.graceSilentImpairedMs];
-  const leaseMs = isLeased === true ? timing.graceLeasedMs - heardForMs : 0;
+  const leaseMs = isLeased === true ? timing.graceLeasedMs - sinceLastSeenMs : 0;
   return Math.max(leaseMs, isImpaired === true ? impairedMs : healthyMs);
 }

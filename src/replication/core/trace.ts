@@ -19,7 +19,7 @@ import {
   aNumber,
   aTextOf,
   aVariant,
-  aWord,
+  anEnum,
   type FieldParsers,
   MessageFailure,
   optional,
@@ -66,19 +66,19 @@ export function encodeTraceEvent(atMs: number, event: SideEvent, side: Side, eff
 /** Parses one line without its line feed; throws {@link TraceFailure} if it is invalid. */
 export function parseTraceLine(text: string): TraceLine {
   if (text.length > LINE_CHARACTERS_MAX) {
-    throw bad("line", `has more than ${LINE_CHARACTERS_MAX} characters`);
+    throw invalidLine("line", `has more than ${LINE_CHARACTERS_MAX} characters`);
   }
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch (error) {
-    throw bad("line", "is not JSON", error);
+    throw invalidLine("line", "is not JSON", error);
   }
   try {
     const fields = parseFields(value, "line");
     return Object.hasOwn(fields, "trace") ? parseHead(fields) : parseEventLine(fields);
   } catch (error) {
-    throw error instanceof MessageFailure ? bad(error.detail.field, error.detail.problem) : error;
+    throw error instanceof MessageFailure ? invalidLine(error.detail.field, error.detail.problem) : error;
   }
 }
 
@@ -86,7 +86,7 @@ type Fields = Readonly<Record<string, unknown>>;
 
 const aTime: Parse<void> = (value, path) => {
   if (typeof value !== "number" || !Number.isFinite(value) || value < 0) {
-    throw bad(path, "is not a time");
+    throw invalidLine(path, "is not a time");
   }
 };
 const aLongText = aTextOf(1_024);
@@ -95,7 +95,7 @@ const aWireMessage: Parse<void> = (value, path) => {
   try {
     parseMessageText(new TextEncoder().encode(JSON.stringify(value)));
   } catch (error) {
-    throw bad(path, error instanceof Error ? error.message : "is not a message", error);
+    throw invalidLine(path, error instanceof Error ? error.message : "is not a message", error);
   }
 };
 
@@ -105,7 +105,7 @@ const aRecord = anObject({
   term: aNumber,
   owner: aLongText,
   peer: aLongText,
-  peerState: aWord("InSync", "Stale"),
+  peerState: anEnum("InSync", "Stale"),
   epoch: aNumber,
   lastRequestId: aLongText,
   override: optional(anObject({ who: aLongText, why: aLongText, at: aLongText, term: aNumber })),
@@ -135,9 +135,9 @@ const anOutcome = aVariant({
   unknown: {},
 });
 
-const aMode = aWord("FaultTolerant", "HighAvailability");
+const aMode = anEnum("FaultTolerant", "HighAvailability");
 const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
-  started: { found: aWord("none", "incoming", "running"), shape: orNull(aLayout), generation: optional(aGeneration) },
+  started: { found: anEnum("none", "incoming", "running"), shape: orNull(aLayout), generation: optional(aGeneration) },
   recordRead: { record: orNull(aRecord) },
   recordUnread: {},
   quorumAnswered: { requestId: aLongText, outcome: anOutcome },
@@ -146,7 +146,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   guestDied: {},
   guestShutDown: {},
   linkUp: { link: aLongText },
-  linkDown: { link: aLongText, by: aWord("closed", "silent") },
+  linkDown: { link: aLongText, by: anEnum("closed", "silent") },
   received: { link: aLongText, message: aWireMessage },
   copied: { session: aLongText },
   captured: { session: aLongText, epoch: aNumber, final: aBoolean },
@@ -162,7 +162,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   releaseAsked: {},
   stopAsked: {},
   stayAsked: {},
-  timerFired: { timer: aWord("retry", "look", "grace", "yield", "ackOverdue", "heldTooLong", "coldGrace") },
+  timerFired: { timer: anEnum("retry", "look", "grace", "yield", "ackOverdue", "heldTooLong", "coldGrace") },
 };
 
 const anEventLine = anObject({
@@ -175,7 +175,7 @@ const anEventLine = anObject({
 
 function parseHead(fields: Fields): TraceLine {
   if (fields["trace"] !== TRACE_VERSION) {
-    throw bad("line.trace", `is not ${TRACE_VERSION}: check it with the release that wrote it`);
+    throw invalidLine("line.trace", `is not ${TRACE_VERSION}: check it with the release that wrote it`);
   }
   anObject({ trace: aNumber, atMs: aTime, side: parseFields })(fields, "line");
   const side = parseFields(fields["side"], "line.side");
@@ -188,7 +188,7 @@ function parseHead(fields: Fields): TraceLine {
   const fresh = startSide({ guest, node, peer, nonce, createsRecord, mode } as Parameters<typeof startSide>[0]);
   for (const key of new Set([...Object.keys(side), ...Object.keys(fresh)])) {
     if (JSON.stringify(side[key]) !== JSON.stringify((fresh as Fields)[key])) {
-      throw bad(`line.side.${key.slice(0, 64)}`, "is not that of a side before its first event");
+      throw invalidLine(`line.side.${key.slice(0, 64)}`, "is not that of a side before its first event");
     }
   }
   return { tag: "head", trace: TRACE_VERSION, atMs: fields["atMs"] as number, side: fresh };
@@ -199,6 +199,6 @@ function parseEventLine(fields: Fields): TraceLine {
   return { tag: "event", ...(fields as TraceEvent) };
 }
 
-function bad(field: string, problem: string, cause?: unknown): TraceFailure {
+function invalidLine(field: string, problem: string, cause?: unknown): TraceFailure {
   return new TraceFailure({ code: "BadTraceLine", field, problem }, `${field} ${problem}`, { cause });
 }

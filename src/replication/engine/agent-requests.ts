@@ -17,7 +17,7 @@ export class AgentRequests {
   readonly #engine: EngineControl;
   #isReleasing = false;
   #isLeaving = false;
-  #isToStop = false;
+  #isStopPending = false;
   #isNodeImpaired = false;
 
   constructor(parts: EngineParts, lifecycle: GuestLifecycle, engine: EngineControl) {
@@ -32,7 +32,7 @@ export class AgentRequests {
   }
 
   get #canQuorumDecide(): boolean {
-    return this.#parts.seats.reachable && this.#parts.side.recordConflict === undefined;
+    return this.#parts.quorums.reachable && this.#parts.side.recordConflict === undefined;
   }
 
   receive(message: AgentMessage): void {
@@ -40,7 +40,7 @@ export class AgentRequests {
       case "configure":
         return;
       case "guestFound":
-        void this.#lifecycle.whenGuestFound(message);
+        void this.#lifecycle.onGuestFound(message);
         return;
       case "guestFailed":
         this.#parts.log.error({ reason: message.message }, "the VM could not be started");
@@ -48,26 +48,26 @@ export class AgentRequests {
         return;
       case "guestDied":
         if (this.#parts.guest?.found.pid === message.pid) {
-          this.#parts.watch.giveUp("the agent saw it end");
+          this.#parts.watch.killQemu("the agent saw it end");
         }
         return;
       case "retuned":
-        this.#retune(message);
+        this.#reconfigure(message);
         return;
       case "quorumChanged":
-        this.#parts.seats.setEndpoints(message.quorum);
+        this.#parts.quorums.setEndpoints(message.quorum);
         return;
       case "moveQuorum":
         void this.#parts.quorum.move(message.to).then(this.#engine.report);
         return;
       case "superseded":
-        this.#parts.otherSite.take(message);
+        this.#parts.otherSite.update(message);
         return;
       case "freezeNews":
-        this.#parts.recovery.freeze.takeNews(message.news);
+        this.#parts.recovery.freeze.onAgentUpdate(message.news);
         return;
       case "groupCut":
-        this.#parts.recovery.source.followGroup(message.step);
+        this.#parts.recovery.source.applyGroupStep(message.step);
         return;
       case "force":
         void this.#parts.takeover.force(message.override);
@@ -81,7 +81,7 @@ export class AgentRequests {
         this.#parts.sessions.replication?.setLinkShare(this.#parts.linkShare);
         return;
       case "switchover":
-        this.#whenSwitchoverAsked(message.requestId);
+        this.#onSwitchoverRequested(message.requestId);
         return;
       case "totalsWanted":
         void this.#parts.totals.refresh().then(() => {
@@ -96,7 +96,7 @@ export class AgentRequests {
         this.#keepGuest();
         return;
       case "stop":
-        this.#whenStopAsked(message.handOver);
+        this.#onStopRequested(message.handOver);
         return;
     }
   }
@@ -111,16 +111,16 @@ export class AgentRequests {
     }
   }
 
-  #retune(message: Extract<AgentMessage, { tag: "retuned" }>): void {
+  #reconfigure(message: Extract<AgentMessage, { tag: "retuned" }>): void {
     const { mode, checkpoint, failover, fullResync, verify, recovery } = message;
     this.#parts.config = { ...this.#parts.config, mode, checkpoint, failover, fullResync, verify, recovery };
-    this.#parts.recovery.follow(recovery);
+    this.#parts.recovery.configure(recovery);
     this.#parts.sessions.replication?.setContract(checkpoint);
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
-    if (this.#parts.resync.isAskedAnew(fullResync, roleOf(this.#parts.side) === "standby")) {
+    if (this.#parts.resync.acceptFullResync(fullResync, roleOf(this.#parts.side) === "standby")) {
       this.#parts.log.info({}, "starting the requested full resync");
     }
-    this.#parts.verification.hear(verify, roleOf(this.#parts.side) === "standby");
+    this.#parts.verification.request(verify, roleOf(this.#parts.side) === "standby");
     this.applyPendingChanges();
   }
 
@@ -136,18 +136,18 @@ export class AgentRequests {
     if (mode !== this.#parts.side.mode) {
       this.#parts.post({ tag: "modeAsked", mode });
     }
-    if (this.#parts.resync.mustBeginAnew) {
+    if (this.#parts.resync.mustRestart) {
       this.#parts.sessions.fail();
     }
   }
 
   /** Without a switchover QEMU is left as it is, because the guest has not been assigned elsewhere. */
-  #whenStopAsked(handOver: boolean): void {
+  #onStopRequested(handOver: boolean): void {
     if (handOver && this.#parts.watch.isShuttingDown) {
       return; // This engine ends with the guest, and a copy made now would shut down at the other side, too.
     }
     if (handOver) {
-      this.#isToStop = true;
+      this.#isStopPending = true;
       this.#parts.post({ tag: "stopAsked" });
     } else if (!this.#parts.machine.isOver) {
       this.#isLeaving = true;
@@ -159,8 +159,8 @@ export class AgentRequests {
    * Retries a stop that a standby deferred during a switchover. If it has become the primary, it switches the guest back.
    */
   retryStop(): void {
-    const mayGo = roleOf(this.#parts.side) === "standby" || stateName(this.#parts.side) === "protected";
-    if (this.#isToStop && mayGo && !this.#isReleasing) {
+    const canStop = roleOf(this.#parts.side) === "standby" || stateName(this.#parts.side) === "protected";
+    if (this.#isStopPending && canStop && !this.#isReleasing) {
       this.#parts.post({ tag: "stopAsked" });
     }
   }
@@ -182,11 +182,11 @@ export class AgentRequests {
     }
   }
 
-  #whenSwitchoverAsked(requestId: string): void {
-    const refusal = this.#whyNoSwitchover();
-    const answer = { accepted: refusal === undefined, message: refusal ?? "switching over" };
-    this.#parts.options.sendToAgent({ tag: "switchoverAnswered", requestId, ...answer });
-    if (answer.accepted) {
+  #onSwitchoverRequested(requestId: string): void {
+    const refusal = this.#findSwitchoverBlocker();
+    const response = { accepted: refusal === undefined, message: refusal ?? "switching over" };
+    this.#parts.options.sendToAgent({ tag: "switchoverAnswered", requestId, ...response });
+    if (response.accepted) {
       this.#parts.post({ tag: "switchoverAsked" });
     }
   }
@@ -195,7 +195,7 @@ export class AgentRequests {
    * Returns why a switchover is refused, or undefined. It needs the quorum, because the guest is paused until the
    * quorum has answered.
    */
-  #whyNoSwitchover(): string | undefined {
+  #findSwitchoverBlocker(): string | undefined {
     if (this.#parts.watch.isShuttingDown) {
       return "the VM is shutting down after a power button press, and will boot on the other replica";
     }
@@ -205,8 +205,8 @@ export class AgentRequests {
     if (this.#parts.side.recordConflict !== undefined) {
       return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";
     }
-    const { problem } = this.#parts.seats;
-    const { obstacle } = this.#parts.otherSite;
-    return problem === undefined ? obstacle : `a switchover needs the quorum, which does not answer: ${problem}`;
+    const { problem } = this.#parts.quorums;
+    const { blocker } = this.#parts.otherSite;
+    return problem === undefined ? blocker : `a switchover needs the quorum, which does not answer: ${problem}`;
   }
 }

@@ -4,7 +4,7 @@ import { type EngineConfig, type EngineMessage, type FoundGuest } from "../core/
 import { type Message } from "../core/messages.ts";
 import { type Side, type SideEvent } from "../core/side-state.ts";
 import { planTiming, type Timing } from "../core/timing.ts";
-import { QuorumSeats } from "../quorum/client/quorum-seats.ts";
+import { QuorumSelector } from "../quorum/client/quorum-selector.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 import { processTime } from "../../platform/telemetry/clock.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
@@ -14,7 +14,7 @@ import { EngineRecovery } from "./engine-recovery.ts";
 import { FailPoints } from "./fail-point.ts";
 import { DelayedAcknowledgements } from "./delayed-acknowledgements.ts";
 import { FaultReporter } from "./guest/fault-reporter.ts";
-import { Figures } from "./session/checkpoint-stats.ts";
+import { CheckpointMeter } from "./session/checkpoint-stats.ts";
 import { openSampleLog } from "./session/sample-log.ts";
 import { type Guest } from "./guest/guest.ts";
 import { GuestOutput } from "./guest/guest-output.ts";
@@ -28,7 +28,7 @@ import { StandbyHealth } from "./guest/standby-health.ts";
 import { Problems } from "./guest/problems.ts";
 import { QuorumRequests } from "./quorum-requests.ts";
 import { ResyncWatch } from "./session/resync-progress.ts";
-import { deliver, HostSessionEnds } from "./session/session-ends.ts";
+import { deliver, HostSessionEndpoints } from "./session/session-endpoints.ts";
 import { Sessions } from "./session/sessions.ts";
 import { SideMachine, type SideMachineOptions } from "./side-machine.ts";
 import { GuestTakeover } from "./takeover.ts";
@@ -64,10 +64,10 @@ export class EngineParts {
   config: EngineConfig;
   /** The guest's bandwidth limit in bytes per second; undefined if unlimited. */
   linkShare: number | undefined;
-  readonly figures: Figures;
+  readonly stats: CheckpointMeter;
   readonly failPoints: FailPoints;
   readonly problems: Problems;
-  readonly #teller: FaultReporter;
+  readonly #faultReporter: FaultReporter;
   readonly disks: DiskHealth;
   readonly generations: GenerationStore;
   readonly attached: AttachedGuest;
@@ -80,10 +80,10 @@ export class EngineParts {
   readonly recovery: EngineRecovery;
   readonly acknowledgements = new DelayedAcknowledgements();
   readonly resync: ResyncWatch;
-  readonly ends: HostSessionEnds;
+  readonly endpoints: HostSessionEndpoints;
   readonly sessions: Sessions;
   readonly verification: VerificationWatch;
-  readonly seats: QuorumSeats;
+  readonly quorums: QuorumSelector;
   readonly quorum: QuorumRequests;
   readonly otherSite: OtherSite;
   readonly takeover: GuestTakeover;
@@ -97,10 +97,10 @@ export class EngineParts {
     this.options = options;
     this.config = config;
     this.log = log;
-    this.figures = new Figures(openSampleLog(config.guest, config.node));
+    this.stats = new CheckpointMeter(openSampleLog(config.guest, config.node));
     this.failPoints = new FailPoints(config.runDirectory);
     this.problems = new Problems(log);
-    this.#teller = new FaultReporter(options.sendToAgent);
+    this.#faultReporter = new FaultReporter(options.sendToAgent);
     this.disks = this.#createDisks();
     this.generations = new GenerationStore(config, log);
     this.attached = this.#createAttached();
@@ -115,17 +115,17 @@ export class EngineParts {
     this.links = this.#createLinks();
     this.recovery = this.#createRecovery();
     this.resync = new ResyncWatch(config.fullResync);
-    this.ends = this.#createEnds();
+    this.endpoints = this.#createEndpoints();
     const common = { log, problems: this.problems, post: this.post };
-    this.sessions = new Sessions({ ...common, ends: this.ends, resync: this.resync, side: this.#readSide });
+    this.sessions = new Sessions({ ...common, endpoints: this.endpoints, resync: this.resync, side: this.#readSide });
     this.verification = this.#createVerification();
-    this.seats = QuorumSeats.open(config, credentials, nonce);
+    this.quorums = QuorumSelector.open(config, credentials, nonce);
     const { guest, peerNode } = config;
     this.quorum = new QuorumRequests({
       ...common,
       guest,
       peerNode,
-      seats: this.seats,
+      quorums: this.quorums,
       side: this.#readSide,
       storeGeneration: (generation) => this.generations.store(generation),
     });
@@ -164,17 +164,17 @@ export class EngineParts {
     return new DiskHealth({
       runDirectory: this.config.runDirectory,
       log: this.log,
-      teller: this.#teller,
-      mayRun: () => mayRunAlone(this.side) && this.otherSite.obstacle === undefined,
+      faultReporter: this.#faultReporter,
+      mayRun: () => mayRunAlone(this.side) && this.otherSite.blocker === undefined,
       complete: () => this.attached.makeDurable({ isRetry: true }),
       onChanged: () => {
         this.#engine.onDiskHealthChanged();
       },
-      onGoesOn: () => {
+      onResumed: () => {
         this.problems.delete("guest");
         this.#engine.onDiskHealthChanged();
         for (const { id } of this.attached.primaryDisks?.sizes ?? []) {
-          this.#teller.tellRepaired({ component: `disk/${id}` });
+          this.#faultReporter.reportRepaired({ component: `disk/${id}` });
         }
       },
     });
@@ -186,18 +186,18 @@ export class EngineParts {
       log: this.log,
       problems: this.problems,
       onDeath: (why) => {
-        this.watch.noteQemuLost(why);
+        this.watch.onQemuLost(why);
       },
       onEvent: (event) => {
-        this.watch.take(event);
+        this.watch.onGuestEvent(event);
       },
-      onRuns: () => {
-        this.disks.forgetPace();
+      onRunning: () => {
+        this.disks.resetLatency();
         this.recovery.watchWrites();
       },
       onMirrorLost: () => {
         this.sessions.fail();
-        this.recovery.whenMirrorLost();
+        this.recovery.onMirrorLost();
       },
       leaseMs: () => this.timing.leaseMs,
     });
@@ -207,13 +207,13 @@ export class EngineParts {
     return new GuestWatch({
       log: this.log,
       problems: this.problems,
-      teller: this.#teller,
+      faultReporter: this.#faultReporter,
       disks: this.disks,
       side: this.#readSide,
       isOver: this.#isOver,
       post: this.post,
-      leaveToNext: this.#engine.restart,
-      onTrouble: this.#engine.report,
+      restartEngine: this.#engine.restart,
+      onProblem: this.#engine.report,
       guest: () => this.guest,
     });
   }
@@ -234,7 +234,7 @@ export class EngineParts {
       side: this.#readSide,
       send: this.#sendInSession,
       onQemuHangs: (why) => {
-        this.watch.noteQemuLost(why);
+        this.watch.onQemuLost(why);
       },
     });
   }
@@ -243,12 +243,12 @@ export class EngineParts {
     return new TotalsReader({
       nonce: this.options.nonce,
       attached: this.attached,
-      figures: this.figures,
+      stats: this.stats,
       log: this.log,
       tickMs: REPORT_MS,
-      onLook: (requests) => {
-        this.disks.look(this.attached.standbyDisks, requests);
-        void this.watch.lookAtDevices();
+      onPoll: (requests) => {
+        this.disks.sample(this.attached.standbyDisks, requests);
+        void this.watch.checkDevices();
       },
     });
   }
@@ -265,7 +265,7 @@ export class EngineParts {
         this.post({ tag: "linkUp", link });
       },
       onDown: (link, by) => {
-        this.timers.noteLinkLost(by);
+        this.timers.recordLinkLost(by);
         this.post({ tag: "linkDown", link, by });
       },
       onEchoed: (sinceMs) => {
@@ -275,11 +275,11 @@ export class EngineParts {
         if (message.tag === "welcome" && this.otherSite.isMoving) {
           return; // A guest that is moving away accepts no new standby.
         }
-        this.problems.noteReceived(message);
+        this.problems.recordReceived(message);
         this.stall.receive(message);
         this.standbyHealth.receive(message);
         if (message.tag === "hello") {
-          this.ends.noteHello(message.shape);
+          this.endpoints.recordHello(message.shape);
         }
         this.post({ tag: "received", link, message });
       },
@@ -292,7 +292,7 @@ export class EngineParts {
         this.problems.set(link ?? "listener", failure.message);
         this.log.debug({ link, error: failure }, "a replication link has a problem");
       },
-      onHeard: () => {
+      onPeerAlive: () => {
         // A side that is about to run the guest keeps the packets that come in now.
         if (!isTakingOver(this.side)) {
           this.guest?.discardInput();
@@ -309,38 +309,38 @@ export class EngineParts {
       links: this.links,
       side: this.#readSide,
       isOver: this.#isOver,
-      onDutyChanged: this.#engine.report,
-      onFreezeWished: (wish) => {
-        this.options.sendToAgent({ tag: "freezeWished", wish });
+      onSenderRoleChanged: this.#engine.report,
+      onFreezeRequested: (request) => {
+        this.options.sendToAgent({ tag: "freezeWished", wish: request });
       },
       group: {
-        tellAgent: (news) => {
-          this.options.sendToAgent({ tag: "groupCutNews", news });
+        sendToAgent: (update) => {
+          this.options.sendToAgent({ tag: "groupCutNews", news: update });
         },
         delayAcknowledgements: this.acknowledgements.delay,
       },
-      movedFor: () => this.otherSite.movedFor,
+      plannedMove: () => this.otherSite.plannedMove,
     });
   }
 
-  #createEnds(): HostSessionEnds {
-    return new HostSessionEnds({
+  #createEndpoints(): HostSessionEndpoints {
+    return new HostSessionEndpoints({
       log: this.log,
       attached: this.attached,
       links: this.links,
       disks: this.disks,
       problems: this.problems,
-      figures: this.figures,
+      stats: this.stats,
       recovery: this.recovery.source,
       stall: this.stall,
       side: this.#readSide,
-      onTrouble: this.#engine.report,
+      onProblem: this.#engine.report,
       contract: () => this.config.checkpoint,
       linkShare: () => this.linkShare,
       onGuestFailed: (why) => {
-        this.watch.noteUnanswered(why);
+        this.watch.onQemuUnresponsive(why);
       },
-      keepsDevices: (guest) => this.watch.keepsDevices(guest),
+      verifyDevices: (guest) => this.watch.verifyDevices(guest),
     });
   }
 
@@ -350,12 +350,12 @@ export class EngineParts {
       guest,
       peerNode,
       runDirectory,
-      asked: verify,
+      initialRequest: verify,
       log: this.log,
-      teller: this.#teller,
-      onNews: this.#engine.report,
+      faultReporter: this.#faultReporter,
+      onChanged: this.#engine.report,
       onDiskFailed: (disk, message) => {
-        this.disks.note(disk, { message, isFull: false });
+        this.disks.recordFault(disk, { message, isFull: false });
       },
     });
   }
@@ -366,8 +366,8 @@ export class EngineParts {
       log: this.log,
       problems: this.problems,
       output: this.output,
-      onStill: (isStill) => {
-        this.recovery.source.noteStill(isStill);
+      onPaused: (isStill) => {
+        this.recovery.source.setPaused(isStill);
       },
       leavePair: () => {
         this.#leavePair();
@@ -376,8 +376,8 @@ export class EngineParts {
       quorum: this.quorum,
       side: this.#readSide,
       post: this.post,
-      onTrouble: this.#engine.report,
-      leaveToNext: this.#engine.restart,
+      onProblem: this.#engine.report,
+      restartEngine: this.#engine.restart,
     });
   }
 
@@ -404,7 +404,7 @@ export class EngineParts {
       time: processTime,
       post: this.post,
       isOver: this.#isOver,
-      leaveToNext: this.#engine.restart,
+      restartEngine: this.#engine.restart,
       received: () => this.sessions.lastReception,
       flushGeneration: () => this.generations.flush(),
       onActivated: () => {
@@ -420,7 +420,7 @@ export class EngineParts {
       post: this.post,
       timing: () => this.timing,
       countAttempt: () => this.quorum.countAttempt(),
-      heardForMs: () => this.links.heardForMs,
+      peerSilentMs: () => this.links.peerSilentMs,
       isLeased: () => this.sessions.lastReception?.isBootOnly ?? false,
       waitsSinceMs: () => this.sessions.replication?.waitsSinceMs,
     });

@@ -3,8 +3,8 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync, writeSync, openSync, closeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { PointTaker } from "../../../test/fixtures/recovery/point-taker.ts";
-import { type RecoveryOrder } from "../core/journal/recovery-order.ts";
+import { MinimalCourier } from "../../../test/fixtures/recovery/minimal-courier.ts";
+import { type RecoverySpec } from "../core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET } from "../core/journal/source-port.ts";
 import { startSide } from "../core/side.ts";
 import { type Side, type SideState } from "../core/side-state.ts";
@@ -14,7 +14,7 @@ import { EngineRecovery } from "./engine-recovery.ts";
 import { type AttachedGuest } from "./guest/attached-guest.ts";
 
 const BYTES = 10 * 64 * 1024;
-const PLACE = { id: "disk0", device: "disk0", isReadOnly: false, isElastic: false, bytesInQemu: BYTES };
+const PLACE = { id: "disk0", device: "disk0", isReadOnly: false, isResizable: false, bytesInQemu: BYTES };
 let directory: string;
 let side: Side;
 /** As in the engine, a new instance after each start, with or without a running guest. */
@@ -36,10 +36,10 @@ beforeEach(() => {
       hasRun: false,
       isIncoming: true,
       disks: [{ ...PLACE, path: pathOf() }],
-      qmp: { execute: playQemu },
+      qmp: { execute: fakeQemu },
     },
     standbyDisks: [{ bytes: BYTES }],
-    whenReady: async () => {},
+    waitUntilReady: async () => {},
   };
   recovery = new EngineRecovery({
     config: { guest: "web", runDirectory: directory },
@@ -48,12 +48,12 @@ beforeEach(() => {
     links: { connection: () => undefined },
     side: () => side,
     isOver: () => false,
-    onDutyChanged: () => {},
-    onFreezeWished: () => {},
-    group: { tellAgent: () => {}, delayAcknowledgements: () => {} },
-    movedFor: () => undefined,
+    onSenderRoleChanged: () => {},
+    onFreezeRequested: () => {},
+    group: { sendToAgent: () => {}, delayAcknowledgements: () => {} },
+    plannedMove: () => undefined,
   });
-  recovery.follow({ directory: join(directory, "logs") } as RecoveryOrder);
+  recovery.configure({ directory: join(directory, "logs") } as RecoverySpec);
 });
 
 afterEach(async () => {
@@ -61,7 +61,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-async function playQemu(command: string, args: { readonly name?: string }): Promise<unknown> {
+async function fakeQemu(command: string, args: { readonly name?: string }): Promise<unknown> {
   if (command === "block-dirty-bitmap-add") {
     bitmaps.push(args.name ?? "");
   } else if (command === "block-dirty-bitmap-remove") {
@@ -74,7 +74,7 @@ async function playQemu(command: string, args: { readonly name?: string }): Prom
 function become(state: SideState): void {
   const before = side;
   side = { ...side, state };
-  recovery.followSide(before);
+  recovery.onSideChanged(before);
 }
 
 const holding = { role: "standby", session: "1", term: 1, epoch: 5, expectsGuest: false } as const;
@@ -84,7 +84,7 @@ test("a standby that takes over sends points of what the guest writes there, onc
   const disks = [{ id: "disk0", bytes: BYTES, path: pathOf() }];
   recovery.source.openDisks({ disks, writer: null, writerBefore: null, settle });
   become({ ...holding, tag: "holding", link: "one" });
-  recovery.noteUnseenWrites();
+  recovery.trackUnseenWrites();
   await new Promise((resolve) => setTimeout(resolve, 10));
   expect(bitmaps).toHaveLength(1);
   expect(recovery.report?.hasDuty).toBe(false);
@@ -99,7 +99,7 @@ test("a standby that takes over sends points of what the guest writes there, onc
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 
-  const taker = new PointTaker();
+  const taker = new MinimalCourier();
   await taker.connect(join(directory, SOURCE_SOCKET));
   await taker.takePoint();
   const data = Buffer.alloc(4096, 7);
@@ -119,7 +119,7 @@ test("a primary with a flapping link keeps the writes that QEMU has tracked", as
   attached.primaryDisks = { sizes: [{ bytes: BYTES }] };
   for (let loss = 0; loss < 4; loss += 1) {
     await new Promise((resolve) => setImmediate(resolve));
-    recovery.noteUnseenWrites();
+    recovery.trackUnseenWrites();
   }
   await new Promise((resolve) => setImmediate(resolve));
   expect(bitmaps).toEqual(["twinrun-unseen-1"]);

@@ -8,14 +8,14 @@ import { encodeGuestFreeze, type FrameParts } from "../core/frames.ts";
 import { type FreezeRequest } from "../core/journal/freeze.ts";
 import { FREEZE_REVISION, RECOVERY_REVISION } from "../core/revision.ts";
 import { type Side } from "../core/side-state.ts";
-import { UnseenWrites } from "../../platform/qemu/unseen-writes.ts";
+import { UnmirroredWrites } from "../../platform/qemu/unmirrored-writes.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { QemuFiles } from "./disks/qemu-files.ts";
 import { FreezeRelay } from "./freeze-relay.ts";
 import { type AttachedGuest } from "./guest/attached-guest.ts";
 import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
 import { type GroupCutsOptions } from "./journal/group-cuts.ts";
-import { type LookBack, nameQemu } from "./journal/source-disks.ts";
+import { type UnseenWriteScan, qemuIdOf } from "./journal/source-disks.ts";
 import { RecoverySource } from "./journal/recovery-source.ts";
 import { type Links } from "./session/links.ts";
 
@@ -26,19 +26,19 @@ export type EngineRecoveryOptions = {
   readonly links: Pick<Links, "connection">;
   readonly side: () => Side;
   readonly isOver: () => boolean;
-  readonly onDutyChanged: () => void;
+  readonly onSenderRoleChanged: () => void;
   /** Requests the agent to freeze or thaw the guest that runs here. */
-  readonly onFreezeWished: (wish: FreezeRequest) => void;
+  readonly onFreezeRequested: (request: FreezeRequest) => void;
   readonly group: GroupCutsOptions;
   /** The planned move for which the guest is paused here; undefined while there is none. */
-  readonly movedFor: () => string | undefined;
+  readonly plannedMove: () => string | undefined;
 };
 
 const MIRRORS_RETRY_MS = 1_000;
 /** Time for QEMU, or its parent process, to exit after the guest has shut down. */
-const GUEST_END_MS = 3_000;
+const QEMU_EXIT_MS = 3_000;
 /** Renewal interval of QEMU's dirty bitmaps. The next engine finds the writes of one or two intervals. */
-const UNSEEN_MS = 60_000;
+const BITMAP_RENEW_MS = 60_000;
 
 /** True if the guest is certain to continue from this side's disks. */
 function maySendPoints({ state }: Side): boolean {
@@ -60,16 +60,16 @@ export class EngineRecovery {
   readonly source: RecoverySource;
   readonly freeze: FreezeRelay;
   readonly #options: EngineRecoveryOptions;
-  readonly #renewing: NodeJS.Timeout;
-  #isWanted = false;
+  readonly #renewTimer: NodeJS.Timeout;
+  #isEnabled = false;
 
   constructor(options: EngineRecoveryOptions) {
-    const { config, log, side, onDutyChanged, movedFor } = options;
+    const { config, log, side, onSenderRoleChanged, plannedMove } = options;
     this.#options = options;
     this.freeze = new FreezeRelay({
       isPrimary: () => roleOf(side()) === "primary",
-      tellPeer: (word) => this.#tellPeer(encodeGuestFreeze(word), FREEZE_REVISION),
-      tellAgent: options.onFreezeWished,
+      sendToPeer: (message) => this.#sendToPeer(encodeGuestFreeze(message), FREEZE_REVISION),
+      sendToAgent: options.onFreezeRequested,
       source: () => this.source,
     });
     this.source = new RecoverySource({
@@ -77,28 +77,28 @@ export class EngineRecovery {
       runDirectory: config.runDirectory,
       log,
       term: () => side().record?.term ?? 0,
-      tellPeer: (parts) => this.#tellPeer(parts, RECOVERY_REVISION),
-      askFreeze: (wish) => this.freeze.ask(wish),
+      sendToPeer: (parts) => this.#sendToPeer(parts, RECOVERY_REVISION),
+      requestFreeze: (request) => this.freeze.requestFreeze(request),
       group: options.group,
-      onDutyChanged,
-      movedFor,
+      onSenderRoleChanged,
+      plannedMove,
     });
-    this.#renewing = setInterval(() => {
+    this.#renewTimer = setInterval(() => {
       if (options.attached.primaryDisks !== undefined) {
-        this.#askQemu("renew");
+        this.#updateBitmaps("renew");
       }
-    }, UNSEEN_MS).unref();
+    }, BITMAP_RENEW_MS).unref();
   }
 
   /** False when there is no other side, or one that does not know the frame. */
-  #tellPeer(parts: FrameParts, revision: number): boolean {
+  #sendToPeer(parts: FrameParts, revision: number): boolean {
     const { links, side } = this.#options;
     const connection = links.connection(linkOf(side()) ?? "");
-    const isUnderstood = connection !== undefined && connection.revision >= revision;
-    if (isUnderstood) {
+    const isSupported = connection !== undefined && connection.revision >= revision;
+    if (isSupported) {
       connection.send(parts);
     }
-    return isUnderstood;
+    return isSupported;
   }
 
   get report(): RecoverySourceReport | undefined {
@@ -106,21 +106,21 @@ export class EngineRecovery {
   }
 
   /** Applies the recovery order. Undefined disables recovery points. */
-  follow(order: EngineConfig["recovery"]): void {
+  configure(order: EngineConfig["recovery"]): void {
     const unseen = this.#unseenWrites;
-    this.#isWanted = order !== undefined;
-    this.source.follow(order);
+    this.#isEnabled = order !== undefined;
+    this.source.configure(order);
     if (order === undefined) {
       unseen?.end().catch((error: unknown) => {
         this.#options.log.warn({ error }, "cannot stop QEMU's tracking of the VM's writes, which is no longer needed");
       });
     } else if (unseen === undefined) {
-      this.noteUnseenWrites();
+      this.trackUnseenWrites();
     }
   }
 
   /** To be called after each event of the state machine. */
-  followSide(before: Side): void {
+  onSideChanged(before: Side): void {
     const side = this.#options.side();
     const { guest } = this.#options.attached;
     const as = roleOf(side);
@@ -129,13 +129,13 @@ export class EngineRecovery {
       this.source.setSide({ as, session: sessionOf(side), maySend: maySendPoints(side) });
     }
     if (stateName(side) === "activating" && stateName(before) !== "activating" && guest !== undefined) {
-      this.source.expectGuest(nameQemu(guest.found));
+      this.source.expectGuest(qemuIdOf(guest.found));
     }
     if (link !== linkOf(before)) {
-      this.freeze.whenPeerLost();
+      this.freeze.onPeerLost();
     }
     if (link !== null && link !== linkOf(before)) {
-      this.source.tellAgain();
+      this.source.repeatAnnouncement();
     }
   }
 
@@ -146,73 +146,73 @@ export class EngineRecovery {
       return;
     }
     primaryDisks.watcher = this.source;
-    const writer = nameQemu(guest.found);
+    const writer = qemuIdOf(guest.found);
     const disks = {
       disks: primaryDisks.sizes.map((size, index) => ({ ...size, path: guest.disks[index]?.path ?? "" })),
       writer,
       writerBefore: guest.hasRun ? writer : null,
       settle: () => Promise.resolve(),
     };
-    this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#lookBack : undefined);
+    this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#markUnseenWrites : undefined);
   }
 
   /** Suspends recovery points until the mirrors run again and the writes that went unseen are marked. */
-  whenMirrorLost(): void {
-    void this.source.lookBack(this.#lookBack);
+  onMirrorLost(): void {
+    void this.source.markUnseenWrites(this.#markUnseenWrites);
   }
 
-  readonly #lookBack: LookBack = async (note) => {
+  readonly #markUnseenWrites: UnseenWriteScan = async (mark) => {
     const { attached, isOver } = this.#options;
     for (let isReady = false; !isReady && !isOver();) {
-      isReady = await attached.whenReady().then(
+      isReady = await attached.waitUntilReady().then(
         () => true,
         () => sleep(MIRRORS_RETRY_MS, false),
       );
     }
-    return (await this.#unseenWrites?.take(note)) ?? false;
+    return (await this.#unseenWrites?.take(mark)) ?? false;
   };
 
   /** Undefined if there is no QEMU, or no recovery points are made of this guest. */
-  get #unseenWrites(): UnseenWrites | undefined {
+  get #unseenWrites(): UnmirroredWrites | undefined {
     const { guest, primaryDisks, standbyDisks } = this.#options.attached;
-    if (guest === undefined || !this.#isWanted) {
+    if (guest === undefined || !this.#isEnabled) {
       return undefined;
     }
     const sizes = primaryDisks?.sizes ?? standbyDisks;
     const disks = guest.disks.map(({ device }, index) => ({ node: device, bytes: sizes[index]?.bytes ?? 0 }));
-    return new UnseenWrites(guest.qmp, new QemuFiles(guest.found).shared("unseen.sock"), disks);
+    return new UnmirroredWrites(guest.qmp, new QemuFiles(guest.found).shared("unseen.sock"), disks);
   }
 
   /** Makes QEMU track the guest's disk writes, to cover periods without an engine. Existing marks are retained. */
-  noteUnseenWrites(): void {
-    this.#askQemu("start");
+  trackUnseenWrites(): void {
+    this.#updateBitmaps("start");
   }
 
   /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */
-  #askQemu(action: "start" | "renew"): void {
-    if (this.#options.attached.primaryDisks !== undefined && this.source.isBlind) {
+  #updateBitmaps(action: "start" | "renew"): void {
+    if (this.#options.attached.primaryDisks !== undefined && this.source.hasUnseenWrites) {
       return; // The tracked writes have not been read yet.
     }
     const updated = action === "start" ? this.#unseenWrites?.note() : this.#unseenWrites?.renew();
     updated?.catch((error: unknown) => {
-      const says = "QEMU cannot track the VM's writes: after a failover its disks are compared with the vault";
-      this.#options.log.warn({ error }, says);
+      const message = "QEMU cannot track the VM's writes: after a failover its disks are compared with the vault";
+      this.#options.log.warn({ error }, message);
     });
   }
 
   /** Saves the final recovery point of a guest that has shut itself down. */
-  async seeGuestOut(): Promise<void> {
+  async onGuestShutdown(): Promise<void> {
     const { primaryDisks } = this.#options.attached;
-    if (primaryDisks !== undefined && this.#isWanted) {
-      const isSeen = await Promise.race([primaryDisks.whenLeft(), sleep(GUEST_END_MS, false)]);
-      await this.source.saveFinalPoint(primaryDisks.opened, isSeen);
+    if (primaryDisks !== undefined && this.#isEnabled) {
+      const isComplete = await Promise.race([primaryDisks.waitForDisconnect(), sleep(QEMU_EXIT_MS, false)]);
+      await this.source.saveFinalPoint(primaryDisks.opened, isComplete);
     }
     void this.close();
   }
 
   /** Resolves when nothing is written any more. Callers need not wait for that. */
   async close(): Promise<void> {
-    clearInterval(this.#renewing);
+    clearInterval(this.#renewTimer);
     await this.source.close();
   }
 }

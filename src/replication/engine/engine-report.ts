@@ -2,24 +2,24 @@
 import { type EngineReport, type OutputMode } from "../core/assignment.ts";
 import { isPrimary } from "../core/side.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type EngineSnapshot, figuresOf, planReport } from "./session/report.ts";
+import { type EngineSnapshot, replicationStatsOf, planReport } from "./session/report.ts";
 import { linkOf, roleOf, stateName } from "./guest/side-predicates.ts";
 import { type EngineParts } from "./engine-parts.ts";
 
 export function collectEngineReport(parts: EngineParts): EngineReport {
   const { gate, tracker = "none", trackersPassedOver } = parts.guest ?? {};
-  parts.problems.noteOwnCertificate(parts.options.credentials, parts.config.node);
-  parts.problems.noteClock(parts.guest?.clockProblem);
+  parts.problems.checkOwnCertificate(parts.options.credentials, parts.config.node);
+  parts.problems.recordClock(parts.guest?.clockProblem);
   const snapshot: EngineSnapshot = {
     side: parts.side,
     role: roleOf(parts.side),
     state: stateName(parts.side),
     guestState: parts.guest?.pause.guestState,
     nowMs: monotonicMs(),
-    figures: parts.figures,
+    stats: parts.stats,
     contract: parts.config.checkpoint,
     linkShare: parts.linkShare,
-    ...figuresOf(parts.sessions.replication),
+    ...replicationStatsOf(parts.sessions.replication),
     syncPercent: parts.resync.percent,
     disks: parts.attached.primaryDisks?.progress() ?? [],
     resync: parts.resync.progress,
@@ -27,9 +27,9 @@ export function collectEngineReport(parts: EngineParts): EngineReport {
     outputMode: (gate?.mode ?? (parts.guest === undefined ? "closed" : "open")) satisfies OutputMode,
     tracker,
     trackersPassedOver,
-    links: parts.links.figures().map((link) => ({ ...link, carriesData: link.name === linkOf(parts.side) })),
+    links: parts.links.stats().map((link) => ({ ...link, carriesData: link.name === linkOf(parts.side) })),
     peerRevision: parts.links.peerRevision,
-    quorums: parts.seats.figures(),
+    quorums: parts.quorums.stats(),
     quorumProblem: findQuorumProblem(parts),
     isInCluster: parts.config.qemu.tag === "pod",
     generationProblem: parts.generations.problem,
@@ -44,6 +44,6 @@ export function collectEngineReport(parts: EngineParts): EngineReport {
 }
 
 /** Returns why the quorum is unreachable or cannot decide. */
-function findQuorumProblem({ seats, side, quorum }: EngineParts): string | undefined {
-  return seats.problem ?? (side.ask === null ? undefined : quorum.undecidedWhy);
+function findQuorumProblem({ quorums, side, quorum }: EngineParts): string | undefined {
+  return quorums.problem ?? (side.ask === null ? undefined : quorum.undecidedReason);
 }

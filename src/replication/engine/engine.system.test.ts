@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { issueShared } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildAssignment } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { record } from "../../../test/fixtures/replication/protocol-side.ts";
-import { QuorumSeats, type SeatConnection } from "../quorum/client/quorum-seats.ts";
+import { QuorumSelector, type SelectorConnection } from "../quorum/client/quorum-selector.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { type FoundGuest } from "../core/assignment.ts";
 import { type QuorumRecord } from "../core/quorum-record.ts";
@@ -22,20 +22,20 @@ let quorum: { reachable: boolean };
 /** The engine's shutdown steps, in order. */
 let steps: string[];
 
-function playQuorum(): void {
+function fakeQuorum(): void {
   let alone: QuorumRecord = { ...record, peerState: "Stale" };
   const preferred = {
     reachable: true,
     read: () => Promise.resolve({ tag: "read", record: alone }),
-    ask: () => {
+    submit: () => {
       alone = { ...alone, version: alone.version + 1 };
       return Promise.resolve({ tag: "granted", record: alone });
     },
     close: () => undefined,
   };
   quorum = preferred;
-  const options = { preferred: preferred as unknown as SeatConnection, alternate: undefined, node: "a", nonce: "n" };
-  jest.spyOn(QuorumSeats, "open").mockReturnValue(new QuorumSeats(options));
+  const options = { preferred: preferred as unknown as SelectorConnection, alternate: undefined, node: "a", nonce: "n" };
+  jest.spyOn(QuorumSelector, "open").mockReturnValue(new QuorumSelector(options));
 }
 
 beforeEach(async () => {
@@ -44,12 +44,12 @@ beforeEach(async () => {
   const credentials = await TlsCredentials.open(tls);
   jest.useFakeTimers();
   steps = [];
-  playQuorum();
+  fakeQuorum();
   jest.spyOn(GenerationStore.prototype, "store").mockResolvedValue();
   jest.spyOn(Links.prototype, "open").mockReturnValue();
   jest.spyOn(Links.prototype, "close").mockImplementation(() => void steps.push("links end"));
   jest.spyOn(AttachedGuest.prototype, "attach").mockResolvedValue("running");
-  jest.spyOn(AttachedGuest.prototype, "letBe").mockImplementation(async () => {
+  jest.spyOn(AttachedGuest.prototype, "detach").mockImplementation(async () => {
     await new Promise((resolve) => setTimeout(resolve, 2_000));
     steps.push("QEMU is tidy");
   });
@@ -91,7 +91,7 @@ const orders = ["keepGuest", "release"] as const;
 test.each(orders)(
   "after %s the links end at once, so that the standby is not the last to announce the guest",
   async (tag) => {
-    engine.takeAgentMessage({ tag });
+    engine.receiveAgentMessage({ tag });
     await jest.advanceTimersByTimeAsync(0);
     expect(steps).toEqual(["links end"]);
     await jest.advanceTimersByTimeAsync(2_000);
@@ -101,7 +101,7 @@ test.each(orders)(
 
 test.each(orders)("%s waits for the quorum, and proceeds when it is back, without any other event", async (tag) => {
   quorum.reachable = false;
-  engine.takeAgentMessage({ tag });
+  engine.receiveAgentMessage({ tag });
   await jest.advanceTimersByTimeAsync(5_000);
   expect(steps).toEqual([]);
   quorum.reachable = true;

@@ -15,16 +15,16 @@ import { withoutGeneration } from "../core/revision.ts";
 import {
   type ExitReason,
   type FoundGuestState,
-  perform,
-  type Performers,
+  runEffect,
+  type EffectHandlers,
   type Side,
   type SideEvent,
 } from "../core/side-state.ts";
 import { releaseOwnMemory } from "../../platform/memory/own-memory.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { limitsOf } from "./session/heartbeats.ts";
-import { type Taken } from "./side-machine.ts";
-import { isAwaitingStandby, linkOf, mayGoOnElsewhere, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
+import { type AppliedStep } from "./side-machine.ts";
+import { isAwaitingStandby, linkOf, canStandbyTakeOver, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
 import { type EngineOptions, REPORT_MS, EngineParts } from "./engine-parts.ts";
 import { AgentRequests } from "./agent-requests.ts";
 import { GuestLifecycle } from "./guest-lifecycle.ts";
@@ -36,30 +36,30 @@ const SYNC_MS = 5_000;
  * Delay after a resync before this process releases memory. It does so once, when the pair is stable, because that
  * takes milliseconds.
  */
-const TIDY_AFTER_MS = 3_000;
+const RELEASE_MEMORY_AFTER_MS = 3_000;
 /**
  * Announcement interval of a guest without a standby. The NIC of a new standby's pod has the guest's MAC address before
  * QEMU does, and would attract the traffic of an idle guest.
  */
 const ANNOUNCE_MS = 5_000;
-const LAST_WORDS_MS = 50;
+const EXIT_DELAY_MS = 50;
 
 export class Engine {
   readonly #parts: EngineParts;
   readonly #lifecycle: GuestLifecycle;
   readonly #requests: AgentRequests;
-  readonly #performers: Performers;
-  #tidying: NodeJS.Timeout | undefined;
+  readonly #performers: EffectHandlers;
+  #releaseMemoryTimer: NodeJS.Timeout | undefined;
   readonly #intervals: NodeJS.Timeout[] = [];
 
   constructor(options: EngineOptions) {
     this.#parts = new EngineParts(options, {
       perform: (effect) => {
         this.#parts.failPoints.pass(effect.tag, this.#killGuestNow);
-        perform(this.#performers, effect);
+        runEffect(this.#performers, effect);
       },
-      onPerformed: (taken) => {
-        this.#whenPerformed(taken);
+      onPerformed: (step) => {
+        this.#onPerformed(step);
       },
       report: this.#report,
       restart: (message) => {
@@ -75,7 +75,7 @@ export class Engine {
   }
 
   async start(): Promise<void> {
-    this.#parts.recovery.follow(this.#parts.config.recovery);
+    this.#parts.recovery.configure(this.#parts.config.recovery);
     this.#intervals.push(
       setInterval(() => {
         this.#parts.attached.standbyDisks.forEach((disk) => {
@@ -86,7 +86,7 @@ export class Engine {
         void this.#parts.generations.flush();
         this.#parts.sessions.observe();
         this.#requests.applyPendingChanges();
-        this.#parts.verification.look({
+        this.#parts.verification.tick({
           state: stateName(this.#parts.side),
           replication: this.#parts.sessions.replication,
           revision: this.#parts.links.connection(linkOf(this.#parts.side) ?? "")?.revision,
@@ -101,7 +101,7 @@ export class Engine {
         this.#syncDisks();
       }, SYNC_MS),
       setInterval(() => {
-        if (isAwaitingStandby(this.#parts.side) && this.#parts.otherSite.obstacle === undefined) {
+        if (isAwaitingStandby(this.#parts.side) && this.#parts.otherSite.blocker === undefined) {
           this.#announceGuest();
         }
       }, ANNOUNCE_MS),
@@ -127,12 +127,12 @@ export class Engine {
     this.#parts.post({ tag: "started", found: state, shape: this.#parts.attached.layout(), generation });
   }
 
-  takeAgentMessage(message: AgentMessage): void {
+  receiveAgentMessage(message: AgentMessage): void {
     this.#requests.receive(message);
   }
 
   /** Maps each effect of the state machine to its implementation. */
-  #listPerformers(): Performers {
+  #listPerformers(): EffectHandlers {
     return {
       ...this.#parts.timers.performers,
       ...this.#parts.quorum.performers,
@@ -150,13 +150,13 @@ export class Engine {
         this.#send(link, message);
       },
       reportRefusal: ({ code, message }) => {
-        this.#parts.problems.noteRefusal(code, message);
+        this.#parts.problems.recordRefusal(code, message);
       },
       startGuest: ({ as }) => {
         void this.#lifecycle.startGuest(as);
       },
       killGuest: () => {
-        this.#parts.watch.expectEnd();
+        this.#parts.watch.expectExit();
         this.#killGuestNow();
         this.#parts.options.sendToAgent({ tag: "killGuest" });
       },
@@ -164,8 +164,8 @@ export class Engine {
         void this.#parts.watch.pause("begin");
       },
       resumeGuest: () => {
-        if (this.#lifecycle.mustStandStill()) {
-          this.#parts.otherSite.keepStill();
+        if (this.#lifecycle.mustStayPaused()) {
+          this.#parts.otherSite.enforcePause();
         } else {
           void this.#parts.watch.pause("end");
         }
@@ -178,7 +178,7 @@ export class Engine {
   }
 
   #send(link: string, message: Message): void {
-    this.#parts.problems.noteSent(message);
+    this.#parts.problems.recordSent(message);
     if (message.tag === "ack") {
       this.#parts.standbyHealth.acknowledge(() => {
         this.#parts.acknowledgements.pass(() => {
@@ -206,9 +206,9 @@ export class Engine {
 
   // Reactions to state machine steps.
 
-  #whenPerformed({ before, event }: Taken): void {
+  #onPerformed({ before, event }: AppliedStep): void {
     this.#parts.failPoints.pass(event.tag, this.#killGuestNow);
-    this.#parts.recovery.followSide(before);
+    this.#parts.recovery.onSideChanged(before);
     const { recordConflict, generation } = this.#parts.side;
     if (recordConflict !== undefined && before.recordConflict === undefined) {
       this.#parts.log.error({ recordConflict, generation }, "the quorum's record is behind the disks of this replica");
@@ -218,7 +218,7 @@ export class Engine {
     }
     const hasChanged = stateName(before) !== stateName(this.#parts.side);
     if (hasChanged) {
-      this.#whenStateChanged(before, event);
+      this.#onStateChanged(before, event);
       this.#requests.retryStop();
     }
     if (event.tag !== "releaseAsked" || hasChanged) {
@@ -226,7 +226,7 @@ export class Engine {
     }
   }
 
-  #whenStateChanged(before: Side, event: SideEvent): void {
+  #onStateChanged(before: Side, event: SideEvent): void {
     const { epoch, record } = this.#parts.side;
     const role = roleOf(this.#parts.side);
     const transition = {
@@ -240,35 +240,35 @@ export class Engine {
     this.#parts.log.info(transition, `${transition.from} -> ${transition.to} (${event.tag})`);
     this.#parts.options.sendToAgent({ tag: "transition", transition });
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
-    this.#parts.guest?.setButtonOnly(mayGoOnElsewhere(this.#parts.side));
+    this.#parts.guest?.setButtonOnly(canStandbyTakeOver(this.#parts.side));
     this.#report();
     if (transition.to === "protected") {
       this.#parts.problems.delete("standby");
       if (this.#parts.disks.isStopped) {
-        this.#parts.watch.giveUp("its disk has failed, and now the standby can take over");
+        this.#parts.watch.killQemu("its disk has failed, and now the standby can take over");
         return;
       }
     }
     if (transition.to === "holding" || transition.to === "alone") {
-      this.#parts.recovery.noteUnseenWrites();
+      this.#parts.recovery.trackUnseenWrites();
     }
     if (transition.to === "protected" || transition.to === "holding") {
-      this.#parts.disks.heal();
-      clearTimeout(this.#tidying);
-      this.#tidying = setTimeout(releaseOwnMemory, TIDY_AFTER_MS).unref();
+      this.#parts.disks.markRepaired();
+      clearTimeout(this.#releaseMemoryTimer);
+      this.#releaseMemoryTimer = setTimeout(releaseOwnMemory, RELEASE_MEMORY_AFTER_MS).unref();
     }
   }
 
   /** If something blocks protection, the links stay closed and the guest runs unprotected. */
   #openLinks(as: "dial" | "listen"): void {
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
-    const obstacle = (as === "dial" ? this.#parts.disks.obstacle : undefined) ?? this.#parts.guest?.obstacles[0];
-    if (obstacle === undefined) {
+    const blocker = (as === "dial" ? this.#parts.disks.blocker : undefined) ?? this.#parts.guest?.blockers[0];
+    if (blocker === undefined) {
       this.#parts.links.open(as);
       return;
     }
-    this.#parts.problems.set("guest", obstacle);
-    this.#parts.log.error({ obstacle, obstacles: this.#parts.guest?.obstacles }, "the VM cannot be protected");
+    this.#parts.problems.set("guest", blocker);
+    this.#parts.log.error({ obstacle: blocker, obstacles: this.#parts.guest?.blockers }, "the VM cannot be protected");
   }
 
   #syncDisks(): void {
@@ -288,8 +288,8 @@ export class Engine {
     this.#parts.machine.end();
     this.#parts.attached.end();
     this.#parts.log.info({ reason }, message);
-    this.#parts.disks.endStop();
-    this.#parts.disks.noteStandbyDisks(this.#parts.attached.standbyDisks);
+    this.#parts.disks.stopRetries();
+    this.#parts.disks.recordStandbyFaults(this.#parts.attached.standbyDisks);
     this.#intervals.forEach((interval) => {
       clearInterval(interval);
     });
@@ -308,16 +308,16 @@ export class Engine {
     if (reason !== "ended") {
       void this.#parts.recovery.close();
     }
-    const seenOut = reason === "ended" ? this.#parts.recovery.seeGuestOut() : Promise.resolve();
-    void (isLast ? this.#parts.attached.letBe() : seenOut).finally(() => {
+    const finalPointSaved = reason === "ended" ? this.#parts.recovery.onGuestShutdown() : Promise.resolve();
+    void (isLast ? this.#parts.attached.detach() : finalPointSaved).finally(() => {
       this.#parts.options.sendToAgent({ tag: "exiting", reason, message });
       // The last messages to the peer, such as that the guest died, need a moment to leave.
       this.#parts.links.close();
       setTimeout(() => {
         this.#parts.trace?.end();
-        this.#parts.seats.close();
+        this.#parts.quorums.close();
         this.#parts.options.exit();
-      }, LAST_WORDS_MS);
+      }, EXIT_DELAY_MS);
     });
   };
 

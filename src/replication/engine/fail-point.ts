@@ -21,9 +21,9 @@ export class FailPoints {
   constructor(runDirectory: string, environment: NodeJS.ProcessEnv = process.env) {
     this.#path = join(runDirectory, "fail-point");
     if (environment["TWINRUN_FAIL_POINTS"] === "1") {
-      this.#look(); // A new engine takes its first steps before the first poll.
+      this.#poll(); // A new engine takes its first steps before the first poll.
       this.#timer = setInterval(() => {
-        this.#look();
+        this.#poll();
       }, 100);
       this.#timer.unref();
     }
@@ -47,7 +47,7 @@ export class FailPoints {
     }
   }
 
-  #look(): void {
+  #poll(): void {
     let text: string;
     try {
       text = readFileSync(this.#path, "utf8");

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../../lib/failure.ts";
 import { type FoundGuest } from "../core/assignment.ts";
-import { type Holding } from "../core/messages.ts";
+import { type StandbyPosition } from "../core/messages.ts";
 import { type ExitReason, type FoundGuestState } from "../core/side-state.ts";
 import { readStartTime } from "../../platform/memory/guest-process.ts";
 import { type EngineParts } from "./engine-parts.ts";
@@ -10,7 +10,7 @@ import { type EngineParts } from "./engine-parts.ts";
 export class GuestLifecycle {
   readonly #parts: EngineParts;
   readonly #end: (reason: ExitReason, message: string) => void;
-  #isWantedAs: "primary" | "standby" | undefined;
+  #requestedShape: "primary" | "standby" | undefined;
 
   constructor(parts: EngineParts, end: (reason: ExitReason, message: string) => void) {
     this.#parts = parts;
@@ -25,7 +25,7 @@ export class GuestLifecycle {
     const why = messageOf(error);
     this.#parts.log.warn({ error }, "the engine cannot attach to the QEMU that was found");
     await this.#releaseGuestParts();
-    const reading = await this.#parts.seats.read(this.#parts.config.guest);
+    const reading = await this.#parts.quorums.read(this.#parts.config.guest);
     const owner = reading.tag === "read" ? reading.record?.owner : this.#parts.config.node;
     if (readStartTime(found.pid) !== found.startTime || (owner !== undefined && owner !== this.#parts.config.node)) {
       return true;
@@ -35,30 +35,30 @@ export class GuestLifecycle {
   }
 
   async startGuest(as: "primary" | "standby"): Promise<void> {
-    if (as === "standby" && (await this.#takeOverWaiting())) {
+    if (as === "standby" && (await this.#reuseWaitingQemu())) {
       return;
     }
-    this.#isWantedAs = as;
+    this.#requestedShape = as;
     await this.#releaseGuest();
-    if (as === "primary" && this.mustStandStill()) {
+    if (as === "primary" && this.mustStayPaused()) {
       this.#parts.post({ tag: "guestFailed" });
       return;
     }
     if (as === "standby") {
-      await sleep(this.#parts.disks.restMs);
+      await sleep(this.#parts.disks.backoffMs);
     }
     this.#parts.options.sendToAgent({ tag: "guestWanted", as, fresh: true });
   }
 
   /** Reuses the waiting QEMU of an earlier engine if it is as good as a new one. Returns whether it did. */
-  async #takeOverWaiting(): Promise<boolean> {
-    if (this.#parts.disks.listFailed().length > 0 || !this.#parts.attached.isAsNew) {
+  async #reuseWaitingQemu(): Promise<boolean> {
+    if (this.#parts.disks.listFailed().length > 0 || !this.#parts.attached.isReusable) {
       return false;
     }
     try {
       const holds = await this.#parts.attached.takeHolding();
       this.#parts.log.info({ holds }, "reusing the waiting QEMU");
-      this.#tellGuestReady(holds);
+      this.#postGuestReady(holds);
       return true;
     } catch (error) {
       this.#parts.log.warn({ error }, "the waiting QEMU cannot be reused and is replaced");
@@ -69,22 +69,22 @@ export class GuestLifecycle {
   /**
    * Checks whether the local disks or another site block the guest from running, and records a disk problem for the status.
    */
-  mustStandStill(): boolean {
-    const { obstacle } = this.#parts.disks;
-    if (obstacle !== undefined) {
-      this.#parts.problems.set("guest", obstacle);
+  mustStayPaused(): boolean {
+    const { blocker } = this.#parts.disks;
+    if (blocker !== undefined) {
+      this.#parts.problems.set("guest", blocker);
     }
-    return obstacle !== undefined || this.#parts.otherSite.obstacle !== undefined;
+    return blocker !== undefined || this.#parts.otherSite.blocker !== undefined;
   }
 
-  async whenGuestFound(found: FoundGuest): Promise<void> {
-    if (this.#isWantedAs === undefined) {
+  async onGuestFound(found: FoundGuest): Promise<void> {
+    if (this.#requestedShape === undefined) {
       return;
     }
-    this.#isWantedAs = undefined;
+    this.#requestedShape = undefined;
     try {
       await this.attach(found);
-      this.#tellGuestReady(null);
+      this.#postGuestReady(null);
     } catch (error) {
       this.#parts.log.error({ error }, "the engine cannot attach to the QEMU that was started");
       this.#parts.problems.set("guest", messageOf(error));
@@ -92,7 +92,7 @@ export class GuestLifecycle {
     }
   }
 
-  #tellGuestReady(holds: Holding | null): void {
+  #postGuestReady(holds: StandbyPosition | null): void {
     this.#parts.guest?.gate?.setMode("held");
     const layout = this.#parts.attached.layout();
     if (layout !== null) {
@@ -101,7 +101,7 @@ export class GuestLifecycle {
   }
 
   attach(found: FoundGuest): Promise<FoundGuestState> {
-    this.#parts.watch.begin();
+    this.#parts.watch.reset();
     return this.#parts.attached.attach(found);
   }
 
@@ -114,7 +114,7 @@ export class GuestLifecycle {
 
   async #releaseGuestParts(): Promise<void> {
     this.#parts.sessions.endAll();
-    this.#parts.disks.endStop();
-    await this.#parts.attached.letGo();
+    this.#parts.disks.stopRetries();
+    await this.#parts.attached.closeDisks();
   }
 }

@@ -24,7 +24,7 @@ beforeEach(() => {
   posted.length = 0;
 });
 
-function passUntil(atMs: number): void {
+function advanceTo(atMs: number): void {
   nowMs = atMs;
   const due = planned.filter((timer) => timer.atMs <= atMs);
   planned = planned.filter((timer) => timer.atMs > atMs);
@@ -35,7 +35,7 @@ function passUntil(atMs: number): void {
 
 function openTimers({
   isLeased = false,
-  heardForMs = 0,
+  heardForMs: peerSilentMs = 0,
   waitsSinceMs = (): number | undefined => undefined,
 } = {}): MachineTimers {
   const after = (delayMs: number, run: () => void): (() => void) => {
@@ -51,7 +51,7 @@ function openTimers({
     timing: () => timing,
     side: () => side,
     countAttempt: () => attempts++,
-    heardForMs: () => heardForMs,
+    peerSilentMs: () => peerSilentMs,
     isLeased: () => isLeased,
     waitsSinceMs,
     post: (event) => {
@@ -61,9 +61,9 @@ function openTimers({
 }
 
 /** Returns how long a standby waits after losing its last link before it requests a takeover. */
-function readGrace(by: LostBy, heard: { readonly isLeased: boolean; readonly heardForMs: number }): number {
-  const timers = openTimers(heard);
-  timers.noteLinkLost(by);
+function readGrace(by: LostBy, peer: { readonly isLeased: boolean; readonly peerSilentMs: number }): number {
+  const timers = openTimers(peer);
+  timers.recordLinkLost(by);
   timers.performers.startTimer({ tag: "startTimer", timer: "grace" });
   return (planned.at(-1)?.atMs ?? 0) - nowMs;
 }
@@ -72,10 +72,10 @@ test("a standby waits out the primary's lease from its last contact, however the
   const { leaseMs, graceLeasedMs, graceSilentMs, standbySilenceMs } = timing;
   expect(graceLeasedMs).toBeGreaterThan(1.2 * leaseMs);
   // The other link was closed 20 ms ago, and has renewed the lease until then.
-  expect(readGrace("silent", { isLeased: true, heardForMs: 20 })).toBe(graceLeasedMs - 20);
-  expect(readGrace("closed", { isLeased: true, heardForMs: 0 })).toBe(graceLeasedMs);
-  expect(readGrace("silent", { isLeased: true, heardForMs: standbySilenceMs })).toBe(graceSilentMs);
-  expect(readGrace("silent", { isLeased: false, heardForMs: 20 })).toBe(graceSilentMs);
+  expect(readGrace("silent", { isLeased: true, peerSilentMs: 20 })).toBe(graceLeasedMs - 20);
+  expect(readGrace("closed", { isLeased: true, peerSilentMs: 0 })).toBe(graceLeasedMs);
+  expect(readGrace("silent", { isLeased: true, peerSilentMs: standbySilenceMs })).toBe(graceSilentMs);
+  expect(readGrace("silent", { isLeased: false, peerSilentMs: 20 })).toBe(graceSilentMs);
 });
 
 test("retries back off, and a cancelled timer does not fire", () => {
@@ -93,11 +93,11 @@ test("an epoch is overdue only after its acknowledgement has been outstanding fo
   let waitsSinceMs = 2_000;
   const timers = openTimers({ waitsSinceMs: () => waitsSinceMs });
   timers.performers.startTimer({ tag: "startTimer", timer: "ackOverdue" });
-  passUntil(nowMs + timing.ackOverdueMs);
+  advanceTo(nowMs + timing.ackOverdueMs);
   expect(posted).toEqual([]);
   waitsSinceMs = 2_100; // Another one is the oldest by then.
-  passUntil(2_000 + timing.ackOverdueMs);
+  advanceTo(2_000 + timing.ackOverdueMs);
   expect(posted).toEqual([]);
-  passUntil(2_100 + timing.ackOverdueMs);
+  advanceTo(2_100 + timing.ackOverdueMs);
   expect(posted).toEqual([{ tag: "timerFired", timer: "ackOverdue" }]);
 });

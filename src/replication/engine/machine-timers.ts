@@ -1,5 +1,5 @@
 /** Runs the timers of the protocol machine, at most one of each name, with the durations of replication/core/timing.ts. */
-import { type LostBy, type Performers, type Side, type SideEvent, type TimerName } from "../core/side-state.ts";
+import { type LostBy, type EffectHandlers, type Side, type SideEvent, type TimerName } from "../core/side-state.ts";
 import { type Timing, timerMs } from "../core/timing.ts";
 import { type ProcessTime } from "../../platform/telemetry/clock.ts";
 
@@ -11,7 +11,7 @@ export type MachineTimersOptions = {
   /** Returns the number of failed quorum requests since the last response, and increments it. */
   readonly countAttempt: () => number;
   /** Time since anything was received from the peer, on any link. */
-  readonly heardForMs: () => number;
+  readonly peerSilentMs: () => number;
   /** On a standby: whether the primary's output is leased. */
   readonly isLeased: () => boolean;
   /** On a primary: the time since which the oldest acknowledgement has been outstanding, if any. */
@@ -29,13 +29,13 @@ export class MachineTimers {
     this.#options = options;
   }
 
-  readonly performers: Pick<Performers, "startTimer" | "stopTimer"> = {
+  readonly performers: Pick<EffectHandlers, "startTimer" | "stopTimer"> = {
     startTimer: ({ timer }) => {
-      const { timing, side, countAttempt, heardForMs, isLeased } = this.#options;
+      const { timing, side, countAttempt, peerSilentMs, isLeased } = this.#options;
       const ms = timerMs(timing(), timer, {
         attempt: timer === "retry" ? countAttempt() : 0,
         lostBy: this.#lostBy,
-        heardForMs: heardForMs(),
+        sinceLastSeenMs: peerSilentMs(),
         isImpaired: side().isImpaired,
         isLeased: isLeased(),
       });
@@ -47,7 +47,7 @@ export class MachineTimers {
   };
 
   /** To be called when a link is lost: how the last one was lost decides how long to wait for a sign of the peer. */
-  noteLinkLost(by: LostBy): void {
+  recordLinkLost(by: LostBy): void {
     this.#lostBy = by;
   }
 
@@ -62,7 +62,7 @@ export class MachineTimers {
     this.#stop(timer);
     const stop = this.#options.time.after(afterMs, () => {
       this.#running.delete(timer);
-      this.#whenTimeIsUp(timer);
+      this.#onExpired(timer);
     });
     this.#running.set(timer, stop);
   }
@@ -73,7 +73,7 @@ export class MachineTimers {
   }
 
   /** Fires a timer, but extends `ackOverdue` while the epoch is still being sent: a large epoch takes its time. */
-  #whenTimeIsUp(timer: TimerName): void {
+  #onExpired(timer: TimerName): void {
     const { waitsSinceMs, timing, time, post } = this.#options;
     const sinceMs = timer === "ackOverdue" ? waitsSinceMs() : undefined;
     const leftMs = (sinceMs ?? -Infinity) + timing().ackOverdueMs - time.nowMs();

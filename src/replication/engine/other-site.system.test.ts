@@ -31,7 +31,7 @@ function open(role: "primary" | "standby"): OtherSite {
     role === "primary"
       ? ({ role, tag: "alone", last: null } as const)
       : ({ role, tag: "waiting", ready: true, holds: null } as const);
-  const say = (what: string) => () => {
+  const recordCall = (what: string) => () => {
     did.push(what);
   };
   return new OtherSite({
@@ -39,12 +39,12 @@ function open(role: "primary" | "standby"): OtherSite {
     problems,
     log: silentLog,
     output: {
-      hold: say("hold"),
+      hold: recordCall("hold"),
       performers: {
-        openOutput: say("open"),
-        leaseOutput: say("lease"),
-        holdOutput: say("hold"),
-        discardOutput: say("discard"),
+        openOutput: recordCall("open"),
+        leaseOutput: recordCall("lease"),
+        holdOutput: recordCall("hold"),
+        discardOutput: recordCall("discard"),
       },
     },
     watch: {
@@ -54,7 +54,7 @@ function open(role: "primary" | "standby"): OtherSite {
       },
     },
     quorum: {
-      ask: async ({ change }) => {
+      request: async ({ change }) => {
         did.push(change.tag);
       },
       force: async () => undefined,
@@ -63,12 +63,12 @@ function open(role: "primary" | "standby"): OtherSite {
     post: (event) => {
       did.push(event.tag === "quorumAnswered" ? event.outcome.tag : event.tag);
     },
-    onStill: (isStill) => {
+    onPaused: (isStill) => {
       stills.push(isStill);
     },
-    leavePair: say("leave the pair"),
-    onTrouble: say("report"),
-    leaveToNext: say("leave"),
+    leavePair: recordCall("leave the pair"),
+    onProblem: recordCall("report"),
+    restartEngine: recordCall("leave"),
   });
 }
 
@@ -81,46 +81,46 @@ test("a running guest is paused with its output buffered, also under the next en
   const site = open("primary");
   site.performers.openOutput({ tag: "openOutput" });
   expect(did.splice(0)).toEqual(["open"]);
-  site.take(superseded);
-  site.take(superseded);
+  site.update(superseded);
+  site.update(superseded);
   expect(did.splice(0)).toEqual(["hold", "pause begin", "report"]);
   expect(problems.get("superseded")).toEqual(textWith("ann", "flooded"));
 
   problems.clear();
   const next = open("primary");
-  expect(problems.get("superseded")).toBe(next.obstacle);
+  expect(problems.get("superseded")).toBe(next.blocker);
   next.performers.openOutput({ tag: "openOutput" });
   next.performers.leaseOutput({ tag: "leaseOutput" });
   expect(did.splice(0)).toEqual(["hold", "pause begin", "hold", "pause begin"]);
-  next.take(over);
-  expect([did.splice(0), problems.size, open("primary").obstacle]).toEqual([["leave", "report"], 0, undefined]);
+  next.update(over);
+  expect([did.splice(0), problems.size, open("primary").blocker]).toEqual([["leave", "report"], 0, undefined]);
 });
 
 test("a planned move ends the pair's session, and the last point is cut once the guest is paused", async () => {
   const site = open("primary");
-  site.take({ ...superseded, move: "at noon" });
-  expect([site.isMoving, site.movedFor]).toEqual([true, undefined]);
+  site.update({ ...superseded, move: "at noon" });
+  expect([site.isMoving, site.plannedMove]).toEqual([true, undefined]);
   await new Promise(setImmediate);
-  expect([did.splice(0), site.movedFor, stills]).toEqual([
+  expect([did.splice(0), site.plannedMove, stills]).toEqual([
     ["hold", "pause begin", "leave the pair", "report"],
     "at noon",
     [true],
   ]);
-  site.take(over);
-  expect([did.splice(0), site.movedFor, stills]).toEqual([["leave", "report"], undefined, [true, false]]);
+  site.update(over);
+  expect([did.splice(0), site.plannedMove, stills]).toEqual([["leave", "report"], undefined, [true, false]]);
 
   const standby = open("standby");
-  standby.take({ ...superseded, move: "at noon" });
-  expect([did, standby.movedFor]).toEqual([["leave the pair", "report"], undefined]);
+  standby.update({ ...superseded, move: "at noon" });
+  expect([did, standby.plannedMove]).toEqual([["leave the pair", "report"], undefined]);
 });
 
 test("a standby does not request a takeover", async () => {
   const site = open("standby");
-  await site.quorum.ask(request("takeOver"));
-  site.take(superseded);
-  await site.quorum.ask(request("takeOver"));
-  await site.quorum.ask(request("runAlone"));
-  site.take(over);
-  await site.quorum.ask(request("takeOver"));
+  await site.quorum.request(request("takeOver"));
+  site.update(superseded);
+  await site.quorum.request(request("takeOver"));
+  await site.quorum.request(request("runAlone"));
+  site.update(over);
+  await site.quorum.request(request("takeOver"));
   expect(did).toEqual(["takeOver", "report", "unreachable", "runAlone", "report", "takeOver"]);
 });

@@ -13,7 +13,7 @@ import { replaceFileSync } from "../../platform/linux/atomic-file.ts";
 import { type AgentMessage } from "../core/assignment.ts";
 import { type QuorumRequest } from "../core/quorum-record.ts";
 import { OTHER_SITE_FILE } from "../core/journal/other-site-file.ts";
-import { type Performers, type Side, type SideEvent } from "../core/side-state.ts";
+import { type EffectHandlers, type Side, type SideEvent } from "../core/side-state.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type GuestOutput } from "./guest/guest-output.ts";
 import { type GuestWatch } from "./guest/guest-watch.ts";
@@ -26,64 +26,64 @@ export type OtherSiteOptions = {
   readonly problems: Map<string, string>;
   readonly output: Pick<GuestOutput, "performers" | "hold">;
   /** Called with true when the guest is paused and no longer writes to its disks, and with false if it continues. */
-  readonly onStill: (isStill: boolean) => void;
+  readonly onPaused: (isPaused: boolean) => void;
   /** Ends the pair's session, if there is one. */
   readonly leavePair: () => void;
   readonly watch: Pick<GuestWatch, "pause">;
-  readonly quorum: Pick<QuorumRequests, "ask" | "force">;
+  readonly quorum: Pick<QuorumRequests, "request" | "force">;
   readonly side: () => Side;
   readonly post: (event: SideEvent) => void;
-  readonly onTrouble: () => void;
+  readonly onProblem: () => void;
   /** Ends this engine, because only a new one can resume the guest in the pair's present state. */
-  readonly leaveToNext: (message: string) => void;
+  readonly restartEngine: (message: string) => void;
 };
 
 /** Who started the guest there, and why. `move`: see AgentMessage. */
-type Start = { readonly by: string; readonly reason: string; readonly move?: string | undefined };
+type RemoteStart = { readonly by: string; readonly reason: string; readonly move?: string | undefined };
 
 export class OtherSite {
   readonly #options: OtherSiteOptions;
   readonly #path: string;
-  #start: Start | undefined;
-  #isStill = false;
+  #remoteStart: RemoteStart | undefined;
+  #isPaused = false;
 
   constructor(options: OtherSiteOptions) {
     this.#options = options;
     this.#path = join(options.runDirectory, OTHER_SITE_FILE);
     try {
-      this.#start = JSON.parse(readFileSync(this.#path, "utf8")) as Start;
+      this.#remoteStart = JSON.parse(readFileSync(this.#path, "utf8")) as RemoteStart;
     } catch {
-      this.#start = undefined;
+      this.#remoteStart = undefined;
     }
-    this.#tell();
+    this.#reportProblem();
   }
 
   /** A user-facing reason why the guest is paused; undefined while it may run here. */
-  get obstacle(): string | undefined {
-    return this.#start === undefined
+  get blocker(): string | undefined {
+    return this.#remoteStart === undefined
       ? undefined
-      : `the VM now runs at another site, where ${this.#start.by} started it from a recovery point (${this.#start.reason}): it ` +
+      : `the VM now runs at another site, where ${this.#remoteStart.by} started it from a recovery point (${this.#remoteStart.reason}): it ` +
           "is paused here, and nothing is deleted; fail back, or stop it there, before it runs here again";
   }
 
   /** True during a planned move, in which no standby is accepted. */
   get isMoving(): boolean {
-    return this.#start?.move !== undefined;
+    return this.#remoteStart?.move !== undefined;
   }
 
   /** The move for which the guest is paused, once no side of this site can take it over; otherwise undefined. */
-  get movedFor(): string | undefined {
-    return this.#isStill && stateName(this.#options.side()) === "alone" ? this.#start?.move : undefined;
+  get plannedMove(): string | undefined {
+    return this.#isPaused && stateName(this.#options.side()) === "alone" ? this.#remoteStart?.move : undefined;
   }
 
-  readonly performers: Pick<Performers, "openOutput" | "leaseOutput"> = {
+  readonly performers: Pick<EffectHandlers, "openOutput" | "leaseOutput"> = {
     openOutput: (effect) => {
-      this.#pass(() => {
+      this.#unlessSuperseded(() => {
         this.#options.output.performers.openOutput(effect);
       });
     },
     leaseOutput: (effect) => {
-      this.#pass(() => {
+      this.#unlessSuperseded(() => {
         this.#options.output.performers.leaseOutput(effect);
       });
     },
@@ -91,77 +91,77 @@ export class OtherSite {
 
   /** The quorum for takeovers. While the guest must not run here, a request to take over finds it unreachable. */
   readonly quorum: OtherSiteOptions["quorum"] = {
-    ask: async (request: QuorumRequest) => {
-      if (this.#start !== undefined && request.change.tag === "takeOver") {
+    request: async (request: QuorumRequest) => {
+      if (this.#remoteStart !== undefined && request.change.tag === "takeOver") {
         const { requestId } = request;
         this.#options.post({ tag: "quorumAnswered", requestId, outcome: { tag: "unreachable" } });
       } else {
-        await this.#options.quorum.ask(request);
+        await this.#options.quorum.request(request);
       }
     },
     force: (override, onGranted) => this.#options.quorum.force(override, onGranted),
   };
 
-  take({ by, reason, move }: Extract<AgentMessage, { tag: "superseded" }>): void {
-    const before = this.#start;
-    this.#start = by === null ? undefined : { by, reason, move };
-    if (JSON.stringify(before) === JSON.stringify(this.#start)) {
+  update({ by, reason, move }: Extract<AgentMessage, { tag: "superseded" }>): void {
+    const before = this.#remoteStart;
+    this.#remoteStart = by === null ? undefined : { by, reason, move };
+    if (JSON.stringify(before) === JSON.stringify(this.#remoteStart)) {
       return;
     }
-    this.#keep();
-    this.#tell();
-    if (this.#start !== undefined) {
-      this.keepStill();
+    this.#save();
+    this.#reportProblem();
+    if (this.#remoteStart !== undefined) {
+      this.enforcePause();
       if (this.isMoving) {
         this.#options.leavePair();
       }
     } else if (this.#isPrimary) {
-      this.#options.onStill(false);
-      this.#options.leaveToNext("the VM may run here again because it no longer runs at another site");
+      this.#options.onPaused(false);
+      this.#options.restartEngine("the VM may run here again because it no longer runs at another site");
     }
-    this.#options.onTrouble();
+    this.#options.onProblem();
   }
 
   get #isPrimary(): boolean {
     return roleOf(this.#options.side()) === "primary";
   }
 
-  #pass(action: () => void): void {
-    if (this.#start === undefined) {
+  #unlessSuperseded(action: () => void): void {
+    if (this.#remoteStart === undefined) {
       action();
     } else {
-      this.keepStill();
+      this.enforcePause();
     }
   }
 
   /** Stops the guest and holds its output, if it runs at another site and this side is the primary. */
-  keepStill(): void {
-    if (this.#start !== undefined && this.#isPrimary) {
+  enforcePause(): void {
+    if (this.#remoteStart !== undefined && this.#isPrimary) {
       this.#options.output.hold();
       void this.#options.watch.pause("begin").then((isDone) => {
-        this.#isStill = isDone;
-        this.#options.onStill(isDone);
+        this.#isPaused = isDone;
+        this.#options.onPaused(isDone);
       });
     }
   }
 
-  #tell(): void {
+  #reportProblem(): void {
     const { problems, log } = this.#options;
-    const { obstacle } = this;
-    if (obstacle === undefined) {
+    const { blocker } = this;
+    if (blocker === undefined) {
       problems.delete("superseded");
     } else {
-      problems.set("superseded", obstacle);
-      log.warn({}, obstacle);
+      problems.set("superseded", blocker);
+      log.warn({}, blocker);
     }
   }
 
-  #keep(): void {
+  #save(): void {
     try {
-      if (this.#start === undefined) {
+      if (this.#remoteStart === undefined) {
         rmSync(this.#path, { force: true });
       } else {
-        replaceFileSync(this.#path, JSON.stringify(this.#start));
+        replaceFileSync(this.#path, JSON.stringify(this.#remoteStart));
       }
     } catch (error) {
       this.#options.log.error({ error }, "the next engine will not know whether the VM runs at another site");

@@ -20,24 +20,24 @@ test.each([
 ])("an override whose response is lost, and that %s", async (_what, record, expected) => {
   const did: string[] = [];
   const problems = new Map<string, string>();
-  const seats = {
+  const quorums = {
     force: async () => ({ tag: "unknown", why: "the connection ended" }),
     read: async () => ({ tag: "read", record: record as QuorumRecord }),
-  } as unknown as QuorumRequestsOptions["seats"];
-  const talk = new QuorumRequests({
+  } as unknown as QuorumRequestsOptions["quorums"];
+  const requests = new QuorumRequests({
     guest: "web",
     peerNode: "a",
-    seats,
+    quorums,
     log: silentLog,
     problems,
     side: () => buildSide("b", holding, [], 8),
     storeGeneration: () => Promise.resolve(),
     post: ({ tag }) => did.push(tag),
   });
-  await talk.force(order, () => did.push("the disks are accepted"));
+  await requests.force(order, () => did.push("the disks are accepted"));
   expect([did, problems.get("override")]).toEqual([[], textWith("the connection ended")]);
-  talk.performers.readRecord({ tag: "readRecord" });
-  talk.performers.readRecord({ tag: "readRecord" });
+  requests.performers.readRecord({ tag: "readRecord" });
+  requests.performers.readRecord({ tag: "readRecord" });
   await new Promise(setImmediate);
   expect([did, problems.has("override")]).toEqual([expected, record !== forced]);
 });

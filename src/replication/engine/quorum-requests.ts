@@ -1,17 +1,17 @@
 /** Quorum client of one side: sends its requests, and posts every response to the state machine as an event. */
-import { type OverrideOrder } from "../core/assignment.ts";
-import { type QuorumRecord, type QuorumRequest, type QuorumSeat } from "../core/quorum-record.ts";
+import { type ForceOwnerRequest } from "../core/assignment.ts";
+import { type QuorumRecord, type QuorumRequest, type QuorumName } from "../core/quorum-record.ts";
 import { findRecordConflict, type Generation } from "../core/generation.ts";
-import { type Performers, type Side, type SideEvent } from "../core/side-state.ts";
+import { type EffectHandlers, type Side, type SideEvent } from "../core/side-state.ts";
 import { step } from "../core/side.ts";
 import { type QuorumReading, type RequestOutcome } from "../quorum/client/quorum-connection.ts";
-import { type QuorumSeats } from "../quorum/client/quorum-seats.ts";
+import { type QuorumSelector } from "../quorum/client/quorum-selector.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
 export type QuorumRequestsOptions = {
   readonly guest: string;
   readonly peerNode: string;
-  readonly seats: Pick<QuorumSeats, "ask" | "read" | "move" | "force">;
+  readonly quorums: Pick<QuorumSelector, "submit" | "read" | "move" | "force">;
   readonly log: Log;
   readonly side: () => Side;
   readonly storeGeneration: (generation: Generation | undefined) => Promise<void>;
@@ -20,7 +20,7 @@ export type QuorumRequestsOptions = {
   readonly problems: Map<string, string>;
 };
 
-type SentOverride = { readonly override: Omit<OverrideOrder, "term">; readonly onGranted: () => void };
+type SentOverride = { readonly override: Omit<ForceOwnerRequest, "term">; readonly onGranted: () => void };
 
 /** A settled primary sends no requests, so only polling finds a record that was lost, restored or overridden. */
 const POLL_TICKS = 10;
@@ -30,7 +30,7 @@ export class QuorumRequests {
   readonly #options: QuorumRequestsOptions;
   /** Requests since the last one that was decided. */
   #attempts = 0;
-  #undecidedWhy: string | undefined;
+  #undecidedReason: string | undefined;
   /** An override whose response was lost. A later record shows whether it was applied. */
   #unanswered: SentOverride | undefined;
   #ticks = 0;
@@ -40,15 +40,15 @@ export class QuorumRequests {
     this.#options = options;
   }
 
-  readonly performers: Pick<Performers, "readRecord"> = {
+  readonly performers: Pick<EffectHandlers, "readRecord"> = {
     readRecord: () => {
       void this.#readRecord();
     },
   };
 
   /** The reason why the last request was not decided. */
-  get undecidedWhy(): string | undefined {
-    return this.#undecidedWhy;
+  get undecidedReason(): string | undefined {
+    return this.#undecidedReason;
   }
 
   /** Returns the number of failed requests since the last response, and increments it. */
@@ -57,14 +57,14 @@ export class QuorumRequests {
     return this.#attempts - 1;
   }
 
-  async ask(request: QuorumRequest): Promise<void> {
-    const outcome = await this.#options.seats.ask(request);
+  async request(request: QuorumRequest): Promise<void> {
+    const outcome = await this.#options.quorums.submit(request);
     const isDecided = outcome.tag === "granted" || outcome.tag === "refused";
     if (isDecided) {
       this.#resetBackoff();
     }
-    this.#undecidedWhy = isDecided ? undefined : sayUndecided(outcome);
-    this.#lookForOverride(isDecided ? outcome.record : undefined);
+    this.#undecidedReason = isDecided ? undefined : formatUndecided(outcome);
+    this.#checkForOverride(isDecided ? outcome.record : undefined);
     const plain = isDecided ? outcome : { tag: outcome.tag };
     const event = { tag: "quorumAnswered", requestId: request.requestId, outcome: plain } as const;
     // The generation must be durable before the VM runs alone. A takeover waits for that while it activates the VM.
@@ -96,9 +96,9 @@ export class QuorumRequests {
 
   /** A record counts as outdated only if the read began after the generation was reached. */
   async #read(use: (reading: QuorumReading) => void): Promise<void> {
-    const { seats, guest, side } = this.#options;
+    const { quorums, guest, side } = this.#options;
     const before = side().generation;
-    const reading = await seats.read(guest);
+    const reading = await quorums.read(guest);
     const { generation, node } = side();
     const isBehind =
       reading.tag === "read" && findRecordConflict(generation, reading.record ?? null, node) !== undefined;
@@ -110,7 +110,7 @@ export class QuorumRequests {
   }
 
   #postRecord(record: QuorumRecord | undefined): void {
-    this.#lookForOverride(record);
+    this.#checkForOverride(record);
     this.#options.post({ tag: "recordRead", record: record ?? null });
   }
 
@@ -133,10 +133,10 @@ export class QuorumRequests {
   }
 
   /** Switches the active quorum. The record is read in any case, so that the next request is made on its new version. */
-  async move(to: QuorumSeat): Promise<void> {
-    const { seats, guest, log } = this.#options;
-    const trouble = await seats.move(guest, to);
-    log[trouble === undefined ? "info" : "warn"]({ to }, trouble ?? `the ${to} quorum is active`);
+  async move(to: QuorumName): Promise<void> {
+    const { quorums, guest, log } = this.#options;
+    const error = await quorums.move(guest, to);
+    log[error === undefined ? "info" : "warn"]({ to }, error ?? `the ${to} quorum is active`);
     await this.#read((reading) => {
       if (reading.tag === "read" && reading.record !== undefined) {
         this.#postRecord(reading.record);
@@ -149,12 +149,12 @@ export class QuorumRequests {
    * or resumes from the state that it holds. `onGranted` is called before the state machine gets the event, even if
    * only a later record shows that the override was applied.
    */
-  async force({ term: reportedTerm, ...override }: OverrideOrder, onGranted: () => void): Promise<void> {
-    const { seats, guest, peerNode, log, post, problems, side } = this.#options;
+  async force({ term: reportedTerm, ...override }: ForceOwnerRequest, onGranted: () => void): Promise<void> {
+    const { quorums, guest, peerNode, log, post, problems, side } = this.#options;
     const term = Math.max(reportedTerm, side().generation?.term ?? 0);
-    const outcome = await seats.force(guest, { tag: "force", peer: peerNode, term, override });
+    const outcome = await quorums.force(guest, { tag: "force", peer: peerNode, term, override });
     if (outcome.tag === "granted") {
-      this.#takeOverride({ override, onGranted }, outcome.record);
+      this.#applyOverride({ override, onGranted }, outcome.record);
       post({ tag: "recordRead", record: outcome.record });
       return;
     }
@@ -169,19 +169,19 @@ export class QuorumRequests {
     log.error({ override, outcome }, "the override was not recorded");
   }
 
-  #lookForOverride(record: QuorumRecord | undefined): void {
+  #checkForOverride(record: QuorumRecord | undefined): void {
     const sent = this.#unanswered;
     if (sent === undefined || record?.override === undefined) {
       return;
     }
     // In a later term the other side may have run the guest, so the user's decision about the disks is out of date.
-    const isInForce = record.override.term === record.term && record.owner !== this.#options.peerNode;
-    if (isInForce && record.override.at === sent.override.at) {
-      this.#takeOverride(sent, record);
+    const isCurrent = record.override.term === record.term && record.owner !== this.#options.peerNode;
+    if (isCurrent && record.override.at === sent.override.at) {
+      this.#applyOverride(sent, record);
     }
   }
 
-  #takeOverride({ override, onGranted }: SentOverride, record: QuorumRecord): void {
+  #applyOverride({ override, onGranted }: SentOverride, record: QuorumRecord): void {
     this.#unanswered = undefined;
     onGranted();
     this.#options.problems.delete("override");
@@ -198,6 +198,6 @@ function isPollRelevant(side: Side, record: QuorumRecord | null): boolean {
   return awaitsOverride(side) || (isChanged && side.ask === null && POLLED_STATES.has(side.state.tag));
 }
 
-function sayUndecided(outcome: Extract<RequestOutcome, { tag: "unreachable" | "unknown" }>): string {
+function formatUndecided(outcome: Extract<RequestOutcome, { tag: "unreachable" | "unknown" }>): string {
   return outcome.tag === "unreachable" ? outcome.failure.message : outcome.why;
 }

@@ -7,7 +7,7 @@ import { type Effect, type Side, type SideEvent, type Step } from "../core/side-
 import { encodeTraceEvent, encodeTraceHead } from "../core/trace.ts";
 
 /** One event and its result. */
-export type Taken = Step & { readonly event: SideEvent; readonly before: Side };
+export type AppliedStep = Step & { readonly event: SideEvent; readonly before: Side };
 
 export type SideMachineOptions = {
   readonly start: Parameters<typeof startSide>[0];
@@ -15,9 +15,9 @@ export type SideMachineOptions = {
   readonly step?: typeof step | undefined;
   readonly perform: (effect: Effect) => void;
   /** Called before the effects are performed. */
-  readonly onDecided?: ((taken: Taken) => void) | undefined;
+  readonly onDecided?: ((applied: AppliedStep) => void) | undefined;
   /** Called after the effects were performed. */
-  readonly onPerformed?: ((taken: Taken) => void) | undefined;
+  readonly onPerformed?: ((applied: AppliedStep) => void) | undefined;
   /** Receives the lines of a trace; see replication/core/trace.ts. */
   readonly trace?: { readonly write: (line: string) => unknown; readonly nowMs: () => number } | undefined;
 };
@@ -59,24 +59,24 @@ export class SideMachine {
     this.#isStepping = true;
     try {
       for (let next = this.#queue.shift(); next !== undefined && !this.#isOver; next = this.#queue.shift()) {
-        this.#take(next);
+        this.#apply(next);
       }
     } finally {
       this.#isStepping = false;
     }
   }
 
-  #take(event: SideEvent): void {
+  #apply(event: SideEvent): void {
     const { trace, perform, onDecided, onPerformed } = this.#options;
     const before = this.#side;
     const { side, effects } = (this.#options.step ?? step)(before, event);
-    const taken: Taken = { event, before, side, effects };
+    const applied: AppliedStep = { event, before, side, effects };
     this.#side = side;
     trace?.write(encodeTraceEvent(trace.nowMs(), event, side, effects));
-    onDecided?.(taken);
+    onDecided?.(applied);
     for (const effect of effects) {
       perform(effect);
     }
-    onPerformed?.(taken);
+    onPerformed?.(applied);
   }
 }

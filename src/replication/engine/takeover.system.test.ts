@@ -14,7 +14,7 @@ test.each([
   const done = async (): Promise<boolean> => true;
   const attached = { completeDisks: done, activate: done, makeDurable: done, becomePrimary: done };
   const takeover = new GuestTakeover<Received>({
-    attached: { ...attached, isWaiting: true, keepInput: done, tellSizes: done },
+    attached: { ...attached, isWaiting: true, keepInput: done, notifyDiskSizes: done },
     disks: {},
     received: () => ({ isBootOnly: false, isTorn }),
     flushGeneration: done,

@@ -8,9 +8,9 @@
  * The state machine decides when to ask, and what the response means (replication/core/standby.ts).
  */
 import { messageOf } from "../../lib/failure.ts";
-import { type OverrideOrder } from "../core/assignment.ts";
+import { type ForceOwnerRequest } from "../core/assignment.ts";
 import { type QuorumRequest } from "../core/quorum-record.ts";
-import { type Performers, type SideEvent } from "../core/side-state.ts";
+import { type EffectHandlers, type SideEvent } from "../core/side-state.ts";
 import { pause, type ProcessTime } from "../../platform/telemetry/clock.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { type DiskHealth } from "./guest/disk-health.ts";
@@ -27,7 +27,7 @@ export type GuestTakeoverOptions<Received> = {
     | "keepInput"
     | "standbyDisks"
     | "completeDisks"
-    | "tellSizes"
+    | "notifyDiskSizes"
     | "makeDurable"
     | "durable"
     | "becomePrimary"
@@ -37,8 +37,8 @@ export type GuestTakeoverOptions<Received> = {
     /** Resolves when the guest runs, with how long each step took. */
     readonly activate: (received: Received) => Promise<object>;
   };
-  readonly disks: Pick<DiskHealth, "obstacle" | "restMs" | "heal" | "takeAsTheyAre" | "noteStandbyDisks">;
-  readonly quorum: Pick<QuorumRequests, "ask" | "force">;
+  readonly disks: Pick<DiskHealth, "blocker" | "backoffMs" | "markRepaired" | "acceptDataLoss" | "recordStandbyFaults">;
+  readonly quorum: Pick<QuorumRequests, "request" | "force">;
   readonly watch: Pick<GuestWatch, "stopForDisks">;
   /** The received state from which the guest would resume. */
   readonly received: () => Received | undefined;
@@ -48,7 +48,7 @@ export type GuestTakeoverOptions<Received> = {
   readonly onActivated: () => void;
   readonly isOver: () => boolean;
   /** Stops this engine so that a new one attaches to the guest. */
-  readonly leaveToNext: (message: string) => void;
+  readonly restartEngine: (message: string) => void;
   readonly post: (event: SideEvent) => void;
   readonly time: ProcessTime;
   readonly log: Log;
@@ -65,9 +65,9 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
     this.#options = options;
   }
 
-  readonly performers: Pick<Performers, "askQuorum" | "activate"> = {
+  readonly performers: Pick<EffectHandlers, "askQuorum" | "activate"> = {
     askQuorum: ({ request }) => {
-      void this.#ask(request);
+      void this.#requestOwnership(request);
     },
     activate: ({ epoch }) => {
       void this.#activate(epoch);
@@ -83,13 +83,13 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
    * Asks the quorum for the guest only once the disks have all that was acknowledged: after the grant the other side,
    * whose disks may be complete, can no longer run it. Until then the machine is told that the quorum is unreachable.
    */
-  async #ask(request: QuorumRequest): Promise<void> {
+  async #requestOwnership(request: QuorumRequest): Promise<void> {
     if (request.change.tag === "takeOver" && !(await this.#completeDisks(false))) {
       const { requestId } = request;
       this.#options.post({ tag: "quorumAnswered", requestId, outcome: { tag: "unreachable" } });
       return;
     }
-    await this.#options.quorum.ask(request);
+    await this.#options.quorum.request(request);
   }
 
   /**
@@ -99,13 +99,13 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
   async #completeDisks(isDurable: boolean): Promise<boolean> {
     const { attached, disks } = this.#options;
     if (await attached.completeDisks(isDurable)) {
-      if (disks.obstacle !== undefined) {
-        disks.heal();
+      if (disks.blocker !== undefined) {
+        disks.markRepaired();
       }
       return true;
     }
-    if (disks.restMs === 0) {
-      disks.noteStandbyDisks(attached.standbyDisks);
+    if (disks.backoffMs === 0) {
+      disks.recordStandbyFaults(attached.standbyDisks);
     }
     return false;
   }
@@ -130,7 +130,7 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
       log.info({ epoch, ...phases, totalMs: time.nowMs() - startedAtMs }, "the VM now runs on this node");
       this.#options.onActivated();
       post({ tag: "activated" });
-      attached.tellSizes();
+      attached.notifyDiskSizes();
       void this.#makeDurable();
       await this.#becomePrimary();
     } catch (error) {
@@ -161,14 +161,14 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
    * Prepares the protection of the guest that runs here now. If that fails, this engine ends so that the next can try.
    */
   async #becomePrimary(): Promise<void> {
-    const { attached, log, isOver, leaveToNext } = this.#options;
+    const { attached, log, isOver, restartEngine } = this.#options;
     try {
       await attached.becomePrimary();
     } catch (error) {
       log.error({ error }, "the VM now runs on this node, but this engine cannot protect it");
       await attached.durable;
       if (!isOver()) {
-        leaveToNext("restarting to protect the VM after its failover");
+        restartEngine("restarting to protect the VM after its failover");
       }
     }
   }
@@ -177,15 +177,15 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
    * Gives the guest to this side by manual override, which accepts its disks as they are. If they kept the guest from
    * running, this engine ends and the next one runs it.
    */
-  async force(override: OverrideOrder): Promise<void> {
-    const { disks, quorum, isOver, leaveToNext } = this.#options;
+  async force(override: ForceOwnerRequest): Promise<void> {
+    const { disks, quorum, isOver, restartEngine } = this.#options;
     await quorum.force(override, () => {
-      const { obstacle } = disks;
-      disks.takeAsTheyAre();
+      const { blocker } = disks;
+      disks.acceptDataLoss();
       // The state machine gets the record first.
       queueMicrotask(() => {
-        if (obstacle !== undefined && !isOver()) {
-          leaveToNext("a manual override accepts this replica's disks as they are");
+        if (blocker !== undefined && !isOver()) {
+          restartEngine("a manual override accepts this replica's disks as they are");
         }
       });
     });

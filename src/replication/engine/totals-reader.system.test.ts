@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { Figures } from "./session/checkpoint-stats.ts";
+import { CheckpointMeter } from "./session/checkpoint-stats.ts";
 import { TotalsReader, type TotalsReaderOptions } from "./totals-reader.ts";
 
 const stats = {
@@ -16,10 +16,10 @@ const stats = {
 
 /**
  * Creates a reader for a QEMU whose balloon has this polling period, and an agent that requests totals when they are
- * stale. `asked` lists every command and property.
+ * stale. `requested` lists every command and property.
  */
 function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
-  const answers: Readonly<Record<string, unknown>> = {
+  const responses: Readonly<Record<string, unknown>> = {
     "query-blockstats": [
       { device: "drive0", stats },
       { device: "firmware", stats },
@@ -27,12 +27,12 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
     "guest-stats-polling-interval": periodSeconds,
     "guest-stats": { stats: { "stat-available-memory": 4096, "stat-swap-in": 2 ** 64 } },
   };
-  const asked: string[] = [];
+  const requested: string[] = [];
   const qemu = { answered: Promise.resolve() };
   const execute = async (command: string, { property = command }: { readonly property?: string }): Promise<unknown> => {
-    asked.push(property);
+    requested.push(property);
     await qemu.answered;
-    return answers[property];
+    return responses[property];
   };
   const guest = {
     found: { pid: 100, startTime: "777" },
@@ -44,8 +44,8 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
   };
   const standbyDisks = [{ id: "disk0", totals: { count: 3, totalMs: 5 } }];
   const attached = { guest, standbyDisks, primaryDisks: isWaiting ? undefined : {} };
-  const onLook = jest.fn();
-  const options = { nonce: "n", attached, figures: new Figures(), log: silentLog, tickMs: 1_000, onLook };
+  const onPoll = jest.fn();
+  const options = { nonce: "n", attached, stats: new CheckpointMeter(), log: silentLog, tickMs: 1_000, onPoll };
   const reader = new TotalsReader(options as unknown as TotalsReaderOptions);
   const agent = { freshUntilMs: 0, reportsCount: 0, questionsCount: 0 };
   const send = (): void => {
@@ -56,8 +56,8 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
     send();
   };
   setInterval(() => reader.tick(report), tickMs);
-  const count = (what: string): number => asked.filter((each) => each === what).length;
-  const askEvery = async (ms: number, times: number): Promise<void> => {
+  const count = (what: string): number => requested.filter((each) => each === what).length;
+  const requestEvery = async (ms: number, times: number): Promise<void> => {
     for (let turn = 0; turn < times; turn++) {
       if (monotonicMs() >= agent.freshUntilMs) {
         agent.questionsCount += 1;
@@ -67,7 +67,7 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
       await jest.advanceTimersByTimeAsync(ms);
     }
   };
-  return { reader, agent, guest, qemu, asked, onLook, count, askEvery };
+  return { reader, agent, guest, qemu, asked: requested, onLook: onPoll, count, askEvery: requestEvery };
 }
 
 beforeEach(() => {
@@ -78,9 +78,9 @@ afterEach(() => {
 });
 
 test("an unmonitored guest is polled once in five seconds, and its balloon never", async () => {
-  const { asked, onLook } = begin({ periodSeconds: 10 });
+  const { asked: requested, onLook } = begin({ periodSeconds: 10 });
   await jest.advanceTimersByTimeAsync(15_000);
-  expect(asked).toEqual(["query-blockstats", "query-blockstats", "query-blockstats"]);
+  expect(requested).toEqual(["query-blockstats", "query-blockstats", "query-blockstats"]);
   expect(onLook).toHaveBeenCalledTimes(3);
 });
 
@@ -93,11 +93,11 @@ test.each([
   [2_950, 1_001, 2],
 ])(
   "ten minutes of rounds from %d ms on, with ticks of %d ms, need %d requests and no extra polls",
-  async (firstMs, tickMs, questionsCount) => {
-    const { reader, agent, count, askEvery } = begin({ periodSeconds: 10, tickMs });
+  async (firstMs, tickMs, requestsCount) => {
+    const { reader, agent, count, askEvery: requestEvery } = begin({ periodSeconds: 10, tickMs });
     await jest.advanceTimersByTimeAsync(firstMs);
-    await askEvery(5_001, 120);
-    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([questionsCount, 2, 121]);
+    await requestEvery(5_001, 120);
+    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([requestsCount, 2, 121]);
     expect(reader.read()).toMatchObject({
       disks: [{ id: "disk0", count: 7, ms: 43 }],
       balloon: { availableBytes: 4096 },
@@ -107,38 +107,38 @@ test.each([
 );
 
 test("a round that comes at another time finds the totals too old, and the next rounds do not", async () => {
-  const { agent, askEvery } = begin();
-  await askEvery(7_000, 1);
-  await askEvery(5_000, 5);
+  const { agent, askEvery: requestEvery } = begin();
+  await requestEvery(7_000, 1);
+  await requestEvery(5_000, 5);
   expect(agent.questionsCount).toBe(2);
 });
 
 test("frequent rounds do not shorten the periods of slow-disk detection", async () => {
-  const { onLook, count, askEvery } = begin();
-  await askEvery(1_000, 10);
+  const { onLook, count, askEvery: requestEvery } = begin();
+  await requestEvery(1_000, 10);
   expect([count("query-blockstats"), onLook.mock.calls.length]).toEqual([5, 3]);
 });
 
 test("a hung QEMU is queried once, and delays one report", async () => {
-  const { reader, agent, qemu, asked } = begin();
+  const { reader, agent, qemu, asked: requested } = begin();
   qemu.answered = new Promise(() => undefined);
   await jest.advanceTimersByTimeAsync(20_000);
   void reader.refresh();
-  expect([asked, agent.reportsCount, reader.read().freshForMs]).toEqual([["query-blockstats"], 19, 0]);
+  expect([requested, agent.reportsCount, reader.read().freshForMs]).toEqual([["query-blockstats"], 19, 0]);
 });
 
 test("a balloon without a polling period reports nothing", async () => {
-  const { reader, count, askEvery } = begin();
-  await askEvery(5_000, 4);
+  const { reader, count, askEvery: requestEvery } = begin();
+  await requestEvery(5_000, 4);
   expect([count("guest-stats-polling-interval"), count("guest-stats")]).toEqual([1, 0]);
   expect(reader.read().balloon).toEqual({});
 });
 
 test("a standby reports its own writes, and its totals reset when it takes over", async () => {
-  const { reader, guest, asked } = begin({ isWaiting: true });
+  const { reader, guest, asked: requested } = begin({ isWaiting: true });
   await reader.refresh();
   const { instance, disks, hold } = reader.read();
-  expect({ asked, disks, hold }).toEqual({ asked: [], disks: [{ id: "disk0", count: 3, ms: 5 }] });
+  expect({ asked: requested, disks, hold }).toEqual({ asked: [], disks: [{ id: "disk0", count: 3, ms: 5 }] });
   guest.isWaiting = false;
   expect(reader.read().instance).not.toBe(instance);
 });

@@ -20,23 +20,23 @@ import { type Log } from "../../platform/telemetry/log.ts";
 import { type AttachedGuest } from "./guest/attached-guest.ts";
 import { type GuestRequests } from "./guest/disk-health.ts";
 import { type Guest } from "./guest/guest.ts";
-import { type Figures } from "./session/checkpoint-stats.ts";
+import { type CheckpointMeter } from "./session/checkpoint-stats.ts";
 
 export type TotalsReaderOptions = {
   /** Unique ID of this engine. */
   readonly nonce: string;
   readonly attached: Pick<AttachedGuest, "guest" | "primaryDisks" | "standbyDisks">;
-  readonly figures: Figures;
+  readonly stats: CheckpointMeter;
   readonly log: Log;
   /** Interval between calls of `tick`. */
   readonly tickMs: number;
   /** Called about every five seconds, however often the agent asks. `requests` is empty unless the guest runs here. */
-  readonly onLook: (requests: readonly GuestRequests[]) => void;
+  readonly onPoll: (requests: readonly GuestRequests[]) => void;
 };
 
-const LOOK_MS = 5_000;
-/** `onLook` compares periods of several seconds, so it is not called for polls that are closer together than this. */
-const TELL_MS_MIN = 4_000;
+const POLL_MS = 5_000;
+/** `onPoll` compares periods of several seconds, so it is not called for polls that are closer together than this. */
+const NOTIFY_MS_MIN = 4_000;
 /** A round may be this much early and still get the report of the poll that was timed for it. */
 const EARLY_MS = 100;
 
@@ -44,12 +44,12 @@ export class TotalsReader {
   readonly #options: TotalsReaderOptions;
   #isClosed = false;
   /** The first tick after this time starts a poll. */
-  #lookDueAtMs = monotonicMs() + LOOK_MS;
-  #looking: Promise<void> | undefined;
-  #lookedAtMs = -Infinity;
-  #toldAtMs = -Infinity;
+  #pollDueAtMs = monotonicMs() + POLL_MS;
+  #polling: Promise<void> | undefined;
+  #polledAtMs = -Infinity;
+  #notifiedAtMs = -Infinity;
   #requests: { readonly of: Guest; readonly disks: readonly GuestRequests[] } | undefined;
-  #balloon: { readonly of: Guest; readonly dueAtMs: number; readonly told?: BalloonStatistics } | undefined;
+  #balloon: { readonly of: Guest; readonly dueAtMs: number; readonly statistics?: BalloonStatistics } | undefined;
 
   constructor(options: TotalsReaderOptions) {
     this.#options = options;
@@ -58,12 +58,12 @@ export class TotalsReader {
   /** Calls `report` at once, or after the poll if one is due. A QEMU that hangs holds up only that one report. */
   tick(report: () => void): void {
     const nowMs = monotonicMs();
-    if (nowMs < this.#lookDueAtMs || this.#looking !== undefined) {
+    if (nowMs < this.#pollDueAtMs || this.#polling !== undefined) {
       report();
       return;
     }
-    this.#lookDueAtMs = nowMs + LOOK_MS - this.#options.tickMs / 2;
-    void this.#look().then(() => {
+    this.#pollDueAtMs = nowMs + POLL_MS - this.#options.tickMs / 2;
+    void this.#poll().then(() => {
       if (!this.#isClosed) {
         report();
       }
@@ -80,14 +80,14 @@ export class TotalsReader {
       return;
     }
     const nowMs = monotonicMs();
-    this.#lookDueAtMs = nowMs + LOOK_MS - this.#options.tickMs - EARLY_MS;
-    await (nowMs - this.#lookedAtMs >= TOTALS_AGE_MS_MAX ? this.#look() : this.#looking);
+    this.#pollDueAtMs = nowMs + POLL_MS - this.#options.tickMs - EARLY_MS;
+    await (nowMs - this.#polledAtMs >= TOTALS_AGE_MS_MAX ? this.#poll() : this.#polling);
     await this.#readBalloon();
   }
 
   /** Makes no system call: values from QEMU are those of the last poll. */
   read(): EngineTotals {
-    const { nonce, attached, figures } = this.#options;
+    const { nonce, attached, stats } = this.#options;
     const { guest } = attached;
     if (guest === undefined) {
       return { instance: nonce, freshForMs: TOTALS_AGE_MS_MAX };
@@ -101,29 +101,29 @@ export class TotalsReader {
     }
     const requests = this.#requests?.of === guest ? this.#requests.disks : undefined;
     const balloon = this.#balloon?.of === guest ? this.#balloon : undefined;
-    const freshUntilMs = Math.min(this.#lookedAtMs + TOTALS_AGE_MS_MAX, balloon?.dueAtMs ?? -Infinity);
+    const freshUntilMs = Math.min(this.#polledAtMs + TOTALS_AGE_MS_MAX, balloon?.dueAtMs ?? -Infinity);
     return {
       instance,
       freshForMs: Math.max(0, Math.round(freshUntilMs - monotonicMs())),
       qemu,
       disks: requests?.map(({ id, timedCount, totalMs }) => ({ id, count: timedCount, ms: totalMs })),
-      ...figures.totals(),
+      ...stats.totals(),
       packetsCount: guest.gate?.sentPackets,
-      balloon: balloon?.told,
+      balloon: balloon?.statistics,
     };
   }
 
   /** A hung QEMU gets one query, not one per poll. */
-  #look(): Promise<void> {
-    this.#looking ??= this.#readRequests().then((requests) => {
-      this.#looking = undefined;
-      this.#lookedAtMs = monotonicMs();
-      if (!this.#isClosed && this.#lookedAtMs - this.#toldAtMs >= TELL_MS_MIN) {
-        this.#toldAtMs = this.#lookedAtMs;
-        this.#options.onLook(requests);
+  #poll(): Promise<void> {
+    this.#polling ??= this.#readRequests().then((requests) => {
+      this.#polling = undefined;
+      this.#polledAtMs = monotonicMs();
+      if (!this.#isClosed && this.#polledAtMs - this.#notifiedAtMs >= NOTIFY_MS_MIN) {
+        this.#notifiedAtMs = this.#polledAtMs;
+        this.#options.onPoll(requests);
       }
     });
-    return this.#looking;
+    return this.#polling;
   }
 
   async #readRequests(): Promise<readonly GuestRequests[]> {
@@ -155,7 +155,7 @@ export class TotalsReader {
     const dueAtMs = nowMs + BALLOON_AGE_MS_MAX;
     this.#balloon = { ...known, of: guest, dueAtMs };
     try {
-      this.#balloon = { of: guest, dueAtMs, told: await readBalloon(guest.qmp, guest.machine.devices) };
+      this.#balloon = { of: guest, dueAtMs, statistics: await readBalloon(guest.qmp, guest.machine.devices) };
     } catch (error) {
       this.#balloon = { of: guest, dueAtMs };
       this.#options.log.debug({ error }, "cannot read QEMU's balloon statistics");

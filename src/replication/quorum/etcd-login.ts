@@ -32,14 +32,14 @@ export class EtcdLogin {
   }
 
   /** Stores the token from a login response or error. Returns false if the login failed. */
-  take(answer: { readonly body?: unknown; readonly why?: string }): boolean {
-    const { token } = (answer.body ?? {}) as { readonly token?: string };
-    this.#token = token ?? (answer.why?.includes(NOT_ENABLED) === true ? "" : undefined);
+  acceptResponse(response: { readonly body?: unknown; readonly why?: string }): boolean {
+    const { token } = (response.body ?? {}) as { readonly token?: string };
+    this.#token = token ?? (response.why?.includes(NOT_ENABLED) === true ? "" : undefined);
     return this.#token !== undefined;
   }
 
   /** Drops the token, unless a newer token has replaced it meanwhile. */
-  forget(token: string | undefined): void {
+  invalidate(token: string | undefined): void {
     if (this.#token === token) {
       this.#token = undefined;
     }

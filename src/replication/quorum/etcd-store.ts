@@ -53,12 +53,12 @@ export type EtcdOptions = {
 type Attempt = { readonly tag: "answered"; readonly body: unknown } | Failed;
 type Failed = {
   readonly tag: "failed";
-  readonly maybeDone: boolean;
+  readonly mayBeApplied: boolean;
   readonly why: string;
   /** etcd refuses all writes. Only a read can confirm that this write was not done. */
   readonly isFull?: boolean;
   /** etcd rejects the token, or requires one. */
-  readonly isStranger?: boolean;
+  readonly isUnauthenticated?: boolean;
 };
 type Arrival = { readonly member: number; readonly attempt: Attempt };
 type Alarm = { readonly alarm?: string };
@@ -68,16 +68,16 @@ const PREFIX = "/twinrun/quorum/";
 const ATTEMPT_TIMEOUT_MS = 400;
 /** Shorter than a node's response timeout, so that the node receives the error. */
 const TIMEOUT_MS = 900;
-const PAUSE_MS = 20;
+const RETRY_DELAY_MS = 20;
 /** A healthy member responds within its disk and network latency; after this time the next is tried as well. */
 const HEDGE_MS = 30;
 const RELOAD_EVERY_MS = 60_000;
-const WHYS_MAX = 4;
-const ANSWER_BYTES_MAX = 1024 * 1024;
+const ERRORS_MAX = 4;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
 /** With these statuses etcd has refused a request before anything was proposed. */
 const REFUSED_STATUS = new Set([400, 401, 403, 404, 405, 413, 415]);
 /** etcd gives these statuses for a token that has expired, or dates from before a change of users and roles. */
-const STRANGER_STATUS = new Set([400, 401]);
+const UNAUTHENTICATED_STATUS = new Set([400, 401]);
 /** gRPC's ResourceExhausted: no space left, or too many requests. */
 const EXHAUSTED_STATUS = 429;
 /** Cache lifetime of etcd's alarm list. Space runs out slowly. */
@@ -90,12 +90,12 @@ export class EtcdStore implements RecordStore {
   readonly #timeoutMs: number;
   readonly #http = new HttpAgent({ keepAlive: true, maxSockets: 64 });
   readonly #tls: EtcdTls;
-  readonly #reloading: NodeJS.Timeout;
+  readonly #reloadTimer: NodeJS.Timeout;
   #material: TlsMaterial;
   #https: HttpsAgent;
   readonly #login: EtcdLogin | undefined;
   #preferred = 0;
-  #alarms: { readonly obstacle: Promise<string | undefined>; readonly atMs: number } | undefined;
+  #alarms: { readonly blocker: Promise<string | undefined>; readonly atMs: number } | undefined;
 
   constructor({ urls, tls, user, prefix, attemptTimeoutMs, timeoutMs }: EtcdOptions) {
     this.#urls = urls.map((url) => new URL(url));
@@ -106,14 +106,14 @@ export class EtcdStore implements RecordStore {
     this.#login = user && new EtcdLogin(user);
     this.#material = readMaterial(this.#tls);
     this.#https = createHttpsAgent(this.#material);
-    this.#reloading = setInterval(() => {
+    this.#reloadTimer = setInterval(() => {
       this.#reload();
     }, RELOAD_EVERY_MS);
-    this.#reloading.unref();
+    this.#reloadTimer.unref();
   }
 
   async read(guest: string): Promise<StoredRecord | undefined> {
-    const attempt = await this.#ask("/v3/kv/range", { key: this.#key(guest) });
+    const attempt = await this.#request("/v3/kv/range", { key: this.#key(guest) });
     if (attempt.tag === "failed") {
       throw unavailable(attempt.why);
     }
@@ -123,7 +123,7 @@ export class EtcdStore implements RecordStore {
   async compareAndSet(guest: string, expectedRevision: string | undefined, record: QuorumRecord): Promise<SetOutcome> {
     const key = this.#key(guest);
     const value = encodeBase64(JSON.stringify(record));
-    const attempt = await this.#ask("/v3/kv/txn", {
+    const attempt = await this.#request("/v3/kv/txn", {
       compare: [{ key, target: "MOD", result: "EQUAL", mod_revision: expectedRevision ?? "0" }],
       success: [{ request_put: { key, value } }],
       failure: [{ request_range: { key } }],
@@ -131,9 +131,9 @@ export class EtcdStore implements RecordStore {
     if (attempt.tag === "answered") {
       return decodeTransaction(guest, value, attempt.body);
     }
-    return attempt.isFull === true && !attempt.maybeDone
+    return attempt.isFull === true && !attempt.mayBeApplied
       ? this.#findOutcome(guest, { value, expectedRevision, why: attempt.why })
-      : failOrDoubt(attempt);
+      : throwUnlessUnknown(attempt);
   }
 
   /** Reads the record to determine whether a write with an unknown outcome was applied. */
@@ -141,7 +141,7 @@ export class EtcdStore implements RecordStore {
     guest: string,
     write: { readonly value: string; readonly expectedRevision: string | undefined; readonly why: string },
   ): Promise<SetOutcome> {
-    const attempt = await this.#ask("/v3/kv/range", { key: this.#key(guest) });
+    const attempt = await this.#request("/v3/kv/range", { key: this.#key(guest) });
     const body = attempt.tag === "answered" ? (attempt.body as { readonly kvs?: readonly KeyValue[] }) : undefined;
     const [{ value, mod_revision: revision } = {}] = body?.kvs ?? [];
     if (revision !== undefined && value === write.value) {
@@ -155,7 +155,7 @@ export class EtcdStore implements RecordStore {
 
   async count(): Promise<number> {
     // Every name begins with a digit or a letter, and "{" follows "z".
-    const attempt = await this.#ask("/v3/kv/range", {
+    const attempt = await this.#request("/v3/kv/range", {
       key: this.#key("0"),
       range_end: this.#key("{"),
       count_only: true,
@@ -167,23 +167,23 @@ export class EtcdStore implements RecordStore {
   }
 
   async remove(guest: string): Promise<void> {
-    const attempt = await this.#ask("/v3/kv/deleterange", { key: this.#key(guest) });
+    const attempt = await this.#request("/v3/kv/deleterange", { key: this.#key(guest) });
     if (attempt.tag === "failed") {
       throw unavailable(attempt.why);
     }
   }
 
   /** Checks for alarms, which reads do not reveal. A failed alarm query is not a blocker. */
-  findObstacle(): Promise<string | undefined> {
+  findBlocker(): Promise<string | undefined> {
     const nowMs = performance.now();
     if (this.#alarms === undefined || nowMs - this.#alarms.atMs > ALARMS_AGE_MS) {
-      this.#alarms = { obstacle: this.#ask("/v3/maintenance/alarm", { action: "GET" }).then(sayAlarms), atMs: nowMs };
+      this.#alarms = { blocker: this.#request("/v3/maintenance/alarm", { action: "GET" }).then(formatAlarms), atMs: nowMs };
     }
-    return this.#alarms.obstacle;
+    return this.#alarms.blocker;
   }
 
   close(): Promise<void> {
-    clearInterval(this.#reloading);
+    clearInterval(this.#reloadTimer);
     this.#http.destroy();
     this.#https.destroy();
     return Promise.resolve();
@@ -215,12 +215,12 @@ export class EtcdStore implements RecordStore {
    * Sends a hedged request until a member responds or the deadline passes: the next is tried as soon as one fails or is
    * slow. A member whose host just lost power is silent, and a takeover must not wait until that is detected.
    */
-  async #ask(path: string, body: unknown): Promise<Attempt> {
+  async #request(path: string, body: unknown): Promise<Attempt> {
     const deadlineMs = performance.now() + this.#timeoutMs;
-    const isTimeLeft = (): boolean => performance.now() + PAUSE_MS < deadlineMs;
+    const isTimeLeft = (): boolean => performance.now() + RETRY_DELAY_MS < deadlineMs;
     const pending = new Map<number, Promise<Arrival>>();
-    const whys = new Set<string>();
-    let maybeDone = false;
+    const errors = new Set<string>();
+    let mayBeApplied = false;
     for (let next = this.#preferred; pending.size > 0 || isTimeLeft();) {
       if (!pending.has(next) && isTimeLeft()) {
         const timeoutMs = Math.min(this.#attemptTimeoutMs, deadlineMs - performance.now());
@@ -238,13 +238,13 @@ export class EtcdStore implements RecordStore {
         return attempt;
       }
       if (attempt.isFull === true) {
-        return { ...attempt, maybeDone: maybeDone || pending.size > 0 };
+        return { ...attempt, mayBeApplied: mayBeApplied || pending.size > 0 };
       }
-      maybeDone ||= attempt.maybeDone;
-      whys.add(attempt.why);
-      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+      mayBeApplied ||= attempt.mayBeApplied;
+      errors.add(attempt.why);
+      await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY_MS));
     }
-    return { tag: "failed", maybeDone, why: [...whys].slice(0, WHYS_MAX).join("; ") };
+    return { tag: "failed", mayBeApplied, why: [...errors].slice(0, ERRORS_MAX).join("; ") };
   }
 
   async #tryMember(
@@ -256,14 +256,14 @@ export class EtcdStore implements RecordStore {
     if (login !== undefined && login.token === undefined) {
       const refusal = await this.#logIn(login, new URL(LOGIN_PATH, this.#urls[member]), call.timeoutMs);
       if (refusal !== undefined) {
-        return { member, attempt: { tag: "failed", maybeDone: false, why: refusal } };
+        return { member, attempt: { tag: "failed", mayBeApplied: false, why: refusal } };
       }
     }
     const token = login?.token;
     const url = new URL(call.path, this.#urls[member]);
-    const attempt = await this.#try(url, call.text, Math.max(1, deadlineMs - performance.now()), token);
-    if (attempt.tag === "failed" && attempt.isStranger === true) {
-      login?.forget(token);
+    const attempt = await this.#post(url, call.text, Math.max(1, deadlineMs - performance.now()), token);
+    if (attempt.tag === "failed" && attempt.isUnauthenticated === true) {
+      login?.invalidate(token);
     }
     return { member, attempt };
   }
@@ -271,19 +271,19 @@ export class EtcdStore implements RecordStore {
   /** Returns why the login failed, if it did. */
   async #logIn(login: EtcdLogin, url: URL, timeoutMs: number): Promise<string | undefined> {
     try {
-      const answer = await this.#try(url, login.encode(), timeoutMs);
-      return login.take(answer) ? undefined : answer.tag === "failed" ? answer.why : "etcd returned no token";
+      const response = await this.#post(url, login.encode(), timeoutMs);
+      return login.acceptResponse(response) ? undefined : response.tag === "failed" ? response.why : "etcd returned no token";
     } catch (error) {
       return messageOf(error); // The files with the name and the password could not be read.
     }
   }
 
-  #try(url: URL, body: string, timeoutMs: number, token = ""): Promise<Attempt> {
+  #post(url: URL, body: string, timeoutMs: number, token = ""): Promise<Attempt> {
     return new Promise((resolve) => {
       let isSent = false;
-      const fail = (why: string, maybeDone = isSent): void => {
+      const fail = (why: string, mayBeApplied = isSent): void => {
         stopTimer();
-        resolve({ tag: "failed", maybeDone, why: `etcd at ${url.host}: ${why}` });
+        resolve({ tag: "failed", mayBeApplied, why: `etcd at ${url.host}: ${why}` });
         request.destroy();
       };
       const isHttps = url.protocol === "https:";
@@ -307,7 +307,7 @@ export class EtcdStore implements RecordStore {
         response.setEncoding("utf8");
         response.on("data", (chunk: string) => {
           text += chunk;
-          if (text.length > ANSWER_BYTES_MAX) {
+          if (text.length > RESPONSE_BYTES_MAX) {
             fail("the response is too long");
           }
         });
@@ -316,7 +316,7 @@ export class EtcdStore implements RecordStore {
         });
         response.on("end", () => {
           stopTimer();
-          resolve(decodeAnswer(url, response.statusCode ?? 0, text));
+          resolve(decodeResponse(url, response.statusCode ?? 0, text));
         });
       });
       // "Sent" means that the request may have reached the member, which is impossible before the socket connects.
@@ -335,43 +335,43 @@ export class EtcdStore implements RecordStore {
   }
 }
 
-function decodeAnswer(url: URL, status: number, text: string): Attempt {
+function decodeResponse(url: URL, status: number, text: string): Attempt {
   if (status === 200) {
     try {
       return { tag: "answered", body: JSON.parse(text) };
     } catch {
-      return { tag: "failed", maybeDone: true, why: `etcd at ${url.host}: the response is not JSON` };
+      return { tag: "failed", mayBeApplied: true, why: `etcd at ${url.host}: the response is not JSON` };
     }
   }
   const why = `etcd at ${url.host}: status ${status}, ${text.slice(0, 200)}`;
   return status === EXHAUSTED_STATUS
-    ? { tag: "failed", maybeDone: false, why, isFull: true }
-    : { tag: "failed", maybeDone: !REFUSED_STATUS.has(status), why, isStranger: STRANGER_STATUS.has(status) };
+    ? { tag: "failed", mayBeApplied: false, why, isFull: true }
+    : { tag: "failed", mayBeApplied: !REFUSED_STATUS.has(status), why, isUnauthenticated: UNAUTHENTICATED_STATUS.has(status) };
 }
 
-function sayAlarms(answer: Attempt): string | undefined {
-  const { alarms = [] } = answer.tag === "answered" ? (answer.body as { readonly alarms?: readonly Alarm[] }) : {};
+function formatAlarms(response: Attempt): string | undefined {
+  const { alarms = [] } = response.tag === "answered" ? (response.body as { readonly alarms?: readonly Alarm[] }) : {};
   const [first] = alarms.flatMap(({ alarm = "NONE" }) => (alarm === "NONE" ? [] : [`etcd has raised alarm ${alarm}`]));
   return first === undefined ? undefined : `${first}; ${findEtcdRemedy(first)}`;
 }
 
-function failOrDoubt({ maybeDone, why }: Failed): SetOutcome {
-  if (maybeDone) {
+function throwUnlessUnknown({ mayBeApplied, why }: Failed): SetOutcome {
+  if (mayBeApplied) {
     return { tag: "unknown", why };
   }
   throw unavailable(why);
 }
 
 function decodeTransaction(guest: string, value: string, body: unknown): SetOutcome {
-  const answer = body as {
+  const response = body as {
     readonly succeeded?: boolean;
     readonly header?: { readonly revision?: string };
     readonly responses?: readonly { readonly response_range?: { readonly kvs?: unknown } }[];
   };
-  if (answer.succeeded === true && answer.header?.revision !== undefined) {
-    return { tag: "stored", revision: answer.header.revision };
+  if (response.succeeded === true && response.header?.revision !== undefined) {
+    return { tag: "stored", revision: response.header.revision };
   }
-  const kvs = answer.responses?.[0]?.response_range?.kvs;
+  const kvs = response.responses?.[0]?.response_range?.kvs;
   const current = decodeKeyValues(guest, kvs);
   const isOurs = current !== undefined && (kvs as readonly KeyValue[])[0]?.value === value;
   return isOurs ? { tag: "stored", revision: current.revision } : { tag: "conflict", current };
@@ -390,8 +390,8 @@ function decodeKeyValues(guest: string, kvs: unknown): StoredRecord | undefined 
     const record = parseQuorumRecord(JSON.parse(Buffer.from(value, "base64").toString("utf8")));
     return { record, revision };
   } catch (error) {
-    const says = `the value of ${guest} in etcd is not a quorum record (${String(error)}): find out which node runs the VM and remove the key`;
-    throw new StoreFailure({ code: "RecordDamaged", where: guest }, says, { cause: error });
+    const message = `the value of ${guest} in etcd is not a quorum record (${String(error)}): find out which node runs the VM and remove the key`;
+    throw new StoreFailure({ code: "RecordDamaged", where: guest }, message, { cause: error });
   }
 }
 

@@ -40,21 +40,21 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
 async function runWriter(directory: string, killAt: number, killAfterMs?: number): Promise<Map<string, number>> {
   const script = new URL("../../../test/fixtures/quorum/file-store-writer.ts", import.meta.url).pathname;
   const child = spawn(process.execPath, [script, directory, String(killAt)], { stdio: ["ignore", "pipe", "pipe"] });
-  let said = "";
+  let output = "";
   let complaint = "";
   child.stderr.on("data", (chunk: Buffer) => (complaint += chunk.toString()));
   child.stdout.on("data", (chunk: Buffer) => {
-    if (said === "" && killAfterMs !== undefined) {
+    if (output === "" && killAfterMs !== undefined) {
       setTimeout(() => child.kill("SIGKILL"), killAfterMs);
     }
-    said += chunk.toString();
+    output += chunk.toString();
   });
   const signal = await new Promise((resolve) => child.once("close", (_code, name) => { resolve(name); })); // prettier-ignore
   if (signal !== "SIGKILL") {
     throw new Error(`the writer was not killed but said: ${complaint}`);
   }
   const versions = new Map<string, number>();
-  for (const line of said.split("\n").slice(0, -1)) {
+  for (const line of output.split("\n").slice(0, -1)) {
     const [guest = "", version = "0"] = line.split(" ");
     versions.set(guest, Number(version));
   }
@@ -63,7 +63,7 @@ async function runWriter(directory: string, killAt: number, killAfterMs?: number
 }
 
 /** Checks that each record is intact, no older than the acknowledged version and no newer than the one in flight. */
-async function expectKept(directory: string, acknowledged: Map<string, number>): Promise<void> {
+async function expectDurable(directory: string, acknowledged: Map<string, number>): Promise<void> {
   const store = await FileStore.open(directory);
   for (const guest of ["one", "two", "three"]) {
     const stored = await store.read(guest);
@@ -87,7 +87,7 @@ describe("a killed process", () => {
         expect(version).toBeGreaterThan(seen.get(guest) ?? 0);
         seen.set(guest, version);
       }
-      await expectKept(directory, seen);
+      await expectDurable(directory, seen);
     }
     expect(seen.size).toBe(3);
   });
@@ -100,7 +100,7 @@ describe("a killed process", () => {
     for (let kill = 0; kill < 6 || seen.size < 3 || Math.min(...seen.values()) <= 10; kill += 1) {
       const versions = await runWriter(directory, Infinity, random.fraction() * 80);
       versions.forEach((version, guest) => seen.set(guest, version));
-      await expectKept(directory, seen);
+      await expectDurable(directory, seen);
     }
   });
 });

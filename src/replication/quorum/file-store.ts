@@ -32,7 +32,7 @@ type Change = {
   readonly guest: string;
   readonly expectedRevision: string | undefined;
   readonly record: QuorumRecord;
-  readonly answer: (outcome: SetOutcome) => void;
+  readonly respond: (outcome: SetOutcome) => void;
   readonly fail: (failure: StoreFailure) => void;
 };
 type Removal = {
@@ -103,8 +103,8 @@ export class FileStore implements RecordStore {
   }
 
   compareAndSet(guest: string, expectedRevision: string | undefined, record: QuorumRecord): Promise<SetOutcome> {
-    return new Promise((answer, fail) => {
-      this.#changes.push({ guest, expectedRevision, record, answer, fail });
+    return new Promise((respond, fail) => {
+      this.#changes.push({ guest, expectedRevision, record, respond, fail });
       this.#writing ??= this.#writeAll();
     });
   }
@@ -154,19 +154,19 @@ export class FileStore implements RecordStore {
           batch.push(change);
         }
       }
-      await this.#write(batch.filter((change) => this.#isDue(change)));
+      await this.#write(batch.filter((change) => this.#checkRevision(change)));
     }
     this.#writing = undefined;
   }
 
   /** Responds to a conflicting change; returns true if the change must be written. */
-  #isDue({ guest, expectedRevision, answer, fail }: Change): boolean {
+  #checkRevision({ guest, expectedRevision, respond, fail }: Change): boolean {
     try {
       const current = this.#current(guest);
       if (current?.revision === expectedRevision) {
         return true;
       }
-      answer({ tag: "conflict", current });
+      respond({ tag: "conflict", current });
     } catch (error) {
       fail(error as StoreFailure);
     }
@@ -177,27 +177,27 @@ export class FileStore implements RecordStore {
     const written = await Promise.all(
       changes.map(async (change) => ((await this.#writeNew(change)) ? change : undefined)),
     );
-    const due = written.filter((change) => change !== undefined);
-    if (due.length === 0) {
+    const staged = written.filter((change) => change !== undefined);
+    if (staged.length === 0) {
       return;
     }
     try {
-      for (const { guest } of due) {
+      for (const { guest } of staged) {
         await this.#files.rename(fileName(guest, NEW_SUFFIX), fileName(guest, SUFFIX));
       }
       await this.#files.syncDirectory();
     } catch (error) {
       const why = `the disk failed while a record was made durable (${String(error)})`;
-      for (const { answer } of due) {
-        answer({ tag: "unknown", why });
+      for (const { respond } of staged) {
+        respond({ tag: "unknown", why });
       }
-      this.#break(why, error);
+      this.#markBroken(why, error);
       return;
     }
-    for (const { guest, record, expectedRevision, answer } of due) {
+    for (const { guest, record, expectedRevision, respond } of staged) {
       const revision = nextRevision(expectedRevision);
       this.#entries.set(guest, { record, revision });
-      answer({ tag: "stored", revision });
+      respond({ tag: "stored", revision });
     }
   }
 
@@ -218,14 +218,14 @@ export class FileStore implements RecordStore {
       });
     } catch (error) {
       const failure =
-        this.#broken ?? this.#break(`the disk failed while a record was removed (${String(error)})`, error);
+        this.#broken ?? this.#markBroken(`the disk failed while a record was removed (${String(error)})`, error);
       removals.forEach(({ fail }) => {
         fail(failure);
       });
     }
   }
 
-  #break(why: string, error: unknown): StoreFailure {
+  #markBroken(why: string, error: unknown): StoreFailure {
     const failure = unavailable(`${why}; restart the quorum once the disk is repaired`, error);
     this.#broken = failure;
     this.#options.onBroken?.(failure);
@@ -290,8 +290,8 @@ function decodeFile(name: string, bytes: Uint8Array): Entry {
     const { revision, record } = JSON.parse(line) as { revision: number; record: unknown };
     return { revision: String(revision), record: parseQuorumRecord(record) };
   } catch (error) {
-    const says = `${name} is damaged (${String(error)}): remove the file, restart the quorum, and force the owner of the VM as docs/guides/backup-restore.md describes`;
-    return { damaged: new StoreFailure({ code: "RecordDamaged", where: name }, says, { cause: error }) };
+    const message = `${name} is damaged (${String(error)}): remove the file, restart the quorum, and force the owner of the VM as docs/guides/backup-restore.md describes`;
+    return { damaged: new StoreFailure({ code: "RecordDamaged", where: name }, message, { cause: error }) };
   }
 }
 

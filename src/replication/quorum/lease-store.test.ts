@@ -1,6 +1,6 @@
 /** LeaseStore against fake Leases. The contract of all stores is tested in record-store.system.test.ts. */
 import { describe, expect, test } from "@jest/globals";
-import { FakeLeases, type Fate } from "../../../test/fixtures/quorum/fake-leases.ts";
+import { FakeLeases, type RequestBehavior } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord } from "../../../test/fixtures/quorum/records.ts";
 import { leaseNameOf, LeaseStore, RECORD_ANNOTATION } from "./lease-store.ts";
 import { StoreFailure, type SetOutcome } from "./record-store.ts";
@@ -8,9 +8,9 @@ import { StoreFailure, type SetOutcome } from "./record-store.ts";
 const timing = { attemptTimeoutMs: 20, timeoutMs: 100 } as const;
 const record = aRecord({ guest: "g" });
 
-function open(...fates: readonly Fate[]): { readonly leases: FakeLeases; readonly store: LeaseStore } {
+function open(...behaviors: readonly RequestBehavior[]): { readonly leases: FakeLeases; readonly store: LeaseStore } {
   const leases = new FakeLeases();
-  leases.fates.push(...fates);
+  leases.behaviors.push(...behaviors);
   return { leases, store: new LeaseStore({ leases, ...timing }) };
 }
 
@@ -50,53 +50,53 @@ test("the Lease shows its guest and the owner", async () => {
 
 type Case = {
   readonly when: string;
-  readonly fates: readonly Fate[];
+  readonly behaviors: readonly RequestBehavior[];
   readonly outcome: unknown;
   /** True if the record exists afterwards. */
-  readonly isThere: boolean;
+  readonly exists: boolean;
 };
 const stored: unknown = { tag: "stored", revision: expect.any(String) as unknown };
 const unknown: unknown = { tag: "unknown", why: expect.any(String) as unknown };
 
 test.each<Case>([
-  { when: "the answer is lost once", fates: ["responseLost"], outcome: stored, isThere: true },
-  { when: "the first request does not get there", fates: ["notReached"], outcome: stored, isThere: true },
-  { when: "the server asks to wait", fates: [{ status: 429 }], outcome: stored, isThere: true },
-  { when: "the token is too old", fates: [{ status: 401 }], outcome: stored, isThere: true },
-  { when: "the server fails once", fates: [{ status: 500 }], outcome: stored, isThere: true },
+  { when: "the answer is lost once", behaviors: ["responseLost"], outcome: stored, exists: true },
+  { when: "the first request does not get there", behaviors: ["notReached"], outcome: stored, exists: true },
+  { when: "the server asks to wait", behaviors: [{ status: 429 }], outcome: stored, exists: true },
+  { when: "the token is too old", behaviors: [{ status: 401 }], outcome: stored, exists: true },
+  { when: "the server fails once", behaviors: [{ status: 500 }], outcome: stored, exists: true },
   {
     when: "the answer is lost and then nobody is there",
-    fates: ["responseLost", ...Array<Fate>(20).fill("notReached")],
+    behaviors: ["responseLost", ...Array<RequestBehavior>(20).fill("notReached")],
     outcome: unknown,
-    isThere: true,
+    exists: true,
   },
   {
     when: "the answer is lost, and what is there cannot be read",
-    fates: ["responseLost", "applied", ...Array<Fate>(20).fill("notReached")],
+    behaviors: ["responseLost", "applied", ...Array<RequestBehavior>(20).fill("notReached")],
     outcome: unknown,
-    isThere: true,
+    exists: true,
   },
   {
     when: "the server fails all the time",
-    fates: Array<Fate>(20).fill({ status: 503 }),
+    behaviors: Array<RequestBehavior>(20).fill({ status: 503 }),
     outcome: unknown,
-    isThere: false,
+    exists: false,
   },
-  { when: "nobody is there", fates: Array<Fate>(20).fill("notReached"), outcome: "StoreUnavailable", isThere: false },
-  { when: "we may not", fates: [{ status: 403 }], outcome: "StoreUnavailable", isThere: false },
-  { when: "the server finds it wrong", fates: [{ status: 422 }], outcome: "StoreUnavailable", isThere: false },
+  { when: "nobody is there", behaviors: Array<RequestBehavior>(20).fill("notReached"), outcome: "StoreUnavailable", exists: false },
+  { when: "we may not", behaviors: [{ status: 403 }], outcome: "StoreUnavailable", exists: false },
+  { when: "the server finds it wrong", behaviors: [{ status: 422 }], outcome: "StoreUnavailable", exists: false },
   {
     when: "the first answer is lost and then we may not any more",
-    fates: ["responseLost", { status: 403 }],
+    behaviors: ["responseLost", { status: 403 }],
     outcome: unknown,
-    isThere: true,
+    exists: true,
   },
-])("$when => $outcome", async ({ fates, outcome, isThere }) => {
-  const { leases, store } = open(...fates);
+])("$when => $outcome", async ({ behaviors, outcome, exists }) => {
+  const { leases, store } = open(...behaviors);
   const setting: Promise<SetOutcome> = store.compareAndSet("g", undefined, record);
   expect(await setting.catch((error: unknown) => (error as StoreFailure).detail.code)).toEqual(outcome);
-  leases.fates.length = 0;
-  expect((await store.read("g"))?.record).toEqual(isThere ? record : undefined);
+  leases.behaviors.length = 0;
+  expect((await store.read("g"))?.record).toEqual(exists ? record : undefined);
 });
 
 test("after a lost response, another writer's record is a conflict", async () => {
@@ -109,7 +109,7 @@ test("after a lost response, another writer's record is a conflict", async () =>
 test("a conflict is definitely not stored, even if the current record cannot be read", async () => {
   const { leases, store } = open();
   await store.compareAndSet("g", undefined, aRecord({ guest: "g", owner: "b", peer: "a" }));
-  leases.fates.push("applied", ...Array<Fate>(20).fill("notReached"));
+  leases.behaviors.push("applied", ...Array<RequestBehavior>(20).fill("notReached"));
   expect(await codeOf(store.compareAndSet("g", undefined, record))).toBe("StoreUnavailable");
 });
 

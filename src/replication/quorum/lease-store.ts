@@ -28,8 +28,8 @@ export type LeaseRequest =
 
 export type LeaseReply =
   | { readonly tag: "answered"; readonly status: number; readonly body: unknown }
-  /** If `maybeDone` is false, the request cannot have reached the server. */
-  | { readonly tag: "failed"; readonly maybeDone: boolean; readonly why: string };
+  /** If `mayBeApplied` is false, the request cannot have reached the server. */
+  | { readonly tag: "failed"; readonly mayBeApplied: boolean; readonly why: string };
 
 /** The Leases of one namespace, as src/platform/kube provides them. */
 export interface LeaseAccess {
@@ -49,7 +49,7 @@ export type LeaseStoreOptions = {
 type Attempt =
   | { readonly tag: "stored"; readonly revision: string }
   | { readonly tag: "conflict" }
-  | { readonly tag: "failed"; readonly maybeDone: boolean; readonly final: boolean; readonly why: string };
+  | { readonly tag: "failed"; readonly mayBeApplied: boolean; readonly final: boolean; readonly why: string };
 
 export const RECORD_ANNOTATION = "twinrun.dev/quorum-record";
 const GUEST_LABEL = "twinrun.dev/guest";
@@ -59,11 +59,11 @@ const RECORD_LENGTH_MAX = 4_096;
 const ATTEMPT_TIMEOUT_MS = 400;
 /** Shorter than a node's response timeout, so that the node receives the error. */
 const TIMEOUT_MS = 900;
-const PAUSE_MS = 20;
-const WHYS_MAX = 4;
+const RETRY_DELAY_MS = 20;
+const ERRORS_MAX = 4;
 /** Both sets of statuses mean that nothing was stored, but only this first set is worth a retry. */
-const REFUSED_FOR_NOW = new Set([401, 429]);
-const REFUSED = new Set([400, 403, 404, 405, 406, 413, 415, 422]);
+const RETRYABLE_STATUS = new Set([401, 429]);
+const REFUSED_STATUS = new Set([400, 403, 404, 405, 406, 413, 415, 422]);
 
 /**
  * Returns the unique name of a guest's Lease. An invalid object name is hashed, under a prefix that no plain name can produce.
@@ -92,22 +92,22 @@ export class LeaseStore implements RecordStore {
   async compareAndSet(guest: string, expectedRevision: string | undefined, record: QuorumRecord): Promise<SetOutcome> {
     const deadlineMs = performance.now() + this.#timeoutMs;
     const request = buildChange(guest, expectedRevision, record);
-    const whys = new Set<string>();
-    let maybeDone = false;
+    const errors = new Set<string>();
+    let mayBeApplied = false;
     for (;;) {
-      const attempt = decodeChange(request, await this.#leases.send(request, this.#attemptTime(deadlineMs)));
+      const attempt = decodeChange(request, await this.#leases.send(request, this.#nextTimeoutMs(deadlineMs)));
       if (attempt.tag === "stored") {
         return attempt;
       }
       if (attempt.tag === "conflict") {
-        return this.#settle(guest, record, { deadlineMs, maybeDone });
+        return this.#resolveConflict(guest, record, { deadlineMs, mayBeApplied });
       }
-      maybeDone ||= attempt.maybeDone;
-      whys.add(attempt.why);
-      if (attempt.final || isOver(deadlineMs)) {
-        return endUnsettled(maybeDone, whys);
+      mayBeApplied ||= attempt.mayBeApplied;
+      errors.add(attempt.why);
+      if (attempt.final || isOutOfTime(deadlineMs)) {
+        return throwUnlessUnknown(mayBeApplied, errors);
       }
-      await pause();
+      await waitBeforeRetry();
     }
   }
 
@@ -117,7 +117,7 @@ export class LeaseStore implements RecordStore {
       return 0; // A Role written for an older release lacks `list`, and has to keep working.
     }
     if (reply.tag === "failed" || reply.status !== 200) {
-      throw unavailable(new Set([writeReply(reply)]));
+      throw unavailable(new Set([formatReply(reply)]));
     }
     const { items = [], metadata } = reply.body as LeaseList;
     return items.length + (metadata?.remainingItemCount ?? 0);
@@ -129,16 +129,16 @@ export class LeaseStore implements RecordStore {
   }
 
   /** Reads the current record after a conflict, and checks whether an attempt with a lost response wrote it. */
-  async #settle(
+  async #resolveConflict(
     guest: string,
     record: QuorumRecord,
-    { deadlineMs, maybeDone }: { readonly deadlineMs: number; readonly maybeDone: boolean },
+    { deadlineMs, mayBeApplied }: { readonly deadlineMs: number; readonly mayBeApplied: boolean },
   ): Promise<SetOutcome> {
     let current: StoredRecord | undefined;
     try {
       current = await this.#read(guest, deadlineMs);
     } catch (error) {
-      if (maybeDone && error instanceof StoreFailure) {
+      if (mayBeApplied && error instanceof StoreFailure) {
         return { tag: "unknown", why: error.message };
       }
       throw error; // This attempt was refused, and no earlier one can have been applied.
@@ -150,23 +150,23 @@ export class LeaseStore implements RecordStore {
   }
 
   async #read(guest: string, deadlineMs: number): Promise<StoredRecord | undefined> {
-    const whys = new Set<string>();
+    const errors = new Set<string>();
     for (;;) {
       const request = { tag: "read", name: leaseNameOf(guest) } as const;
-      const reply = await this.#leases.send(request, this.#attemptTime(deadlineMs));
+      const reply = await this.#leases.send(request, this.#nextTimeoutMs(deadlineMs));
       if (reply.tag === "answered" && (reply.status === 200 || reply.status === 404)) {
         return reply.status === 404 ? undefined : decodeLease(guest, reply.body);
       }
-      whys.add(writeReply(reply));
-      if ((reply.tag === "answered" && REFUSED.has(reply.status)) || isOver(deadlineMs)) {
-        throw unavailable(whys);
+      errors.add(formatReply(reply));
+      if ((reply.tag === "answered" && REFUSED_STATUS.has(reply.status)) || isOutOfTime(deadlineMs)) {
+        throw unavailable(errors);
       }
-      await pause();
+      await waitBeforeRetry();
     }
   }
 
   /** Allows one short attempt even if the retry delay ran past the deadline. */
-  #attemptTime(deadlineMs: number): number {
+  #nextTimeoutMs(deadlineMs: number): number {
     return Math.min(this.#attemptTimeoutMs, Math.max(1, deadlineMs - performance.now()));
   }
 }
@@ -184,15 +184,15 @@ function buildChange(guest: string, expectedRevision: string | undefined, record
 }
 
 function decodeChange(request: LeaseRequest, reply: LeaseReply): Attempt {
-  const why = writeReply(reply);
+  const why = formatReply(reply);
   if (reply.tag === "failed") {
-    return { tag: "failed", maybeDone: reply.maybeDone, final: false, why };
+    return { tag: "failed", mayBeApplied: reply.mayBeApplied, final: false, why };
   }
   const { status } = reply;
   if (status === 200 || status === 201) {
     const revision = readRevision(reply.body);
     return revision === undefined
-      ? { tag: "failed", maybeDone: true, final: false, why: "the API server's response has no resourceVersion" }
+      ? { tag: "failed", mayBeApplied: true, final: false, why: "the API server's response has no resourceVersion" }
       : { tag: "stored", revision };
   }
   // There is no Lease to patch: the request expects a revision of a record that does not exist.
@@ -201,8 +201,8 @@ function decodeChange(request: LeaseRequest, reply: LeaseReply): Attempt {
   }
   return {
     tag: "failed",
-    maybeDone: !REFUSED.has(status) && !REFUSED_FOR_NOW.has(status),
-    final: REFUSED.has(status),
+    mayBeApplied: !REFUSED_STATUS.has(status) && !RETRYABLE_STATUS.has(status),
+    final: REFUSED_STATUS.has(status),
     why,
   };
 }
@@ -220,8 +220,8 @@ function decodeLease(guest: string, body: unknown): StoredRecord {
     }
     return { record, revision };
   } catch (error) {
-    const says = `Lease ${leaseNameOf(guest)} holds no quorum record of ${guest} (${String(error)}): restore its last record from the quorum's log`;
-    throw new StoreFailure({ code: "RecordDamaged", where: guest }, says, { cause: error });
+    const message = `Lease ${leaseNameOf(guest)} holds no quorum record of ${guest} (${String(error)}): restore its last record from the quorum's log`;
+    throw new StoreFailure({ code: "RecordDamaged", where: guest }, message, { cause: error });
   }
 }
 
@@ -240,7 +240,7 @@ function readRevision(body: unknown): string | undefined {
   return typeof revision === "string" && revision !== "" ? revision : undefined;
 }
 
-function writeReply(reply: LeaseReply): string {
+function formatReply(reply: LeaseReply): string {
   if (reply.tag === "failed") {
     return reply.why;
   }
@@ -248,19 +248,19 @@ function writeReply(reply: LeaseReply): string {
   return `the API server returned ${reply.status}${typeof message === "string" ? `, ${message.slice(0, 200)}` : ""}`;
 }
 
-function endUnsettled(maybeDone: boolean, whys: ReadonlySet<string>): SetOutcome {
-  if (maybeDone) {
-    return { tag: "unknown", why: writeWhys(whys) };
+function throwUnlessUnknown(mayBeApplied: boolean, errors: ReadonlySet<string>): SetOutcome {
+  if (mayBeApplied) {
+    return { tag: "unknown", why: formatErrors(errors) };
   }
-  throw unavailable(whys);
+  throw unavailable(errors);
 }
 
-function unavailable(whys: ReadonlySet<string>): StoreFailure {
-  const why = writeWhys(whys);
-  const says = `${why}; check that the API server is up and that the quorum's service account may get, create and patch Leases`;
-  return new StoreFailure({ code: "StoreUnavailable", why }, says);
+function unavailable(errors: ReadonlySet<string>): StoreFailure {
+  const why = formatErrors(errors);
+  const message = `${why}; check that the API server is up and that the quorum's service account may get, create and patch Leases`;
+  return new StoreFailure({ code: "StoreUnavailable", why }, message);
 }
 
-const writeWhys = (whys: ReadonlySet<string>): string => [...whys].slice(0, WHYS_MAX).join("; ");
-const isOver = (deadlineMs: number): boolean => performance.now() + PAUSE_MS >= deadlineMs;
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+const formatErrors = (errors: ReadonlySet<string>): string => [...errors].slice(0, ERRORS_MAX).join("; ");
+const isOutOfTime = (deadlineMs: number): boolean => performance.now() + RETRY_DELAY_MS >= deadlineMs;
+const waitBeforeRetry = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, RETRY_DELAY_MS));

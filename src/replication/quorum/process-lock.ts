@@ -23,10 +23,10 @@ export function openProcessLock(directory: string): () => void {
     const detail = isTaken
       ? ({ code: "StoreLocked", directory } as const)
       : ({ code: "StoreUnavailable", why: String(error) } as const);
-    const says = isTaken
+    const message = isTaken
       ? `${directory} is in use by another quorum process: stop that process, or give this quorum a directory of its own`
       : `${directory} cannot be locked (${String(error)}): it must be a directory this user may write to`;
-    throw new StoreFailure(detail, says, { cause: error });
+    throw new StoreFailure(detail, message, { cause: error });
   }
   const lock = database;
   return () => {

@@ -36,9 +36,9 @@ test.each([
   { args: [...listen, ...file, ...tls, "--log-level", "loud"], says: ["BadFlag", "--log-level loud"] },
   { args: [...listen, ...file, ...tls, "extra"], says: ["BadFlag", "Unexpected argument 'extra'"] },
   { args: ["--lisen", "a:1"], says: ["BadFlag", "Unknown option '--lisen'"] },
-])("wrong flags are refused (case $#)", ({ args, says }) => {
+])("wrong flags are refused (case $#)", ({ args, says: message }) => {
   expect(() => parseQuorumFlags(args)).toThrow(FlagFailure);
-  expect(() => parseQuorumFlags(args)).toThrow(failureWith(says));
+  expect(() => parseQuorumFlags(args)).toThrow(failureWith(message));
 });
 
 test("valid flags are parsed", () => {

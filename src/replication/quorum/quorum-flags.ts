@@ -75,7 +75,7 @@ function parseListen(text: string): { readonly hosts: readonly string[]; readonl
   return { hosts: addresses.map(({ host }) => host), port };
 }
 
-const FLAGS_OF_STORES = {
+const FLAGS_BY_STORE = {
   file: [],
   etcd: ["etcd-cert", "etcd-key", "etcd-ca", "etcd-prefix", "etcd-user-file", "etcd-password-file"],
   lease: ["namespace"],
@@ -99,7 +99,7 @@ function parseStore(text: string, values: Values): StoreChoice {
 }
 
 function refuseForeignFlags(tag: StoreChoice["tag"], values: Values): void {
-  for (const [owner, flags] of Object.entries(FLAGS_OF_STORES)) {
+  for (const [owner, flags] of Object.entries(FLAGS_BY_STORE)) {
     const flag = owner === tag ? undefined : flags.find((candidate) => values[candidate] !== undefined);
     if (flag !== undefined) {
       throw new FlagFailure(`--${flag} has no meaning with --store ${tag}: drop it, or use --store ${owner}`);
@@ -109,15 +109,15 @@ function refuseForeignFlags(tag: StoreChoice["tag"], values: Values): void {
 
 function parseEtcd(rest: string, values: Values): EtcdOptions {
   const urls = rest.split(",").map(parseEtcdUrl);
-  refuseHalves(values, "etcd-cert", "etcd-key");
-  refuseHalves(values, "etcd-user-file", "etcd-password-file");
+  requireBothOrNeither(values, "etcd-cert", "etcd-key");
+  requireBothOrNeither(values, "etcd-user-file", "etcd-password-file");
   const tls = { certPath: values["etcd-cert"], keyPath: values["etcd-key"], caPath: values["etcd-ca"] };
   const [namePath, passwordPath] = [values["etcd-user-file"], values["etcd-password-file"]];
   const user = namePath === undefined || passwordPath === undefined ? {} : { user: { namePath, passwordPath } };
   return { urls, tls, prefix: values["etcd-prefix"], ...user };
 }
 
-function refuseHalves(values: Values, one: Flag, other: Flag): void {
+function requireBothOrNeither(values: Values, one: Flag, other: Flag): void {
   if ((values[one] === undefined) !== (values[other] === undefined)) {
     throw new FlagFailure(`--${one} and --${other} belong together: give both or neither`);
   }

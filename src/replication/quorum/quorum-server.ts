@@ -16,7 +16,7 @@ import {
   QuorumMessageDecoder,
   QuorumWireFailure,
   type CallMessage,
-  type QuorumAnswer,
+  type QuorumResponse,
 } from "./client/quorum-wire.ts";
 import { SecureListener, type ListenLimits } from "../../platform/net/secure-listener.ts";
 import type { TlsCredentials } from "../../platform/net/tls.ts";
@@ -32,14 +32,14 @@ export type QuorumServerOptions = {
   readonly log: Log;
   readonly limits?: Partial<ListenLimits> | undefined;
   readonly recordsMax?: number | undefined;
-  readonly silenceMs?: number | undefined;
+  readonly idleTimeoutMs?: number | undefined;
 };
 
 const IN_FLIGHT_MAX = 16;
 const CALLS_PER_SECOND = 100;
 const CALLS_BURST = 200;
-const ANSWER_BACKLOG_BYTES_MAX = 1024 * 1024;
-const SILENCE_MS = 60_000;
+const RESPONSE_BACKLOG_BYTES_MAX = 1024 * 1024;
+const IDLE_TIMEOUT_MS = 60_000;
 const STOP_GRACE_MS = 3_000;
 
 export class QuorumServer {
@@ -54,7 +54,7 @@ export class QuorumServer {
   }
 
   static async open(options: QuorumServerOptions): Promise<QuorumServer> {
-    const { log, silenceMs = SILENCE_MS } = options;
+    const { log, idleTimeoutMs = IDLE_TIMEOUT_MS } = options;
     const service = new QuorumService(options.store, options.recordsMax);
     const callers = new Set<Caller>();
     const problems = new ProblemLog(log);
@@ -63,11 +63,11 @@ export class QuorumServer {
       expected: { service: "node" },
       // The operator may read records and remove those of deleted guests. Any other change is refused, because it is
       // not a node.
-      alsoServices: ["operator"],
+      extraServices: ["operator"],
       onSocket: (socket, peer) => {
         const decoder = new QuorumMessageDecoder();
-        const connection = new FrameConnection({ socket, peer, decoder, backlogBytesMax: ANSWER_BACKLOG_BYTES_MAX });
-        const caller = new Caller(connection, service, log, silenceMs);
+        const connection = new FrameConnection({ socket, peer, decoder, backlogBytesMax: RESPONSE_BACKLOG_BYTES_MAX });
+        const caller = new Caller(connection, service, log, idleTimeoutMs);
         callers.add(caller);
         connection.onClosed = (reason) => {
           callers.delete(caller);
@@ -97,7 +97,7 @@ export class QuorumServer {
   async close(): Promise<void> {
     const endMs = performance.now() + STOP_GRACE_MS;
     for (const caller of this.#callers) {
-      caller.refuseFurther();
+      caller.refuseNewCalls();
     }
     while ([...this.#callers].some((caller) => caller.isBusy) && performance.now() < endMs) {
       await new Promise((resolve) => setTimeout(resolve, 5));
@@ -117,23 +117,23 @@ class Caller {
   readonly #connection: FrameConnection<unknown>;
   readonly #service: QuorumService;
   readonly #log: Log;
-  readonly #silence: NodeJS.Timeout;
-  readonly #waiting: CallMessage[] = [];
+  readonly #idleTimer: NodeJS.Timeout;
+  readonly #queue: CallMessage[] = [];
   #inFlight = 0;
   #tokens = CALLS_BURST;
   #tokensAtMs = performance.now();
   #refill: NodeJS.Timeout | undefined;
   #isStopping = false;
 
-  constructor(connection: FrameConnection<unknown>, service: QuorumService, log: Log, silenceMs: number) {
+  constructor(connection: FrameConnection<unknown>, service: QuorumService, log: Log, idleTimeoutMs: number) {
     this.#connection = connection;
     this.#service = service;
     this.#log = log.child({ peer: connection.peer.name });
-    this.#silence = setTimeout(() => {
+    this.#idleTimer = setTimeout(() => {
       connection.close();
-    }, silenceMs);
+    }, idleTimeoutMs);
     connection.onFrame = (message) => {
-      this.#silence.refresh();
+      this.#idleTimer.refresh();
       this.#accept(message);
     };
   }
@@ -142,7 +142,7 @@ class Caller {
     return this.#inFlight > 0;
   }
 
-  refuseFurther(): void {
+  refuseNewCalls(): void {
     this.#isStopping = true;
   }
 
@@ -151,14 +151,14 @@ class Caller {
   }
 
   stop(): void {
-    clearTimeout(this.#silence);
+    clearTimeout(this.#idleTimer);
     clearTimeout(this.#refill);
-    this.#waiting.length = 0;
+    this.#queue.length = 0;
   }
 
   #accept(message: unknown): void {
     try {
-      this.#waiting.push(parseCallMessage(message));
+      this.#queue.push(parseCallMessage(message));
     } catch (error) {
       if (!(error instanceof QuorumWireFailure)) {
         throw error;
@@ -169,17 +169,17 @@ class Caller {
       this.#connection.close();
       return;
     }
-    this.#start();
+    this.#dispatch();
   }
 
-  #start(): void {
-    while (this.#waiting.length > 0 && this.#inFlight < IN_FLIGHT_MAX && this.#takeToken()) {
-      const message = this.#waiting.shift();
+  #dispatch(): void {
+    while (this.#queue.length > 0 && this.#inFlight < IN_FLIGHT_MAX && this.#takeToken()) {
+      const message = this.#queue.shift();
       if (message !== undefined) {
-        void this.#answer(message);
+        void this.#respond(message);
       }
     }
-    if (this.#waiting.length > 0) {
+    if (this.#queue.length > 0) {
       this.#connection.pause();
     } else {
       this.#connection.resume();
@@ -196,38 +196,38 @@ class Caller {
     }
     this.#refill ??= setTimeout(() => {
       this.#refill = undefined;
-      this.#start();
+      this.#dispatch();
     }, 1000 / CALLS_PER_SECOND);
     return false;
   }
 
   /** Any error other than a StoreFailure is a bug: it is not caught, and the process exits. */
-  async #answer(message: CallMessage): Promise<void> {
+  async #respond(message: CallMessage): Promise<void> {
     const startedMs = performance.now();
     this.#inFlight += 1;
-    const answer: QuorumAnswer = this.#isStopping
+    const respond: QuorumResponse = this.#isStopping
       ? { tag: "notDone", code: "Stopping", why: "this quorum process is stopping: retry, or use another replica" }
-      : await this.#service.answer(this.#connection.peer, message);
+      : await this.#service.respond(this.#connection.peer, message);
     this.#inFlight -= 1;
-    this.#send(message.id, answer);
-    this.#report(message, answer, performance.now() - startedMs);
+    this.#send(message.id, respond);
+    this.#logCall(message, respond, performance.now() - startedMs);
     if (!this.#connection.isClosed) {
-      this.#start();
+      this.#dispatch();
     }
   }
 
-  #send(id: number, answer: QuorumAnswer): void {
-    this.#connection.send([encodeQuorumMessage({ version: QUORUM_WIRE_VERSION, id, answer })]);
+  #send(id: number, respond: QuorumResponse): void {
+    this.#connection.send([encodeQuorumMessage({ version: QUORUM_WIRE_VERSION, id, answer: respond })]);
   }
 
-  #report({ call }: CallMessage, answer: QuorumAnswer, tookMs: number): void {
-    const fields = { call: call.tag, answer, tookMs: Math.round(tookMs * 100) / 100 };
+  #logCall({ call }: CallMessage, respond: QuorumResponse, tookMs: number): void {
+    const fields = { call: call.tag, answer: respond, tookMs: Math.round(tookMs * 100) / 100 };
     // Engines poll the health constantly, and report failures themselves.
-    if (call.tag !== "health" && (answer.tag === "notDone" || answer.tag === "unknown")) {
+    if (call.tag !== "health" && (respond.tag === "notDone" || respond.tag === "unknown")) {
       this.#log.warn({ ...fields, ...(call.tag === "change" ? call : {}) }, "call failed");
     } else if (call.tag === "change") {
       const { guest, by, change, requestId, expectedVersion } = call.request;
-      this.#log.info({ ...fields, guest, by, change, requestId, expectedVersion }, `${change.tag} ${answer.tag}`);
+      this.#log.info({ ...fields, guest, by, change, requestId, expectedVersion }, `${change.tag} ${respond.tag}`);
     } else {
       this.#log.debug(fields, "answered");
     }

@@ -2,7 +2,7 @@ import { afterEach, expect, jest, test } from "@jest/globals";
 import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord, aRequest, listChangesBy } from "../../../test/fixtures/quorum/records.ts";
 import { type QuorumRequest } from "../core/quorum-record.ts";
-import { parseCallMessage, QUORUM_WIRE_VERSION, type QuorumAnswer } from "./client/quorum-wire.ts";
+import { parseCallMessage, QUORUM_WIRE_VERSION, type QuorumResponse } from "./client/quorum-wire.ts";
 import { LeaseStore } from "./lease-store.ts";
 import { QuorumService } from "./quorum-service.ts";
 
@@ -10,14 +10,14 @@ afterEach(() => {
   jest.restoreAllMocks();
 });
 
-function openService(recordsMax?: number): (fields: Partial<QuorumRequest>) => Promise<QuorumAnswer> {
+function openService(recordsMax?: number): (fields: Partial<QuorumRequest>) => Promise<QuorumResponse> {
   const service = new QuorumService(new LeaseStore({ leases: new FakeLeases() }), recordsMax);
   let id = 0;
   return (fields) => {
     id += 1;
     const request = aRequest({ requestId: `r${id}`, ...fields });
     const message = parseCallMessage({ version: QUORUM_WIRE_VERSION, id, call: { tag: "change", request } });
-    return service.answer({ service: "node", name: request.by }, message);
+    return service.respond({ service: "node", name: request.by }, message);
   };
 }
 
@@ -31,8 +31,8 @@ test("a reservation survives the wire and the store", async () => {
 test("at the limit no change adds a record, and existing VMs still fail over", async () => {
   const send = openService(3);
   await send({});
-  const answers = await Promise.all([1, 2, 3, 4, 5].map((index) => send({ by: "c", guest: `new-${index}` })));
-  expect(answers.filter(({ tag }) => tag === "granted")).toHaveLength(2);
+  const responses = await Promise.all([1, 2, 3, 4, 5].map((index) => send({ by: "c", guest: `new-${index}` })));
+  expect(responses.filter(({ tag }) => tag === "granted")).toHaveLength(2);
   for (const change of listChangesBy("c", aRecord({ guest: "more" }))) {
     expect((await send({ by: "c", guest: "more", change })).tag).not.toBe("granted");
   }
@@ -45,13 +45,13 @@ test("a node that writes without pause is throttled, and no other node is", asyn
   const clock = jest.spyOn(performance, "now").mockReturnValue(0);
   const send = openService();
   const override = { who: "admin", why: "€".repeat(1_024), at: "now" };
-  let answer = await send({ change: { tag: "force", peer: "b", term: 0, override } });
+  let response = await send({ change: { tag: "force", peer: "b", term: 0, override } });
   let expectedVersion = 0;
-  for (let count = 0; count < 2_000 && answer.tag === "granted"; count += 1) {
-    expectedVersion = answer.record.version;
-    answer = await send({ expectedVersion, change: { tag: "runAlone" } });
+  for (let count = 0; count < 2_000 && response.tag === "granted"; count += 1) {
+    expectedVersion = response.record.version;
+    response = await send({ expectedVersion, change: { tag: "runAlone" } });
   }
-  expect(answer).toMatchObject({ tag: "notDone", code: "Contended" });
+  expect(response).toMatchObject({ tag: "notDone", code: "Contended" });
   expect(await send({ by: "c", guest: "other" })).toMatchObject({ tag: "granted" });
   clock.mockReturnValue(1_000);
   expect(await send({ expectedVersion, change: { tag: "runAlone" } })).toMatchObject({ tag: "granted" });

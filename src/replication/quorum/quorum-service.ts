@@ -7,7 +7,7 @@
  */
 import { decideQuorumRequest, type QuorumRecord, type QuorumRequest } from "../core/quorum-record.ts";
 import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
-import { QUORUM_WIRE_VERSION, type CallMessage, type QuorumAnswer } from "./client/quorum-wire.ts";
+import { QUORUM_WIRE_VERSION, type CallMessage, type QuorumResponse } from "./client/quorum-wire.ts";
 import { StoreFailure, type RecordStore, type SetOutcome } from "./record-store.ts";
 import { WriteBudget } from "./write-budget.ts";
 
@@ -24,14 +24,14 @@ export class QuorumService {
   readonly #budget = new WriteBudget();
   /** New records that the store's count may not include yet. */
   #addingCount = 0;
-  #health: { readonly answer: Promise<boolean>; readonly atMs: number } | undefined;
+  #health: { readonly response: Promise<boolean>; readonly atMs: number } | undefined;
 
   constructor(store: RecordStore, recordsMax = RECORDS_MAX) {
     this.#recordsMax = recordsMax;
     this.#store = store;
   }
 
-  async answer(caller: PeerIdentity, { version, call }: CallMessage): Promise<QuorumAnswer> {
+  async respond(caller: PeerIdentity, { version, call }: CallMessage): Promise<QuorumResponse> {
     if (version !== QUORUM_WIRE_VERSION) {
       const why = `the node speaks version ${version} of the quorum protocol, this service ${QUORUM_WIRE_VERSION}: upgrade the older one`;
       return { tag: "notDone", code: "PeerVersionMismatch", why };
@@ -45,7 +45,7 @@ export class QuorumService {
         case "remove":
           return await this.#remove(caller, call.guest);
         case "health":
-          return await this.#tellHealth();
+          return await this.#reportHealth();
       }
     } catch (error) {
       if (error instanceof StoreFailure) {
@@ -56,7 +56,7 @@ export class QuorumService {
     }
   }
 
-  async #change(caller: PeerIdentity, request: QuorumRequest): Promise<QuorumAnswer> {
+  async #change(caller: PeerIdentity, request: QuorumRequest): Promise<QuorumResponse> {
     if (caller.service !== "node" || caller.name !== request.by) {
       const why = `${caller.service} ${caller.name} sent a request on behalf of node ${request.by}: give each node a certificate with its own name`;
       return { tag: "notDone", code: "ForeignNode", why };
@@ -70,9 +70,9 @@ export class QuorumService {
       if (!decision.changed) {
         return { tag: "granted", record: decision.record, changed: false };
       }
-      const answer = await this.#write(request.by, stored?.revision, decision.record);
-      if (answer !== undefined) {
-        return answer;
+      const response = await this.#write(request.by, stored?.revision, decision.record);
+      if (response !== undefined) {
+        return response;
       }
     }
     return {
@@ -83,7 +83,7 @@ export class QuorumService {
   }
 
   /** Undefined if another request has changed the record first. */
-  async #write(node: string, revision: string | undefined, record: QuorumRecord): Promise<QuorumAnswer | undefined> {
+  async #write(node: string, revision: string | undefined, record: QuorumRecord): Promise<QuorumResponse | undefined> {
     if (!this.#budget.take(node, Buffer.byteLength(JSON.stringify(record)), performance.now())) {
       const why = `node ${node} changes records too often: find the cause in the quorum's log`;
       return { tag: "notDone", code: "Contended", why };
@@ -112,7 +112,7 @@ export class QuorumService {
   }
 
   /** The caller must know that the guest is gone, because without a record nothing prevents a side from starting it. */
-  async #remove(caller: PeerIdentity, guest: string): Promise<QuorumAnswer> {
+  async #remove(caller: PeerIdentity, guest: string): Promise<QuorumResponse> {
     if (caller.service !== "operator") {
       const why = `${caller.service} ${caller.name} may not remove the record of ${guest}: only the operator may`;
       return { tag: "notDone", code: "ForeignNode", why };
@@ -126,17 +126,17 @@ export class QuorumService {
   }
 
   /** Nodes must learn that the store is read-only before they need a write. */
-  async #tellHealth(): Promise<QuorumAnswer> {
-    const storeAnswers = await this.isStoreHealthy();
-    const why = storeAnswers ? await this.#store.findObstacle?.() : undefined;
-    return why === undefined ? { tag: "health", storeAnswers } : { tag: "notDone", code: "StoreUnavailable", why };
+  async #reportHealth(): Promise<QuorumResponse> {
+    const isStoreHealthy = await this.isStoreHealthy();
+    const why = isStoreHealthy ? await this.#store.findBlocker?.() : undefined;
+    return why === undefined ? { tag: "health", storeAnswers: isStoreHealthy } : { tag: "notDone", code: "StoreUnavailable", why };
   }
 
   /** The result is cached for half a second. */
   isStoreHealthy(): Promise<boolean> {
     const nowMs = performance.now();
     if (this.#health === undefined || nowMs - this.#health.atMs > HEALTH_AGE_MS) {
-      const answer = this.#store.read(HEALTH_GUEST).then(
+      const response = this.#store.read(HEALTH_GUEST).then(
         () => true,
         (error: unknown) => {
           if (error instanceof StoreFailure) {
@@ -145,8 +145,8 @@ export class QuorumService {
           throw error;
         },
       );
-      this.#health = { answer, atMs: nowMs };
+      this.#health = { response, atMs: nowMs };
     }
-    return this.#health.answer;
+    return this.#health.response;
   }
 }

@@ -8,7 +8,7 @@ import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
 import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord, aRequest } from "../../../test/fixtures/quorum/records.ts";
-import { createAuthority, filesOf, issueCertificate } from "../../platform/net/pki.ts";
+import { ensureCaDirectory, filesOf, issueCertificate } from "../../platform/net/pki.ts";
 import { QuorumConnection, type QuorumConnectionOptions } from "./client/quorum-connection.ts";
 import { encodeQuorumMessage, QuorumMessageDecoder } from "./client/quorum-wire.ts";
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
@@ -28,7 +28,7 @@ const closing: (() => unknown)[] = [];
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "quorum-test-"));
-  await createAuthority(directory);
+  await ensureCaDirectory(directory);
   const identities = [
     { service: "node", name: "a" },
     { service: "node", name: "b" },
@@ -76,7 +76,7 @@ async function serve(store: RecordStore, change: Partial<QuorumServerOptions> = 
   return server;
 }
 
-function ask(name: string, ports: readonly number[], change: Partial<QuorumConnectionOptions> = {}): QuorumConnection {
+function openClient(name: string, ports: readonly number[], change: Partial<QuorumConnectionOptions> = {}): QuorumConnection {
   const connection = new QuorumConnection({
     endpoints: ports.map((port) => ({ host: "127.0.0.1", port })),
     credentials: credentialsOf(name),
@@ -89,7 +89,7 @@ function ask(name: string, ports: readonly number[], change: Partial<QuorumConne
 }
 
 /** Longer than a test may take, so a call that returns has not waited for a timeout. */
-const NO_TIMEOUTS = { askTimeoutMs: 3_600_000, answerTimeoutMs: 3_600_000 };
+const NO_TIMEOUTS = { requestTimeoutMs: 3_600_000, responseTimeoutMs: 3_600_000 };
 
 const newStore = (): Promise<FileStore> => FileStore.load(new FakeDisk());
 const reading = (connection: QuorumConnection, guest = "guest"): Promise<unknown> =>
@@ -114,44 +114,44 @@ async function until(condition: () => boolean, what: string): Promise<void> {
 describe("the rules over the wire", () => {
   test("a pair's lifecycle: created, in sync, taken over; the old owner learns the new owner", async () => {
     const { port } = await serve(await newStore());
-    const [a, b] = [ask("a", [port]), ask("b", [port])];
+    const [a, b] = [openClient("a", [port]), openClient("b", [port])];
     expect(await reading(a)).toBeUndefined();
-    const created = await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
+    const created = await a.submit(request("a", "a1", 0, { tag: "create", peer: "b" }));
     expect(created).toEqual({ tag: "granted", changed: true, record: aRecord({ lastRequestId: "a1" }) });
-    expect(await b.ask(request("b", "b1", 1, { tag: "takeOver" }))).toMatchObject({
+    expect(await b.submit(request("b", "b1", 1, { tag: "takeOver" }))).toMatchObject({
       tag: "refused",
       reason: "PeerStale",
     });
-    expect(await a.ask(request("a", "a2", 1, { tag: "declareInSync", epoch: 7 }))).toMatchObject({ tag: "granted" });
-    const taken = await b.ask(request("b", "b2", 2, { tag: "takeOver" }));
+    expect(await a.submit(request("a", "a2", 1, { tag: "declareInSync", epoch: 7 }))).toMatchObject({ tag: "granted" });
+    const taken = await b.submit(request("b", "b2", 2, { tag: "takeOver" }));
     expect(taken).toMatchObject({
       tag: "granted",
       record: { version: 3, term: 2, owner: "b", peer: "a", peerState: "Stale", epoch: 7 },
     });
-    const late = await a.ask(request("a", "a3", 2, { tag: "runAlone" }));
+    const late = await a.submit(request("a", "a3", 2, { tag: "runAlone" }));
     expect(late).toMatchObject({ tag: "refused", reason: "VersionMismatch", record: { owner: "b", term: 2 } });
     expect(await reading(a)).toEqual(taken.tag === "granted" ? taken.record : undefined);
   });
 
   test("[quorum-grants-once] exactly one of two concurrent requests on one version is granted", async () => {
     const { port } = await serve(await newStore());
-    const [a, b] = [ask("a", [port]), ask("b", [port])];
-    await a.ask(request("a", "create", 0, { tag: "create", peer: "b" }));
+    const [a, b] = [openClient("a", [port]), openClient("b", [port])];
+    await a.submit(request("a", "create", 0, { tag: "create", peer: "b" }));
     let version = 1;
     for (let round = 0; round < 20; round += 1) {
       const owner = round % 2 === 0 ? "a" : "b";
       const [own, other] = owner === "a" ? [a, b] : [b, a];
       const peer = owner === "a" ? "b" : "a";
-      await own.ask(request(owner, `sync ${round}`, version, { tag: "declareInSync", epoch: round }));
+      await own.submit(request(owner, `sync ${round}`, version, { tag: "declareInSync", epoch: round }));
       const outcomes = await Promise.all([
-        own.ask(request(owner, `alone ${round}`, version + 1, { tag: "runAlone" })),
-        other.ask(request(peer, `take ${round}`, version + 1, { tag: "takeOver" })),
+        own.submit(request(owner, `alone ${round}`, version + 1, { tag: "runAlone" })),
+        other.submit(request(peer, `take ${round}`, version + 1, { tag: "takeOver" })),
       ]);
       expect(outcomes.map(({ tag }) => tag).sort()).toEqual(["granted", "refused"]);
       version += 2;
       if (outcomes[0].tag === "granted") {
-        await own.ask(request(owner, `sync again ${round}`, version, { tag: "declareInSync", epoch: round }));
-        await other.ask(request(peer, `take again ${round}`, version + 1, { tag: "takeOver" }));
+        await own.submit(request(owner, `sync again ${round}`, version, { tag: "declareInSync", epoch: round }));
+        await other.submit(request(peer, `take again ${round}`, version + 1, { tag: "takeOver" }));
         version += 2;
       }
     }
@@ -159,28 +159,28 @@ describe("the rules over the wire", () => {
 
   test("a repeated request is applied once, and a replayed one of an old version is not applied", async () => {
     const { port } = await serve(await newStore());
-    const a = ask("a", [port]);
+    const a = openClient("a", [port]);
     const create = request("a", "a1", 0, { tag: "create", peer: "b" });
-    await a.ask(create);
-    expect(await a.ask(create)).toMatchObject({ tag: "granted", changed: false, record: { version: 1 } });
+    await a.submit(create);
+    expect(await a.submit(create)).toMatchObject({ tag: "granted", changed: false, record: { version: 1 } });
     const sync = request("a", "a2", 1, { tag: "declareInSync", epoch: 1 });
-    await a.ask(sync);
-    await a.ask(request("a", "a3", 2, { tag: "runAlone" }));
-    expect(await a.ask(sync)).toMatchObject({
+    await a.submit(sync);
+    await a.submit(request("a", "a3", 2, { tag: "runAlone" }));
+    expect(await a.submit(sync)).toMatchObject({
       tag: "refused",
       reason: "VersionMismatch",
       record: { version: 3, peerState: "Stale" },
     });
-    expect(await a.ask(create)).toMatchObject({ tag: "refused", reason: "RecordExists" });
+    expect(await a.submit(create)).toMatchObject({ tag: "refused", reason: "RecordExists" });
   });
 });
 
 describe("authorization", () => {
   test("a node cannot impersonate another one", async () => {
     const { port } = await serve(await newStore());
-    const [a, b] = [ask("a", [port]), ask("b", [port])];
-    await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
-    const outcome = await b.ask(request("a", "a2", 1, { tag: "declareInSync", epoch: 1 }));
+    const [a, b] = [openClient("a", [port]), openClient("b", [port])];
+    await a.submit(request("a", "a1", 0, { tag: "create", peer: "b" }));
+    const outcome = await b.submit(request("a", "a2", 1, { tag: "declareInSync", epoch: 1 }));
     expect(outcome).toMatchObject({ tag: "unreachable", failure: { detail: { code: "ForeignNode" } } });
     expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toEqual(textWith("node b", "node a"));
     expect(await reading(a)).toMatchObject({ version: 1, peerState: "Stale" });
@@ -188,16 +188,16 @@ describe("authorization", () => {
 
   test("only the operator can remove the record of a deleted guest", async () => {
     const { port } = await serve(await newStore());
-    const a = ask("a", [port]);
-    await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
+    const a = openClient("a", [port]);
+    await a.submit(request("a", "a1", 0, { tag: "create", peer: "b" }));
     await expect(a.remove("guest")).rejects.toMatchObject({ detail: { code: "ForeignNode" } });
     expect(await reading(a)).toMatchObject({ version: 1 });
-    const operator = ask("o", [port]);
+    const operator = openClient("o", [port]);
     await operator.remove("guest");
     expect(await reading(a)).toBeUndefined();
     await operator.remove("guest");
     // It may only read and remove.
-    expect(await operator.ask(request("a", "o1", 0, { tag: "create", peer: "b" }))).toMatchObject({
+    expect(await operator.submit(request("a", "o1", 0, { tag: "create", peer: "b" }))).toMatchObject({
       tag: "unreachable",
       failure: { detail: { code: "ForeignNode" } },
     });
@@ -205,12 +205,12 @@ describe("authorization", () => {
 
   test("the operator finds it by its Service's EndpointSlices", async () => {
     const { port } = await serve(await newStore());
-    const a = ask("a", [port]);
-    await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
+    const a = openClient("a", [port]);
+    await a.submit(request("a", "a1", 0, { tag: "create", peer: "b" }));
     const slice = { addressType: "IPv4", endpoints: [{ addresses: ["127.0.0.1"] }], ports: [{ name: "quorum", port }] };
-    const asked: unknown[] = [];
+    const requested: unknown[] = [];
     const list = (kind: { readonly kind: string }, scope: unknown): Promise<unknown> => {
-      asked.push(kind.kind, scope);
+      requested.push(kind.kind, scope);
       return Promise.resolve({ items: [slice], resourceVersion: "1" });
     };
     const records = new QuorumRecords({
@@ -223,7 +223,7 @@ describe("authorization", () => {
     expect(records.isInLeases).toBe(false);
     await records.remove("guest");
     expect(await reading(a)).toBeUndefined();
-    expect(asked).toEqual([
+    expect(requested).toEqual([
       "EndpointSlice",
       { namespace: "twinrun", labelSelector: "kubernetes.io/service-name=twinrun-quorum" },
     ]);
@@ -231,17 +231,17 @@ describe("authorization", () => {
 
   test("removal is refused with an explanation if records are API objects", async () => {
     const { port } = await serve(new LeaseStore({ leases: new FakeLeases() }));
-    await expect(ask("o", [port]).remove("guest")).rejects.toThrow(failureWith("BadRequest", "API"));
+    await expect(openClient("o", [port]).remove("guest")).rejects.toThrow(failureWith("BadRequest", "API"));
   });
 
   test("quorum and node certificates are not interchangeable", async () => {
     const { port } = await serve(await newStore());
-    const outcome = await ask("q", [port], { timing: { askTimeoutMs: 400 } }).ask(
+    const outcome = await openClient("q", [port], { timing: { requestTimeoutMs: 400 } }).submit(
       request("q", "r", 0, { tag: "create", peer: "b" }),
     );
     expect(outcome.tag).toBe("unreachable");
     const impostor = await serve(await newStore(), { credentials: credentialsOf("b") });
-    const refused = await ask("a", [impostor.port], { timing: { askTimeoutMs: 2_000 } }).read("guest");
+    const refused = await openClient("a", [impostor.port], { timing: { requestTimeoutMs: 2_000 } }).read("guest");
     expect(refused.tag === "unreachable" ? refused.failure.message : "").toEqual(textWith("twinrun://quorum/"));
   });
 });
@@ -249,16 +249,16 @@ describe("authorization", () => {
 describe("bad input", () => {
   async function connectRaw(
     port: number,
-  ): Promise<{ write(bytes: Uint8Array): void; answers: unknown[]; isClosed(): boolean }> {
+  ): Promise<{ write(bytes: Uint8Array): void; responses: unknown[]; isClosed(): boolean }> {
     const expected = { service: "quorum" } as const;
     const target = { host: "127.0.0.1", port };
     const { socket } = await connectSecurely({ target, credentials: credentialsOf("a"), expected, timeoutMs: 20_000 });
     const decoder = new QuorumMessageDecoder();
-    const answers: unknown[] = [];
-    socket.on("data", (chunk: Buffer) => answers.push(...decoder.push(chunk)));
+    const responses: unknown[] = [];
+    socket.on("data", (chunk: Buffer) => responses.push(...decoder.push(chunk)));
     socket.on("error", () => undefined);
     closing.push(() => socket.destroy());
-    return { write: (bytes) => socket.write(bytes), answers, isClosed: () => socket.destroyed };
+    return { write: (bytes) => socket.write(bytes), responses, isClosed: () => socket.destroyed };
   }
   const framed = (text: string): Uint8Array => {
     const bytes = Buffer.alloc(4 + Buffer.byteLength(text));
@@ -283,7 +283,7 @@ describe("bad input", () => {
     const raw = await connectRaw(port);
     raw.write(bytes);
     await until(() => raw.isClosed(), "closed");
-    expect(await reading(ask("a", [port]))).toBeUndefined();
+    expect(await reading(openClient("a", [port]))).toBeUndefined();
   });
 
   test("a version mismatch is refused and names both versions, and the connection stays open", async () => {
@@ -291,8 +291,8 @@ describe("bad input", () => {
     const raw = await connectRaw(port);
     raw.write(encodeQuorumMessage({ version: 2, id: 9, call: { tag: "read", guest: "guest" } }));
     raw.write(encodeQuorumMessage({ version: 1, id: 10, call: { tag: "read", guest: "guest" } }));
-    await until(() => raw.answers.length === 2, "answered");
-    expect(raw.answers).toMatchObject([
+    await until(() => raw.responses.length === 2, "answered");
+    expect(raw.responses).toMatchObject([
       {
         id: 9,
         answer: {
@@ -314,20 +314,20 @@ describe("bad input", () => {
       encodeQuorumMessage({ version: 1, id, call: { tag: "read", guest: "guest" } }),
     );
     raw.write(Buffer.concat(calls));
-    await until(() => raw.answers.length >= 200, "the burst is answered");
-    expect(await ask("b", [port], { timing: NO_TIMEOUTS }).read("guest")).toMatchObject({ tag: "read" });
-    expect(raw.answers).toHaveLength(200);
+    await until(() => raw.responses.length >= 200, "the burst is answered");
+    expect(await openClient("b", [port], { timing: NO_TIMEOUTS }).read("guest")).toMatchObject({ tag: "read" });
+    expect(raw.responses).toHaveLength(200);
   });
 
   test("an idle connection is closed", async () => {
-    const { port } = await serve(await newStore(), { silenceMs: 100 });
+    const { port } = await serve(await newStore(), { idleTimeoutMs: 100 });
     const raw = await connectRaw(port);
     await until(() => raw.isClosed(), "closed");
   });
 });
 
 /** A store whose responses can be delayed or made to fail. */
-class WilfulStore implements RecordStore {
+class FaultyStore implements RecordStore {
   readonly #inner: RecordStore;
   beforeRead: () => Promise<void> = () => Promise.resolve();
   beforeSet: () => Promise<void> = () => Promise.resolve();
@@ -360,27 +360,27 @@ const never = (): Promise<void> => new Promise(() => undefined);
 const create = request("a", "a1", 0, { tag: "create", peer: "b" });
 
 describe("client outcomes under faults", () => {
-  const timing = { askTimeoutMs: 2_400, answerTimeoutMs: 600, healthEveryMs: 50 };
+  const timing = { requestTimeoutMs: 2_400, responseTimeoutMs: 600, healthIntervalMs: 50 };
 
   test("the store rejects the write: unreachable, with the reason", async () => {
-    const store = new WilfulStore(await newStore());
+    const store = new FaultyStore(await newStore());
     store.beforeSet = () =>
       Promise.reject(new StoreFailure({ code: "StoreUnavailable", why: "full" }, "the disk is full"));
     const { port } = await serve(store);
-    const outcome = await ask("a", [port], { timing }).ask(create);
+    const outcome = await openClient("a", [port], { timing }).submit(create);
     expect(outcome).toMatchObject({ tag: "unreachable", failure: { detail: { code: "StoreUnavailable" } } });
     expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toContain("the disk is full");
   });
 
   test("no response at all: unknown, although it was applied", async () => {
-    const store = new WilfulStore(await newStore());
+    const store = new FaultyStore(await newStore());
     store.afterSet = () => {
       store.beforeRead = never;
       return never();
     };
     const { port } = await serve(store);
-    const a = ask("a", [port], { timing });
-    expect((await a.ask(create)).tag).toBe("unknown");
+    const a = openClient("a", [port], { timing });
+    expect((await a.submit(create)).tag).toBe("unknown");
     store.beforeRead = () => Promise.resolve();
     await until(() => a.reachable, "the client has found the store answering again");
     expect(await reading(a)).toMatchObject({ owner: "a", version: 1 });
@@ -388,26 +388,26 @@ describe("client outcomes under faults", () => {
   });
 
   test("the first response is lost: retried on a new connection and applied once", async () => {
-    const store = new WilfulStore(await newStore());
+    const store = new FaultyStore(await newStore());
     store.afterSet = () => {
       store.afterSet = () => Promise.resolve();
       return never();
     };
     const { port } = await serve(store);
-    expect(await ask("a", [port], { timing }).ask(create)).toMatchObject({ tag: "granted", changed: false });
+    expect(await openClient("a", [port], { timing }).submit(create)).toMatchObject({ tag: "granted", changed: false });
     expect(store.sets).toBe(1);
   });
 
   test("the first replica hangs: the request is hedged to the second and applied once", async () => {
-    const store = new WilfulStore(await newStore());
-    const hanging = new WilfulStore(store);
+    const store = new FaultyStore(await newStore());
+    const hanging = new FaultyStore(store);
     hanging.beforeSet = never;
     const [first, second] = [await serve(hanging), await serve(store)];
-    const a = ask("a", [first.port, second.port], { timing: NO_TIMEOUTS });
+    const a = openClient("a", [first.port, second.port], { timing: NO_TIMEOUTS });
     await until(() => a.reachable, "connected");
     await a.read("guest");
     await new Promise((resolve) => setTimeout(resolve, 50)); // Both connections are warm.
-    expect(await a.ask(create)).toMatchObject({ tag: "granted", changed: true });
+    expect(await a.submit(create)).toMatchObject({ tag: "granted", changed: true });
     expect(store.sets).toBe(1);
   });
 
@@ -420,13 +420,13 @@ describe("client outcomes under faults", () => {
     const { port } = probe.address() as AddressInfo;
     await new Promise((resolve) => probe.close(resolve));
     const seen: boolean[] = [];
-    const a = ask("a", [port], { onReachable: (reachable) => seen.push(reachable), timing: NO_TIMEOUTS });
-    const outcome = await a.ask(create);
+    const a = openClient("a", [port], { onReachable: (reachable) => seen.push(reachable), timing: NO_TIMEOUTS });
+    const outcome = await a.submit(create);
     expect(outcome).toMatchObject({ tag: "unreachable", failure: { detail: { code: "QuorumUnreachable" } } });
     expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toEqual(textWith("127.0.0.1", String(port)));
     const server = await serve(await newStore(), { port });
     await until(() => a.reachable, "reachable");
-    expect((await a.ask(create)).tag).toBe("granted");
+    expect((await a.submit(create)).tag).toBe("granted");
     await server.close();
     await until(() => !a.reachable, "lost");
     expect(seen).toEqual([true, false]);
@@ -437,8 +437,8 @@ describe("client outcomes under faults", () => {
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
     closing.push(() => silent.close());
     const { port } = silent.address() as AddressInfo;
-    const a = ask("a", [port], { timing: { ...timing, connectTimeoutMs: 100 } });
-    expect((await a.ask(create)).tag).toBe("unreachable");
+    const a = openClient("a", [port], { timing: { ...timing, connectTimeoutMs: 100 } });
+    expect((await a.submit(create)).tag).toBe("unreachable");
     a.close();
   });
 
@@ -453,7 +453,7 @@ describe("client outcomes under faults", () => {
       count: () => store.count(),
       close: () => store.close(),
     });
-    const a = ask("a", [port], { timing });
+    const a = openClient("a", [port], { timing });
     await until(() => a.reachable, "reachable");
     isDown = true;
     await until(() => !a.reachable, "the store's silence is seen");
@@ -479,8 +479,8 @@ describe("client outcomes under faults", () => {
       close: () => store.close(),
     });
     const good = await serve(store);
-    const slowly = { hedgeMs: 300, answerTimeoutMs: 60_000, healthEveryMs: 60_000 };
-    const a = ask("a", [hung.port, good.port], { timing: slowly });
+    const slowly = { hedgeMs: 300, responseTimeoutMs: 60_000, healthIntervalMs: 60_000 };
+    const a = openClient("a", [hung.port, good.port], { timing: slowly });
     await until(() => a.latencyMs !== undefined, "reachable");
     expect(await reading(a)).toBeUndefined();
     isHung = true;
@@ -490,15 +490,15 @@ describe("client outcomes under faults", () => {
   });
 
   test("shutdown: pending calls complete before the connection closes", async () => {
-    const store = new WilfulStore(await newStore());
+    const store = new FaultyStore(await newStore());
     store.beforeSet = () => new Promise((resolve) => setTimeout(resolve, 100));
     const server = await serve(store);
-    const a = ask("a", [server.port]);
+    const a = openClient("a", [server.port]);
     await until(() => a.reachable, "reachable");
-    const asking = a.ask(create);
+    const pending = a.submit(create);
     await new Promise((resolve) => setTimeout(resolve, 20));
     await server.close();
-    expect((await asking).tag).toBe("granted");
+    expect((await pending).tag).toBe("granted");
   });
 });
 
@@ -510,7 +510,7 @@ describe("endpoints that change while connections are up", () => {
     const onReachable = (reachable: boolean): void => {
       changes.push(reachable);
     };
-    const a = ask("a", [first.port], { onReachable });
+    const a = openClient("a", [first.port], { onReachable });
     await until(() => a.reachable, "the first replica is reachable");
     const endpoint = ({ port }: QuorumServer): { host: string; port: number } => ({
       host: "127.0.0.1",
@@ -540,9 +540,9 @@ describe("endpoints that change while connections are up", () => {
     };
     const slow = await serve(silent);
     const good = await serve(store);
-    const a = ask("a", [slow.port], { timing: { hedgeMs: 5_000 } });
-    const asked = reading(a);
+    const a = openClient("a", [slow.port], { timing: { hedgeMs: 5_000 } });
+    const requested = reading(a);
     a.setEndpoints([{ host: "127.0.0.1", port: good.port }]);
-    expect(await asked).toBeUndefined();
+    expect(await requested).toBeUndefined();
   });
 });

@@ -12,7 +12,7 @@ import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
 import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { describeRecordStore } from "../../../test/fixtures/quorum/record-store-contract.ts";
 import { aRecord } from "../../../test/fixtures/quorum/records.ts";
-import { openSwallower } from "../../../test/fixtures/quorum/swallower.ts";
+import { openLossyProxy } from "../../../test/fixtures/quorum/lossy-proxy.ts";
 import { present } from "../../lib/assert.ts";
 import { QUORUM_WIRE_VERSION } from "./client/quorum-wire.ts";
 import { EtcdStore } from "./etcd-store.ts";
@@ -54,7 +54,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
 
 describe("an etcd that misbehaves", () => {
   test("a silent member is not waited for", async () => {
-    const way = await openSwallower(present(one.urls[0], "url"));
+    const way = await openLossyProxy(present(one.urls[0], "url"));
     const urls = [way.url, present(one.urls[0], "url")];
     const store = new EtcdStore({ urls, attemptTimeoutMs: 60_000, timeoutMs: 120_000 });
     const record = aRecord({ guest: "hedged" });
@@ -67,23 +67,23 @@ describe("an etcd that misbehaves", () => {
   });
 
   test("a response lost on every path is unknown, and a later read shows that it was stored", async () => {
-    const way = await openSwallower(present(one.urls[0], "url"));
+    const way = await openLossyProxy(present(one.urls[0], "url"));
     const store = new EtcdStore({ urls: [way.url], timeoutMs: 2_000 });
     await store.read("warm");
-    way.swallow = true;
+    way.dropsResponses = true;
     expect(await store.compareAndSet("lost", undefined, aRecord({ guest: "lost" }))).toMatchObject({ tag: "unknown" });
     expect(await codeOf(store.read("lost"))).toBe("StoreUnavailable");
-    way.swallow = false;
+    way.dropsResponses = false;
     expect((await store.read("lost"))?.record).toEqual(aRecord({ guest: "lost" }));
     way.close();
     await store.close();
   });
 
   test("a write whose response is lost is retried on another path and applied once", async () => {
-    const way = await openSwallower(present(one.urls[0], "url"));
+    const way = await openLossyProxy(present(one.urls[0], "url"));
     const store = new EtcdStore({ urls: [way.url, ...one.urls] });
     await store.read("warm");
-    way.swallow = true;
+    way.dropsResponses = true;
     const outcome = await store.compareAndSet("twice", undefined, aRecord({ guest: "twice" }));
     expect(outcome).toEqual({ tag: "stored", revision: (await store.read("twice"))?.revision });
     way.close();
@@ -152,16 +152,16 @@ describe("an etcd that has authentication enabled", () => {
     expect(await store.compareAndSet("web", undefined, record)).toMatchObject({ tag: "stored" });
     await new Promise((resolve) => setTimeout(resolve, 2_500));
     expect(await store.read("web")).toMatchObject({ record });
-    expect(await store.findObstacle()).toBeUndefined();
+    expect(await store.findBlocker()).toBeUndefined();
     await store.close();
   });
 
   test.each([
     ["without a user", () => new EtcdStore({ urls: etcd.urls, timeoutMs: 2_000 }), /quorum[.]etcd[.]userSecret/],
     ["with a wrong password", () => open("wrong"), []],
-  ])("suggests a fix %s", async (_how, start, says) => {
+  ])("suggests a fix %s", async (_how, start, message) => {
     const store = start();
-    await expect(store.read("web")).rejects.toThrow(failureWith("StoreUnavailable", says, varying(/^.*;/)));
+    await expect(store.read("web")).rejects.toThrow(failureWith("StoreUnavailable", message, varying(/^.*;/)));
     expect(await codeOf(store.compareAndSet("web", undefined, record))).toBe("StoreUnavailable");
     await store.close();
   });
@@ -186,7 +186,7 @@ test("[etcd-no-space] an etcd without space: certainly not stored, with the reme
   const health = { version: QUORUM_WIRE_VERSION, id: 1, call: { tag: "health" } } as const;
   const service = new QuorumService(store);
   expect(await service.isStoreHealthy()).toBe(true); // A replica that is not Ready could not even serve reads.
-  expect(await service.answer(caller, health)).toMatchObject({ tag: "notDone", why: expect.stringMatching(/alarm/) });
+  expect(await service.respond(caller, health)).toMatchObject({ tag: "notDone", why: expect.stringMatching(/alarm/) });
   await Promise.all([store.close(), etcd.close()]);
 });
 

@@ -27,7 +27,7 @@ export interface RecordStore {
    */
   remove?(guest: string): Promise<void>;
   /** Returns the reason that writes would fail although reads work, with the fix; otherwise undefined. */
-  findObstacle?(): Promise<string | undefined>;
+  findBlocker?(): Promise<string | undefined>;
   close(): Promise<void>;
 }
 

@@ -9,9 +9,9 @@ export function findFileNamed<File extends { readonly name: string }>(
   name: string,
   from: Pick<File, "name">,
 ): File | undefined {
-  const folder = from.name.replace(/[^/]*$/, "");
-  const wanted = [name, decodeUri(name)].map((each) => (folder + each.replace(/^([.]\/+)+/, "")).normalize());
-  return wanted
+  const directory = from.name.replace(/[^/]*$/, "");
+  const candidates = [name, decodeUri(name)].map((each) => (directory + each.replace(/^([.]\/+)+/, "")).normalize());
+  return candidates
     .map((each) => files.find((file) => file.name.normalize() === each))
     .find((found) => found !== undefined);
 }

@@ -108,7 +108,7 @@ describe("accepted", () => {
     { what: "LVM", given: start(raw([0, "x"], [512, "LABELONE"])), format: "raw", bytes: 1024 * 1024 },
     {
       what: "whatever is said to be raw",
-      given: start(raw([0, "x"]), { wanted: "raw" }),
+      given: start(raw([0, "x"]), { expectedFormat: "raw" }),
       format: "raw",
       bytes: 1024 * 1024,
     },
@@ -135,14 +135,14 @@ describe("accepted", () => {
 });
 
 describe("refused", () => {
-  test.each<{ what: string; given: ImageStart; says: Names }>([
-    { what: "nothing", given: start(new Uint8Array(0), { fileBytes: 0 }), says: "Damaged/Empty" },
+  test.each<{ what: string; given: ImageStart; message: Names }>([
+    { what: "nothing", given: start(new Uint8Array(0), { fileBytes: 0 }), message: "Damaged/Empty" },
     {
       what: "a backing file",
       given: start(qcow2([[8, 104n]])),
-      says: ["RefersToFiles/BackingFile", "qemu-img"],
+      message: ["RefersToFiles/BackingFile", "qemu-img"],
     },
-    { what: "an external data file", given: start(qcow2([[72, 4n]])), says: ["RefersToFiles/DataFile", "data"] },
+    { what: "an external data file", given: start(qcow2([[72, 4n]])), message: ["RefersToFiles/DataFile", "data"] },
     {
       what: "the name of one, without the bit that makes it count",
       given: start(
@@ -151,7 +151,7 @@ describe("refused", () => {
           [108, 11],
         ]),
       ),
-      says: ["RefersToFiles/DataFile", "data"],
+      message: ["RefersToFiles/DataFile", "data"],
     },
     {
       what: "the name of one behind other extensions",
@@ -163,112 +163,112 @@ describe("refused", () => {
           [132, 4],
         ]),
       ),
-      says: "RefersToFiles/DataFile",
+      message: "RefersToFiles/DataFile",
     },
-    { what: "encryption", given: start(qcow2([[32, 2]])), says: "FormatRefused/Encrypted" },
-    { what: "a dirty one", given: start(qcow2([[72, 1n]])), says: ["Damaged/Dirty", /qemu-img check/] },
-    { what: "a corrupt one", given: start(qcow2([[72, 2n]])), says: ["Damaged/Dirty", /qemu-img check/] },
-    { what: "a feature nobody knows", given: start(qcow2([[72, 1n << 40n]])), says: ["FormatRefused", /feature/] },
-    { what: "version 1", given: start(qcow2([[4, 1]])), says: ["FormatRefused/Version", "1"] },
-    { what: "clusters of 2 GiB", given: start(qcow2([[20, 31]])), says: "Damaged/ClusterSize" },
-    { what: "8 EiB", given: start(qcow2([[24, 1n << 63n]])), says: ["TooLarge", "8 EiB", "--max-size"] },
-    { what: "no size", given: start(qcow2([[24, 0n]])), says: "Damaged/NoSize" },
-    { what: "half a header", given: start(qcow2().subarray(0, 50)), says: "Damaged/Truncated" },
+    { what: "encryption", given: start(qcow2([[32, 2]])), message: "FormatRefused/Encrypted" },
+    { what: "a dirty one", given: start(qcow2([[72, 1n]])), message: ["Damaged/Dirty", /qemu-img check/] },
+    { what: "a corrupt one", given: start(qcow2([[72, 2n]])), message: ["Damaged/Dirty", /qemu-img check/] },
+    { what: "a feature nobody knows", given: start(qcow2([[72, 1n << 40n]])), message: ["FormatRefused", /feature/] },
+    { what: "version 1", given: start(qcow2([[4, 1]])), message: ["FormatRefused/Version", "1"] },
+    { what: "clusters of 2 GiB", given: start(qcow2([[20, 31]])), message: "Damaged/ClusterSize" },
+    { what: "8 EiB", given: start(qcow2([[24, 1n << 63n]])), message: ["TooLarge", "8 EiB", "--max-size"] },
+    { what: "no size", given: start(qcow2([[24, 0n]])), message: "Damaged/NoSize" },
+    { what: "half a header", given: start(qcow2().subarray(0, 50)), message: "Damaged/Truncated" },
     {
       what: "a header of version 3 as long as one of 2",
       given: start(qcow2().subarray(0, 80)),
-      says: "Damaged/Truncated",
+      message: "Damaged/Truncated",
     },
     {
       what: "a VMDK whose disk is elsewhere",
       given: start(vmdk({ capacity: 0n })),
-      says: "RefersToFiles/ExternalDisk",
+      message: "RefersToFiles/ExternalDisk",
     },
     {
       what: "a VMDK in two parts",
       given: start(vmdk({ descriptor: `${DESCRIPTOR}\nRW 2097152 SPARSE "/etc/shadow"` })),
-      says: ["RefersToFiles/Extents", "2"],
+      message: ["RefersToFiles/Extents", "2"],
     },
     {
       what: "a VMDK with a flat extent",
       given: start(vmdk({ descriptor: DESCRIPTOR.replace('SPARSE "disk.vmdk"', 'FLAT "/etc/shadow" 0') })),
-      says: ["RefersToFiles/Extents", "1"],
+      message: ["RefersToFiles/Extents", "1"],
     },
     {
       what: "a VMDK of another type",
       given: start(vmdk({ descriptor: DESCRIPTOR.replace("streamOptimized", "monolithicFlat") })),
-      says: ["RefersToFiles", "VMDK", "monolithicFlat"],
+      message: ["RefersToFiles", "VMDK", "monolithicFlat"],
     },
     {
       what: "a snapshot's VMDK",
       given: start(vmdk({ descriptor: DESCRIPTOR.replace("ffffffff", "5f3a1c2a") })),
-      says: "RefersToFiles/Snapshot",
+      message: "RefersToFiles/Snapshot",
     },
     {
       what: "one that hides its parent",
       given: start(vmdk({ descriptor: `${DESCRIPTOR}\nparentFileNameHint="/etc/shadow"` })),
-      says: "RefersToFiles/Snapshot",
+      message: "RefersToFiles/Snapshot",
     },
-    { what: "a VMDK without its descriptor", given: start(vmdk({ at: 0n })), says: "Damaged/NoDescriptor" },
+    { what: "a VMDK without its descriptor", given: start(vmdk({ at: 0n })), message: "Damaged/NoDescriptor" },
     {
       what: "a descriptor behind the end",
       given: start(vmdk({ at: 1n << 50n })),
-      says: "Damaged/NoDescriptor",
+      message: "Damaged/NoDescriptor",
     },
-    { what: "a VMDK that was not closed", given: start(vmdk({ dirty: 1 })), says: "Damaged/Dirty" },
+    { what: "a VMDK that was not closed", given: start(vmdk({ dirty: 1 })), message: "Damaged/Dirty" },
     {
       what: "the wrong format",
-      given: start(qcow2(), { wanted: "raw" }),
-      says: ["FormatRefused/FormatMismatch", "qcow2", "raw"],
+      given: start(qcow2(), { expectedFormat: "raw" }),
+      message: ["FormatRefused/FormatMismatch", "qcow2", "raw"],
     },
     {
       what: "a text of whole sectors",
       given: start(raw([0, "<html>"])),
-      says: ["FormatRefused/NoSignature", "--format raw"],
+      message: ["FormatRefused/NoSignature", "--format raw"],
     },
     {
       what: "[vmdk-split-later] a later part of a split VMDK",
       given: start(raw(), { name: "web-f002.vmdk" }),
-      says: "FormatRefused/NoSignature",
+      message: "FormatRefused/NoSignature",
     },
     {
       what: "[vmdk-split-first] the first part of one",
       given: start(partitioned(4_000_000), { name: "web-f001.vmdk" }),
-      says: ["Damaged/Partitions", "1.9 GiB", "1 MiB", "--format raw"],
+      message: ["Damaged/Partitions", "1.9 GiB", "1 MiB", "--format raw"],
     },
     {
       what: "a disk with GUIDs that is cut off",
       given: start(withGuids(2048)),
-      says: "Damaged/Partitions",
+      message: "Damaged/Partitions",
     },
     {
       what: "[archive-7z] a 7z archive",
       given: start(raw([0, "7z\xbc\xaf\x27\x1c"])),
-      says: ["FormatRefused/ForeignFormat", "7z"],
+      message: ["FormatRefused/ForeignFormat", "7z"],
     },
-    { what: "a rar archive", given: start(raw([0, "Rar!\x1a\x07"])), says: ["FormatRefused/ForeignFormat", "rar"] },
-    { what: "lz4", given: start(raw([0, "\x04\x22\x4d\x18"])), says: ["FormatRefused/ForeignFormat", "lz4"] },
+    { what: "a rar archive", given: start(raw([0, "Rar!\x1a\x07"])), message: ["FormatRefused/ForeignFormat", "rar"] },
+    { what: "lz4", given: start(raw([0, "\x04\x22\x4d\x18"])), message: ["FormatRefused/ForeignFormat", "lz4"] },
     {
       what: "a VHD that grows",
       given: start(raw([0, "conectix"])),
-      says: ["FormatRefused/ForeignFormat", "VHD"],
+      message: ["FormatRefused/ForeignFormat", "VHD"],
     },
     {
       what: "half sectors",
       given: start(new Uint8Array(4096), { fileBytes: 1000 }),
-      says: "FormatRefused/PartialSector",
+      message: "FormatRefused/PartialSector",
     },
     {
       what: "gzip",
       given: start(Uint8Array.of(0x1f, 0x8b, 8, 0)),
-      says: ["FormatRefused/ForeignFormat", "gzip"],
+      message: ["FormatRefused/ForeignFormat", "gzip"],
     },
     {
       what: "a VMDK descriptor",
       given: start(new TextEncoder().encode(DESCRIPTOR)),
-      says: "FormatRefused/ForeignFormat",
+      message: "FormatRefused/ForeignFormat",
     },
-  ])("$what", ({ given, says }) => {
-    expect(() => parseImageHeader(given)).toThrow(failureWith(says));
+  ])("$what", ({ given, message }) => {
+    expect(() => parseImageHeader(given)).toThrow(failureWith(message));
   });
 });

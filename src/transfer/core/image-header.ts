@@ -5,7 +5,7 @@
  * references: it rejects images that have any, and determines the format that is passed to qemu-img.
  */
 import { ImageFailure } from "./image-failure.ts";
-import { VIRTUAL_BYTES_MAX, writeBytes } from "./image-limits.ts";
+import { VIRTUAL_BYTES_MAX, formatImageBytes } from "./image-limits.ts";
 import { parseQcow2Header } from "./qcow2-header.ts";
 import { assertRawDisk, hasBytes } from "./raw-disk.ts";
 import { parseVmdkHeader } from "./vmdk-header.ts";
@@ -26,7 +26,7 @@ export type ImageStart = {
   readonly tail: Uint8Array;
   readonly fileBytes: number;
   /** The format specified by the user. */
-  readonly wanted?: ImageFormat | undefined;
+  readonly expectedFormat?: ImageFormat | undefined;
   /** An OVF declares the file to be a disk, so it needs no signature. */
   readonly isNamedByOvf?: boolean;
   readonly virtualBytesMax?: number | undefined;
@@ -34,17 +34,17 @@ export type ImageStart = {
 
 /** Throws an {@link ImageFailure} that says what to do. */
 export function parseImageHeader(start: ImageStart): ImageHeader {
-  const { head, fileBytes, wanted, virtualBytesMax } = start;
+  const { head, fileBytes, expectedFormat, virtualBytesMax } = start;
   if (fileBytes === 0) {
     throw new ImageFailure("Damaged", "the file is empty").withSubcode("Empty");
   }
-  const refused = FOREIGN.find(({ at, magic }) => hasBytes(head, at, magic));
+  const refused = UNSUPPORTED_FORMATS.find(({ at, magic }) => hasBytes(head, at, magic));
   if (refused !== undefined) {
     throw new ImageFailure("FormatRefused", `it is ${refused.what}; ${refused.remedy}`).withSubcode("ForeignFormat");
   }
   const header = parseKnown(start);
-  if (wanted !== undefined && wanted !== header.format) {
-    throw new ImageFailure("FormatRefused", `it is ${header.format} and not ${wanted}: leave out --format`).withSubcode(
+  if (expectedFormat !== undefined && expectedFormat !== header.format) {
+    throw new ImageFailure("FormatRefused", `it is ${header.format} and not ${expectedFormat}: leave out --format`).withSubcode(
       "FormatMismatch",
     );
   }
@@ -52,7 +52,7 @@ export function parseImageHeader(start: ImageStart): ImageHeader {
   return header;
 }
 
-function parseKnown({ name, head, tail, fileBytes, wanted, isNamedByOvf }: ImageStart): ImageHeader {
+function parseKnown({ name, head, tail, fileBytes, expectedFormat, isNamedByOvf }: ImageStart): ImageHeader {
   if (hasBytes(head, 0, "QFI\xfb")) {
     return { format: "qcow2", virtualBytes: parseQcow2Header(head) };
   }
@@ -68,7 +68,7 @@ function parseKnown({ name, head, tail, fileBytes, wanted, isNamedByOvf }: Image
   if (hasBytes(tail, 0, "conectix")) {
     return { format: "raw", virtualBytes: fileBytes - SECTOR_BYTES };
   }
-  if (wanted !== "raw" && isNamedByOvf !== true) {
+  if (expectedFormat !== "raw" && isNamedByOvf !== true) {
     assertRawDisk(head, fileBytes, name);
   }
   return { format: "raw", virtualBytes: fileBytes };
@@ -80,17 +80,17 @@ export function assertDiskSize(bytes: number, bytesMax = VIRTUAL_BYTES_MAX): voi
     throw new ImageFailure("Damaged", "its disk has no size").withSubcode("NoSize");
   }
   if (bytes > bytesMax) {
-    const says = `its disk has ${writeBytes(bytes)}, and the limit is ${writeBytes(bytesMax)}`;
-    throw new ImageFailure("TooLarge", `${says}; allow more with --max-size if you know where it comes from`);
+    const message = `its disk has ${formatImageBytes(bytes)}, and the limit is ${formatImageBytes(bytesMax)}`;
+    throw new ImageFailure("TooLarge", `${message}; allow more with --max-size if you know where it comes from`);
   }
 }
 
-type Foreign = { readonly what: string; readonly at: number; readonly magic: string; readonly remedy: string };
+type UnsupportedFormat = { readonly what: string; readonly at: number; readonly magic: string; readonly remedy: string };
 
 const unpack = "unpack it first";
 const convert = "if you trust it, convert it yourself: qemu-img convert -f FORMAT -O qcow2 FILE NEW.qcow2";
 /** Formats that are recognised and refused. */
-const FOREIGN: readonly Foreign[] = [
+const UNSUPPORTED_FORMATS: readonly UnsupportedFormat[] = [
   { what: "compressed with gzip", at: 0, magic: "\x1f\x8b", remedy: unpack },
   { what: "compressed with xz", at: 0, magic: "\xfd7zXZ\0", remedy: unpack },
   { what: "compressed with zstd", at: 0, magic: "\x28\xb5\x2f\xfd", remedy: unpack },

@@ -21,8 +21,8 @@ export type ImageLayout = {
   readonly tableBytes: number;
   /** Returns each table's file offset; 0 if it is unallocated. */
   parseDirectory(directory: DataView): readonly number[];
-  /** The extents of the table that begins at `tableAt` of the disk, as far as they touch the range `wanted` of the disk. */
-  parseTable(table: DataView, tableAt: number, wanted: FileRange): readonly Extent[];
+  /** The extents of the table that begins at `tableAt` of the disk, as far as they touch the range `range` of the disk. */
+  parseTable(table: DataView, tableAt: number, range: FileRange): readonly Extent[];
 };
 
 /** QEMU's own limit for the directory of a qcow2 file. */
@@ -31,15 +31,15 @@ export const DIRECTORY_BYTES_MAX = 32 * 2 ** 20;
 export const refuseDamaged = (why: string): ImageFailure =>
   new ImageFailure("Damaged", `it is truncated or damaged: ${why}; fetch it again, or repair a copy of it`);
 
-/** The entries of a table that touch `wanted`, each with its disk offset. */
+/** The entries of a table that touch `range`, each with its disk offset. */
 export function listEntries(
   tableAt: number,
   count: number,
   clusterBytes: number,
-  wanted: FileRange,
+  range: FileRange,
 ): readonly { readonly index: number; readonly at: number }[] {
-  const first = Math.max(0, Math.floor((wanted.at - tableAt) / clusterBytes));
-  const end = Math.min(count, Math.ceil((wanted.at + wanted.bytes - tableAt) / clusterBytes));
+  const first = Math.max(0, Math.floor((range.at - tableAt) / clusterBytes));
+  const end = Math.min(count, Math.ceil((range.at + range.bytes - tableAt) / clusterBytes));
   return Array.from({ length: Math.max(0, end - first) }, (_, step) => ({
     index: first + step,
     at: tableAt + (first + step) * clusterBytes,

@@ -30,7 +30,7 @@ export const HEAD_BYTES = 64 * KIB;
 export const isBomb = (fileBytes: number, contentBytes: number): boolean =>
   contentBytes > fileBytes * EXPANSION_MAX + EXPANSION_FREE_BYTES;
 
-export function writeBytes(bytes: number): string {
+export function formatImageBytes(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] as const;
   const step = bytes < 1024 ? 0 : Math.min(units.length - 1, Math.floor(Math.log2(bytes) / 10));
   const value = bytes / 1024 ** step;

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { parseManifest } from "./ova-manifest.ts";
 import { type ImageHeader } from "./image-header.ts";
-import { writeBytes } from "./image-limits.ts";
+import { formatImageBytes } from "./image-limits.ts";
 import { assertReport, parseContentBytes } from "./image-report.ts";
 
 const header: ImageHeader = { format: "qcow2", virtualBytes: 2 ** 30 };
@@ -18,22 +18,22 @@ test("a report that matches the header is accepted", () => {
   }).not.toThrow();
 });
 
-test.each<{ what: string; change: object; says: Names }>([
-  { what: "another format", change: { format: "raw" }, says: ["Damaged/FormatMismatch", "raw"] },
-  { what: "another size", change: { "virtual-size": 2 ** 40 }, says: ["Damaged", "1 GiB", "qemu-img", "1 TiB"] },
-  { what: "a backing file", change: { "backing-filename": "/etc/passwd" }, says: "RefersToFiles/HiddenFile" },
+test.each<{ what: string; change: object; message: Names }>([
+  { what: "another format", change: { format: "raw" }, message: ["Damaged/FormatMismatch", "raw"] },
+  { what: "another size", change: { "virtual-size": 2 ** 40 }, message: ["Damaged", "1 GiB", "qemu-img", "1 TiB"] },
+  { what: "a backing file", change: { "backing-filename": "/etc/passwd" }, message: "RefersToFiles/HiddenFile" },
   {
     what: "a data file",
     change: { "format-specific": { data: { "data-file": "/etc/passwd" } } },
-    says: "RefersToFiles/HiddenFile",
+    message: "RefersToFiles/HiddenFile",
   },
-  { what: "parts", change: { "format-specific": { data: { extents: [{}, {}] } } }, says: "RefersToFiles/Extents" },
-  { what: "damage", change: { "format-specific": { data: { corrupt: true } } }, says: ["Damaged", /damaged/] },
-  { what: "encryption", change: { encrypted: true }, says: ["FormatRefused/Encrypted", /encrypted/] },
-])("refused: $what", ({ change, says }) => {
+  { what: "parts", change: { "format-specific": { data: { extents: [{}, {}] } } }, message: "RefersToFiles/Extents" },
+  { what: "damage", change: { "format-specific": { data: { corrupt: true } } }, message: ["Damaged", /damaged/] },
+  { what: "encryption", change: { encrypted: true }, message: ["FormatRefused/Encrypted", /encrypted/] },
+])("refused: $what", ({ change, message }) => {
   expect(() => {
     assertReport({ ...info, ...change }, header);
-  }).toThrow(failureWith(says));
+  }).toThrow(failureWith(message));
 });
 
 test("a decompression bomb is refused", () => {
@@ -65,7 +65,7 @@ test.each([
 });
 
 test("human-readable sizes", () => {
-  expect([0, 1000, 1536, 2 ** 20, 1.5 * 2 ** 30, 2 ** 41, 2 ** 63].map(writeBytes)).toEqual([
+  expect([0, 1000, 1536, 2 ** 20, 1.5 * 2 ** 30, 2 ** 41, 2 ** 63].map(formatImageBytes)).toEqual([
     ...["0 B", "1000 B", "1.5 KiB", "1 MiB", "1.5 GiB", "2 TiB", "8 EiB"],
   ]);
 });

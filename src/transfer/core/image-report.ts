@@ -2,7 +2,7 @@
 import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { type ImageHeader } from "./image-header.ts";
 import { ImageFailure } from "./image-failure.ts";
-import { isBomb, writeBytes } from "./image-limits.ts";
+import { isBomb, formatImageBytes } from "./image-limits.ts";
 
 /**
  * Throws an {@link ImageFailure} if `info` (from `qemu-img info --output=json`) contradicts the header or refers to
@@ -26,13 +26,13 @@ export function assertReport(info: unknown, header: ImageHeader): void {
   }
   const size = readPath(info, "virtual-size");
   if (size !== header.virtualBytes) {
-    const found = typeof size === "number" ? writeBytes(size) : "no size";
-    throw new ImageFailure("Damaged", `its header says ${writeBytes(header.virtualBytes)}, qemu-img finds ${found}`);
+    const found = typeof size === "number" ? formatImageBytes(size) : "no size";
+    throw new ImageFailure("Damaged", `its header says ${formatImageBytes(header.virtualBytes)}, qemu-img finds ${found}`);
   }
-  assertWhole(info, data);
+  assertIntact(info, data);
 }
 
-function assertWhole(info: Json, data: Json): void {
+function assertIntact(info: Json, data: Json): void {
   if (info["encrypted"] === true) {
     throw new ImageFailure(
       "FormatRefused",
@@ -56,16 +56,16 @@ export function parseContentBytes(measure: unknown, fileBytes: number): number {
   if (typeof bytes !== "number" || !(bytes >= 0)) {
     throw new ImageFailure("Damaged", "qemu-img cannot measure its content").withSubcode("UnknownSize");
   }
-  assertHonest(fileBytes, bytes);
+  assertExpansionRatio(fileBytes, bytes);
   return bytes;
 }
 
 /** Throws TooLarge if `bytes` of content is implausible for a file of `fileBytes`. */
-export function assertHonest(fileBytes: number, bytes: number): void {
+export function assertExpansionRatio(fileBytes: number, bytes: number): void {
   if (isBomb(fileBytes, bytes)) {
     throw new ImageFailure(
       "TooLarge",
-      `${writeBytes(bytes)} would come out of a file of ${writeBytes(fileBytes)}: this looks like a decompression bomb; ` +
+      `${formatImageBytes(bytes)} would come out of a file of ${formatImageBytes(fileBytes)}: this looks like a decompression bomb; ` +
         "if you trust the image, convert it to raw and import that",
     );
   }

@@ -14,13 +14,13 @@ const damaged = (): ImageFailure =>
   ).withSubcode("BadCompression");
 
 /** Returns how many bytes of `target` are filled. Throws Damaged, also if `target` is too small. */
-export const inflate = (packed: Uint8Array, target: Uint8Array): number => inflateInto(packed, target, { raw: true });
+export const inflate = (compressed: Uint8Array, target: Uint8Array): number => inflateInto(compressed, target, { raw: true });
 
 /** Like {@link inflate}, and verifies the zlib header and checksum. */
-export const inflateZlib = (packed: Uint8Array, target: Uint8Array): number =>
-  inflateInto(packed, target, { raw: false });
+export const inflateZlib = (compressed: Uint8Array, target: Uint8Array): number =>
+  inflateInto(compressed, target, { raw: false });
 
-function inflateInto(packed: Uint8Array, target: Uint8Array, { raw }: { readonly raw: boolean }): number {
+function inflateInto(compressed: Uint8Array, target: Uint8Array, { raw }: { readonly raw: boolean }): number {
   // Without an explicit window size, pako also accepts gzip. One spare byte is enough to detect excess output.
   const stream = new Inflate({ raw, windowBits: 15, chunkSize: target.length + 1 });
   let filled = 0;
@@ -31,7 +31,7 @@ function inflateInto(packed: Uint8Array, target: Uint8Array, { raw }: { readonly
     target.set(chunk, filled);
     filled += chunk.length;
   };
-  if (!stream.push(packed, true)) {
+  if (!stream.push(compressed, true)) {
     throw damaged();
   }
   return filled;

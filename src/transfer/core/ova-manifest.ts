@@ -26,9 +26,9 @@ export function parseManifest(text: string): readonly ManifestLine[] {
 }
 
 function parseLine(line: string): ManifestLine {
-  const [, bits, inBrackets, ofOpenssl] = LINE.exec(line) ?? [];
-  const [, ofShasum, behind] = LINE_OF_SHASUM.exec(line) ?? [];
-  const [name, hex = ""] = [inBrackets ?? behind, ofOpenssl ?? ofShasum];
+  const [, bits, opensslName, opensslHex] = LINE.exec(line) ?? [];
+  const [, shasumHex, shasumName] = LINE_OF_SHASUM.exec(line) ?? [];
+  const [name, hex = ""] = [opensslName ?? shasumName, opensslHex ?? shasumHex];
   const algorithm = ALGORITHMS[hex.length];
   if (name === undefined || algorithm === undefined || (bits !== undefined && algorithm !== `sha${bits}`)) {
     throw new ImageFailure(

@@ -23,7 +23,7 @@ export function listExtras(
     items.some((item) => types.includes(item.readText("ResourceType") ?? "") && form.test(item.readText(field) ?? ""));
   const has: Readonly<Record<OvfExtra, boolean>> = {
     tpm: items.some((item) => item.readText("ResourceSubType") === "vmware.vtpm") || hasTpmOfVirtualBox(machine),
-    secureBoot: [...machine.listAll("Config"), ...machine.listAll("ExtraConfig")].some(saysSecureBoot),
+    secureBoot: [...machine.listAll("Config"), ...machine.listAll("ExtraConfig")].some(enablesSecureBoot),
     cdImage: hasItem(CD_DRIVES, "HostResource", /\/(file|disk)\//),
     properties: envelope.listAll("Property").some((property) => isTrue(property.attribute("userConfigurable"))),
     macAddresses: hasItem([ETHERNET], "Address", /^[0-9a-f]{2}([:-]?[0-9a-f]{2}){5}$/i),
@@ -34,7 +34,7 @@ export function listExtras(
 const isTrue = (value: string | undefined): boolean => /^(true|1)$/i.test(value ?? "");
 
 /** vSphere writes the first key, and those who copy a .vmx file the second. */
-const saysSecureBoot = (config: OvfElement): boolean =>
+const enablesSecureBoot = (config: OvfElement): boolean =>
   ["bootOptions.efiSecureBootEnabled", "uefi.secureBoot.enabled"].includes(config.attribute("key") ?? "") &&
   isTrue(config.attribute("value"));
 

@@ -88,11 +88,11 @@ export function encodeOvf({ name, cores, memoryBytes, isEfi, networks, disks }: 
 }
 
 function encodeDiskItem(index: number): (id: number) => string {
-  const [bus, place] = [Math.floor(index / ADAPTER_DISKS_MAX), index % ADAPTER_DISKS_MAX];
+  const [bus, slot] = [Math.floor(index / ADAPTER_DISKS_MAX), index % ADAPTER_DISKS_MAX];
   return encodeItem(
     17,
     `disk ${index + 1}`,
-    `<rasd:AddressOnParent>${place < ADAPTER_ADDRESS ? place : place + 1}</rasd:AddressOnParent>` +
+    `<rasd:AddressOnParent>${slot < ADAPTER_ADDRESS ? slot : slot + 1}</rasd:AddressOnParent>` +
       `<rasd:HostResource>ovf:/disk/disk${index + 1}</rasd:HostResource><rasd:Parent>${FIRST_ADAPTER_ID + bus}</rasd:Parent>`,
   );
 }

@@ -179,8 +179,8 @@ test("the size of an empty disk may come from a property, and differ between con
 const inVirtualBox = (hardware: string): string => `<vbox:Machine><Hardware>${hardware}</Hardware></vbox:Machine>`;
 const secureBoot = (value: string): string =>
   `<vmw:Config vmw:key="bootOptions.efiSecureBootEnabled" vmw:value="${value}"/>`;
-const product = (isAsked: boolean): string =>
-  `<ProductSection><Property ovf:key="password" ovf:userConfigurable="${String(isAsked)}"/></ProductSection>`;
+const product = (isConfigurable: boolean): string =>
+  `<ProductSection><Property ovf:key="password" ovf:userConfigurable="${String(isConfigurable)}"/></ProductSection>`;
 
 test.each<{ what: string; items?: string; more?: string; extras: readonly string[] }>([
   { what: "VMware's TPM", items: item(1, "<rasd:ResourceSubType>vmware.vtpm</rasd:ResourceSubType>"), extras: ["tpm"] },
@@ -227,8 +227,8 @@ test("[ovf-no-name] a machine without a name is called by its id, as in each exp
 
 test("an exported descriptor can be parsed", () => {
   const disks = ["a.vmdk", "b & c.vmdk"].map((file) => ({ file, fileBytes: 10, virtualBytes: 2 ** 30 }));
-  const wish = { name: "web", cores: 3, memoryBytes: 2 ** 30, isEfi: false, networks: ["lan", "pod"], disks };
-  expect(parseOvf(encodeOvf(wish))).toMatchObject({
+  const spec = { name: "web", cores: 3, memoryBytes: 2 ** 30, isEfi: false, networks: ["lan", "pod"], disks };
+  expect(parseOvf(encodeOvf(spec))).toMatchObject({
     name: "web",
     cores: 3,
     memoryBytes: 2 ** 30,
@@ -274,53 +274,53 @@ test("units of older writers, and none where they are not known", () => {
 });
 
 describe("refused", () => {
-  test.each<{ what: string; text: string; says: Names }>([
-    { what: "no XML", text: "Envelope", says: ["Damaged/BadXml", "XML"] },
-    { what: "another document", text: "<domain/>", says: ["Damaged", "<domain>"] },
+  test.each<{ what: string; text: string; message: Names }>([
+    { what: "no XML", text: "Envelope", message: ["Damaged/BadXml", "XML"] },
+    { what: "another document", text: "<domain/>", message: ["Damaged", "<domain>"] },
     {
       what: "entities",
       text: `<!DOCTYPE a [<!ENTITY b SYSTEM "file:///etc/passwd">]>${VMWARE}`,
-      says: "Damaged/BadXml",
+      message: "Damaged/BadXml",
     },
-    { what: "a very long one", text: `${VMWARE}${" ".repeat(2 ** 21)}`, says: "TooLarge" },
-    { what: "very many elements", text: `<Envelope>${"<a/>".repeat(20_000)}</Envelope>`, says: "TooLarge" },
+    { what: "a very long one", text: `${VMWARE}${" ".repeat(2 ** 21)}`, message: "TooLarge" },
+    { what: "very many elements", text: `<Envelope>${"<a/>".repeat(20_000)}</Envelope>`, message: "TooLarge" },
     {
       what: "no machine",
       text: VMWARE.replaceAll("VirtualSystem", "Nothing"),
-      says: "FormatRefused/NoMachine",
+      message: "FormatRefused/NoMachine",
     },
     {
       what: "several machines",
       text: VMWARE.replace(/<VirtualSystem [^]*<\/VirtualSystem>/, (machine) => machine + machine),
-      says: ["FormatRefused", "2", "Web Server 01, Web Server 01"],
+      message: ["FormatRefused", "2", "Web Server 01, Web Server 01"],
     },
     {
       what: "[ovf-old-version] OVF 0.9",
       text: VMWARE.replaceAll("VirtualSystem", "Content"),
-      says: ["FormatRefused", "0.9", "ovftool"],
+      message: ["FormatRefused", "0.9", "ovftool"],
     },
-    { what: "no disk", text: VMWARE.replace(">17<", ">18<"), says: ["FormatRefused", /has 0 disks/] },
+    { what: "no disk", text: VMWARE.replace(">17<", ">18<"), message: ["FormatRefused", /has 0 disks/] },
     {
       what: "a disk without a file",
       text: VMWARE.replace('fileRef="file1"', 'fileRef="file2"'),
-      says: "Damaged/NoDiskFile",
+      message: "Damaged/NoDiskFile",
     },
     {
       what: "a disk that is a layer",
       text: VMWARE.replace("ovf:fileRef", 'ovf:parentRef="base" ovf:fileRef'),
-      says: "RefersToFiles",
+      message: "RefersToFiles",
     },
     {
       what: "[ovf-gzip] a packed file",
       text: VMWARE.replace("ovf:size", 'ovf:compression="gzip" ovf:size'),
-      says: ["FormatRefused", "gzip", "tar xOf FILE.ova 'web-disk1.vmdk'", "gunzip"],
+      message: ["FormatRefused", "gzip", "tar xOf FILE.ova 'web-disk1.vmdk'", "gunzip"],
     },
     {
       what: "a file in pieces",
       text: VMWARE.replace("ovf:size", 'ovf:chunkSize="7" ovf:size'),
-      says: ["FormatRefused", "cat 'web-disk1.vmdk'"],
+      message: ["FormatRefused", "cat 'web-disk1.vmdk'"],
     },
-  ])("$what", ({ text, says }) => {
-    expect(() => parseOvf(text)).toThrow(failureWith(says));
+  ])("$what", ({ text, message }) => {
+    expect(() => parseOvf(text)).toThrow(failureWith(message));
   });
 });

@@ -4,7 +4,7 @@
  */
 import { parseXml, XmlFailure } from "../../lib/xml-document.ts";
 import { ImageFailure } from "./image-failure.ts";
-import { DISKS_MAX, OVF_BYTES_MAX, OVF_ELEMENTS_MAX, writeBytes } from "./image-limits.ts";
+import { DISKS_MAX, OVF_BYTES_MAX, OVF_ELEMENTS_MAX, formatImageBytes } from "./image-limits.ts";
 import { OvfElement } from "./ovf-element.ts";
 import { listExtras, type OvfExtra } from "./ovf-extras.ts";
 
@@ -33,12 +33,12 @@ export type OvfMachine = {
   readonly configuration: { readonly chosen: string; readonly all: readonly string[] } | undefined;
 };
 
-const RESOURCE = { processor: "3", memory: "4", ethernet: "10", disk: "17", otherStorage: "20" } as const;
+const RESOURCE = { cpu: "3", memory: "4", ethernet: "10", disk: "17", otherStorage: "20" } as const;
 
 /** `configuration` is the id of the requested deployment configuration. Throws an {@link ImageFailure}. */
 export function parseOvf(text: string, configuration?: string): OvfMachine {
   if (text.length > OVF_BYTES_MAX) {
-    throw new ImageFailure("TooLarge", `the OVF is longer than ${writeBytes(OVF_BYTES_MAX)}`);
+    throw new ImageFailure("TooLarge", `the OVF is longer than ${formatImageBytes(OVF_BYTES_MAX)}`);
   }
   const envelope = parseEnvelope(text);
   const machine = findMachine(envelope);
@@ -47,15 +47,15 @@ export function parseOvf(text: string, configuration?: string): OvfMachine {
   const items = listItems(hardware[0], chosen?.chosen);
   const ofType = (type: string): readonly OvfElement[] =>
     items.filter((item) => item.readText("ResourceType") === type);
-  const [processor, memory, disks] = [ofType(RESOURCE.processor)[0], ofType(RESOURCE.memory)[0], ofType(RESOURCE.disk)];
+  const [cpu, memory, disks] = [ofType(RESOURCE.cpu)[0], ofType(RESOURCE.memory)[0], ofType(RESOURCE.disk)];
   return {
     name: machine.readText("Name") ?? machine.attribute("id"),
-    cores: processor === undefined ? undefined : readCount(processor.readText("VirtualQuantity")),
+    cores: cpu === undefined ? undefined : readCount(cpu.readText("VirtualQuantity")),
     memoryBytes: memory === undefined ? undefined : readMemory(memory),
-    isEfi: hardware.some((section) => section.children.some(saysEfi)) || isEfiOfVirtualBox(machine),
+    isEfi: hardware.some((section) => section.children.some(enablesEfi)) || isEfiOfVirtualBox(machine),
     isWindows: isWindows(machine),
     diskController: findController(items, disks[0]),
-    networks: ofType(RESOURCE.ethernet).map((card) => card.readText("Connection") ?? ""),
+    networks: ofType(RESOURCE.ethernet).map((nic) => nic.readText("Connection") ?? ""),
     disks: listDisks(envelope, disks, chosen?.chosen),
     extras: listExtras(envelope, machine, items),
     configuration: chosen,
@@ -105,14 +105,14 @@ function findMachine(envelope: OvfElement): OvfElement {
 }
 
 /** Selects the requested configuration, else the default, else the first. */
-function chooseConfiguration(envelope: OvfElement, wanted: string | undefined): OvfMachine["configuration"] {
+function chooseConfiguration(envelope: OvfElement, requested: string | undefined): OvfMachine["configuration"] {
   const offered = envelope.list("DeploymentOptionSection").flatMap((section) => section.list("Configuration"));
   const all = offered.map((each) => each.attribute("id") ?? "");
   const preset = offered.find((each) => ["true", "1"].includes(each.attribute("default") ?? ""))?.attribute("id");
-  const chosen = wanted ?? preset ?? all[0];
-  if (wanted !== undefined && !all.includes(wanted)) {
+  const chosen = requested ?? preset ?? all[0];
+  if (requested !== undefined && !all.includes(requested)) {
     const has = all.length === 0 ? "no configurations" : `the configurations ${all.join(", ")}`;
-    throw new ImageFailure("FormatRefused", `the OVF has ${has}, and not ${wanted}`).withSubcode(
+    throw new ImageFailure("FormatRefused", `the OVF has ${has}, and not ${requested}`).withSubcode(
       "UnknownConfiguration",
     );
   }
@@ -201,11 +201,11 @@ function findDiskFile(envelope: OvfElement, fileId: string, resource: string): O
 }
 
 function assertPlainFile(file: OvfElement, href: string): void {
-  const packing = file.attribute("compression") ?? "identity";
+  const compression = file.attribute("compression") ?? "identity";
   const remedy = "and import that, with --name and --memory";
-  if (packing !== "" && packing !== "identity") {
-    const command = packing === "gzip" ? `tar xOf FILE.ova '${href}' | gunzip > disk` : "unpack it from the archive";
-    throw new ImageFailure("FormatRefused", `${href} is compressed (${packing}): decompress it (${command}) ${remedy}`);
+  if (compression !== "" && compression !== "identity") {
+    const command = compression === "gzip" ? `tar xOf FILE.ova '${href}' | gunzip > disk` : "unpack it from the archive";
+    throw new ImageFailure("FormatRefused", `${href} is compressed (${compression}): decompress it (${command}) ${remedy}`);
   }
   if (file.attribute("chunkSize") !== undefined) {
     const command = `tar xf FILE.ova; cat '${href}'.* > disk`;
@@ -269,7 +269,7 @@ function parseUnit(unit: string): number | undefined {
 }
 
 /** VMware's `<vmw:Config vmw:key="firmware" vmw:value="efi"/>`. */
-const saysEfi = (element: OvfElement): boolean =>
+const enablesEfi = (element: OvfElement): boolean =>
   /Config$/.test(element.name) &&
   element.attribute("key") === "firmware" &&
   element.attribute("value")?.toLowerCase() === "efi";
@@ -289,4 +289,4 @@ const isWindows = (machine: OvfElement): boolean =>
       section.attribute("osType"),
       ...["OSType", "Description", "Info"].map((name) => section.readText(name)),
     ])
-    .some((says) => /^(microsoft )?win(dows|net|xp|vista|[0-9])/i.test(says ?? ""));
+    .some((osName) => /^(microsoft )?win(dows|net|xp|vista|[0-9])/i.test(osName ?? ""));

@@ -38,8 +38,8 @@ export function parseQcow2Layout(head: Uint8Array, virtualBytes: number): ImageL
     tableBytes: clusterBytes,
     parseDirectory: (directory) =>
       Array.from({ length: tables }, (_, index) => parseOffset(directory.getBigUint64(8 * index), COPIED, geometry)),
-    parseTable: (table, tableAt, wanted) =>
-      listEntries(tableAt, count, clusterBytes, wanted).flatMap(({ index, at }) => {
+    parseTable: (table, tableAt, range) =>
+      listEntries(tableAt, count, clusterBytes, range).flatMap(({ index, at }) => {
         const entry = table.getBigUint64(index * entryBytes);
         if ((entry & COMPRESSED) !== 0n) {
           return [parseCompressed(entry, at, geometry)];

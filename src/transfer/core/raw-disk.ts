@@ -2,7 +2,7 @@
  * Raw disk detection. A raw disk has no header, so it is recognized by the signature of a partition table or file system.
  */
 import { ImageFailure } from "./image-failure.ts";
-import { writeBytes } from "./image-limits.ts";
+import { formatImageBytes } from "./image-limits.ts";
 
 const SECTOR_BYTES = 512;
 /** The signature of the image of a CD or DVD. */
@@ -44,7 +44,7 @@ export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string)
   if (end > fileBytes) {
     throw new ImageFailure(
       "Damaged",
-      `its partitions reach to ${writeBytes(end)}, and the file has ${writeBytes(fileBytes)}: it is truncated, or one of several ` +
+      `its partitions reach to ${formatImageBytes(end)}, and the file has ${formatImageBytes(fileBytes)}: it is truncated, or one of several ` +
         "parts; fetch or join the complete file, or add --format raw if this is intended",
     ).withSubcode("Partitions");
   }

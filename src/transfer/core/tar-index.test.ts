@@ -78,35 +78,35 @@ test("a leading ./ is dropped, and an empty block is the end", () => {
 });
 
 describe("refused", () => {
-  test.each<{ what: string; block: Uint8Array; says: Names }>([
-    { what: "a path up", block: header("../web.ovf", 1), says: "FormatRefused/UnsafePath" },
-    { what: "a path up behind ./", block: header("./../web.ovf", 1), says: "FormatRefused/UnsafePath" },
-    { what: "an absolute path", block: header("/etc/passwd", 1), says: "FormatRefused/UnsafePath" },
+  test.each<{ what: string; block: Uint8Array; message: Names }>([
+    { what: "a path up", block: header("../web.ovf", 1), message: "FormatRefused/UnsafePath" },
+    { what: "a path up behind ./", block: header("./../web.ovf", 1), message: "FormatRefused/UnsafePath" },
+    { what: "an absolute path", block: header("/etc/passwd", 1), message: "FormatRefused/UnsafePath" },
     {
       what: "a path up in the prefix",
       block: header("passwd", 1, [[345, "../etc"]]),
-      says: "FormatRefused/UnsafePath",
+      message: "FormatRefused/UnsafePath",
     },
-    { what: "a backslash", block: header("..\\web.ovf", 1), says: "FormatRefused/UnsafePath" },
-    { what: "a line break", block: header("web\n.ovf", 1), says: "FormatRefused/UnsafePath" },
-    { what: "..", block: header("..", 1), says: "FormatRefused/UnsafePath" },
-    { what: "a symbolic link", block: header("web.ovf", 0, [[156, "2"]]), says: "FormatRefused/EntryType" },
-    { what: "a device", block: header("web.ovf", 0, [[156, "3"]]), says: "FormatRefused/EntryType" },
-    { what: "a sparse file", block: header("web.ovf", 0, [[156, "S"]]), says: "FormatRefused/EntryType" },
-    { what: "a size below zero", block: header("web.ovf", 0, [[124, "\xff".repeat(12)]]), says: "Damaged/BadSize" },
+    { what: "a backslash", block: header("..\\web.ovf", 1), message: "FormatRefused/UnsafePath" },
+    { what: "a line break", block: header("web\n.ovf", 1), message: "FormatRefused/UnsafePath" },
+    { what: "..", block: header("..", 1), message: "FormatRefused/UnsafePath" },
+    { what: "a symbolic link", block: header("web.ovf", 0, [[156, "2"]]), message: "FormatRefused/EntryType" },
+    { what: "a device", block: header("web.ovf", 0, [[156, "3"]]), message: "FormatRefused/EntryType" },
+    { what: "a sparse file", block: header("web.ovf", 0, [[156, "S"]]), message: "FormatRefused/EntryType" },
+    { what: "a size below zero", block: header("web.ovf", 0, [[124, "\xff".repeat(12)]]), message: "Damaged/BadSize" },
     {
       what: "a size that is no number",
       block: header("web.ovf", 0, [[124, "12345678901x"]]),
-      says: "Damaged/BadSize",
+      message: "Damaged/BadSize",
     },
-    { what: "half a block", block: header("web.ovf", 0).subarray(0, 300), says: "Damaged/Truncated" },
+    { what: "half a block", block: header("web.ovf", 0).subarray(0, 300), message: "Damaged/Truncated" },
     {
       what: "a wrong sum",
       block: Buffer.from(encodeTarHeader("web.ovf", 1, 0).fill(1, 0, 1)),
-      says: "FormatRefused/NotTar",
+      message: "FormatRefused/NotTar",
     },
-  ])("$what", ({ block, says }) => {
-    expect(() => parseTarHeader(block)).toThrow(failureWith(says));
+  ])("$what", ({ block, message }) => {
+    expect(() => parseTarHeader(block)).toThrow(failureWith(message));
   });
 
   test("path traversal in a pax header", () => {
@@ -119,7 +119,7 @@ describe("refused", () => {
     ["a length that is none", "x path=a\n", "Damaged/BadPaxHeader"],
     ["a record without a value", "8 path\n", "Damaged/BadPaxHeader"],
     ["a size that is none", "11 size=-1\n", "Damaged/BadSize"],
-  ])("a pax header with %s", (_what, content, says) => {
-    expect(() => parseTarExtension("pax", Buffer.from(content))).toThrow(failureWith(says));
+  ])("a pax header with %s", (_what, content, message) => {
+    expect(() => parseTarExtension("pax", Buffer.from(content))).toThrow(failureWith(message));
   });
 });

@@ -10,7 +10,7 @@ const NAME_LENGTH_MAX = 255;
 /** One part of a path: no slash, no backslash, no control character; not `.` or `..`. */
 const PLAIN_PART = /^(?!\.{1,2}$)[^/\\\0-\x1f\x7f]+$/;
 /** macOS metadata: AppleDouble files and .DS_Store. */
-const MADE_BY_MAC = /(^|\/)([.]_[^/]*|[.]DS_Store)$|^__MACOSX\//;
+const MACOS_METADATA = /(^|\/)([.]_[^/]*|[.]DS_Store)$|^__MACOSX\//;
 
 export type TarEntry =
   | { readonly tag: "file"; readonly name: string; readonly bytes: number }
@@ -26,11 +26,11 @@ export type TarExtension = { readonly name?: string; readonly bytes?: number };
 const FILE_TYPES = ["0", "\0", "7"];
 const EXTENSION_TYPES: Readonly<Record<string, "pax" | "longName">> = { x: "pax", L: "longName" };
 /** Directories, pax global headers, and GNU long link names. */
-const PASSED_OVER_TYPES = ["5", "g", "K"];
+const SKIPPED_TYPES = ["5", "g", "K"];
 
 /** Detects a tar archive. The V7 format has no magic, only a checksum. */
 export const isTar = (head: Uint8Array): boolean =>
-  head.length >= TAR_BLOCK_BYTES && (readLatin(head, 257, 5) === "ustar" || hasSum(head.subarray(0, TAR_BLOCK_BYTES)));
+  head.length >= TAR_BLOCK_BYTES && (readLatin(head, 257, 5) === "ustar" || hasValidChecksum(head.subarray(0, TAR_BLOCK_BYTES)));
 
 /** Throws an {@link ImageFailure}. */
 export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}): TarEntry {
@@ -40,7 +40,7 @@ export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}):
   if (block.every((byte) => byte === 0)) {
     return { tag: "end" };
   }
-  if (!hasSum(block)) {
+  if (!hasValidChecksum(block)) {
     throw new ImageFailure("FormatRefused", "it is not a tar archive, as an OVA has to be").withSubcode("NotTar");
   }
   const bytes = extension.bytes ?? readSize(block);
@@ -52,7 +52,7 @@ export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}):
 function describeEntry(type: string, path: string, bytes: number): TarEntry {
   const name = path.replace(/^([.]\/+)+/, "");
   // In the V7 format only a trailing slash marks a directory.
-  if (PASSED_OVER_TYPES.includes(type) || /\/$|^[.]?$/.test(name) || MADE_BY_MAC.test(name)) {
+  if (SKIPPED_TYPES.includes(type) || /\/$|^[.]?$/.test(name) || MACOS_METADATA.test(name)) {
     return { tag: "passedOver", bytes };
   }
   if (!FILE_TYPES.includes(type)) {
@@ -109,7 +109,7 @@ function listPaxRecords(content: Uint8Array): readonly (readonly [string, string
   return records;
 }
 
-function hasSum(block: Uint8Array): boolean {
+function hasValidChecksum(block: Uint8Array): boolean {
   const sum = block.reduce((total, byte, at) => total + (at >= 148 && at < 156 ? 0x20 : byte), 0);
   const stated = /^[ \0]*([0-7]{1,7})/.exec(readLatin(block, 148, 8))?.[1] ?? "";
   return stated !== "" && Number.parseInt(stated, 8) === sum;

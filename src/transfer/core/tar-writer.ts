@@ -2,7 +2,7 @@
 import { TAR_BLOCK_BYTES } from "./tar-index.ts";
 
 const countBytes = (text: string): number => new TextEncoder().encode(text).length;
-const writeOctal = (value: number, digits: number): string => `${value.toString(8).padStart(digits, "0")}\0`;
+const formatOctal = (value: number, digits: number): string => `${value.toString(8).padStart(digits, "0")}\0`;
 
 /** The padding after content of this size. */
 export const padTar = (sizeBytes: number): Uint8Array =>
@@ -15,23 +15,23 @@ export function encodeTarHeader(path: string, sizeBytes: number, modifiedMs: num
   };
   const { prefix, name } = splitPath(path);
   write(name, 0, 100);
-  write(writeOctal(0o644, 7), 100);
-  write(writeOctal(0, 7), 108);
-  write(writeOctal(0, 7), 116);
+  write(formatOctal(0o644, 7), 100);
+  write(formatOctal(0, 7), 108);
+  write(formatOctal(0, 7), 116);
   // Eleven octal digits hold 8 GiB; more is written in binary, as GNU, BSD and POSIX tars read it.
   if (sizeBytes < 8 ** 11) {
-    write(writeOctal(sizeBytes, 11), 124);
+    write(formatOctal(sizeBytes, 11), 124);
   } else {
     header[124] = 0x80;
     new DataView(header.buffer).setBigUint64(128, BigInt(sizeBytes));
   }
-  write(writeOctal(Math.floor(modifiedMs / 1_000), 11), 136);
+  write(formatOctal(Math.floor(modifiedMs / 1_000), 11), 136);
   write("        ", 148); // The checksum is computed with spaces in its own field.
   write("0", 156);
   write("ustar\x0000", 257);
   write(prefix, 345, 155);
   const sum = header.reduce((total, byte) => total + byte, 0);
-  write(`${writeOctal(sum, 6)} `, 148);
+  write(`${formatOctal(sum, 6)} `, 148);
   return header;
 }
 

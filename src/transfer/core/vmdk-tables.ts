@@ -25,17 +25,17 @@ export function parseVmdkLayout(head: Uint8Array, end: Uint8Array, virtualBytes:
   if (grainBytes > GRAIN_BYTES_MAX || count > ENTRIES_MAX || 4 * tables > DIRECTORY_BYTES_MAX) {
     throw refuseDamaged("its header has invalid grain or table sizes");
   }
-  const isPacked = header.getUint16(77, true) === 1;
+  const isCompressed = header.getUint16(77, true) === 1;
   const hasMarkers = (flags & HAS_MARKERS) !== 0;
   const describeGrain = (at: number, sector: number): Extent => {
     const bytes = Math.min(grainBytes, virtualBytes - at);
     // Only its marker has the length of a compressed grain, and incompressible data grows slightly.
-    const stored = { at: sector * SECTOR_BYTES, bytes: isPacked ? 2 * grainBytes : bytes };
-    const unpack = (packed: Uint8Array): Uint8Array => {
+    const stored = { at: sector * SECTOR_BYTES, bytes: isCompressed ? 2 * grainBytes : bytes };
+    const unpack = (compressed: Uint8Array): Uint8Array => {
       const content = new Uint8Array(grainBytes);
-      return content.subarray(0, inflateZlib(packed.subarray(hasMarkers ? MARKER_BYTES : 0), content));
+      return content.subarray(0, inflateZlib(compressed.subarray(hasMarkers ? MARKER_BYTES : 0), content));
     };
-    return { at, bytes, stored, ...(isPacked ? { unpack } : {}) };
+    return { at, bytes, stored, ...(isCompressed ? { unpack } : {}) };
   };
   const sectorMin = (flags & HAS_ZERO_GRAINS) === 0 ? 1 : 2;
   return {
@@ -44,8 +44,8 @@ export function parseVmdkLayout(head: Uint8Array, end: Uint8Array, virtualBytes:
     tableBytes: 4 * count,
     parseDirectory: (directory) =>
       Array.from({ length: tables }, (_, index) => directory.getUint32(4 * index, true) * SECTOR_BYTES),
-    parseTable: (table, tableAt, wanted) =>
-      listEntries(tableAt, count, grainBytes, wanted).flatMap(({ index, at }) => {
+    parseTable: (table, tableAt, range) =>
+      listEntries(tableAt, count, grainBytes, range).flatMap(({ index, at }) => {
         const sector = table.getUint32(4 * index, true);
         return sector < sectorMin ? [] : [describeGrain(at, sector)];
       }),

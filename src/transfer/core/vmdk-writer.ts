@@ -14,13 +14,13 @@ const MARKERS = { end: 0, table: 1, directory: 2, footer: 3 } as const;
 
 const countSectors = (bytes: number): number => Math.ceil(bytes / SECTOR_BYTES);
 
-/** `packed` is the zlib-compressed content of the grain. */
-export function encodeGrain(grain: number, packed: Uint8Array): Uint8Array {
-  const stored = new Uint8Array(countSectors(12 + packed.length) * SECTOR_BYTES);
+/** `compressed` is the zlib-compressed content of the grain. */
+export function encodeGrain(grain: number, compressed: Uint8Array): Uint8Array {
+  const stored = new Uint8Array(countSectors(12 + compressed.length) * SECTOR_BYTES);
   const marker = new DataView(stored.buffer);
   marker.setBigUint64(0, BigInt(grain * GRAIN_SECTORS), true);
-  marker.setUint32(8, packed.length, true);
-  stored.set(packed, 12);
+  marker.setUint32(8, compressed.length, true);
+  stored.set(compressed, 12);
   return stored;
 }
 
@@ -41,7 +41,7 @@ export function listVmdkParts<Content>(
   const capacity = countSectors(virtualBytes);
   const start = new Uint8Array(START_SECTORS * SECTOR_BYTES);
   start.set(encodeHeader(capacity, -1));
-  start.set(new TextEncoder().encode(writeDescriptor(capacity)), SECTOR_BYTES);
+  start.set(new TextEncoder().encode(formatDescriptor(capacity)), SECTOR_BYTES);
   const parts: (Uint8Array | Content)[] = [start];
   const directory = new DataView(
     new ArrayBuffer(countSectors(4 * Math.ceil(capacity / GRAIN_SECTORS / TABLE_ENTRIES)) * SECTOR_BYTES),
@@ -57,9 +57,9 @@ export function listVmdkParts<Content>(
     sector = at + content.length / SECTOR_BYTES;
     return at;
   };
-  for (const [index, ofTable] of Map.groupBy(runs, ({ first }) => Math.floor(first / TABLE_ENTRIES))) {
+  for (const [index, tableRuns] of Map.groupBy(runs, ({ first }) => Math.floor(first / TABLE_ENTRIES))) {
     const table = new DataView(new ArrayBuffer(4 * TABLE_ENTRIES));
-    for (const { first, sizes, content } of ofTable) {
+    for (const { first, sizes, content } of tableRuns) {
       parts.push(content);
       for (const [step, bytes] of sizes.entries()) {
         table.setUint32(4 * ((first + step) % TABLE_ENTRIES), bytes === 0 ? 0 : sector, true);
@@ -93,7 +93,7 @@ function encodeHeader(capacity: number, directoryAt: number): Uint8Array {
   return bytes;
 }
 
-const writeDescriptor = (capacity: number): string => `# Disk DescriptorFile
+const formatDescriptor = (capacity: number): string => `# Disk DescriptorFile
 version=1
 CID=7e5b80a7
 parentCID=ffffffff

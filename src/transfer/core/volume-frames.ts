@@ -92,9 +92,9 @@ export class VolumeFrameDecoder {
 function decodeHeader(view: DataView): Omit<VolumeFrame, "payload"> & { readonly length: number } {
   const [version, type, length] = [view.getUint8(0), NAMES.get(view.getUint8(1)), view.getUint32(4, true)];
   if (version !== VOLUME_PROTOCOL_VERSION || type === undefined || view.getUint16(2) !== 0) {
-    const says = version === VOLUME_PROTOCOL_VERSION ? "an unknown protocol" : `version ${version}`;
+    const protocol = version === VOLUME_PROTOCOL_VERSION ? "an unknown protocol" : `version ${version}`;
     throw new VolumeProtocolFailure(
-      `the other end speaks ${says}; is its image of the same release as kubectl-twinrun?`,
+      `the other end speaks ${protocol}; is its image of the same release as kubectl-twinrun?`,
     );
   }
   const offset = view.getBigUint64(8, true);

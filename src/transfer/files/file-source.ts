@@ -3,7 +3,7 @@ import { type RunningHash } from "../../lib/sha.ts";
 import { type Digest } from "../core/ova-manifest.ts";
 
 /** The location of an image: a file, or a part of one (a disk within an OVA). */
-export type ImagePlace = { readonly path: string; readonly part?: { readonly offset: number; readonly bytes: number } };
+export type ImageLocation = { readonly path: string; readonly part?: { readonly offset: number; readonly bytes: number } };
 
 export type FoundFile = {
   /** The base name. */
@@ -17,7 +17,7 @@ export type FileSource = {
   /** Throws an ImageFailure unless the path is a regular file. */
   find(path: string): Promise<FoundFile>;
   /** The other files of the same directory. */
-  listBeside(file: FoundFile): Promise<readonly FoundFile[]>;
+  listSiblings(file: FoundFile): Promise<readonly FoundFile[]>;
   /** Fewer bytes at the end of the file. */
   read(path: string, offset: number, bytes: number): Promise<Uint8Array>;
   startHash(algorithm: Digest["algorithm"]): RunningHash;

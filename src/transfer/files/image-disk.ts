@@ -4,7 +4,7 @@
  */
 import { type Extent, type FileRange, type ImageLayout, refuseDamaged } from "../core/image-layout.ts";
 import { HEAD_BYTES } from "../core/image-limits.ts";
-import { assertHonest } from "../core/image-report.ts";
+import { assertExpansionRatio } from "../core/image-report.ts";
 import { parseQcow2Layout } from "../core/qcow2-tables.ts";
 import { parseVmdkLayout, VMDK_END_BYTES } from "../core/vmdk-tables.ts";
 import { type FileSource } from "./file-source.ts";
@@ -12,9 +12,9 @@ import { type FoundDisk } from "./image-search.ts";
 
 /** Extents within this many bytes of the file are read together. */
 const READ_BYTES_MAX = 8 * 2 ** 20;
-const CUT_OFF = "its tables point beyond its end";
+const TRUNCATED = "its tables point beyond its end";
 
-type Tables = { readonly layout: ImageLayout; readonly places: readonly number[] };
+type Tables = { readonly layout: ImageLayout; readonly offsets: readonly number[] };
 
 export class ImageDisk {
   readonly #files: FileSource;
@@ -59,7 +59,7 @@ export class ImageDisk {
         last = extent.stored.at > (last?.stored.at ?? -1) ? extent : last;
       }
     }
-    assertHonest(fileBytes, contentBytes);
+    assertExpansionRatio(fileBytes, contentBytes);
     // Only decompression reveals whether the last extent is truncated.
     if (last !== undefined) {
       await this.read(last.at, last.bytes);
@@ -70,24 +70,24 @@ export class ImageDisk {
   /** Undefined where the image has nothing in this range, which is then zeros. Throws an ImageFailure. */
   async read(at: number, bytes: number): Promise<Uint8Array | undefined> {
     if (this.#tables === undefined) {
-      return this.#disk.place === undefined ? undefined : this.#readWhole({ at, bytes });
+      return this.#disk.location === undefined ? undefined : this.#readExactly({ at, bytes });
     }
     const extents = await this.#listExtents({ at, bytes });
     if (extents.length === 0) {
       return undefined;
     }
     const content = new Uint8Array(bytes);
-    let stretch: { readonly at: number; readonly content: Uint8Array } = { at: 0, content: new Uint8Array(0) };
+    let buffered: { readonly at: number; readonly content: Uint8Array } = { at: 0, content: new Uint8Array(0) };
     const inFileOrder = extents.toSorted((one, other) => one.stored.at - other.stored.at);
     for (const [index, extent] of inFileOrder.entries()) {
       const { stored, unpack = (same: Uint8Array) => same } = extent;
-      if (this.#findEnd(stored) > stretch.at + stretch.content.length) {
-        stretch = {
+      if (this.#findEnd(stored) > buffered.at + buffered.content.length) {
+        buffered = {
           at: stored.at,
-          content: await this.#readWhole(this.#joinRanges(stored, inFileOrder.slice(index + 1))),
+          content: await this.#readExactly(this.#joinRanges(stored, inFileOrder.slice(index + 1))),
         };
       }
-      const part = unpack(stretch.content.subarray(stored.at - stretch.at, stored.at - stretch.at + stored.bytes));
+      const part = unpack(buffered.content.subarray(stored.at - buffered.at, stored.at - buffered.at + stored.bytes));
       if (part.length < extent.bytes) {
         throw refuseDamaged("a compressed part is shorter than it should be");
       }
@@ -108,57 +108,57 @@ export class ImageDisk {
 
   async #readDirectory(): Promise<Tables> {
     const { header, fileBytes } = this.#disk;
-    const head = await this.#readWhole({ at: 0, bytes: Math.min(HEAD_BYTES, fileBytes) });
+    const head = await this.#readExactly({ at: 0, bytes: Math.min(HEAD_BYTES, fileBytes) });
     const endBytes = Math.min(VMDK_END_BYTES, fileBytes);
     const layout =
       header.format === "qcow2"
         ? parseQcow2Layout(head, this.bytes)
-        : parseVmdkLayout(head, await this.#readWhole({ at: fileBytes - endBytes, bytes: endBytes }), this.bytes);
-    const places = layout.parseDirectory(await this.#readView(layout.directory));
+        : parseVmdkLayout(head, await this.#readExactly({ at: fileBytes - endBytes, bytes: endBytes }), this.bytes);
+    const offsets = layout.parseDirectory(await this.#readView(layout.directory));
     // A directory that names one table a million times would keep the reader busy for days.
-    if (places.filter((place) => place !== 0).length * layout.tableBytes > fileBytes) {
+    if (offsets.filter((offset) => offset !== 0).length * layout.tableBytes > fileBytes) {
       throw refuseDamaged("it refers to more tables than fit in the file");
     }
-    return { layout, places };
+    return { layout, offsets };
   }
 
-  async #listExtents(wanted: FileRange): Promise<readonly Extent[]> {
+  async #listExtents(range: FileRange): Promise<readonly Extent[]> {
     if (this.#tables === undefined) {
       return [];
     }
-    const { layout, places } = this.#tables;
+    const { layout, offsets } = this.#tables;
     const lists: (readonly Extent[])[] = [];
-    const end = wanted.at + wanted.bytes;
-    for (let index = Math.floor(wanted.at / layout.spanBytes); index * layout.spanBytes < end; index += 1) {
-      const at = places[index] ?? 0;
+    const end = range.at + range.bytes;
+    for (let index = Math.floor(range.at / layout.spanBytes); index * layout.spanBytes < end; index += 1) {
+      const at = offsets[index] ?? 0;
       if (at !== 0) {
         const content =
           this.#lastTable?.at === at ? this.#lastTable.content : await this.#readView({ at, bytes: layout.tableBytes });
         this.#lastTable = { at, content };
-        lists.push(layout.parseTable(content, index * layout.spanBytes, wanted));
+        lists.push(layout.parseTable(content, index * layout.spanBytes, range));
       }
     }
-    const extents = lists.flat().filter(({ at, bytes }) => at < end && at + bytes > wanted.at);
+    const extents = lists.flat().filter(({ at, bytes }) => at < end && at + bytes > range.at);
     if (
       extents.some(({ stored, unpack }) => stored.at + (unpack === undefined ? stored.bytes : 1) > this.#disk.fileBytes)
     ) {
-      throw refuseDamaged(CUT_OFF);
+      throw refuseDamaged(TRUNCATED);
     }
     return extents;
   }
 
   async #readView(range: FileRange): Promise<DataView> {
-    const { buffer, byteOffset, length } = await this.#readWhole(range);
+    const { buffer, byteOffset, length } = await this.#readExactly(range);
     return new DataView(buffer, byteOffset, length);
   }
 
   /** The limit is the end of the image, so that a disk in an OVA cannot name the bytes of another file there. */
-  async #readWhole({ at, bytes }: FileRange): Promise<Uint8Array> {
-    const { place, fileBytes } = this.#disk;
-    const isWithin = place !== undefined && at + bytes <= fileBytes;
-    const content = isWithin ? await this.#files.read(place.path, (place.part?.offset ?? 0) + at, bytes) : undefined;
+  async #readExactly({ at, bytes }: FileRange): Promise<Uint8Array> {
+    const { location, fileBytes } = this.#disk;
+    const isWithin = location !== undefined && at + bytes <= fileBytes;
+    const content = isWithin ? await this.#files.read(location.path, (location.part?.offset ?? 0) + at, bytes) : undefined;
     if (content?.length !== bytes) {
-      throw refuseDamaged(CUT_OFF);
+      throw refuseDamaged(TRUNCATED);
     }
     return content;
   }

@@ -11,19 +11,19 @@ import {
   type ImageHeader,
   parseImageHeader,
 } from "../core/image-header.ts";
-import { DISKS_MAX, HEAD_BYTES, writeBytes } from "../core/image-limits.ts";
+import { DISKS_MAX, HEAD_BYTES, formatImageBytes } from "../core/image-limits.ts";
 import { type OvfDisk, type OvfMachine, parseOvf } from "../core/ovf.ts";
 import { isTar } from "../core/tar-index.ts";
-import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
-import { type FileSource, type ImagePlace } from "./file-source.ts";
+import { CliFailure, usageError } from "../../lib/cli-failure.ts";
+import { type FileSource, type ImageLocation } from "./file-source.ts";
 import {
-  assertSums,
-  type Checking,
+  verifyChecksums,
+  type VerifyOptions,
   isDescriptor,
   openArchive,
-  openFolder,
+  openOvfDirectory,
   type OvfPackage,
-  type PackedFile,
+  type PackageFile,
   readDescriptor,
   requireFile,
 } from "./ova-reader.ts";
@@ -32,7 +32,7 @@ export type FoundDisk = {
   /** The name by which the user knows the disk. */
   readonly name: string;
   /** Undefined for the blank disk of an OVF, which has no file. */
-  readonly place: ImagePlace | undefined;
+  readonly location: ImageLocation | undefined;
   readonly header: ImageHeader;
   readonly fileBytes: number;
   /** Identifies the content: it is the same for the same file as long as the file does not change. */
@@ -50,41 +50,41 @@ export type ImageSource = {
   readonly ovfPackage: OvfPackage | undefined;
 };
 
-export type Looking = {
-  readonly wanted: ImageFormat | undefined;
+export type InspectOptions = {
+  readonly expectedFormat: ImageFormat | undefined;
   readonly virtualBytesMax: number | undefined;
   /** The requested OVF deployment configuration. */
   readonly configuration: string | undefined;
 };
 
 /** Throws UsageWrong. */
-export function parseLooking(texts: {
+export function parseInspectOptions(texts: {
   get(flag: "format" | "max-size" | "configuration"): string | undefined;
-}): Looking {
+}): InspectOptions {
   const format = texts.get("format");
-  const wanted = IMAGE_FORMATS.find((each) => each === format);
-  if (format !== undefined && wanted === undefined) {
-    throw usageWrong(`--format must be ${IMAGE_FORMATS.join(" or ")}, not ${format}`);
+  const expectedFormat = IMAGE_FORMATS.find((each) => each === format);
+  if (format !== undefined && expectedFormat === undefined) {
+    throw usageError(`--format must be ${IMAGE_FORMATS.join(" or ")}, not ${format}`);
   }
   const virtualBytesMax = parseSize("max-size", texts.get("max-size"));
-  return { wanted, virtualBytesMax, configuration: texts.get("configuration") };
+  return { expectedFormat, virtualBytesMax, configuration: texts.get("configuration") };
 }
 
 /** Reads headers and descriptors. Throws a CliFailure that names the file. */
 export async function searchImages(
   files: FileSource,
   paths: readonly string[],
-  looking: Looking,
+  options: InspectOptions,
 ): Promise<ImageSource> {
   if (paths.length > DISKS_MAX) {
     throw new CliFailure("UsageWrong", `a VM has at most ${DISKS_MAX} disks, and ${paths.length} files are given`);
   }
-  const parts = await Promise.all(paths.map((path) => explainFailure(path, () => findOne(files, path, looking))));
+  const parts = await Promise.all(paths.map((path) => explainFailure(path, () => findOne(files, path, options))));
   const [described] = parts.filter(({ machine }) => machine !== undefined);
   if (described !== undefined && parts.length > 1) {
     throw new CliFailure("UsageWrong", "an OVA or OVF is a complete VM: import it by itself");
   }
-  if (described === undefined && looking.configuration !== undefined) {
+  if (described === undefined && options.configuration !== undefined) {
     throw new CliFailure("UsageWrong", "--configuration chooses among the sizes of an OVF, and a disk has none");
   }
   return described ?? { disks: parts.flatMap(({ disks }) => disks), machine: undefined, ovfPackage: undefined };
@@ -96,14 +96,14 @@ export async function searchImages(
  */
 export async function checkImages(
   { disks, ovfPackage }: ImageSource,
-  checking: Checking,
+  options: VerifyOptions,
   measure: (disk: FoundDisk) => Promise<number>,
 ): Promise<readonly SourceDisk[]> {
   if (ovfPackage !== undefined) {
     const used = ovfPackage.files.filter(({ name }) =>
-      disks.some((disk) => disk.place !== undefined && disk.name === name),
+      disks.some((disk) => disk.location !== undefined && disk.name === name),
     );
-    await explainFailure(ovfPackage.path, () => assertSums(ovfPackage, used, checking));
+    await explainFailure(ovfPackage.path, () => verifyChecksums(ovfPackage, used, options));
   }
   const inspected: SourceDisk[] = [];
   for (const disk of disks) {
@@ -114,21 +114,21 @@ export async function checkImages(
 }
 
 /** One line for a user. */
-export function describeDisk({ name, place, header, contentBytes }: SourceDisk): string {
-  const format = place === undefined ? "blank" : header.format;
-  return `${name}: ${format}, a disk of ${writeBytes(header.virtualBytes)} with ${writeBytes(contentBytes)} in it`;
+export function describeDisk({ name, location, header, contentBytes }: SourceDisk): string {
+  const format = location === undefined ? "blank" : header.format;
+  return `${name}: ${format}, a disk of ${formatImageBytes(header.virtualBytes)} with ${formatImageBytes(contentBytes)} in it`;
 }
 
-async function findOne(files: FileSource, path: string, looking: Looking): Promise<ImageSource> {
+async function findOne(files: FileSource, path: string, options: InspectOptions): Promise<ImageSource> {
   const found = await files.find(path);
   const head = await files.read(found.path, 0, Math.min(HEAD_BYTES, found.bytes));
   if (isTar(head)) {
-    return findPacked(await openArchive(files, path, found), looking);
+    return findInPackage(await openArchive(files, path, found), options);
   }
   if (isDescriptor(head)) {
-    return findPacked(await openFolder(files, path, found), looking);
+    return findInPackage(await openOvfDirectory(files, path, found), options);
   }
-  const disk = await lookAt(files, { name: path, place: { path: found.path }, bytes: found.bytes }, looking);
+  const disk = await probeDisk(files, { name: path, location: { path: found.path }, bytes: found.bytes }, options);
   return { disks: [disk], machine: undefined, ovfPackage: undefined };
 }
 
@@ -148,19 +148,19 @@ export async function explainFailure<Result>(path: string, attempt: () => Promis
   }
 }
 
-async function findPacked(ovfPackage: OvfPackage, looking: Looking): Promise<ImageSource> {
+async function findInPackage(ovfPackage: OvfPackage, options: InspectOptions): Promise<ImageSource> {
   const { source } = ovfPackage;
   const text = await readDescriptor(ovfPackage);
-  const machine = parseOvf(text, looking.configuration);
+  const machine = parseOvf(text, options.configuration);
   const disks: FoundDisk[] = [];
   for (const disk of machine.disks) {
     disks.push(
       disk.tag === "blank"
-        ? describeBlank(source, disk, text, looking)
+        ? describeBlank(source, disk, text, options)
         : // The OVF names the format of a disk by the address of a specification; the disk's own header is more reliable.
-          await lookAt(source, requireFile(ovfPackage, disk.file), {
-            ...looking,
-            wanted: undefined,
+          await probeDisk(source, requireFile(ovfPackage, disk.file), {
+            ...options,
+            expectedFormat: undefined,
             isNamedByOvf: true,
           }),
     );
@@ -172,19 +172,19 @@ function describeBlank(
   files: FileSource,
   { name, bytes }: OvfDisk & { readonly tag: "blank" },
   ovf: string,
-  looking: Looking,
+  options: InspectOptions,
 ): FoundDisk {
-  assertDiskSize(bytes, looking.virtualBytesMax);
+  assertDiskSize(bytes, options.virtualBytesMax);
   return {
     name,
-    place: undefined,
+    location: undefined,
     header: { format: "raw", virtualBytes: bytes },
     fileBytes: 0,
-    identity: makeIdentity(files, [name, String(bytes), ovf]),
+    identity: computeIdentity(files, [name, String(bytes), ovf]),
   };
 }
 
-function makeIdentity(files: FileSource, parts: readonly (string | Uint8Array)[]): string {
+function computeIdentity(files: FileSource, parts: readonly (string | Uint8Array)[]): string {
   const hash = files.startHash("sha256");
   for (const part of parts) {
     hash.update(typeof part === "string" ? new TextEncoder().encode(part) : part);
@@ -192,24 +192,24 @@ function makeIdentity(files: FileSource, parts: readonly (string | Uint8Array)[]
   return hash.digest("hex").slice(0, 16);
 }
 
-async function lookAt(
+async function probeDisk(
   files: FileSource,
-  { name, place, bytes: fileBytes }: PackedFile,
+  { name, location, bytes: fileBytes }: PackageFile,
   {
-    wanted,
+    expectedFormat,
     virtualBytesMax,
     isNamedByOvf = false,
-  }: Omit<Looking, "configuration"> & { readonly isNamedByOvf?: boolean },
+  }: Omit<InspectOptions, "configuration"> & { readonly isNamedByOvf?: boolean },
 ): Promise<FoundDisk> {
-  const offset = place.part?.offset ?? 0;
+  const offset = location.part?.offset ?? 0;
   const readPart = (from: number): Promise<Uint8Array> =>
-    files.read(place.path, offset + Math.max(0, from), Math.min(HEAD_BYTES, fileBytes));
+    files.read(location.path, offset + Math.max(0, from), Math.min(HEAD_BYTES, fileBytes));
   const [head, end] = [await readPart(0), await readPart(fileBytes - HEAD_BYTES)];
   const tail = end.subarray(-512);
-  const header = parseImageHeader({ name, head, tail, fileBytes, wanted, virtualBytesMax, isNamedByOvf });
-  const { modifiedMs } = await files.find(place.path);
-  const identity = makeIdentity(files, [[name, offset, fileBytes, modifiedMs, header.format].join("\n"), head, end]);
+  const header = parseImageHeader({ name, head, tail, fileBytes, expectedFormat, virtualBytesMax, isNamedByOvf });
+  const { modifiedMs } = await files.find(location.path);
+  const identity = computeIdentity(files, [[name, offset, fileBytes, modifiedMs, header.format].join("\n"), head, end]);
   const isShorter = header.format === "raw" && header.virtualBytes < fileBytes;
-  const content = isShorter ? { path: place.path, part: { offset, bytes: header.virtualBytes } } : place;
-  return { name, place: content, fileBytes, header, identity };
+  const content = isShorter ? { path: location.path, part: { offset, bytes: header.virtualBytes } } : location;
+  return { name, location: content, fileBytes, header, identity };
 }

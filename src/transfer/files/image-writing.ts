@@ -6,7 +6,7 @@ import { encodeQcow2Start, WRITTEN_CLUSTER_BYTES } from "../core/qcow2-writer.ts
 import { type ImageFormat } from "../core/image-header.ts";
 import { encodeGrain, listVmdkParts, type StoredClusters } from "../core/vmdk-writer.ts";
 
-export type ImagePiece = StoredClusters<Blob>;
+export type ImageChunk = StoredClusters<Blob>;
 
 const ZERO_BYTES = 4 * 2 ** 20;
 
@@ -15,7 +15,7 @@ export const joinBlobs = (parts: readonly (Uint8Array | Blob)[]): Blob =>
   new Blob(parts as (Uint8Array<ArrayBuffer> | Blob)[]);
 
 /** `at` is the disk offset of the block, a multiple of a cluster. Clusters of zeros are left out, except for a raw file. */
-export async function encodePiece(format: ImageFormat, at: number, block: Uint8Array): Promise<ImagePiece> {
+export async function encodeImageChunk(format: ImageFormat, at: number, block: Uint8Array): Promise<ImageChunk> {
   const first = at / WRITTEN_CLUSTER_BYTES;
   if (format === "raw") {
     return { first, sizes: [], content: joinBlobs([block]) };
@@ -27,8 +27,8 @@ export async function encodePiece(format: ImageFormat, at: number, block: Uint8A
         return new Uint8Array(0);
       }
       return format === "qcow2"
-        ? fillUp(content, WRITTEN_CLUSTER_BYTES)
-        : encodeGrain(first + step, await packZlib(fillUp(content, 512)));
+        ? padTo(content, WRITTEN_CLUSTER_BYTES)
+        : encodeGrain(first + step, await compressZlib(padTo(content, 512)));
     }),
   );
   return { first, sizes: clusters.map(({ length }) => length), content: joinBlobs(clusters) };
@@ -42,7 +42,7 @@ function isZeros(content: Uint8Array): boolean {
   return at === content.length;
 }
 
-function fillUp(content: Uint8Array, unitBytes: number): Uint8Array {
+function padTo(content: Uint8Array, unitBytes: number): Uint8Array {
   if (content.length % unitBytes === 0) {
     return content;
   }
@@ -51,35 +51,35 @@ function fillUp(content: Uint8Array, unitBytes: number): Uint8Array {
   return filled;
 }
 
-async function packZlib(content: Uint8Array): Promise<Uint8Array> {
+async function compressZlib(content: Uint8Array): Promise<Uint8Array> {
   const { readable, writable } = new CompressionStream("deflate");
   const writer = writable.getWriter();
-  const [packed] = await Promise.all([
+  const [compressed] = await Promise.all([
     new Response(readable).arrayBuffer(),
     writer.write(content as Uint8Array<ArrayBuffer>),
     writer.close(),
   ]);
-  return new Uint8Array(packed);
+  return new Uint8Array(compressed);
 }
 
-/** `pieces` are in ascending order. Gaps are zeros. */
-export function assembleImage(format: ImageFormat, virtualBytes: number, pieces: readonly ImagePiece[]): Blob {
+/** `chunks` are in ascending order. Gaps are zeros. */
+export function assembleImage(format: ImageFormat, virtualBytes: number, chunks: readonly ImageChunk[]): Blob {
   switch (format) {
     case "raw":
-      return assembleRaw(virtualBytes, pieces);
+      return assembleRaw(virtualBytes, chunks);
     case "qcow2": {
-      const present = pieces.flatMap(({ first, sizes }) =>
+      const present = chunks.flatMap(({ first, sizes }) =>
         sizes.flatMap((bytes, step) => (bytes === 0 ? [] : [first + step])),
       );
-      return joinBlobs([encodeQcow2Start(virtualBytes, present), ...pieces.map(({ content }) => content)]);
+      return joinBlobs([encodeQcow2Start(virtualBytes, present), ...chunks.map(({ content }) => content)]);
     }
     case "vmdk":
-      return joinBlobs(listVmdkParts(virtualBytes, pieces));
+      return joinBlobs(listVmdkParts(virtualBytes, chunks));
   }
 }
 
 /** All gaps share one Blob of zeros, so they take no space before the file is saved. */
-function assembleRaw(virtualBytes: number, pieces: readonly ImagePiece[]): Blob {
+function assembleRaw(virtualBytes: number, chunks: readonly ImageChunk[]): Blob {
   const zeros = joinBlobs([new Uint8Array(ZERO_BYTES)]);
   const parts: Blob[] = [];
   let at = 0;
@@ -90,7 +90,7 @@ function assembleRaw(virtualBytes: number, pieces: readonly ImagePiece[]): Blob 
       at += bytes;
     }
   };
-  for (const { first, content } of pieces) {
+  for (const { first, content } of chunks) {
     fillTo(first * WRITTEN_CLUSTER_BYTES);
     parts.push(content);
     at += content.size;

@@ -5,15 +5,15 @@ import { MANIFEST_BYTES_MAX, OVA_FILES_MAX, OVF_BYTES_MAX } from "../core/image-
 import { type Digest, parseManifest } from "../core/ova-manifest.ts";
 import { parseTarExtension, parseTarHeader, TAR_BLOCK_BYTES, type TarExtension, tarStride } from "../core/tar-index.ts";
 import { decodeText, decodeXml } from "../../lib/decode-text.ts";
-import { type FileSource, type FoundFile, type ImagePlace } from "./file-source.ts";
+import { type FileSource, type FoundFile, type ImageLocation } from "./file-source.ts";
 
-export type PackedFile = { readonly name: string; readonly place: ImagePlace; readonly bytes: number };
+export type PackageFile = { readonly name: string; readonly location: ImageLocation; readonly bytes: number };
 export type OvfPackage = {
   /** As the user named it. */
   readonly path: string;
   readonly source: FileSource;
-  readonly descriptor: PackedFile;
-  readonly files: readonly PackedFile[];
+  readonly descriptor: PackageFile;
+  readonly files: readonly PackageFile[];
 };
 
 /** Whether the file is a descriptor without an archive, whatever it is called. */
@@ -24,7 +24,7 @@ export function isDescriptor(head: Uint8Array): boolean {
 
 /** Throws an {@link ImageFailure}. */
 export async function openArchive(source: FileSource, path: string, archive: FoundFile): Promise<OvfPackage> {
-  const files = await listPacked(source, archive);
+  const files = await listArchive(source, archive);
   const descriptors = files.filter(({ name }) => /[.]ovf$/i.test(name));
   const [descriptor] = descriptors;
   if (descriptor === undefined || descriptors.length > 1) {
@@ -37,14 +37,14 @@ export async function openArchive(source: FileSource, path: string, archive: Fou
 }
 
 /** Opens a descriptor and the files in its directory. */
-export async function openFolder(source: FileSource, path: string, found: FoundFile): Promise<OvfPackage> {
-  const describe = ({ name, path, bytes }: FoundFile): PackedFile => ({ name, place: { path }, bytes });
+export async function openOvfDirectory(source: FileSource, path: string, found: FoundFile): Promise<OvfPackage> {
+  const describe = ({ name, path, bytes }: FoundFile): PackageFile => ({ name, location: { path }, bytes });
   const descriptor = describe(found);
-  return { path, source, descriptor, files: [descriptor, ...(await source.listBeside(found)).map(describe)] };
+  return { path, source, descriptor, files: [descriptor, ...(await source.listSiblings(found)).map(describe)] };
 }
 
-async function listPacked(source: FileSource, { path, bytes: fileBytes }: FoundFile): Promise<readonly PackedFile[]> {
-  const files: PackedFile[] = [];
+async function listArchive(source: FileSource, { path, bytes: fileBytes }: FoundFile): Promise<readonly PackageFile[]> {
+  const files: PackageFile[] = [];
   let extension: TarExtension = {};
   for (let at = 0; at < fileBytes;) {
     const entry = parseTarHeader(await source.read(path, at, TAR_BLOCK_BYTES), extension);
@@ -64,7 +64,7 @@ async function listPacked(source: FileSource, { path, bytes: fileBytes }: FoundF
     if (entry.tag === "file") {
       addFile(files, {
         name: entry.name,
-        place: { path, part: { offset, bytes: entry.bytes } },
+        location: { path, part: { offset, bytes: entry.bytes } },
         bytes: entry.bytes,
       });
     }
@@ -73,7 +73,7 @@ async function listPacked(source: FileSource, { path, bytes: fileBytes }: FoundF
   return files;
 }
 
-function addFile(files: PackedFile[], added: PackedFile): void {
+function addFile(files: PackageFile[], added: PackageFile): void {
   if (files.some(({ name }) => name === added.name)) {
     throw new ImageFailure("FormatRefused", `the archive holds ${added.name} twice`);
   }
@@ -88,10 +88,10 @@ export async function readDescriptor({ source, descriptor }: OvfPackage): Promis
 }
 
 /** Resolves a file reference of the descriptor. */
-export function requireFile({ files, descriptor }: OvfPackage, name: string): PackedFile {
+export function requireFile({ files, descriptor }: OvfPackage, name: string): PackageFile {
   const found = findFileNamed(files, name, descriptor);
   if (found === undefined) {
-    const where = descriptor.place.part === undefined ? "beside it" : "in the archive";
+    const where = descriptor.location.part === undefined ? "beside it" : "in the archive";
     throw new ImageFailure("Damaged", `the OVF names ${JSON.stringify(name.slice(0, 80))}, which is not ${where}`);
   }
   return found;
@@ -99,34 +99,34 @@ export function requireFile({ files, descriptor }: OvfPackage, name: string): Pa
 
 async function readContent(
   source: FileSource,
-  { name, place, bytes }: PackedFile,
+  { name, location, bytes }: PackageFile,
   bytesMax: number,
 ): Promise<Uint8Array> {
   if (bytes > bytesMax) {
     throw new ImageFailure("TooLarge", `${name} is longer than ${bytesMax} bytes`);
   }
-  return source.read(place.path, place.part?.offset ?? 0, bytes);
+  return source.read(location.path, location.part?.offset ?? 0, bytes);
 }
 
-export type Checking = {
+export type VerifyOptions = {
   readonly signal: AbortSignal;
-  readonly say: (line: string) => void;
+  readonly print: (line: string) => void;
   /** Called with the progress of a file's verification, from 0 to 1. */
-  readonly onShare?: (name: string, share: number) => void;
+  readonly onProgress?: (name: string, fraction: number) => void;
 };
 
 /** Verifies every used file against the manifest, which must list it. Prints a warning if there is no manifest. */
-export async function assertSums(
+export async function verifyChecksums(
   { path, source, descriptor, files }: OvfPackage,
-  used: readonly PackedFile[],
-  checking: Checking,
+  used: readonly PackageFile[],
+  options: VerifyOptions,
 ): Promise<void> {
-  const { say } = checking;
-  const isOfDescriptor = ({ name }: PackedFile): boolean => name === descriptor.name.replace(/([.]ovf)?$/i, ".mf");
-  const inArchive = descriptor.place.part === undefined ? [] : files.filter(({ name }) => /[.]mf$/i.test(name));
+  const { print } = options;
+  const isOfDescriptor = ({ name }: PackageFile): boolean => name === descriptor.name.replace(/([.]ovf)?$/i, ".mf");
+  const inArchive = descriptor.location.part === undefined ? [] : files.filter(({ name }) => /[.]mf$/i.test(name));
   const manifest = files.find(isOfDescriptor) ?? inArchive[0];
   if (manifest === undefined) {
-    say(`${path} has no manifest: its files are not checked against checksums`);
+    print(`${path} has no manifest: its files are not checked against checksums`);
     return;
   }
   const lines = parseManifest(decodeText(await readContent(source, manifest, MANIFEST_BYTES_MAX)));
@@ -147,8 +147,8 @@ export async function assertSums(
     return { file, digest };
   });
   for (const { file, digest } of listed) {
-    say(`checking ${file.name}`);
-    if ((await hashFile(source, file, digest, checking)) !== digest.hex) {
+    print(`checking ${file.name}`);
+    if ((await hashFile(source, file, digest, options)) !== digest.hex) {
       throw new ImageFailure(
         "Damaged",
         `${file.name} does not match the manifest (${digest.algorithm}); fetch it again`,
@@ -161,16 +161,16 @@ const PART_BYTES = 4 * 2 ** 20;
 
 async function hashFile(
   source: FileSource,
-  { name, place, bytes }: PackedFile,
+  { name, location, bytes }: PackageFile,
   { algorithm }: Digest,
-  { signal, onShare }: Checking,
+  { signal, onProgress }: VerifyOptions,
 ): Promise<string> {
   const hash = source.startHash(algorithm);
-  const start = place.part?.offset ?? 0;
+  const start = location.part?.offset ?? 0;
   for (let at = 0; at < bytes; at += PART_BYTES) {
     signal.throwIfAborted();
-    onShare?.(name, at / bytes);
-    hash.update(await source.read(place.path, start + at, Math.min(PART_BYTES, bytes - at)));
+    onProgress?.(name, at / bytes);
+    hash.update(await source.read(location.path, start + at, Math.min(PART_BYTES, bytes - at)));
   }
   return hash.digest("hex");
 }

@@ -1,5 +1,5 @@
 /** Parses an import's template file, for both the CLI and the console. */
-import { usageWrong } from "../../lib/cli-failure.ts";
+import { usageError } from "../../lib/cli-failure.ts";
 import { decodeText } from "../../lib/decode-text.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { readText } from "../../lib/json-merge.ts";
@@ -8,12 +8,12 @@ import { parseYamlDocuments } from "../../platform/kube/yaml-documents.ts";
 /** The file's ProtectedVM, unchecked; null if it has none. Throws UsageWrong if the file is not YAML, or has several. */
 export async function findTemplate(content: Uint8Array, name: string): Promise<unknown> {
   const documents = await parseYamlDocuments(decodeText(content)).catch((error: unknown) => {
-    throw usageWrong(`--template must be YAML, and ${name} is not (${messageOf(error)})`);
+    throw usageError(`--template must be YAML, and ${name} is not (${messageOf(error)})`);
   });
   // What --dry-run prints has the volumes before the ProtectedVM.
   const guests = documents.filter((document) => readText(document, "kind") === "ProtectedVM");
   if (guests.length > 1) {
-    throw usageWrong(`--template must be one ProtectedVM, and ${name} has ${guests.length}`);
+    throw usageError(`--template must be one ProtectedVM, and ${name} has ${guests.length}`);
   }
   return guests[0] ?? null;
 }

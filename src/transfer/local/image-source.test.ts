@@ -35,9 +35,9 @@ const ovfOf = (href: string): string =>
 const sum = (content: string | Uint8Array): string => createHash("sha256").update(content).digest("hex");
 const line = (name: string, content: string | Uint8Array): string => `SHA2-256(${name})= ${sum(content)}\n`;
 
-async function inspect(path: string, said: string[] = []): Promise<readonly SourceDisk[]> {
-  const source = await findImages([path], { wanted: undefined, virtualBytesMax: undefined, configuration: undefined });
-  return inspectImages(source, { signal, say: (text) => said.push(text) });
+async function inspect(path: string, printed: string[] = []): Promise<readonly SourceDisk[]> {
+  const source = await findImages([path], { expectedFormat: undefined, virtualBytesMax: undefined, configuration: undefined });
+  return inspectImages(source, { signal, print: (text) => printed.push(text) });
 }
 
 /** Every file is in the manifest, so that what is found is also checked. */
@@ -97,9 +97,9 @@ describe("an archive", () => {
     const [ovf] = files.filter(({ path }) => /(^|\/)[^.][^/]*ovf$/.test(path));
     const manifest = line("ledger.ovf", ovf?.content ?? "") + line(disk.replace(/^.*\//, ""), DISK);
     const path = pack("a.ova", [...files, { path: (ovf?.path ?? "").replace(/ovf$/, "mf"), content: manifest }]);
-    const said: string[] = [];
-    expect(await inspect(path, said)).toMatchObject([{ name: disk, contentBytes: DISK.length }]);
-    expect(said).toEqual([`checking ${ovf?.path ?? ""}`, `checking ${disk}`]);
+    const printed: string[] = [];
+    expect(await inspect(path, printed)).toMatchObject([{ name: disk, contentBytes: DISK.length }]);
+    expect(printed).toEqual([`checking ${ovf?.path ?? ""}`, `checking ${disk}`]);
   });
 
   test("[ova-v7-tar] in the V7 tar format", async () => {
@@ -134,16 +134,16 @@ describe("a directory, as vSphere exports it", () => {
       "ledger.mf": sums,
       "another.mf": "of another",
     });
-    const said: string[] = [];
-    expect(await inspect(path, said)).toMatchObject([{ place: { path: join(directory, "whole", "disk.vmdk") } }]);
-    expect(said).toEqual([textWith("ledger.ovf"), textWith("disk.vmdk")]);
+    const printed: string[] = [];
+    expect(await inspect(path, printed)).toMatchObject([{ location: { path: join(directory, "whole", "disk.vmdk") } }]);
+    expect(printed).toEqual([textWith("ledger.ovf"), textWith("disk.vmdk")]);
     writeFileSync(join(directory, "whole", "disk.vmdk"), Buffer.alloc(1024));
     await expect(inspect(path)).rejects.toThrow(failureWith("Refused", "disk.vmdk"));
 
     writeFileSync(join(directory, "whole", "ledger.mf"), line("ledger.ovf", ovfOf("disk.vmdk")));
-    said.length = 0;
-    await expect(inspect(path, said)).rejects.toThrow(failureWith("Refused", "disk.vmdk"));
-    expect(said).toEqual([]); // Nothing was hashed first.
+    printed.length = 0;
+    await expect(inspect(path, printed)).rejects.toThrow(failureWith("Refused", "disk.vmdk"));
+    expect(printed).toEqual([]); // Nothing was hashed first.
   });
 
   test.each([
@@ -162,7 +162,7 @@ test("[blank-disk-sparse] an empty disk becomes a file of its size that takes no
   const blank = "<Disk ovf:diskId='disk1' ovf:capacity='3' ovf:capacityAllocationUnits='byte * 2^30'/>";
   const path = pack("blank.ova", [{ path: "a.ovf", content: ovfOf("disk.vmdk").replace(/<Disk [^>]*>/, blank) }]);
   const [disk] = await inspect(path);
-  expect(disk).toMatchObject({ place: undefined, header: { virtualBytes: 3 * 2 ** 30 }, contentBytes: 0 });
+  expect(disk).toMatchObject({ location: undefined, header: { virtualBytes: 3 * 2 ** 30 }, contentBytes: 0 });
   if (disk !== undefined) {
     const raw = await provideRawDisk({ disk, directory, signal, onPercent: () => undefined });
     expect(statSync(raw.path)).toMatchObject({ size: 3 * 2 ** 30, blocks: 0 });

@@ -10,22 +10,22 @@ import {
   checkImages,
   type FoundDisk,
   type ImageSource,
-  type Looking,
+  type InspectOptions,
   searchImages,
   type SourceDisk,
 } from "../files/image-search.ts";
-import { type Checking } from "../files/ova-reader.ts";
+import { type VerifyOptions } from "../files/ova-reader.ts";
 import { ImageFailure } from "../core/image-failure.ts";
 import { assertReport, parseContentBytes } from "../core/image-report.ts";
-import { askQemuImg, assertQemuImg, encodeNode, LOOK_LIMITS, readSecondsMax, READ_MEMORY_BYTES } from "./qemu-img.ts";
+import { queryQemuImg, assertQemuImg, encodeNode, INSPECT_LIMITS, readSecondsMax, READ_MEMORY_BYTES } from "./qemu-img.ts";
 
-const IS_FOLDER = "it is a directory: name the OVF or the disks in it";
+const IS_DIRECTORY = "it is a directory: name the OVF or the disks in it";
 
 async function findLocal(given: string): Promise<FoundFile> {
   const path = resolve(given);
   const found = await stat(given);
   if (!found.isFile()) {
-    throw new ImageFailure("FormatRefused", found.isDirectory() ? IS_FOLDER : "it is not a file");
+    throw new ImageFailure("FormatRefused", found.isDirectory() ? IS_DIRECTORY : "it is not a file");
   }
   return { name: basename(path), path, bytes: found.size, modifiedMs: found.mtimeMs };
 }
@@ -33,7 +33,7 @@ async function findLocal(given: string): Promise<FoundFile> {
 export const localFiles: FileSource = {
   find: findLocal,
   // Symlinks are skipped: one could leak any local file into the guest.
-  listBeside: async ({ name, path }) => {
+  listSiblings: async ({ name, path }) => {
     const all = await readdir(dirname(path), { withFileTypes: true });
     const others = all.filter((each) => each.isFile() && each.name !== name);
     return Promise.all(others.map((each) => findLocal(join(dirname(path), each.name))));
@@ -51,35 +51,35 @@ export const localFiles: FileSource = {
 };
 
 /** Reads headers and descriptors. Throws a CliFailure that names the file. */
-export const findImages = (paths: readonly string[], looking: Looking): Promise<ImageSource> =>
-  searchImages(localFiles, paths, looking);
+export const findImages = (paths: readonly string[], options: InspectOptions): Promise<ImageSource> =>
+  searchImages(localFiles, paths, options);
 
 /** Verifies the content. Throws a CliFailure that names the file. */
-export async function inspectImages(source: ImageSource, checking: Checking): Promise<readonly SourceDisk[]> {
+export async function inspectImages(source: ImageSource, options: VerifyOptions): Promise<readonly SourceDisk[]> {
   if (source.disks.some(({ header }) => header.format !== "raw")) {
-    await assertQemuImg(checking.signal); // Checksums come first, and take long.
+    await assertQemuImg(options.signal); // Checksums come first, and take long.
   }
-  return checkImages(source, checking, (disk) => readContentBytes(disk, checking.signal));
+  return checkImages(source, options, (disk) => readContentBytes(disk, options.signal));
 }
 
 /** The header was validated first, so qemu-img never opens a rejected image. */
-async function readContentBytes({ place, header, fileBytes }: FoundDisk, signal: AbortSignal): Promise<number> {
-  if (place === undefined || header.format === "raw") {
+async function readContentBytes({ location, header, fileBytes }: FoundDisk, signal: AbortSignal): Promise<number> {
+  if (location === undefined || header.format === "raw") {
     return fileBytes;
   }
-  const node = encodeNode(place, header.format);
-  const look = { ...LOOK_LIMITS, signal };
-  assertReport(await askQemuImg({ ...look, args: ["info", "--output=json", node] }), header);
-  const measured = await askQemuImg({ ...look, args: ["measure", "--output=json", "-O", "qcow2", node] });
+  const node = encodeNode(location, header.format);
+  const limits = { ...INSPECT_LIMITS, signal };
+  assertReport(await queryQemuImg({ ...limits, args: ["info", "--output=json", node] }), header);
+  const measured = await queryQemuImg({ ...limits, args: ["measure", "--output=json", "-O", "qcow2", node] });
   const contentBytes = parseContentBytes(measured, fileBytes);
-  await assertWhole(node, contentBytes, signal);
+  await assertIntact(node, contentBytes, signal);
   return contentBytes;
 }
 
 /** A truncated part would otherwise be read as zeros. Leaked clusters (status 3) only waste space. */
-async function assertWhole(node: string, contentBytes: number, signal: AbortSignal): Promise<void> {
+async function assertIntact(node: string, contentBytes: number, signal: AbortSignal): Promise<void> {
   const limits = { cpuSeconds: readSecondsMax(contentBytes), memoryBytes: READ_MEMORY_BYTES };
-  await askQemuImg({ ...limits, signal, args: ["check", "--output=json", node] }).catch((error: unknown) => {
+  await queryQemuImg({ ...limits, signal, args: ["check", "--output=json", node] }).catch((error: unknown) => {
     if (error instanceof ImageFailure && error.detail.code === "Damaged") {
       const remedy = "fetch it again, or repair a copy of it";
       throw new ImageFailure("Damaged", `it is truncated or damaged: ${error.message}; ${remedy}`, { cause: error });

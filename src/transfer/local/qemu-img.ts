@@ -1,6 +1,6 @@
 /** Runs the local qemu-img on an untrusted file, with an explicit format, no backing files, and CPU and memory limits. */
 import { spawn } from "node:child_process";
-import { type ImagePlace } from "../files/file-source.ts";
+import { type ImageLocation } from "../files/file-source.ts";
 import { ImageFailure } from "../core/image-failure.ts";
 import { type ImageFormat } from "../core/image-header.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
@@ -15,7 +15,7 @@ export type QemuImgRun = {
 };
 
 /** Limits for inspecting an image; OpenStack and CDI use similar ones. */
-export const LOOK_LIMITS = { cpuSeconds: 60, memoryBytes: 2 ** 30 } as const;
+export const INSPECT_LIMITS = { cpuSeconds: 60, memoryBytes: 2 ** 30 } as const;
 /** The memory limit for reading a whole image. */
 export const READ_MEMORY_BYTES = 2 * 2 ** 30;
 export const readSecondsMax = (bytes: number): number => 120 + Math.ceil(bytes / 2 ** 30) * 60;
@@ -27,10 +27,10 @@ const NOT_FOUND = 127;
  * Encodes an image as a block node, for any argument that takes a file name. QEMU then does not guess the format, and opens no
  * backing file.
  */
-export function encodeNode({ path, part }: ImagePlace, format: ImageFormat): string {
+export function encodeNode({ path, part }: ImageLocation, format: ImageFormat): string {
   const file = { driver: "file", filename: path };
-  const place = part === undefined ? file : { driver: "raw", offset: part.offset, size: part.bytes, file };
-  return `json:${JSON.stringify({ driver: format, file: place, ...(format === "raw" ? {} : { backing: null }) })}`;
+  const node = part === undefined ? file : { driver: "raw", offset: part.offset, size: part.bytes, file };
+  return `json:${JSON.stringify({ driver: format, file: node, ...(format === "raw" ? {} : { backing: null }) })}`;
 }
 
 /**
@@ -61,7 +61,7 @@ export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: 
       if (status === 0) {
         resolve(output);
       } else {
-        reject(status === NOT_FOUND ? needsQemuImg() : explainEnd(args, { status, killedBy, errors }));
+        reject(status === NOT_FOUND ? needsQemuImg() : explainExit(args, { status, killedBy, errors }));
       }
     });
   });
@@ -69,7 +69,7 @@ export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: 
 
 /** Throws a CliFailure that says how to get the program. */
 export async function assertQemuImg(signal: AbortSignal): Promise<void> {
-  await runQemuImg({ ...LOOK_LIMITS, args: ["--version"], signal });
+  await runQemuImg({ ...INSPECT_LIMITS, args: ["--version"], signal });
 }
 
 const needsQemuImg = (cause?: unknown): CliFailure =>
@@ -80,22 +80,22 @@ const needsQemuImg = (cause?: unknown): CliFailure =>
     { cause },
   );
 
-type End = { readonly status: number | null; readonly killedBy: NodeJS.Signals | null; readonly errors: string };
+type Exit = { readonly status: number | null; readonly killedBy: NodeJS.Signals | null; readonly errors: string };
 
-function explainEnd([verb = ""]: readonly string[], { status, killedBy, errors }: End): ImageFailure {
+function explainExit([verb = ""]: readonly string[], { status, killedBy, errors }: Exit): ImageFailure {
   if (killedBy !== null) {
     return new ImageFailure("TooLarge", `qemu-img ${verb} needed more time or memory than it is given (${killedBy})`);
   }
-  const said = errors
+  const lastError = errors
     .trim()
     .split("\n")
     .at(-1)
     ?.replaceAll(/json:\{[^']*\}/g, "the image");
-  return new ImageFailure("Damaged", `qemu-img ${verb} rejects it (${said === "" ? `status ${status}` : said})`);
+  return new ImageFailure("Damaged", `qemu-img ${verb} rejects it (${lastError === "" ? `status ${status}` : lastError})`);
 }
 
 /** Runs qemu-img and parses its JSON. */
-export async function askQemuImg(run: QemuImgRun): Promise<unknown> {
+export async function queryQemuImg(run: QemuImgRun): Promise<unknown> {
   const text = await runQemuImg(run);
   try {
     return JSON.parse(text) as unknown;

@@ -3,7 +3,7 @@ import { lstat, mkdir, rename, rm, stat, statfs, truncate, writeFile } from "nod
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { type SourceDisk } from "../files/image-search.ts";
-import { writeBytes } from "../core/image-limits.ts";
+import { formatImageBytes } from "../core/image-limits.ts";
 import { assertQemuImg, encodeNode, parseProgress, READ_MEMORY_BYTES, readSecondsMax, runQemuImg } from "./qemu-img.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 
@@ -15,7 +15,7 @@ const BLOCK_BYTES = 512;
 export type RawDisk = {
   readonly path: string;
   /** Whether it is a temporary file that is removed after use. */
-  readonly isOurs: boolean;
+  readonly isOwned: boolean;
 };
 
 /** The directory must be writable for nobody else, because files in it are taken for results of an earlier attempt. */
@@ -24,15 +24,15 @@ export async function openWorkDirectory(given: string | undefined): Promise<stri
   const path = given ?? join(tmpdir(), `twinrun-${uid}`);
   await mkdir(path, { recursive: true, mode: 0o700 });
   const found = await lstat(path);
-  const isOurs = uid < 0 || (found.uid === uid && (found.mode & 0o022) === 0);
-  if (!found.isDirectory() || !isOurs) {
+  const isOwned = uid < 0 || (found.uid === uid && (found.mode & 0o022) === 0);
+  if (!found.isDirectory() || !isOwned) {
     throw new CliFailure("Refused", `others may write to ${path}: name a directory of your own with --work-dir`);
   }
   return path;
 }
 
-const isRawFile = ({ header, place }: SourceDisk): boolean =>
-  header.format === "raw" && place !== undefined && place.part === undefined;
+const isRawFile = ({ header, location }: SourceDisk): boolean =>
+  header.format === "raw" && location !== undefined && location.part === undefined;
 
 const rawPathOf = (directory: string, { identity }: SourceDisk): string => join(directory, `${identity}.raw`);
 
@@ -45,15 +45,15 @@ export async function assertConvertible(
   directory: string,
   signal: AbortSignal,
 ): Promise<void> {
-  const images = disks.filter((disk) => disk.place !== undefined && !isRawFile(disk));
-  const kept = await Promise.all(images.map((disk) => stat(rawPathOf(directory, disk)).catch(() => undefined)));
-  const left = images.filter((_, index) => kept[index] === undefined);
-  if (left.length > 0) {
+  const images = disks.filter((disk) => disk.location !== undefined && !isRawFile(disk));
+  const cached = await Promise.all(images.map((disk) => stat(rawPathOf(directory, disk)).catch(() => undefined)));
+  const pending = images.filter((_, index) => cached[index] === undefined);
+  if (pending.length > 0) {
     const parts = await Promise.all(
-      left.map((disk) => stat(`${rawPathOf(directory, disk)}.part`).catch(() => undefined)),
+      pending.map((disk) => stat(`${rawPathOf(directory, disk)}.part`).catch(() => undefined)),
     );
-    const keptBytes = [...kept, ...parts].reduce((total, file) => total + (file?.blocks ?? 0) * BLOCK_BYTES, 0);
-    await assertRoom(directory, Math.max(...left.map(({ contentBytes }) => contentBytes)), keptBytes);
+    const cachedBytes = [...cached, ...parts].reduce((total, file) => total + (file?.blocks ?? 0) * BLOCK_BYTES, 0);
+    await assertFreeSpace(directory, Math.max(...pending.map(({ contentBytes }) => contentBytes)), cachedBytes);
     await assertQemuImg(signal);
   }
 }
@@ -67,29 +67,29 @@ export type Conversion = {
 
 /** Returns the disk as a raw file: the original if it is raw, else a cached or new conversion. */
 export async function provideRawDisk({ disk, directory, signal, onPercent }: Conversion): Promise<RawDisk> {
-  const { place, header, contentBytes } = disk;
-  if (place !== undefined && isRawFile(disk)) {
-    return { path: place.path, isOurs: false };
+  const { location, header, contentBytes } = disk;
+  if (location !== undefined && isRawFile(disk)) {
+    return { path: location.path, isOwned: false };
   }
   const path = rawPathOf(directory, disk);
   const before = await stat(path).catch(() => undefined);
   if (before?.size === header.virtualBytes) {
-    return { path, isOurs: true };
+    return { path, isOwned: true };
   }
   const part = `${path}.part`;
   await rm(part, { force: true });
-  if (place === undefined) {
+  if (location === undefined) {
     await writeFile(part, "", { mode: 0o600 });
     await truncate(part, header.virtualBytes);
     await rename(part, path);
-    return { path, isOurs: true };
+    return { path, isOwned: true };
   }
-  await assertRoom(directory, contentBytes);
+  await assertFreeSpace(directory, contentBytes);
   await runQemuImg({
     cpuSeconds: readSecondsMax(header.virtualBytes),
     memoryBytes: READ_MEMORY_BYTES,
     signal,
-    args: ["convert", "-p", "-O", "raw", "-S", "64k", encodeNode(place, header.format), part],
+    args: ["convert", "-p", "-O", "raw", "-S", "64k", encodeNode(location, header.format), part],
     onOutput: (text) => {
       const percent = parseProgress(text);
       if (percent !== undefined) {
@@ -98,22 +98,22 @@ export async function provideRawDisk({ disk, directory, signal, onPercent }: Con
     },
   });
   await rename(part, path);
-  return { path, isOurs: true };
+  return { path, isOwned: true };
 }
 
-async function assertRoom(directory: string, bytes: number, freedBytes = 0): Promise<void> {
+async function assertFreeSpace(directory: string, bytes: number, freedBytes = 0): Promise<void> {
   const { bavail, bsize } = await statfs(directory);
   if (bavail * bsize + freedBytes < bytes + SPARE_BYTES) {
     throw new CliFailure(
       "Refused",
-      `${directory} has space for ${writeBytes(bavail * bsize)}, and the disk needs ${writeBytes(bytes + SPARE_BYTES)}: ` +
+      `${directory} has space for ${formatImageBytes(bavail * bsize)}, and the disk needs ${formatImageBytes(bytes + SPARE_BYTES)}: ` +
         "name another directory with --work-dir",
     );
   }
 }
 
-export async function removeRawDisk({ path, isOurs }: RawDisk): Promise<void> {
-  if (isOurs) {
+export async function removeRawDisk({ path, isOwned }: RawDisk): Promise<void> {
+  if (isOwned) {
     await rm(path, { force: true });
   }
 }

@@ -33,7 +33,7 @@ function startPod(path: string, access: "read" | "write", bytesMax = Infinity): 
   output.on("data", (part: Buffer) => {
     take(part);
   });
-  const served = serveVolume({ path, access, input, output, onQuestion: () => undefined });
+  const served = serveVolume({ path, access, input, output, onRequest: () => undefined });
   let breakOff = (): void => undefined;
   const ended = new Promise<void>((resolve, reject) => {
     breakOff = () => {
@@ -79,7 +79,7 @@ async function send(bytesMax = Infinity, volumeBytes = 0): Promise<CopyProgress>
     await target.close();
     return done;
   } finally {
-    target.abandon();
+    target.abort();
     await source.close();
   }
 }
@@ -162,9 +162,9 @@ test("a volume that may only be read is not written to", async () => {
 
 test("a client with another protocol gets an error", async () => {
   const volume = startPod(file("source"), "read");
-  let said = Buffer.alloc(0);
-  volume.onOutput((part) => (said = Buffer.concat([said, part])));
+  let received = Buffer.alloc(0);
+  volume.onOutput((part) => (received = Buffer.concat([received, part])));
   await volume.write(Buffer.from("GET / HTTP/1.1\r\n\r\n"));
   await volume.ended;
-  expect(said.subarray(16).toString()).toEqual(textWith());
+  expect(received.subarray(16).toString()).toEqual(textWith());
 });

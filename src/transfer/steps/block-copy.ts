@@ -37,9 +37,9 @@ export type CopyProgress = {
 /** How many blocks one request covers, and how many requests are in flight: this limits the memory, and hides the round trip. */
 const BATCH_BLOCKS = 8;
 const BATCH_BYTES = BATCH_BLOCKS * VOLUME_BLOCK_BYTES;
-const BATCHES_UNDER_WAY = 3;
+const BATCHES_IN_FLIGHT = 3;
 /** Progress is reported after each batch, and at this interval if a batch takes longer. */
-const TELL_EVERY_MS = 2_000;
+const REPORT_INTERVAL_MS = 2_000;
 
 const hashOf = (content: Uint8Array): Buffer => createHash("sha256").update(content).digest();
 const hashZeros = (bytes: number): Buffer => hashOf(Buffer.alloc(bytes));
@@ -49,16 +49,16 @@ const BLOCK_OF_ZEROS = hashZeros(VOLUME_BLOCK_BYTES);
 export async function copyBlocks({ source, target, signal, onProgress }: BlockCopy): Promise<CopyProgress> {
   let [nextAt, doneBytes, sentBytes] = [0, 0, 0];
   const allBytes = source.bytes;
-  let toldAtMs = performance.now();
-  const tell = (): void => {
-    toldAtMs = performance.now();
+  let reportedAtMs = performance.now();
+  const report = (): void => {
+    reportedAtMs = performance.now();
     onProgress({ doneBytes, allBytes, sentBytes });
   };
   const countBlock = (bytes: number, isSent: boolean): void => {
     doneBytes += bytes;
     sentBytes += isSent ? bytes : 0;
-    if (isSent && performance.now() - toldAtMs >= TELL_EVERY_MS) {
-      tell();
+    if (isSent && performance.now() - reportedAtMs >= REPORT_INTERVAL_MS) {
+      report();
     }
   };
   const copyBatches = async (): Promise<void> => {
@@ -67,10 +67,10 @@ export async function copyBlocks({ source, target, signal, onProgress }: BlockCo
       const at = nextAt;
       nextAt += BATCH_BYTES;
       await copyBatch(source, target, at, countBlock);
-      tell();
+      report();
     }
   };
-  await Promise.all(Array.from({ length: BATCHES_UNDER_WAY }, copyBatches));
+  await Promise.all(Array.from({ length: BATCHES_IN_FLIGHT }, copyBatches));
   await target.flush();
   return { doneBytes, allBytes, sentBytes };
 }
@@ -81,16 +81,16 @@ async function copyBatch(
   batchAt: number,
   onBlock: (bytes: number, isSent: boolean) => void,
 ): Promise<void> {
-  const wanted = await source.hash(batchAt, BATCH_BLOCKS);
-  const present = target.isEmpty ? [] : await target.hash(batchAt, BATCH_BLOCKS);
-  for (const [index, hash] of wanted.entries()) {
+  const sourceHashes = await source.hash(batchAt, BATCH_BLOCKS);
+  const targetHashes = target.isEmpty ? [] : await target.hash(batchAt, BATCH_BLOCKS);
+  for (const [index, hash] of sourceHashes.entries()) {
     const at = batchAt + index * VOLUME_BLOCK_BYTES;
     const bytes = Math.min(VOLUME_BLOCK_BYTES, source.bytes - at);
-    const isWhole = bytes === VOLUME_BLOCK_BYTES;
-    const zeros = isWhole ? BLOCK_OF_ZEROS : hashZeros(bytes);
+    const isFullBlock = bytes === VOLUME_BLOCK_BYTES;
+    const zeros = isFullBlock ? BLOCK_OF_ZEROS : hashZeros(bytes);
     // If the target's last block is longer than the source's, the hashes are not comparable and the block is sent.
-    const has = target.isEmpty ? zeros : isWhole || target.bytes === source.bytes ? present[index] : undefined;
-    const differs = has?.equals(hash) !== true;
+    const targetHash = target.isEmpty ? zeros : isFullBlock || target.bytes === source.bytes ? targetHashes[index] : undefined;
+    const differs = targetHash?.equals(hash) !== true;
     if (differs) {
       await target.write(at, await source.read(at, bytes));
     }

@@ -5,9 +5,9 @@
  * running guest is pre-copied until few changes remain, then paused, compared in full, and resumed.
  */
 import { machineNameOf } from "../../api/recover-from.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
-import { writeBytes } from "../core/image-limits.ts";
-import { findObject, kinds } from "../../platform/kube/cluster-reading.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { formatImageBytes } from "../core/image-limits.ts";
+import { findObject, kinds } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
@@ -23,13 +23,13 @@ import {
   type GuestDisk,
   listGuestDisks,
 } from "./export-plan.ts";
-import { askPair, readVm } from "../../cluster/informers/guest-reading.ts";
+import { tryReadPair, readVm } from "../../cluster/informers/guest-reading.ts";
 import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import { type TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
 
 export type FoundExport = {
-  readonly vm: ShownVm;
+  readonly vm: ProtectedVmView;
   readonly side: CurrentSide;
   /** The guest's spec, written as in a VirtualMachine. */
   readonly machine: Json;
@@ -45,14 +45,14 @@ export async function findExport(
 ): Promise<FoundExport> {
   const { switches, texts } = session.invocation;
   const vm = await readVm(session, namespace, name);
-  const pair = await askPair(session, vm);
+  const pair = await tryReadPair(session, vm);
   const side = decideCurrentSide(vm, pair, switches.has("live"));
   const machine = await readMachine(session, vm);
   const all = listGuestDisks({ vm, pair: valueOr(pair, undefined), side, machine });
   return { vm, side, machine, disks: chooseDisks(all, texts.get("disk"), isOva) };
 }
 
-async function readMachine(session: TransferSession, { metadata, spec }: ShownVm): Promise<Json> {
+async function readMachine(session: TransferSession, { metadata, spec }: ProtectedVmView): Promise<Json> {
   const name = machineNameOf({ metadata, spec });
   if (name === undefined) {
     return readObject(spec, "virtualMachineTemplate", "spec");
@@ -67,37 +67,37 @@ async function readMachine(session: TransferSession, { metadata, spec }: ShownVm
 }
 
 /** Calls `copy` with the destination of a disk, which retains the data of earlier passes and attempts. */
-export type DiskKeeper = (
+export type DiskSink = (
   disk: string,
   bytes: number,
   copy: (target: BlockTarget) => Promise<CopyProgress>,
 ) => Promise<CopyProgress>;
 
-export type Copying = FoundExport & {
+export type ExportCopyOptions = FoundExport & {
   /** The image of the pods that hold the volumes. */
   readonly image: string;
-  readonly keep: DiskKeeper;
+  readonly sink: DiskSink;
   /** Called when the guest is paused or resumed. */
   readonly onPause?: (isPaused: boolean) => void;
 };
 
 /** Resolves when the destination has a consistent copy of all disks. */
-export async function copyDisks(session: TransferSession, copying: Copying): Promise<void> {
-  const { vm, side, disks } = copying;
-  const targets: OneCopy[] = [];
+export async function copyDisks(session: TransferSession, options: ExportCopyOptions): Promise<void> {
+  const { vm, side, disks } = options;
+  const targets: DiskCopy[] = [];
   try {
-    const rest = side.isRunning ? undefined : await readRest(session, side);
+    const stopped = side.isRunning ? undefined : await readStoppedState(session, side);
     for (const disk of disks) {
-      const target = await prepareCopy(session, copying, disk);
+      const target = await prepareCopy(session, options, disk);
       targets.push(target);
       await copyOnce(session, target);
     }
-    if (rest === undefined) {
-      await copyPaused(session, copying, targets);
+    if (stopped === undefined) {
+      await copyPaused(session, options, targets);
     } else {
       const now = await readVm(session, vm.metadata.namespace ?? "", vm.metadata.name);
-      const sideNow = decideCurrentSide(now, await askPair(session, now), false);
-      assertUntouched(vm.metadata.name, rest, await readRest(session, sideNow));
+      const sideNow = decideCurrentSide(now, await tryReadPair(session, now), false);
+      assertUntouched(vm.metadata.name, stopped, await readStoppedState(session, sideNow));
     }
   } finally {
     for (const { pod } of targets) {
@@ -106,18 +106,18 @@ export async function copyDisks(session: TransferSession, copying: Copying): Pro
   }
 }
 
-async function readRest(session: TransferSession, side: CurrentSide): Promise<EndedGuest> {
+async function readStoppedState(session: TransferSession, side: CurrentSide): Promise<EndedGuest> {
   const instance = await findObject(session, { kind: kinds.vmi, ...side.vmi });
   return { side, instance: instance?.metadata.uid };
 }
 
-type OneCopy = { readonly disk: string; readonly pod: TransferPod; readonly keep: DiskKeeper };
+type DiskCopy = { readonly disk: string; readonly pod: TransferPod; readonly sink: DiskSink };
 
 async function prepareCopy(
   session: TransferSession,
-  { side, image, keep }: Copying,
+  { side, image, sink }: ExportCopyOptions,
   { disk, namespace, claim }: GuestDisk,
-): Promise<OneCopy> {
+): Promise<DiskCopy> {
   const found = await findObject(session, { kind: kinds.claim, namespace, name: claim });
   if (found === undefined) {
     throw new CliFailure(
@@ -127,51 +127,51 @@ async function prepareCopy(
   }
   const volume = { namespace, claim, isBlock: readPath(found, "spec", "volumeMode") === "Block" };
   // While the guest runs, a volume that only one node can use is read on that node.
-  return { disk, keep, pod: { volume, access: "read", image, node: side.isRunning ? side.node : undefined } };
+  return { disk, sink, pod: { volume, access: "read", image, node: side.isRunning ? side.node : undefined } };
 }
 
-function copyOnce(session: TransferSession, { disk, pod, keep }: OneCopy): Promise<CopyProgress> {
+function copyOnce(session: TransferSession, { disk, pod, sink }: DiskCopy): Promise<CopyProgress> {
   return transfer(session, {
     pod,
     bytes: 0,
     copy: (source, onProgress) =>
-      keep(disk, source.bytes, (target) => copyBlocks({ source, target, signal: session.signal, onProgress })),
+      sink(disk, source.bytes, (target) => copyBlocks({ source, target, signal: session.signal, onProgress })),
   });
 }
 
 /** A running guest's disk is copied in passes, until a pass finds few changes, or no fewer than the pass before. */
 const PASSES_MAX = 4;
-const LITTLE_BYTES = 64 * 2 ** 20;
+const CONVERGED_BYTES = 64 * 2 ** 20;
 
-async function copyPaused(session: TransferSession, copying: Copying, targets: readonly OneCopy[]): Promise<void> {
-  const { side } = copying;
+async function copyPaused(session: TransferSession, options: ExportCopyOptions, targets: readonly DiskCopy[]): Promise<void> {
+  const { side } = options;
   const { terminal, signal } = session;
   for (let [pass, before] = [1, Infinity]; pass < PASSES_MAX; pass += 1) {
     const changed = await copyAll(session, targets);
-    terminal.say(`${writeBytes(changed)} had changed meanwhile`);
-    if (changed <= LITTLE_BYTES || changed > before / 2) {
+    terminal.log(`${formatImageBytes(changed)} had changed meanwhile`);
+    if (changed <= CONVERGED_BYTES || changed > before / 2) {
       break;
     }
     before = changed;
   }
   await command(session, side, "pause").catch(async (error: unknown) => {
-    await assertSameSide(session, copying);
+    await assertSameSide(session, options);
     throw error;
   });
-  copying.onPause?.(true);
+  options.onPause?.(true);
   const pausedAtMs = performance.now();
   try {
     signal.throwIfAborted();
     await copyAll(session, targets);
   } finally {
-    await resume(session, copying);
-    copying.onPause?.(false);
+    await resume(session, options);
+    options.onPause?.(false);
   }
-  await assertSameSide(session, copying);
-  terminal.say(`the VM was paused for ${((performance.now() - pausedAtMs) / 1_000).toFixed(1)} s`);
+  await assertSameSide(session, options);
+  terminal.log(`the VM was paused for ${((performance.now() - pausedAtMs) / 1_000).toFixed(1)} s`);
 }
 
-async function copyAll(session: TransferSession, targets: readonly OneCopy[]): Promise<number> {
+async function copyAll(session: TransferSession, targets: readonly DiskCopy[]): Promise<number> {
   let bytes = 0;
   for (const target of targets) {
     bytes += (await copyOnce(session, target)).sentBytes;
@@ -180,15 +180,15 @@ async function copyAll(session: TransferSession, targets: readonly OneCopy[]): P
 }
 
 /** Resumes the guest also after ^C: the guest would otherwise stay paused. */
-async function resume(session: TransferSession, copying: Copying): Promise<void> {
-  const patient = { ...session, call: {} };
-  const { side, vm } = copying;
-  await command(patient, side, "unpause").catch(async (cause: unknown) => {
+async function resume(session: TransferSession, options: ExportCopyOptions): Promise<void> {
+  const uncancellable = { ...session, call: {} };
+  const { side, vm } = options;
+  await command(uncancellable, side, "unpause").catch(async (cause: unknown) => {
     // A takeover may have resumed it.
-    await assertSameSide(patient, copying);
+    await assertSameSide(uncancellable, options);
     const { namespace, name } = side.vmi;
-    const says = `${vm.metadata.name} is still paused: resume it with: virtctl unpause vmi ${name} -n ${namespace}`;
-    throw new CliFailure("Failed", says, { cause });
+    const message = `${vm.metadata.name} is still paused: resume it with: virtctl unpause vmi ${name} -n ${namespace}`;
+    throw new CliFailure("Failed", message, { cause });
   });
 }
 
@@ -202,12 +202,12 @@ export async function endPause(session: TransferSession, side: CurrentSide): Pro
 }
 
 /** All blocks must come from the same side, from the first to the last. */
-async function assertSameSide(session: TransferSession, { vm: { metadata, status }, side }: Copying): Promise<void> {
+async function assertSameSide(session: TransferSession, { vm: { metadata, status }, side }: ExportCopyOptions): Promise<void> {
   const now = await readVm(session, metadata.namespace ?? "", metadata.name);
   const node = now.status?.primary?.node;
   if (node !== side.node || now.status?.term !== status?.term) {
-    const says = `${metadata.name} has moved to another node while its disk was read (it is on ${node ?? "none"} now)`;
-    throw new CliFailure("Refused", `${says}: start the same command again, which reads what differs`);
+    const message = `${metadata.name} has moved to another node while its disk was read (it is on ${node ?? "none"} now)`;
+    throw new CliFailure("Refused", `${message}: start the same command again, which reads what differs`);
   }
 }
 

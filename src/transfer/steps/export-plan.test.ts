@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { failureWith, type Names, textWith } from "../../../test/fixtures/messages.ts";
-import { buildShownVm, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
-import { sideMark } from "../../api/guest-names.ts";
+import { buildVmView, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
+import { sideSuffix } from "../../api/guest-names.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import {
@@ -14,14 +14,14 @@ import {
   parseExportFormat,
 } from "./export-plan.ts";
 import { known, type Known } from "../../lib/known.ts";
-import { type ShownPair, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const first = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
 const second = { node: "node-b", vmi: { namespace: "twinrun-guests", name: "web-abcdef" } };
 
 type Report = { readonly role: string; readonly term: number; readonly primaryNode?: string };
 
-function buildPair(reports: readonly [Report, Report], notes?: Json): ShownPair {
+function buildPair(reports: readonly [Report, Report], notes?: Json): GuestPairView {
   return {
     apiVersion: "twinrun.dev/v1alpha1",
     kind: "GuestPair",
@@ -37,16 +37,16 @@ function buildPair(reports: readonly [Report, Report], notes?: Json): ShownPair 
         { node: "node-b", ...reports[1] },
       ],
     },
-  } as unknown as ShownPair;
+  } as unknown as GuestPairView;
 }
 
 const ended = (term: number, primaryNode: string): Report => ({ role: "ended", term, primaryNode });
-const resting = buildShownVm({
+const resting = buildVmView({
   status: { primary: undefined, standby: undefined },
   conditions: [buildCondition("Ready", "False", "NotRunning", "the guest shut itself down")],
 });
 
-function said(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): string {
+function describeDecision(vm: ProtectedVmView, pair: Known<GuestPairView>, isLive: boolean): string {
   try {
     const { node, isRunning } = decideCurrentSide(vm, pair, isLive);
     return `${node} ${isRunning ? "runs" : "rests"}`;
@@ -59,58 +59,58 @@ function said(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): string {
 }
 
 describe("the side with the current disk", () => {
-  test.each<{ when: string; vm: ShownVm; pair: Known<ShownPair>; isLive: boolean; says: Names }>([
+  test.each<{ when: string; vm: ProtectedVmView; pair: Known<GuestPairView>; isLive: boolean; message: Names }>([
     {
       when: "it runs",
-      vm: buildShownVm(),
+      vm: buildVmView(),
       pair: { tag: "absent" },
       isLive: false,
-      says: ["Refused", "web", "node-a", "--live"],
+      message: ["Refused", "web", "node-a", "--live"],
     },
     {
       when: "it runs and that is meant",
-      vm: buildShownVm(),
+      vm: buildVmView(),
       pair: { tag: "absent" },
       isLive: true,
-      says: /^node-a runs$/,
+      message: /^node-a runs$/,
     },
     {
       when: "it was shut down on its second side",
       vm: resting,
       pair: known(buildPair([ended(4, "node-b"), ended(4, "node-b")])),
       isLive: false,
-      says: /^node-b rests$/,
+      message: /^node-b rests$/,
     },
     {
       when: "one side has not heard of the end",
       vm: resting,
       pair: known(buildPair([{ role: "standby", term: 3 }, ended(4, "node-b")])),
       isLive: false,
-      says: /^node-b rests$/,
+      message: /^node-b rests$/,
     },
     {
       when: "a side ended, but in an earlier term",
       vm: resting,
       pair: known(buildPair([ended(3, "node-a"), { role: "starting", term: 4 }])),
       isLive: true,
-      says: ["Refused", "web"],
+      message: ["Refused", "web"],
     },
     {
       when: "the pair may not be seen",
       vm: resting,
       pair: { tag: "unknown", why: "forbidden" },
       isLive: false,
-      says: ["Refused", "forbidden"],
+      message: ["Refused", "forbidden"],
     },
     {
       when: "there is no pair",
       vm: resting,
       pair: { tag: "absent" },
       isLive: false,
-      says: ["Refused", "web"],
+      message: ["Refused", "web"],
     },
-  ])("$when", ({ vm, pair, isLive, says }) => {
-    expect(said(vm, pair, isLive)).toEqual(textWith(says));
+  ])("$when", ({ vm, pair, isLive, message }) => {
+    expect(describeDecision(vm, pair, isLive)).toEqual(textWith(message));
   });
 });
 
@@ -147,14 +147,14 @@ const machine = {
     },
   },
 };
-const vm = buildShownVm({ spec: { virtualMachineTemplate: { spec: machine } } });
-const adopted = buildShownVm();
-const list = (side: Omit<CurrentSide, "isRunning">, of: ShownVm, pair?: ShownPair): readonly string[] =>
+const vm = buildVmView({ spec: { virtualMachineTemplate: { spec: machine } } });
+const adopted = buildVmView();
+const list = (side: Omit<CurrentSide, "isRunning">, of: ProtectedVmView, pair?: GuestPairView): readonly string[] =>
   listGuestDisks({ vm: of, pair, side: { ...side, isRunning: true }, machine }).map(
     ({ disk, namespace, claim }) => `${disk} ${namespace}/${claim}`,
   );
 /** The second mark is not derived from the uid, as after a restore. */
-const [markA, markB] = [sideMark("u-1", "node-a"), "abcdef"];
+const [markA, markB] = [sideSuffix("u-1", "node-a"), "abcdef"];
 
 describe("the volumes of its disks", () => {
   test("on the side it was started from: those made for it, and those that were there", () => {

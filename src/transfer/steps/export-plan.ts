@@ -1,16 +1,16 @@
 /** Finds the volume that has the present content of a guest's disk, and decides whether it may be read. */
-import { completeInstance } from "../../api/kubevirt-defaults.ts";
+import { applyKubevirtDefaults } from "../../api/kubevirt-defaults.ts";
 import { isWrittenDisk } from "../../api/written-disk.ts";
-import { readSideMark, sideMark, sideName } from "../../api/guest-names.ts";
+import { parseSideSuffix, sideSuffix, sideName } from "../../api/guest-names.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { type OvaMachine } from "../core/ova-writer.ts";
 import { type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
-import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
+import { CliFailure, usageError } from "../../lib/cli-failure.ts";
 import { type Known, valueOr } from "../../lib/known.ts";
-import { findVmCondition, isAdopted, type ShownPair, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
-import { type Question } from "../../lib/confirmation.ts";
+import { findVmCondition, isAdopted, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 
 export type CurrentSide = {
@@ -28,31 +28,31 @@ export type GuestDisk = {
 };
 
 /** The side that runs the guest, or the one that it ran on last. Throws Refused with what to do. */
-export function decideCurrentSide(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): CurrentSide {
+export function decideCurrentSide(vm: ProtectedVmView, pair: Known<GuestPairView>, isLive: boolean): CurrentSide {
   const { name } = vm.metadata;
   const primary = vm.status?.primary;
   if (primary !== undefined) {
     if (!isLive) {
-      const says = `${name} runs on ${primary.node}, and its disk changes while it is read`;
-      throw new CliFailure("Refused", `${says}: shut the VM down from inside, or use --live (see help export)`);
+      const message = `${name} runs on ${primary.node}, and its disk changes while it is read`;
+      throw new CliFailure("Refused", `${message}: shut the VM down from inside, or use --live (see help export)`);
     }
     return { ...primary, isRunning: true };
   }
   if (pair.tag === "unknown") {
-    const says = `the node that ${name} last ran on is recorded in its GuestPair, which you may not read (${pair.why})`;
-    throw new CliFailure("Refused", `${says}: let an administrator export it, or start it and export it with --live`);
+    const message = `the node that ${name} last ran on is recorded in its GuestPair, which you may not read (${pair.why})`;
+    throw new CliFailure("Refused", `${message}: let an administrator export it, or start it and export it with --live`);
   }
   const found = findEndedSide(valueOr(pair, undefined));
   if (found === undefined) {
     const ready = findVmCondition(vm, "Ready");
-    const says = `${name} is not running and was not shut down cleanly (${ready?.message ?? "its state is unknown"})`;
-    throw new CliFailure("Refused", `${says}; see: kubectl twinrun describe ${name}`);
+    const message = `${name} is not running and was not shut down cleanly (${ready?.message ?? "its state is unknown"})`;
+    throw new CliFailure("Refused", `${message}; see: kubectl twinrun describe ${name}`);
   }
   return { ...found, isRunning: false };
 }
 
 /** The confirmation prompt for a live export. */
-export const askPause = (name: string, { vmi }: CurrentSide): Question => ({
+export const buildPauseConfirmation = (name: string, { vmi }: CurrentSide): ConfirmationPrompt => ({
   explains: [
     `${name} is running. It is paused for a final comparison of its entire disk, and then resumes.`,
     "The export is crash-consistent, as after a power loss: the guest's file systems are not frozen.",
@@ -62,7 +62,7 @@ export const askPause = (name: string, { vmi }: CurrentSide): Question => ({
 });
 
 /** If both sides report a shutdown in the same term, the owner in the quorum record ran the guest last. */
-function findEndedSide(pair: ShownPair | undefined): Pick<CurrentSide, "node" | "vmi"> | undefined {
+function findEndedSide(pair: GuestPairView | undefined): Pick<CurrentSide, "node" | "vmi"> | undefined {
   const reports = pair?.status?.sides ?? [];
   const term = Math.max(0, ...reports.map((report) => report.term));
   const ended = reports.filter((report) => report.role === "ended" && report.term === term);
@@ -78,14 +78,14 @@ export type EndedGuest = { readonly side: CurrentSide; readonly instance: string
 export function assertUntouched(name: string, before: EndedGuest, now: EndedGuest): void {
   const isStarted = now.instance !== undefined && now.instance !== before.instance;
   if (isStarted || now.side.node !== before.side.node) {
-    const says = `${name} was started while its disk was read`;
-    throw new CliFailure("Refused", `${says}: start the same command again, which reads what differs`);
+    const message = `${name} was started while its disk was read`;
+    throw new CliFailure("Refused", `${message}: start the same command again, which reads what differs`);
   }
 }
 
-export type DiskQuestion = {
-  readonly vm: ShownVm;
-  readonly pair: ShownPair | undefined;
+export type DiskQuery = {
+  readonly vm: ProtectedVmView;
+  readonly pair: GuestPairView | undefined;
   readonly side: CurrentSide;
   /** The spec of the template, or of the adopted VirtualMachine. */
   readonly machine: Json;
@@ -95,14 +95,14 @@ export type DiskQuestion = {
  * The guest's disks on volumes, on this side, in the order in which it tries to boot from them: the machine of an OVA boots from its
  * first disk. Only the side that the guest was started from is sure to have the read-only ones.
  */
-export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): readonly GuestDisk[] {
+export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly GuestDisk[] {
   const { uid = "", namespace = "" } = vm.metadata;
-  const instance = completeInstance(readObject(machine, "template", "spec"));
+  const instance = applyKubevirtDefaults(readObject(machine, "template", "spec"));
   const disks = readObjects(instance, "domain", "devices", "disks").filter((disk) => disk["cdrom"] === undefined);
   const templates = readObjects(machine, "dataVolumeTemplates").map((each) => readText(each, "metadata", "name"));
   const isOrigin = isOriginSide(side, pair, vm);
   /** Whether the operator made the volume, under a name of its own. */
-  const isMade = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
+  const isOperatorCreated = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
   const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readText(volume, "name"), volume]));
   return disks.toSorted(byBootOrder).flatMap((attached) => {
     const disk = readText(attached, "name") ?? "";
@@ -110,14 +110,14 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuestion): reado
     if (given === undefined) {
       return [];
     }
-    const doubt = isOrigin || isWrittenDisk(attached) ? {} : { mayBeEmptyOn: side.node };
-    return isMade(given)
+    const warning = isOrigin || isWrittenDisk(attached) ? {} : { mayBeEmptyOn: side.node };
+    return isOperatorCreated(given)
       ? [
           {
             disk,
-            claim: sideName(disk, readSideMark(side.vmi.name) ?? sideMark(uid, side.node)),
+            claim: sideName(disk, parseSideSuffix(side.vmi.name) ?? sideSuffix(uid, side.node)),
             namespace: side.vmi.namespace,
-            ...doubt,
+            ...warning,
           },
         ]
       : [{ disk, claim: given, namespace }];
@@ -132,38 +132,38 @@ const readClaim = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
 
 /** Whether the guest was started from this side's volumes. Tenants may not read the notes, so the status repeats them. */
-function isOriginSide(side: CurrentSide, pair: ShownPair | undefined, vm: ShownVm): boolean {
+function isOriginSide(side: CurrentSide, pair: GuestPairView | undefined, vm: ProtectedVmView): boolean {
   const notes = pair === undefined ? undefined : parseNotes(pair);
   const origin = notes === undefined ? vm.status?.originNode : (notes.origin ?? "");
   return origin === undefined ? guessIsOrigin(side, vm) : origin === side.node;
 }
 
 /** For the status of an earlier operator, which created the second replica in another namespace. */
-function guessIsOrigin({ vmi }: CurrentSide, vm: ShownVm): boolean {
+function guessIsOrigin({ vmi }: CurrentSide, vm: ProtectedVmView): boolean {
   return vmi.namespace === vm.metadata.namespace && (!isAdopted(vm) || vmi.name === machineNameOf(vm));
 }
 
 /** Selects all disks for an OVA, else one. Throws Refused if one of them may be empty on this side. */
 export function chooseDisks(
   disks: readonly GuestDisk[],
-  wanted: string | undefined,
+  requested: string | undefined,
   isOva: boolean,
 ): readonly GuestDisk[] {
-  const chosen = findWantedDisks(disks, wanted, isOva);
+  const chosen = findRequestedDisks(disks, requested, isOva);
   const { disk, mayBeEmptyOn } = chosen.find((each) => each.mayBeEmptyOn !== undefined) ?? {};
   if (disk !== undefined) {
-    const says = `disk ${disk} is read-only, so it was not copied to ${mayBeEmptyOn ?? ""} and may be empty there`;
+    const message = `disk ${disk} is read-only, so it was not copied to ${mayBeEmptyOn ?? ""} and may be empty there`;
     const remedy =
       "export the VM on the node that it was first started on; if that replica was replaced, " +
       "export the other disks with --disk, and take this one from its original source";
-    throw new CliFailure("Refused", `${says}: ${remedy}`);
+    throw new CliFailure("Refused", `${message}: ${remedy}`);
   }
   return chosen;
 }
 
-function findWantedDisks(
+function findRequestedDisks(
   disks: readonly GuestDisk[],
-  wanted: string | undefined,
+  requested: string | undefined,
   isOva: boolean,
 ): readonly GuestDisk[] {
   const names = disks.map(({ disk }) => disk).join(", ");
@@ -172,15 +172,15 @@ function findWantedDisks(
       "NoDisk",
     );
   }
-  if (wanted === undefined) {
+  if (requested === undefined) {
     if (disks.length > 1 && !isOva) {
-      throw usageWrong(`the VM has several disks (${names}): name one with --disk, or write an OVA`);
+      throw usageError(`the VM has several disks (${names}): name one with --disk, or write an OVA`);
     }
     return disks;
   }
-  const found = disks.find(({ disk }) => disk === wanted);
+  const found = disks.find(({ disk }) => disk === requested);
   if (found === undefined) {
-    throw usageWrong(`--disk must be one of ${names}, not ${wanted}`);
+    throw usageError(`--disk must be one of ${names}, not ${requested}`);
   }
   return [found];
 }
@@ -188,7 +188,7 @@ function findWantedDisks(
 const EXPORT_FORMATS = ["raw", "qcow2", "vmdk", "ova"] as const;
 export type ExportFormat = (typeof EXPORT_FORMATS)[number];
 
-const ENDS: Readonly<Record<string, ExportFormat>> = {
+const EXTENSIONS: Readonly<Record<string, ExportFormat>> = {
   raw: "raw",
   img: "raw",
   qcow2: "qcow2",
@@ -197,17 +197,17 @@ const ENDS: Readonly<Record<string, ExportFormat>> = {
 };
 
 export function parseExportFormat(path: string, given: string | undefined): ExportFormat {
-  const end = /[.]([a-z0-9]+)$/i.exec(path)?.[1]?.toLowerCase() ?? "";
-  const format = given === undefined ? ENDS[end] : EXPORT_FORMATS.find((each) => each === given);
+  const extension = /[.]([a-z0-9]+)$/i.exec(path)?.[1]?.toLowerCase() ?? "";
+  const format = given === undefined ? EXTENSIONS[extension] : EXPORT_FORMATS.find((each) => each === given);
   if (format === undefined) {
-    throw usageWrong(`--format must be ${EXPORT_FORMATS.join(" or ")}, or the file must end in one of them`);
+    throw usageError(`--format must be ${EXPORT_FORMATS.join(" or ")}, or the file must end in one of them`);
   }
   return format;
 }
 
 /** Describes a guest for an OVF. `machine` is the guest's spec, written as in a VirtualMachine. */
 export function describeOvaMachine(name: string, machine: Json): OvaMachine {
-  const instance = completeInstance(readObject(machine, "template", "spec"));
+  const instance = applyKubevirtDefaults(readObject(machine, "template", "spec"));
   const domain = readObject(instance, "domain");
   return {
     name,

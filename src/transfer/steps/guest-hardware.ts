@@ -4,7 +4,7 @@
  */
 import { type OvfExtra } from "../core/ovf-extras.ts";
 import { type OvfMachine } from "../core/ovf.ts";
-import { usageWrong } from "../../lib/cli-failure.ts";
+import { usageError } from "../../lib/cli-failure.ts";
 
 const BUSES = ["virtio", "sata", "scsi"] as const;
 const MODELS = ["virtio", "e1000e"] as const;
@@ -20,7 +20,7 @@ type Hardware = {
 };
 
 /** A system that needs one of these fails only when it boots, after the copy, and does not say why. */
-const LEFT_OUT: Readonly<Record<OvfExtra, string>> = {
+const UNSUPPORTED_WARNINGS: Readonly<Record<OvfExtra, string>> = {
   tpm: "the OVF's VM has a TPM, and a protected VM has none: a disk that the TPM unlocks (BitLocker) asks for its recovery key",
   secureBoot: "the OVF's VM has Secure Boot, which is off here",
   cdImage:
@@ -34,18 +34,18 @@ const LEFT_OUT: Readonly<Record<OvfExtra, string>> = {
 
 /** Throws UsageWrong for unsupported values in `given`. */
 export function chooseHardware(given: GivenHardware, machine: OvfMachine | undefined): Hardware {
-  const ofOvf = chooseDiskBus(machine);
+  const ovfBus = chooseDiskBus(machine);
   const isWindows = machine?.isWindows === true;
-  const hasCards = isWindows && machine.networks.length > 0;
+  const hasNics = isWindows && machine.networks.length > 0;
   return {
-    diskBus: parseChoice("disk-bus", given.diskBus, BUSES, ofOvf.bus),
+    diskBus: parseChoice("disk-bus", given.diskBus, BUSES, ovfBus.bus),
     nicModel: parseChoice("nic-model", given.nicModel, MODELS, isWindows ? "e1000e" : "virtio"),
     notes: [
-      ...(given.diskBus === undefined && ofOvf.note !== undefined ? [ofOvf.note] : []),
-      ...(given.nicModel === undefined && hasCards
+      ...(given.diskBus === undefined && ovfBus.note !== undefined ? [ovfBus.note] : []),
+      ...(given.nicModel === undefined && hasNics
         ? ["the NICs are e1000e, for which Windows has a driver (--nic-model virtio is faster, with virtio drivers)"]
         : []),
-      ...(machine?.extras ?? []).map((extra) => LEFT_OUT[extra]),
+      ...(machine?.extras ?? []).map((extra) => UNSUPPORTED_WARNINGS[extra]),
     ],
   };
 }
@@ -79,11 +79,11 @@ export function parseChoice<Value extends string>(
   flag: string,
   given: string | undefined,
   choices: readonly Value[],
-  otherwise: Value,
+  fallback: Value,
 ): Value {
-  const chosen = choices.find((choice) => choice === (given ?? otherwise));
+  const chosen = choices.find((choice) => choice === (given ?? fallback));
   if (chosen === undefined) {
-    throw usageWrong(`--${flag} must be ${choices.join(" or ")}, not ${given ?? ""}`);
+    throw usageError(`--${flag} must be ${choices.join(" or ")}, not ${given ?? ""}`);
   }
   return chosen;
 }

@@ -9,7 +9,7 @@ import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Session } from "../../ui/cli/shell/session.ts";
 import { assertAcceptable } from "./import-checks.ts";
-import { parseImportWish, planImport } from "./import-plan.ts";
+import { parseImportSpec, planImport } from "./import-plan.ts";
 
 type Case = {
   readonly when: string;
@@ -21,7 +21,7 @@ type Case = {
   readonly hidden?: readonly string[];
   /** The API server's error for the creation of each kind. */
   readonly refusals?: Readonly<Record<string, KubeFailure>>;
-  readonly says: Names;
+  readonly message: Names;
 };
 
 const usual = [
@@ -35,7 +35,7 @@ const refuse = (code: "Forbidden" | "Refused" | "AlreadyExists", message: string
   new KubeFailure({ code } as KubeFailure["detail"], message);
 
 /** "taken", or the message of the refusal. */
-async function judge({ flags = [], template = {}, objects = [], hidden = [], refusals = {} }: Case): Promise<string> {
+async function runChecks({ flags = [], template = {}, objects = [], hidden = [], refusals = {} }: Case): Promise<string> {
   const nodes = flags.includes("--nodes") ? [] : ["--nodes", "node-a,node-b"];
   const invocation = parseCommandLine(["import", "a.qcow2", "--name", "web", "--memory", "1Gi", ...nodes, ...flags]);
   const cluster = {
@@ -50,8 +50,8 @@ async function judge({ flags = [], template = {}, objects = [], hidden = [], ref
   };
   const session = { invocation, cluster, call: {}, systemNamespace: "twinrun" } as unknown as Session;
   try {
-    const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template });
-    await assertAcceptable(session, wish, planImport(wish, [{ virtualBytes: 2 ** 30, identity: "a" }]));
+    const options = parseImportSpec(invocation, { namespace: "shop", machine: undefined, template });
+    await assertAcceptable(session, options, planImport(options, [{ virtualBytes: 2 ** 30, identity: "a" }]));
     return "taken";
   } catch (error) {
     return (error as Error).message;
@@ -72,72 +72,72 @@ const templateWith = (spec: Json, metadata: Json = {}): Json => ({
 });
 
 test.each<Case>([
-  { when: "all is there", flags: ["--network", "lan", "--storage-class", "local"], says: taken },
+  { when: "all is there", flags: ["--network", "lan", "--storage-class", "local"], message: taken },
   {
     when: "a node is missing",
     flags: ["--nodes", "node-a,node-x"],
-    says: ["node-x", "node-a", "node-b"],
+    message: ["node-x", "node-a", "node-b"],
   },
-  { when: "nodes cannot be seen", flags: ["--nodes", "node-a,node-x"], hidden: ["Node"], says: taken },
+  { when: "nodes cannot be seen", flags: ["--nodes", "node-a,node-x"], hidden: ["Node"], message: taken },
   {
     when: "a network is missing",
     flags: ["--network", "other/office"],
-    says: ["NetworkAttachmentDefinition office", "other", "lan"],
+    message: ["NetworkAttachmentDefinition office", "other", "lan"],
   },
   {
     when: "a network of the template is missing",
     template: templateWith({ virtualMachineTemplate: { spec: { template: { spec: inOffice } } } }),
-    says: ["NetworkAttachmentDefinition", "office", "shop"],
+    message: ["NetworkAttachmentDefinition", "office", "shop"],
   },
   {
     when: "networks cannot be seen",
     flags: ["--network", "office"],
     hidden: ["NetworkAttachmentDefinition"],
-    says: taken,
+    message: taken,
   },
   {
     when: "the network is on OVN",
     flags: ["--network", "overlay"],
     objects: [onOvn],
-    says: ["shop/overlay", "kube-ovn"],
+    message: ["shop/overlay", "kube-ovn"],
   },
-  { when: "the storage class is missing", flags: fast, says: ["StorageClass fast", "local"] },
+  { when: "the storage class is missing", flags: fast, message: ["StorageClass fast", "local"] },
   {
     when: "the template's class for the second side is missing",
     template: templateWith({ storage: { second: { storageClassName: "far" } } }),
-    says: "StorageClass far",
+    message: "StorageClass far",
   },
-  { when: "only a volume that was made by hand names the class", flags: fast, objects: [madeByHand], says: taken },
-  { when: "classes cannot be seen", flags: fast, hidden: ["StorageClass"], says: taken },
-  { when: "volumes cannot be seen", flags: fast, hidden: ["PersistentVolume"], says: taken },
+  { when: "only a volume that was made by hand names the class", flags: fast, objects: [madeByHand], message: taken },
+  { when: "classes cannot be seen", flags: fast, hidden: ["StorageClass"], message: taken },
+  { when: "volumes cannot be seen", flags: fast, hidden: ["PersistentVolume"], message: taken },
   {
     when: "the hook is a network binding, and the guest gets no bridge",
     objects: [asBinding],
-    says: [],
+    message: [],
   },
-  { when: "the hook is a network binding", flags: ["--network", "lan"], objects: [asBinding], says: taken },
-  { when: "the operator cannot be seen", objects: [asBinding], hidden: ["Deployment"], says: taken },
+  { when: "the hook is a network binding", flags: ["--network", "lan"], objects: [asBinding], message: taken },
+  { when: "the operator cannot be seen", objects: [asBinding], hidden: ["Deployment"], message: taken },
   {
     when: "the template has a hook sidecar with a ConfigMap",
     template: templateWith({}, { annotations: { "hooks.kubevirt.io/hookSidecars": '[{"configMap":{}}]' } }),
-    says: "ConfigMap",
+    message: "ConfigMap",
   },
   {
     when: "a quota leaves no room for the claim",
     refusals: { PersistentVolumeClaim: refuse("Forbidden", "exceeded quota") },
-    says: /^exceeded quota/,
+    message: /^exceeded quota/,
   },
   {
     when: "an earlier import has made the claim",
     refusals: { PersistentVolumeClaim: refuse("AlreadyExists") },
-    says: taken,
+    message: taken,
   },
   {
     when: "KubeVirt refuses the instance",
     refusals: { VirtualMachineInstance: refuse("Refused", "too many cores") },
-    says: "too many cores",
+    message: "too many cores",
   },
-  { when: "the user may not make instances", refusals: { VirtualMachineInstance: refuse("Forbidden") }, says: taken },
+  { when: "the user may not make instances", refusals: { VirtualMachineInstance: refuse("Forbidden") }, message: taken },
 ])("[import-preflight] before a disk is read: $when", async (given) => {
-  expect(await judge(given)).toEqual(textWith(given.says));
+  expect(await runChecks(given)).toEqual(textWith(given.message));
 });

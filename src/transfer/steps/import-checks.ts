@@ -6,21 +6,21 @@ import { readObject, readText } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { valueOr } from "../../lib/known.ts";
-import { ask, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { tryLookup, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { type TransferSession } from "./transfer-session.ts";
-import { type ImportPlan, type ImportSpec, judgeGuest, type PlannedVolume } from "./import-plan.ts";
-import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../api/network-obstacles.ts";
-import { sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
+import { type ImportPlan, type ImportSpec, validateImportedVm, type PlannedVolume } from "./import-plan.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../api/network-blockers.ts";
+import { formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
 
 /** Throws a CliFailure, or the refusal of the API server. */
-export async function assertAcceptable(session: TransferSession, wish: ImportSpec, plan: ImportPlan): Promise<void> {
-  await assertNodes(session, wish.nodes);
-  await assertNetworks(session, plan.vm, wish.namespace);
+export async function assertAcceptable(session: TransferSession, spec: ImportSpec, plan: ImportPlan): Promise<void> {
+  await assertNodes(session, spec.nodes);
+  await assertNetworks(session, plan.vm, spec.namespace);
   await assertStorageClasses(
     session,
     ["first", "second"].flatMap((side) => readText(plan.vm, "spec", "storage", side, "storageClassName") ?? []),
   );
-  judgeGuest(plan.vm, await findHookMode(session));
+  validateImportedVm(plan.vm, await findHookMode(session));
   for (const object of [plan.vm, ...plan.volumes.map((volume) => volume.object)]) {
     await tryCreating(session, object);
   }
@@ -41,7 +41,7 @@ export async function assertVolumeAcceptable(
 
 /** Skipped if the user may not list nodes. */
 async function assertNodes(session: TransferSession, names: readonly string[]): Promise<void> {
-  const nodes = valueOr(await ask(listObjects<KubeObject>(session, kinds.node)), []).map(
+  const nodes = valueOr(await tryLookup(listObjects<KubeObject>(session, kinds.node)), []).map(
     ({ metadata }) => metadata.name,
   );
   const missing = names.filter((name) => !nodes.includes(name));
@@ -50,15 +50,15 @@ async function assertNodes(session: TransferSession, names: readonly string[]): 
   }
 }
 
-async function assertNetworks(session: TransferSession, vm: KubeObject, own: string): Promise<void> {
+async function assertNetworks(session: TransferSession, vm: KubeObject, ownNamespace: string): Promise<void> {
   const spec = readObject(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec");
   const attachments = new Map<string, KubeObject | undefined>();
-  for (const key of new Set(listAttachmentKeys(spec, own))) {
+  for (const key of new Set(listAttachmentKeys(spec, ownNamespace))) {
     const [namespace = "", name = ""] = key.split("/");
-    const found = await ask(listObjects<KubeObject>(session, kinds.network, { namespace }));
-    const there = valueOr(found, []).map(({ metadata }) => metadata.name);
-    if (found.tag !== "unknown" && !there.includes(name)) {
-      const others = there.length === 0 ? "there are none" : `there are: ${there.join(", ")}`;
+    const found = await tryLookup(listObjects<KubeObject>(session, kinds.network, { namespace }));
+    const existing = valueOr(found, []).map(({ metadata }) => metadata.name);
+    if (found.tag !== "unknown" && !existing.includes(name)) {
+      const others = existing.length === 0 ? "there are none" : `there are: ${existing.join(", ")}`;
       throw new CliFailure(
         "Refused",
         `there is no NetworkAttachmentDefinition ${name} in namespace ${namespace} (${others}): create it, or name another ` +
@@ -70,7 +70,7 @@ async function assertNetworks(session: TransferSession, vm: KubeObject, own: str
       valueOr(found, []).find(({ metadata }) => metadata.name === name),
     );
   }
-  const refusal = sayRefusal(listNetworkObstacles(spec, own, (key) => attachments.get(key)));
+  const refusal = formatBlockers(listNetworkBlockers(spec, ownNamespace, (key) => attachments.get(key)));
   if (refusal !== undefined && !allowsNetworkLoss(vm)) {
     throw new CliFailure("Refused", `the VM could not be protected: ${refusal}`);
   }
@@ -80,31 +80,31 @@ async function assertNetworks(session: TransferSession, vm: KubeObject, own: str
  * The API server accepts a claim of any class, which then stays pending. A class need not exist as an object if static
  * volumes name it. Skipped if the user may not list both.
  */
-async function assertStorageClasses(session: TransferSession, wanted: readonly string[]): Promise<void> {
-  if (wanted.length === 0) {
+async function assertStorageClasses(session: TransferSession, requested: readonly string[]): Promise<void> {
+  if (requested.length === 0) {
     return;
   }
-  const classes = await ask(listObjects<KubeObject>(session, kinds.storageClass));
+  const classes = await tryLookup(listObjects<KubeObject>(session, kinds.storageClass));
   const names = valueOr(classes, []).map(({ metadata }) => metadata.name);
-  const others = wanted.filter((name) => !names.includes(name));
+  const others = requested.filter((name) => !names.includes(name));
   if (classes.tag !== "known" || others.length === 0) {
     return;
   }
-  const volumes = await ask(listObjects<KubeObject>(session, kinds.volume));
-  const ofVolumes = valueOr(volumes, []).map((volume) => readText(volume, "spec", "storageClassName"));
-  const missing = others.find((name) => !ofVolumes.includes(name));
+  const volumes = await tryLookup(listObjects<KubeObject>(session, kinds.volume));
+  const volumeClasses = valueOr(volumes, []).map((volume) => readText(volume, "spec", "storageClassName"));
+  const missing = others.find((name) => !volumeClasses.includes(name));
   if (volumes.tag === "known" && missing !== undefined) {
-    const there = names.length === 0 ? "there are none" : `there are: ${names.join(", ")}`;
+    const existing = names.length === 0 ? "there are none" : `there are: ${names.join(", ")}`;
     throw new CliFailure(
       "Refused",
-      `there is no StorageClass ${missing} (${there}): name another with --storage-class`,
+      `there is no StorageClass ${missing} (${existing}): name another with --storage-class`,
     );
   }
 }
 
 /** Undefined for a user who may not see the operator. */
 async function findHookMode(session: TransferSession): Promise<string | undefined> {
-  const found = await ask(listObjects<Workload>(session, kinds.deployment, { namespace: session.systemNamespace }));
+  const found = await tryLookup(listObjects<Workload>(session, kinds.deployment, { namespace: session.systemNamespace }));
   return listFlagValues(valueOr(found, []), "operator", "hook-mode")[0];
 }
 

@@ -4,8 +4,8 @@ import { type OvfMachine } from "../core/ovf.ts";
 import { type Json, readPath } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
-import { decideCopy, type FoundVolume, parseImportWish, planImport } from "./import-plan.ts";
-import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
+import { decideCopy, type FoundVolume, parseImportSpec, planImport } from "./import-plan.ts";
+import { type PodView } from "../../cluster/core/objects/pod-views.ts";
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -32,16 +32,16 @@ type Given = {
 
 function plan({ flags = [], machine, template = {}, disksCount = 1 }: Given): ReturnType<typeof planImport> {
   const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...flags]);
-  const wish = parseImportWish(invocation, { namespace: "shop", machine, template });
+  const options = parseImportSpec(invocation, { namespace: "shop", machine, template });
   return planImport(
-    wish,
+    options,
     Array.from({ length: disksCount }, () => disk),
   );
 }
 
-const said = (given: Given): string => sayOf(() => (plan(given), "taken"));
+const reported = (given: Given): string => notesOf(() => (plan(given), "taken"));
 
-const sayOf = (attempt: () => string): string => {
+const notesOf = (attempt: () => string): string => {
   try {
     return attempt();
   } catch (error) {
@@ -137,28 +137,28 @@ test("[import-ovf-settings] the OVF's settings, and overrides from the command l
 });
 
 describe("[import-ovf-hardware] hardware that the OVF names", () => {
-  test.each<{ what: string; machine: Partial<OvfMachine>; flags?: readonly string[]; bus: string; says?: Names }>([
+  test.each<{ what: string; machine: Partial<OvfMachine>; flags?: readonly string[]; bus: string; message?: Names }>([
     { what: "nothing", machine: {}, bus: "virtio" },
     {
       what: "SATA",
       machine: { diskController: "sata" },
       bus: "sata",
-      says: ["SATA", "--disk-bus virtio"],
+      message: ["SATA", "--disk-bus virtio"],
     },
     { what: "virtio-scsi", machine: { diskController: "virtio-scsi" }, bus: "scsi" },
-    { what: "another adapter", machine: { diskController: "another" }, bus: "virtio", says: /--disk-bus sata/ },
+    { what: "another adapter", machine: { diskController: "another" }, bus: "virtio", message: /--disk-bus sata/ },
     {
       what: "[import-windows-sata] another, for Windows",
       machine: { diskController: "another", isWindows: true },
       bus: "sata",
-      says: /Windows/,
+      message: /Windows/,
     },
     { what: "what the user says", machine: { diskController: "sata" }, flags: ["--disk-bus", "virtio"], bus: "virtio" },
-  ])("$what: $bus", ({ machine, flags = [], bus, says }) => {
+  ])("$what: $bus", ({ machine, flags = [], bus, message }) => {
     const { vm, notes } = plan({ machine: { ...ovf, ...machine }, flags: ["--network", "lan", ...flags] });
     expect(readPath(vm, ...instancePath, "domain", "devices", "disks")).toMatchObject([{ disk: { bus } }]);
-    const said = notes.filter((note) => /disk/.test(note));
-    expect(said).toEqual(says === undefined ? [] : [textWith(says)]);
+    const reported = notes.filter((note) => /disk/.test(note));
+    expect(reported).toEqual(message === undefined ? [] : [textWith(message)]);
   });
 
   test("Windows gets a NIC that it has a driver for", () => {
@@ -198,10 +198,10 @@ test.each([
   { disk: 512, least: 538 },
 ])("[import-volume-size] a disk of $disk MiB gets a volume of $least MiB at least", ({ disk: mib, least }) => {
   const invocation = parseCommandLine(["import", "a.qcow2", "--nodes", "node-a,node-b", ...named]);
-  const wish = parseImportWish(invocation, { namespace: "shop", machine: undefined, template: {} });
-  const claim = planImport(wish, [{ virtualBytes: mib * MIB, identity: "a" }]).volumes[0]?.object;
-  const asked = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
-  expect(asked).toBeGreaterThanOrEqual(least);
+  const options = parseImportSpec(invocation, { namespace: "shop", machine: undefined, template: {} });
+  const claim = planImport(options, [{ virtualBytes: mib * MIB, identity: "a" }]).volumes[0]?.object;
+  const requested = Number(readPath(claim, "spec", "resources", "requests", "storage")) / MIB;
+  expect(requested).toBeGreaterThanOrEqual(least);
 });
 
 const template = {
@@ -339,7 +339,7 @@ describe("a volume of an earlier import of the same image", () => {
   });
   const begun = claimOf({ "twinrun.dev/import-of": "0a1b2c3d" });
   const whole = claimOf({ "twinrun.dev/import-of": "0a1b2c3d", "twinrun.dev/imported": "0a1b2c3d" });
-  const podOn = (claimName: string, phase = "Running", labels = {}): ShownPod => ({
+  const podOn = (claimName: string, phase = "Running", labels = {}): PodView => ({
     apiVersion: "v1",
     kind: "Pod",
     metadata: { name: "virt-launcher-web", namespace: "shop", labels },
@@ -379,39 +379,39 @@ describe("a volume of an earlier import of the same image", () => {
       throw new Error("a disk has a volume");
     }
     const found = { volume, claim: undefined, pods: [], isOverwriting: false, ...given };
-    expect(sayOf(() => (decideCopy(found) ? "copies" : "keeps"))).toBe(does);
+    expect(notesOf(() => (decideCopy(found) ? "copies" : "keeps"))).toBe(does);
   });
 });
 
 describe("refused", () => {
-  test.each<{ what: string; given: Given; says: Names }>([
-    { what: "no name", given: { flags: ["--memory", "1Gi"] }, says: ["UsageWrong", "--name"] },
-    { what: "no memory", given: { flags: ["--name", "web"] }, says: ["UsageWrong", "--memory"] },
+  test.each<{ what: string; given: Given; message: Names }>([
+    { what: "no name", given: { flags: ["--memory", "1Gi"] }, message: ["UsageWrong", "--name"] },
+    { what: "no memory", given: { flags: ["--name", "web"] }, message: ["UsageWrong", "--memory"] },
     {
       what: "one node",
       given: { flags: [...named, "--nodes", "node-a"] },
-      says: ["UsageWrong", "--nodes A,B"],
+      message: ["UsageWrong", "--nodes A,B"],
     },
     {
       what: "an OVF's networks unnamed",
       given: { machine: ovf },
-      says: "VM Network",
+      message: "VM Network",
     },
     ...["2GB", "0", "512", "2 Gi"].map((memory) => ({
       what: `a memory of ${memory}`,
       given: { flags: ["--name", "web", "--memory", memory] },
-      says: ["UsageWrong", "2Gi", "512Mi", "--memory"],
+      message: ["UsageWrong", "2Gi", "512Mi", "--memory"],
     })),
     {
       what: "a network that cannot be",
       given: { flags: [...named, "--network", "Office-LAN"] },
-      says: ["UsageWrong", "--network", '"Office-LAN"'],
+      message: ["UsageWrong", "--network", '"Office-LAN"'],
     },
-    { what: "no size", given: { flags: [...named, "--size", "large"] }, says: ["--size", "20Gi"] },
+    { what: "no size", given: { flags: [...named, "--size", "large"] }, message: ["--size", "20Gi"] },
     {
       what: "no bus",
       given: { flags: [...named, "--disk-bus", "ide"] },
-      says: ["--disk-bus", "virtio", "sata", "scsi"],
+      message: ["--disk-bus", "virtio", "sata", "scsi"],
     },
     {
       what: "a template that cannot be protected",
@@ -421,9 +421,9 @@ describe("refused", () => {
           spec: { virtualMachineTemplate: { spec: { template: { spec: { domain: { devices: { tpm: {} } } } } } } },
         },
       },
-      says: ["Refused", "TPM"],
+      message: ["Refused", "TPM"],
     },
-  ])("$what", ({ given, says }) => {
-    expect(said(given)).toEqual(textWith(says));
+  ])("$what", ({ given, message }) => {
+    expect(reported(given)).toEqual(textWith(message));
   });
 });

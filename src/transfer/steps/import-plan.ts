@@ -3,15 +3,15 @@ import { API_VERSION } from "../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../api/protected-vm.ts";
 import { readMemorySize } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
-import { listTemplateObstacles, sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
-import { addRoom } from "../../cluster/core/objects/volume-overhead.ts";
+import { listTemplateBlockers, formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
+import { addFileSystemOverhead } from "../../cluster/core/objects/volume-overhead.ts";
 import { parseSize } from "../../lib/size-flag.ts";
 import { type OvfMachine } from "../core/ovf.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
-import { CliFailure, usageWrong } from "../../lib/cli-failure.ts";
+import { CliFailure, usageError } from "../../lib/cli-failure.ts";
 import { type TransferFlags } from "./transfer-session.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
+import { type PodView } from "../../cluster/core/objects/pod-views.ts";
 import { chooseHardware, type DiskBus, type NicModel, parseChoice } from "./guest-hardware.ts";
 
 /** Names the image for which a volume was made, so that no import writes over the volume of another one. */
@@ -62,7 +62,7 @@ export type ImportPlan = {
 };
 
 /** Inputs besides the command line: the OVF and the template. */
-export type ImportBasis = {
+export type ImportInputs = {
   readonly namespace: string;
   readonly machine: OvfMachine | undefined;
   readonly template: Json;
@@ -75,24 +75,24 @@ export function parseTemplate(object: unknown, path: string): Json {
     object["kind"] !== "ProtectedVM" ||
     readPath(object, "spec", "virtualMachineTemplate") === undefined
   ) {
-    throw usageWrong(`--template must be a ProtectedVM with virtualMachineTemplate; ${path} is not`);
+    throw usageError(`--template must be a ProtectedVM with virtualMachineTemplate; ${path} is not`);
   }
   return object;
 }
 
 /** Throws UsageWrong with what is missing. The command line wins over the template, the template over the OVF. */
-export function parseImportWish({ texts, numbers }: TransferFlags, basis: ImportBasis): ImportSpec {
-  const { namespace, machine, template } = basis;
+export function parseImportSpec({ texts, numbers }: TransferFlags, inputs: ImportInputs): ImportSpec {
+  const { namespace, machine, template } = inputs;
   const [diskBus, nicModel] = [texts.get("disk-bus"), texts.get("nic-model")];
-  const ownBus = readText(findOwnDisk(template, "disk"), "disk", "bus");
-  const hardware = chooseHardware({ diskBus: diskBus ?? ownBus, nicModel }, machine);
-  const firmware = parseFirmware(texts.get("firmware"), basis);
+  const templateBus = readText(findTemplateDisk(template, "disk"), "disk", "bus");
+  const hardware = chooseHardware({ diskBus: diskBus ?? templateBus, nicModel }, machine);
+  const firmware = parseFirmware(texts.get("firmware"), inputs);
   return {
-    name: requireName(texts.get("name"), basis),
+    name: requireName(texts.get("name"), inputs),
     namespace,
     template,
     nodes: parseNodes(texts.get("nodes"), template),
-    ...parseSizeOfMachine({ cores: numbers.get("cpus"), memory: texts.get("memory") }, basis),
+    ...parseSizeOfMachine({ cores: numbers.get("cpus"), memory: texts.get("memory") }, inputs),
     networks: parseNetworks(texts.get("network"), machine, template),
     firmware,
     diskBus: hardware.diskBus,
@@ -101,28 +101,28 @@ export function parseImportWish({ texts, numbers }: TransferFlags, basis: Import
     isModelGiven: nicModel !== undefined,
     storageClass: texts.get("storage-class"),
     sizeBytes: parseSize("size", texts.get("size")),
-    notes: [...describeConfiguration(machine), ...describeLostCards(texts.get("network"), machine), ...hardware.notes],
+    notes: [...describeConfiguration(machine), ...describeDroppedNics(texts.get("network"), machine), ...hardware.notes],
   };
 }
 
-function parseFirmware(given: string | undefined, { machine, template }: ImportBasis): ImportSpec["firmware"] {
-  const own = readObject(template, ...INSTANCE_PATH, "domain", "firmware", "bootloader");
-  return given === undefined && Object.keys(own).length > 0
+function parseFirmware(given: string | undefined, { machine, template }: ImportInputs): ImportSpec["firmware"] {
+  const fromTemplate = readObject(template, ...INSTANCE_PATH, "domain", "firmware", "bootloader");
+  return given === undefined && Object.keys(fromTemplate).length > 0
     ? undefined
     : parseChoice("firmware", given, ["bios", "efi"] as const, machine?.isEfi === true ? "efi" : "bios");
 }
 
 /** Finds the template's hard disk of this name. */
-const findOwnDisk = (template: Json, name: string): Json | undefined =>
+const findTemplateDisk = (template: Json, name: string): Json | undefined =>
   readObjects(template, ...INSTANCE_PATH, "domain", "devices", "disks").find(
-    (own) => own["name"] === name && (own["cdrom"] ?? own["lun"]) === undefined,
+    (fromTemplate) => fromTemplate["name"] === name && (fromTemplate["cdrom"] ?? fromTemplate["lun"]) === undefined,
   );
 
-function describeLostCards(given: string | undefined, machine: OvfMachine | undefined): readonly string[] {
-  const [count, cards] = [given?.split(",").length ?? Infinity, machine?.networks ?? []];
-  return count < cards.length
+function describeDroppedNics(given: string | undefined, machine: OvfMachine | undefined): readonly string[] {
+  const [count, nics] = [given?.split(",").length ?? Infinity, machine?.networks ?? []];
+  return count < nics.length
     ? [
-        `the OVF's VM has ${cards.length} NICs (${cards.join(", ")}), and the imported VM gets ${count}: ` +
+        `the OVF's VM has ${nics.length} NICs (${nics.join(", ")}), and the imported VM gets ${count}: ` +
           "--network takes a network for each",
       ]
     : [];
@@ -137,10 +137,10 @@ function describeConfiguration(machine: OvfMachine | undefined): readonly string
   return [`the OVF has the configurations ${all.join(", ")}: using ${chosen} (--configuration selects another)`];
 }
 
-function requireName(given: string | undefined, { machine, template }: ImportBasis): string {
-  const name = given ?? readText(template, "metadata", "name") ?? makeName(machine?.name);
+function requireName(given: string | undefined, { machine, template }: ImportInputs): string {
+  const name = given ?? readText(template, "metadata", "name") ?? toObjectName(machine?.name);
   if (name === undefined) {
-    throw usageWrong("import needs --name NAME, the name of the ProtectedVM");
+    throw usageError("import needs --name NAME, the name of the ProtectedVM");
   }
   return name;
 }
@@ -148,27 +148,27 @@ function requireName(given: string | undefined, { machine, template }: ImportBas
 type SizeOfMachine = Pick<ImportSpec, "cores" | "memory">;
 
 /** A field that is undefined is taken from the template. */
-function parseSizeOfMachine({ cores, memory }: SizeOfMachine, { machine, template }: ImportBasis): SizeOfMachine {
-  const own = readObject(template, ...INSTANCE_PATH);
+function parseSizeOfMachine({ cores, memory }: SizeOfMachine, { machine, template }: ImportInputs): SizeOfMachine {
+  const fromTemplate = readObject(template, ...INSTANCE_PATH);
   const ovfBytes = machine?.memoryBytes;
   const ovfMemory = ovfBytes === undefined ? undefined : `${Math.ceil(ovfBytes / MIB)}Mi`;
   return {
-    cores: cores ?? chooseCores(readObject(own, "domain"), machine?.cores),
-    memory: memory ?? (readMemorySize(own) === undefined ? requireMemory(ovfMemory) : undefined),
+    cores: cores ?? chooseCores(readObject(fromTemplate, "domain"), machine?.cores),
+    memory: memory ?? (readMemorySize(fromTemplate) === undefined ? requireMemory(ovfMemory) : undefined),
   };
 }
 
 /** KubeVirt derives the CPU count from the resources only if no topology is set. */
-function chooseCores(domain: Json, ofOvf: number | undefined): number | undefined {
+function chooseCores(domain: Json, ovfCores: number | undefined): number | undefined {
   if (["sockets", "cores", "threads"].some((part) => readPath(domain, "cpu", part) !== undefined)) {
     return undefined;
   }
   const hasResource = ["requests", "limits"].some((kind) => readPath(domain, "resources", kind, "cpu") !== undefined);
-  return ofOvf ?? (hasResource ? undefined : 1);
+  return ovfCores ?? (hasResource ? undefined : 1);
 }
 
 /** Makes a valid object name from the name of the OVF's machine. */
-function makeName(given: string | undefined): string | undefined {
+function toObjectName(given: string | undefined): string | undefined {
   const name = given
     ?.normalize("NFKD")
     .replaceAll(/\p{M}/gu, "")
@@ -181,17 +181,17 @@ function makeName(given: string | undefined): string | undefined {
 
 function requireMemory(memory: string | undefined): string {
   if (memory === undefined) {
-    throw usageWrong("import needs --memory SIZE, as in --memory 2Gi: a disk does not record its VM's memory size");
+    throw usageError("import needs --memory SIZE, as in --memory 2Gi: a disk does not record its VM's memory size");
   }
   return memory;
 }
 
 /** The volume is made where the guest starts, so both nodes must be known. */
 function parseNodes(given: string | undefined, template: Json): readonly string[] {
-  const own = readPath(template, "spec", "placement", "nodes");
-  const names = given?.split(",").map((node) => node.trim()) ?? (Array.isArray(own) ? (own as string[]) : []);
+  const fromTemplate = readPath(template, "spec", "placement", "nodes");
+  const names = given?.split(",").map((node) => node.trim()) ?? (Array.isArray(fromTemplate) ? (fromTemplate as string[]) : []);
   if (names.length !== 2 || names.includes("") || names[0] === names[1]) {
-    throw usageWrong(
+    throw usageError(
       `import needs --nodes A,B, two different nodes: the volumes are created on the first; found "${names.join(",")}"`,
     );
   }
@@ -201,10 +201,10 @@ function parseNodes(given: string | undefined, template: Json): readonly string[
 const NETWORK_NAME = /^([a-z0-9]([a-z0-9-]*[a-z0-9])?\/)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/;
 
 function assertNetworkNames(names: readonly string[]): void {
-  const impossible = names.find((network) => !NETWORK_NAME.test(network));
-  if (impossible !== undefined) {
-    throw usageWrong(
-      `--network must name networks of this cluster (a NetworkAttachmentDefinition, NAMESPACE/NAME, or pod), and "${impossible}" ` +
+  const invalid = names.find((network) => !NETWORK_NAME.test(network));
+  if (invalid !== undefined) {
+    throw usageError(
+      `--network must name networks of this cluster (a NetworkAttachmentDefinition, NAMESPACE/NAME, or pod), and "${invalid}" ` +
         "cannot be one: kubectl get network-attachment-definitions -A shows them",
     );
   }
@@ -218,10 +218,10 @@ function parseNetworks(
   const names = given?.split(",").map((network) => network.trim());
   assertNetworkNames(names ?? []);
   const hasOwn = readPath(template, "spec", "virtualMachineTemplate") !== undefined;
-  const wanted = machine?.networks ?? [];
-  if (names === undefined && !hasOwn && wanted.length > 0) {
-    throw usageWrong(
-      `the OVF's VM has ${wanted.length} NICs (${wanted.join(", ")}): name a network of this cluster for each ` +
+  const ovfNetworks = machine?.networks ?? [];
+  if (names === undefined && !hasOwn && ovfNetworks.length > 0) {
+    throw usageError(
+      `the OVF's VM has ${ovfNetworks.length} NICs (${ovfNetworks.join(", ")}): name a network of this cluster for each ` +
         "with --network NAME,... (a NetworkAttachmentDefinition, or pod)",
     );
   }
@@ -229,28 +229,28 @@ function parseNetworks(
 }
 
 /** Pure and deterministic. */
-export function planImport(wish: ImportSpec, disks: readonly PlannedDisk[]): ImportPlan {
+export function planImport(options: ImportSpec, disks: readonly PlannedDisk[]): ImportPlan {
   const volumes = disks.map((planned, index) => {
     const disk = index === 0 ? "disk" : `disk${index + 1}`;
-    return planVolume(wish, planned, { disk, claim: `${wish.name}-${disk}` });
+    return planVolume(options, planned, { disk, claim: `${options.name}-${disk}` });
   });
-  const vm = buildProtectedVm(wish, volumes);
+  const vm = buildProtectedVm(options, volumes);
   const instance = readObject(vm["spec"], "virtualMachineTemplate", "spec", "template", "spec");
   assertMemory(instance);
-  return { volumes, vm, notes: [...wish.notes, ...judgeGuest(vm, undefined)] };
+  return { volumes, vm, notes: [...options.notes, ...validateImportedVm(vm, undefined)] };
 }
 
 /** Returns warnings about the planned guest's protection. Throws Refused for anything that the operator would refuse. */
-export function judgeGuest(vm: KubeObject, hookMode: string | undefined): readonly string[] {
-  const obstacles = listTemplateObstacles(
+export function validateImportedVm(vm: KubeObject, hookMode: string | undefined): readonly string[] {
+  const blockers = listTemplateBlockers(
     readObject(vm, "spec", "virtualMachineTemplate", "spec", "template"),
     hookMode,
   );
-  const refusal = sayRefusal(obstacles);
+  const refusal = formatBlockers(blockers);
   if (refusal !== undefined) {
     throw new CliFailure("Refused", `the VM could not be protected: ${refusal}`);
   }
-  return obstacles.map(({ message, remedy }) => `${message}; ${remedy}`);
+  return blockers.map(({ message, remedy }) => `${message}; ${remedy}`);
 }
 
 /** Checked early, because KubeVirt would reject the guest only after its disks are copied. */
@@ -258,8 +258,8 @@ function assertMemory(instance: Json): void {
   const memory = readText(instance, "domain", "memory", "guest");
   const bytes = memory === undefined ? undefined : parseQuantity(memory);
   if (memory !== undefined && (bytes === undefined || bytes < MEMORY_BYTES_MIN)) {
-    const says = bytes === undefined ? "is not a size" : `is ${bytes} bytes`;
-    throw usageWrong(`the VM's memory must be a size such as 2Gi or 512Mi, and ${memory} ${says}: give --memory`);
+    const message = bytes === undefined ? "is not a size" : `is ${bytes} bytes`;
+    throw usageError(`the VM's memory must be a size such as 2Gi or 512Mi, and ${memory} ${message}: give --memory`);
   }
 }
 
@@ -268,7 +268,7 @@ export type FoundVolume = {
   /** Undefined while the claim does not exist. */
   readonly claim: KubeObject | undefined;
   /** All pods of the namespace except the one that fills the volume. */
-  readonly pods: readonly ShownPod[];
+  readonly pods: readonly PodView[];
   readonly isOverwriting: boolean;
 };
 
@@ -288,67 +288,67 @@ export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume):
 }
 
 /** CDI's own pods make the volume, and end by themselves. */
-const isUsing = ({ metadata, spec, status }: ShownPod, claim: string): boolean =>
+const isUsing = ({ metadata, spec, status }: PodView, claim: string): boolean =>
   !["Succeeded", "Failed"].includes(status?.phase ?? "") &&
   metadata.labels?.["app"] !== "containerized-data-importer" &&
   (spec?.volumes ?? []).some((volume) => readPath(volume, "persistentVolumeClaim", "claimName") === claim);
 
-type LoneVolume = {
+type StandaloneVolume = {
   readonly namespace: string;
   readonly disks: readonly PlannedDisk[];
 };
 
 /** A volume without a VM, as for an ISO. Throws UsageWrong. */
-export function planLoneVolume({ texts }: TransferFlags, { namespace, disks }: LoneVolume): PlannedVolume {
+export function planStandaloneVolume({ texts }: TransferFlags, { namespace, disks }: StandaloneVolume): PlannedVolume {
   const [claim = "", [disk]] = [texts.get("name"), disks];
   if (!/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/.test(claim)) {
-    throw usageWrong(
+    throw usageError(
       `--name must be that of the volume, at most 63 lower-case letters, digits and "-"; found "${claim}"`,
     );
   }
   if (disk === undefined || disks.length > 1) {
-    throw usageWrong(`a volume holds one disk, and ${disks.length} are given`);
+    throw usageError(`a volume holds one disk, and ${disks.length} are given`);
   }
-  const wish = { namespace, storageClass: texts.get("storage-class"), sizeBytes: parseSize("size", texts.get("size")) };
-  return planVolume(wish, disk, { disk: "disk", claim });
+  const options = { namespace, storageClass: texts.get("storage-class"), sizeBytes: parseSize("size", texts.get("size")) };
+  return planVolume(options, disk, { disk: "disk", claim });
 }
 
-type VolumeWish = Pick<ImportSpec, "namespace" | "storageClass" | "sizeBytes">;
-type Place = { readonly disk: string; readonly claim: string };
+type VolumeOptions = Pick<ImportSpec, "namespace" | "storageClass" | "sizeBytes">;
+type VolumeNames = { readonly disk: string; readonly claim: string };
 
-function planVolume(wish: VolumeWish, { virtualBytes, identity }: PlannedDisk, place: Place): PlannedVolume {
-  const { namespace, storageClass, sizeBytes = 0 } = wish;
-  const { disk, claim } = place;
+function planVolume(options: VolumeOptions, { virtualBytes, identity }: PlannedDisk, names: VolumeNames): PlannedVolume {
+  const { namespace, storageClass, sizeBytes = 0 } = options;
+  const { disk, claim } = names;
   const bytes = Math.ceil(Math.max(virtualBytes, sizeBytes) / MIB) * MIB;
   const metadata = { name: claim, namespace, annotations: { [IMPORT_ANNOTATION]: identity } };
   const storageClassName = storageClass === undefined ? {} : { storageClassName: storageClass };
-  const resources = { requests: { storage: String(addRoom(bytes)) } };
+  const resources = { requests: { storage: String(addFileSystemOverhead(bytes)) } };
   const spec = { accessModes: ["ReadWriteOnce"], ...storageClassName, resources };
   const object = { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata, spec };
   return { disk, claim, bytes, object };
 }
 
-function buildProtectedVm(wish: ImportSpec, volumes: readonly PlannedVolume[]): KubeObject & Json {
-  const { name, namespace, nodes, template, storageClass } = wish;
-  const own = readObject(template, ...INSTANCE_PATH);
+function buildProtectedVm(options: ImportSpec, volumes: readonly PlannedVolume[]): KubeObject & Json {
+  const { name, namespace, nodes, template, storageClass } = options;
+  const fromTemplate = readObject(template, ...INSTANCE_PATH);
   const isNew = (item: Json): boolean => !volumes.some(({ disk }) => disk === item["name"]);
   const devices = {
     disks: [
-      ...volumes.map(({ disk }, index) => buildDisk(wish, disk, index === 0)),
-      ...readObjects(own, "domain", "devices", "disks").filter(isNew),
+      ...volumes.map(({ disk }, index) => buildDisk(options, disk, index === 0)),
+      ...readObjects(fromTemplate, "domain", "devices", "disks").filter(isNew),
     ],
-    ...buildInterfaces(wish, readObjects(own, "domain", "devices", "interfaces")),
+    ...buildInterfaces(options, readObjects(fromTemplate, "domain", "devices", "interfaces")),
   };
   const instance = {
-    domain: { ...buildMachine(wish), devices },
+    domain: { ...buildMachine(options), devices },
     volumes: [
       ...volumes.map(({ disk, claim }) => ({
         name: disk,
         persistentVolumeClaim: { claimName: claim },
       })),
-      ...readObjects(own, "volumes").filter(isNew),
+      ...readObjects(fromTemplate, "volumes").filter(isNew),
     ],
-    ...(wish.networks === undefined ? {} : { networks: wish.networks.map(buildNetwork) }),
+    ...(options.networks === undefined ? {} : { networks: options.networks.map(buildNetwork) }),
   };
   const side = storageClass === undefined ? {} : { storageClassName: storageClass };
   const object = mergeJson(template, {
@@ -368,17 +368,17 @@ function buildProtectedVm(wish: ImportSpec, volumes: readonly PlannedVolume[]): 
 
 function buildDisk({ template, diskBus, isBusGiven }: ImportSpec, name: string, isFirst: boolean): Json {
   const bus = { disk: { bus: diskBus } };
-  const disk = mergeJson({ name, ...bus, ...(isFirst ? { bootOrder: 1 } : {}) }, findOwnDisk(template, name) ?? {});
+  const disk = mergeJson({ name, ...bus, ...(isFirst ? { bootOrder: 1 } : {}) }, findTemplateDisk(template, name) ?? {});
   return isBusGiven ? mergeJson(disk, bus) : disk;
 }
 
 /** A merge patch for the template's domain. Null removes sockets and threads, which would multiply the cores. */
-function buildMachine(wish: ImportSpec): Json {
-  const { cores, memory } = wish;
+function buildMachine(options: ImportSpec): Json {
+  const { cores, memory } = options;
   return {
     ...(cores === undefined ? {} : { cpu: { cores, sockets: null, threads: null } }),
     ...(memory === undefined ? {} : { memory: { guest: memory } }),
-    ...buildFirmware(wish),
+    ...buildFirmware(options),
   };
 }
 
@@ -392,9 +392,9 @@ function buildFirmware({ firmware, template }: ImportSpec): Json {
 
 const interfaceName = (index: number): string => `net${index + 1}`;
 
-function buildInterfaces({ networks, nicModel, isModelGiven }: ImportSpec, own: readonly Json[]): Json {
+function buildInterfaces({ networks, nicModel, isModelGiven }: ImportSpec, fromTemplate: readonly Json[]): Json {
   if (networks === undefined) {
-    return isModelGiven && own.length > 0 ? { interfaces: own.map((card) => ({ ...card, model: nicModel })) } : {};
+    return isModelGiven && fromTemplate.length > 0 ? { interfaces: fromTemplate.map((nic) => ({ ...nic, model: nicModel })) } : {};
   }
   const model = nicModel === "virtio" ? {} : { model: nicModel };
   const interfaces = networks.map((network, index) => ({

@@ -13,25 +13,25 @@ import {
 import { type BlockStore } from "./block-copy.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 
-type Waiting = { readonly resolve: (answer: VolumeFrame) => void; readonly reject: (error: Error) => void };
+type PendingRequest = { readonly resolve: (response: VolumeFrame) => void; readonly reject: (error: Error) => void };
 
 /** A pod that does not respond within this time is considered gone. */
-const ANSWER_MS_MAX = 120_000;
+const RESPONSE_TIMEOUT_MS = 120_000;
 
 export class RemoteVolume implements BlockStore {
   readonly #stream: PodStream;
-  readonly #waiting: Waiting[] = [];
+  readonly #waiting: PendingRequest[] = [];
   readonly #decoder = new VolumeFrameDecoder();
   #sending: Promise<void> = Promise.resolve();
   #failure: Error | undefined;
-  #silence: NodeJS.Timeout | undefined;
+  #timer: NodeJS.Timeout | undefined;
   bytes = 0;
   isEmpty = false;
 
   private constructor(stream: PodStream) {
     this.#stream = stream;
     stream.onOutput((part) => {
-      this.#take(part);
+      this.#onData(part);
     });
     stream.ended
       .catch((error: unknown) => error)
@@ -46,14 +46,14 @@ export class RemoteVolume implements BlockStore {
   /** `bytes`: the minimum size to which a file is extended; 0 leaves it unchanged. */
   static async open(stream: PodStream, bytes: number): Promise<RemoteVolume> {
     const volume = new RemoteVolume(stream);
-    const answer = await volume.#ask({ type: "open", offset: 0, payload: encodeNumbers(bytes) });
-    volume.bytes = decodeNumber(answer, 0);
-    volume.isEmpty = decodeNumber(answer, 1) === 0;
+    const response = await volume.#request({ type: "open", offset: 0, payload: encodeNumbers(bytes) });
+    volume.bytes = decodeNumber(response, 0);
+    volume.isEmpty = decodeNumber(response, 1) === 0;
     return volume;
   }
 
   async hash(offset: number, count: number): Promise<readonly Buffer[]> {
-    const { payload } = await this.#ask({ type: "hash", offset, payload: encodeNumbers(count) });
+    const { payload } = await this.#request({ type: "hash", offset, payload: encodeNumbers(count) });
     const all = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
     return Array.from({ length: all.length / VOLUME_HASH_BYTES }, (_, index) =>
       all.subarray(index * VOLUME_HASH_BYTES, (index + 1) * VOLUME_HASH_BYTES),
@@ -61,56 +61,56 @@ export class RemoteVolume implements BlockStore {
   }
 
   async read(offset: number, bytes: number): Promise<Uint8Array> {
-    return (await this.#ask({ type: "read", offset, payload: encodeNumbers(bytes) })).payload;
+    return (await this.#request({ type: "read", offset, payload: encodeNumbers(bytes) })).payload;
   }
 
   async write(offset: number, content: Uint8Array): Promise<void> {
-    await this.#ask({ type: "write", offset, payload: content });
+    await this.#request({ type: "write", offset, payload: content });
   }
 
   async flush(): Promise<void> {
-    await this.#ask({ type: "flush", offset: 0, payload: new Uint8Array(0) });
+    await this.#request({ type: "flush", offset: 0, payload: new Uint8Array(0) });
   }
 
   async close(): Promise<void> {
-    clearTimeout(this.#silence);
+    clearTimeout(this.#timer);
     await this.#stream.end();
   }
 
   /** Closes the connection without waiting for anything. */
-  abandon(): void {
-    clearTimeout(this.#silence);
+  abort(): void {
+    clearTimeout(this.#timer);
     this.#stream.close();
   }
 
-  #ask(question: VolumeFrame): Promise<VolumeFrame> {
+  #request(request: VolumeFrame): Promise<VolumeFrame> {
     if (this.#failure !== undefined) {
       return Promise.reject(this.#failure);
     }
     return new Promise((resolve, reject) => {
       this.#waiting.push({ resolve, reject });
-      this.#listen();
+      this.#resetTimer();
       this.#sending = this.#sending
-        .then(() => this.#stream.write(encodeVolumeHeader(question)))
-        .then(() => this.#stream.write(question.payload))
+        .then(() => this.#stream.write(encodeVolumeHeader(request)))
+        .then(() => this.#stream.write(request.payload))
         .catch((error: unknown) => {
           this.#fail(error);
         });
     });
   }
 
-  #listen(): void {
-    clearTimeout(this.#silence);
+  #resetTimer(): void {
+    clearTimeout(this.#timer);
     if (this.#waiting.length > 0) {
-      this.#silence = setTimeout(() => {
-        const says = `the pod has not answered for ${ANSWER_MS_MAX / 1_000} s`;
-        this.#fail(new KubeFailure({ code: "TimedOut", afterMs: ANSWER_MS_MAX }, says));
+      this.#timer = setTimeout(() => {
+        const message = `the pod has not answered for ${RESPONSE_TIMEOUT_MS / 1_000} s`;
+        this.#fail(new KubeFailure({ code: "TimedOut", afterMs: RESPONSE_TIMEOUT_MS }, message));
         this.#stream.close();
-      }, ANSWER_MS_MAX);
+      }, RESPONSE_TIMEOUT_MS);
     }
   }
 
-  #take(part: Buffer): void {
+  #onData(part: Buffer): void {
     try {
       for (const frame of this.#decoder.push(part)) {
         if (frame.type === "failed") {
@@ -120,7 +120,7 @@ export class RemoteVolume implements BlockStore {
           );
         }
         this.#waiting.shift()?.resolve(frame);
-        this.#listen();
+        this.#resetTimer();
       }
     } catch (error) {
       this.#fail(error);
@@ -129,7 +129,7 @@ export class RemoteVolume implements BlockStore {
 
   #fail(error: unknown): void {
     this.#failure ??= error instanceof Error ? error : new Error(String(error));
-    clearTimeout(this.#silence);
+    clearTimeout(this.#timer);
     for (const { reject } of this.#waiting.splice(0)) {
       reject(this.#failure);
     }

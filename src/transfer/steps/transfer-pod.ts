@@ -11,9 +11,9 @@ import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { type PodStream } from "../../platform/kube/pod-stream.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type ShownPod, type Workload } from "../../cluster/core/objects/pod-views.ts";
+import { type PodView, type Workload } from "../../cluster/core/objects/pod-views.ts";
 import { valueOr } from "../../lib/known.ts";
-import { ask, findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { type TransferSession } from "./transfer-session.ts";
 
 export type VolumeRef = { readonly namespace: string; readonly claim: string; readonly isBlock: boolean };
@@ -31,7 +31,7 @@ const PROGRAM = ["node", "src/main/volume.ts"];
 const MOUNT_PATH = "/volume";
 const DEVICE_PATH = "/dev/volume";
 const START_MS_MAX = 10 * 60_000;
-const LOOK_EVERY_MS = 500;
+const POLL_INTERVAL_MS = 500;
 
 const pathInPod = ({ isBlock }: VolumeRef): string => (isBlock ? DEVICE_PATH : `${MOUNT_PATH}/disk.img`);
 export const podNameOf = (claim: string): string => `twinrun-volume-${sha256(claim).slice(0, 10)}`;
@@ -80,13 +80,13 @@ export function buildTransferPod({ volume, access, image, node }: TransferPod, p
   return pod;
 }
 
-/** Returns --image, else the operator's image if it is readable, else `otherwise`. */
-export async function readTransferImage(session: TransferSession, otherwise?: string): Promise<string> {
+/** Returns --image, else the operator's image if it is readable, else `fallback`. */
+export async function readTransferImage(session: TransferSession, fallback?: string): Promise<string> {
   const { invocation, systemNamespace: namespace } = session;
   const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=operator";
-  const found = await ask(listObjects<Workload>(session, kinds.deployment, { namespace, labelSelector }));
-  const own = valueOr(found, [])[0]?.spec?.template?.spec?.containers?.[0]?.image;
-  const image = invocation.texts.get("image") ?? own ?? otherwise;
+  const found = await tryLookup(listObjects<Workload>(session, kinds.deployment, { namespace, labelSelector }));
+  const operatorImage = valueOr(found, [])[0]?.spec?.template?.spec?.containers?.[0]?.image;
+  const image = invocation.texts.get("image") ?? operatorImage ?? fallback;
   if (image === undefined) {
     throw new CliFailure(
       "Failed",
@@ -98,32 +98,32 @@ export async function readTransferImage(session: TransferSession, otherwise?: st
 }
 
 /** Resolves when the pod runs. Reuses the pod of an earlier attempt. */
-export async function startTransferPod(session: TransferSession, wish: TransferPod): Promise<void> {
+export async function startTransferPod(session: TransferSession, options: TransferPod): Promise<void> {
   const { cluster, terminal, signal, call } = session;
-  const wanted = buildTransferPod(wish, session.invocation.texts.get("pull-secret"));
-  const { namespace = "", name } = wanted.metadata;
+  const desired = buildTransferPod(options, session.invocation.texts.get("pull-secret"));
+  const { namespace = "", name } = desired.metadata;
   const untilMs = performance.now() + START_MS_MAX;
   for (;;) {
     signal.throwIfAborted();
-    const pod = await findObject<ShownPod>(session, { kind: kinds.pod, namespace, name });
+    const pod = await findObject<PodView>(session, { kind: kinds.pod, namespace, name });
     const state = decidePodState(pod);
     if (state.tag === "running") {
       return;
     }
     if (pod === undefined) {
-      await createUnlessThere(cluster, wanted, call);
+      await createIfMissing(cluster, desired, call);
     } else if (state.tag === "ended") {
       await cluster.remove({ kind: kinds.pod, namespace, name }, { ...call, uid: pod.metadata.uid });
     }
     if (performance.now() > untilMs) {
-      throw new CliFailure("TimedOut", `transfer pod ${name} is not running: ${state.says}`);
+      throw new CliFailure("TimedOut", `transfer pod ${name} is not running: ${state.message}`);
     }
-    terminal.showProgress(`waiting for pod ${name}: ${state.says}`);
-    await sleep(LOOK_EVERY_MS, undefined, { signal });
+    terminal.showProgress(`waiting for pod ${name}: ${state.message}`);
+    await sleep(POLL_INTERVAL_MS, undefined, { signal });
   }
 }
 
-async function createUnlessThere(cluster: Cluster, pod: KubeObject, call: TransferSession["call"]): Promise<void> {
+async function createIfMissing(cluster: Cluster, pod: KubeObject, call: TransferSession["call"]): Promise<void> {
   await cluster.create(pod, call).catch((error: unknown) => {
     if (!hasKubeCode(error, "AlreadyExists")) {
       throw error;
@@ -131,27 +131,27 @@ async function createUnlessThere(cluster: Cluster, pod: KubeObject, call: Transf
   });
 }
 
-type PodState = { readonly tag: "running" | "starting" | "ended"; readonly says: string };
+type PodState = { readonly tag: "running" | "starting" | "ended"; readonly message: string };
 
-function decidePodState(pod: ShownPod | undefined): PodState {
+function decidePodState(pod: PodView | undefined): PodState {
   if (pod === undefined) {
-    return { tag: "starting", says: "being created" };
+    return { tag: "starting", message: "being created" };
   }
   if (pod.metadata.deletionTimestamp !== undefined) {
-    return { tag: "starting", says: "an earlier one is being deleted" };
+    return { tag: "starting", message: "an earlier one is being deleted" };
   }
   const phase = readText(pod.status, "phase") ?? "Pending";
   if (phase === "Succeeded" || phase === "Failed") {
-    return { tag: "ended", says: `it has ended (${phase})` };
+    return { tag: "ended", message: `it has ended (${phase})` };
   }
   const state = readPath(readObjects(pod.status, "containerStatuses")[0], "state");
   return phase === "Running" && readPath(state, "running") !== undefined
-    ? { tag: "running", says: "runs" }
-    : { tag: "starting", says: findWaiting(pod, readPath(state, "waiting")) ?? phase };
+    ? { tag: "running", message: "runs" }
+    : { tag: "starting", message: findWaiting(pod, readPath(state, "waiting")) ?? phase };
 }
 
 /** Returns the kubelet's or the scheduler's reason why the pod is not running yet. */
-function findWaiting({ status }: ShownPod, waiting: unknown): string | undefined {
+function findWaiting({ status }: PodView, waiting: unknown): string | undefined {
   const unscheduled = status?.conditions?.find((each) => each.type === "PodScheduled" && each.status === "False");
   return readText(waiting, "message") ?? readText(waiting, "reason") ?? unscheduled?.message;
 }
@@ -171,7 +171,7 @@ export async function removeTransferPod(session: TransferSession, { namespace, c
   const ref = { kind: kinds.pod, namespace, name: podNameOf(claim) };
   await cluster.remove(ref, { gracePeriodSeconds: 1 });
   while (!signal.aborted && (await findObject(session, ref)) !== undefined) {
-    await sleep(LOOK_EVERY_MS, undefined, { signal });
+    await sleep(POLL_INTERVAL_MS, undefined, { signal });
   }
 }
 

@@ -1,5 +1,5 @@
 /** Context of an import or export, from the CLI or from the web console, whose fields are named like the flags. */
-import { type ClusterReading } from "../../platform/kube/cluster-reading.ts";
+import { type ClusterReader } from "../../platform/kube/cluster-reader.ts";
 
 type TextFlag =
   | "name"
@@ -21,10 +21,10 @@ export type TransferFlags = {
   readonly switches: { has(flag: "dry-run" | "overwrite" | "live"): boolean };
 };
 
-export type TransferSession = ClusterReading & {
+export type TransferSession = ClusterReader & {
   readonly invocation: TransferFlags;
   readonly terminal: {
-    say(line: string): void;
+    log(line: string): void;
     /** Shows the current activity. `share` is the progress from 0 to 1, if known. */
     showProgress(line: string, share?: number): void;
   };

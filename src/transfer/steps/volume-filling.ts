@@ -8,9 +8,9 @@
  * The volumes are plain claims, even with CDI. Its upload cannot resume and parses the image in the cluster, and
  * without a CSI driver it does not prepare a blank DataVolume while another pod has the claim.
  */
-import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
-import { writeBytes } from "../core/image-limits.ts";
-import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { type PodView } from "../../cluster/core/objects/pod-views.ts";
+import { formatImageBytes } from "../core/image-limits.ts";
+import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
@@ -30,7 +30,7 @@ export type SentDisk = {
   close(isSent: boolean): Promise<void>;
 };
 
-export type VolumeFilling = {
+export type VolumeFillOptions = {
   readonly volumes: readonly PlannedVolume[];
   /** The image of the pods that hold the volumes. */
   readonly image: string;
@@ -58,25 +58,25 @@ export async function assertNew(
 /** Throws Refused where a volume is in use, or is not of this import. */
 export async function assertFillable(session: TransferSession, volumes: readonly PlannedVolume[]): Promise<void> {
   for (const volume of volumes) {
-    await isToBeCopied(session, volume);
+    await needsCopy(session, volume);
     await findOwnVolume(session, volume);
   }
 }
 
 /** Resolves when every volume holds its disk, and no pod holds a volume. */
-export async function fillVolumes(session: TransferSession, filling: VolumeFilling): Promise<void> {
-  for (const [index, volume] of filling.volumes.entries()) {
-    if (!(await isToBeCopied(session, volume))) {
-      session.terminal.say(
+export async function fillVolumes(session: TransferSession, options: VolumeFillOptions): Promise<void> {
+  for (const [index, volume] of options.volumes.entries()) {
+    if (!(await needsCopy(session, volume))) {
+      session.terminal.log(
         `${volume.claim} was filled by an earlier import of this image: it is used as it is, with all that was written since ` +
           "(--overwrite writes the image over it)",
       );
       continue;
     }
-    const disk = await filling.openDisk(index);
+    const disk = await options.openDisk(index);
     let isSent = false;
     try {
-      await fillVolume(session, filling, volume, disk);
+      await fillVolume(session, options, volume, disk);
       isSent = true;
     } finally {
       await disk.close(isSent);
@@ -86,7 +86,7 @@ export async function fillVolumes(session: TransferSession, filling: VolumeFilli
 
 async function fillVolume(
   session: TransferSession,
-  { image, node, fieldManager }: VolumeFilling,
+  { image, node, fieldManager }: VolumeFillOptions,
   volume: PlannedVolume,
   disk: SentDisk,
 ): Promise<void> {
@@ -108,15 +108,15 @@ async function fillVolume(
     await removeTransferPod(session, ref);
   }
   await markImported(volume.object.metadata.annotations?.[IMPORT_ANNOTATION] ?? null);
-  terminal.say(
-    `${volume.claim}: ${writeBytes(sent.allBytes)} are there, ${writeBytes(sent.sentBytes)} of them sent now`,
+  terminal.log(
+    `${volume.claim}: ${formatImageBytes(sent.allBytes)} are there, ${formatImageBytes(sent.sentBytes)} of them sent now`,
   );
 }
 
-async function isToBeCopied(session: TransferSession, volume: PlannedVolume): Promise<boolean> {
+async function needsCopy(session: TransferSession, volume: PlannedVolume): Promise<boolean> {
   const { namespace } = volume.object.metadata;
   const claim = await findObject(session, { kind: kinds.claim, namespace, name: volume.claim });
-  const pods = await listObjects<ShownPod>(session, kinds.pod, { namespace });
+  const pods = await listObjects<PodView>(session, kinds.pod, { namespace });
   return decideCopy({
     volume,
     claim,
@@ -133,15 +133,15 @@ async function findOwnVolume(
   const name = { namespace: object.metadata.namespace, name: claim };
   const kind = (await hasDataVolume(session, name)) ? kinds.dataVolume : kinds.claim;
   const found = await findObject(session, { kind: kinds.claim, ...name });
-  const ofImport = found?.metadata.annotations?.[IMPORT_ANNOTATION];
-  if (found !== undefined && ofImport !== object.metadata.annotations?.[IMPORT_ANNOTATION]) {
-    const says =
-      ofImport === undefined
+  const importId = found?.metadata.annotations?.[IMPORT_ANNOTATION];
+  if (found !== undefined && importId !== object.metadata.annotations?.[IMPORT_ANNOTATION]) {
+    const message =
+      importId === undefined
         ? "was not created by an import"
         : "was created for another image, or this one has changed";
     throw new CliFailure(
       "Refused",
-      `there is a volume ${claim} already, and it ${says}: give another --name, or delete it (${kind.plural}) if nobody needs it`,
+      `there is a volume ${claim} already, and it ${message}: give another --name, or delete it (${kind.plural}) if nobody needs it`,
     );
   }
   return found;

@@ -1,6 +1,6 @@
 /** Copies to or from a volume in the cluster, with retries that resume an interrupted transfer. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { writeBytes } from "../core/image-limits.ts";
+import { formatImageBytes } from "../core/image-limits.ts";
 import { type BlockStore, type CopyProgress } from "./block-copy.ts";
 import { RemoteVolume } from "./remote-volume.ts";
 import { type TransferSession } from "./transfer-session.ts";
@@ -39,14 +39,14 @@ export async function transfer(session: TransferSession, { pod, bytes, copy }: T
         await volume.close();
         return { ...done, sentBytes };
       } finally {
-        volume.abandon();
+        volume.abort();
       }
     } catch (error) {
       failures += 1;
       if (!isTransient(error) || failures >= ATTEMPTS_MAX || signal.aborted) {
         throw error;
       }
-      terminal.say(`${(error as Error).message}; trying again`);
+      terminal.log(`${(error as Error).message}; trying again`);
       await sleep(Math.min(PAUSE_MS_MAX, 500 * 2 ** failures), undefined, { signal });
     }
   }
@@ -63,7 +63,7 @@ function trackProgress(show: (line: string, share: number) => void): (progress: 
     const leftSeconds = Math.ceil((allBytes - doneBytes) / Math.max(1, perSecond));
     const percent = allBytes === 0 ? 100 : Math.floor((100 * doneBytes) / allBytes);
     show(
-      `${percent}% of ${writeBytes(allBytes)}, ${writeBytes(sentBytes)} sent, ` +
+      `${percent}% of ${formatImageBytes(allBytes)}, ${formatImageBytes(sentBytes)} sent, ` +
         `${Math.round(perSecond / MIB)} MiB/s, ${leftSeconds} s left`,
       doneBytes / Math.max(1, allBytes),
     );

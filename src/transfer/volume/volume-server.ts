@@ -13,30 +13,30 @@ import {
 } from "../core/volume-frames.ts";
 import { RawVolume } from "../../platform/linux/raw-volume.ts";
 
-export type VolumeServing = {
+export type VolumeServerOptions = {
   readonly path: string;
   readonly access: "read" | "write";
   readonly input: Readable;
   readonly output: Writable;
-  readonly onQuestion: () => void;
+  readonly onRequest: () => void;
 };
 
 /** Resolves to true when the client closes the session, and to false after sending it an error. */
-export async function serveVolume({ path, access, input, output, onQuestion }: VolumeServing): Promise<boolean> {
+export async function serveVolume({ path, access, input, output, onRequest }: VolumeServerOptions): Promise<boolean> {
   const decoder = new VolumeFrameDecoder();
   const server = new VolumeServer(path, access);
   try {
     for await (const part of input) {
-      for (const question of decoder.push(part as Buffer)) {
-        onQuestion();
-        const payload = await server.answer(question);
-        await send(output, { ...question, payload });
+      for (const request of decoder.push(part as Buffer)) {
+        onRequest();
+        const payload = await server.respond(request);
+        await send(output, { ...request, payload });
       }
     }
     return true;
   } catch (error) {
-    const says = messageOf(error);
-    await send(output, { type: "failed", offset: 0, payload: Buffer.from(says.slice(0, 4_096)) });
+    const message = messageOf(error);
+    await send(output, { type: "failed", offset: 0, payload: Buffer.from(message.slice(0, 4_096)) });
     return false;
   } finally {
     await server.close();
@@ -68,15 +68,15 @@ class VolumeServer {
     this.#access = access;
   }
 
-  async answer(question: VolumeFrame): Promise<Uint8Array> {
-    if (question.type === "open") {
-      this.#volume = await RawVolume.open(this.#path, this.#access, decodeNumber(question, 0));
+  async respond(request: VolumeFrame): Promise<Uint8Array> {
+    if (request.type === "open") {
+      this.#volume = await RawVolume.open(this.#path, this.#access, decodeNumber(request, 0));
       return encodeNumbers(this.#volume.bytes, this.#volume.allocatedBytes);
     }
     if (this.#volume === undefined) {
       throw new VolumeProtocolFailure("the volume was not opened");
     }
-    return answerOpened(this.#volume, question);
+    return executeRequest(this.#volume, request);
   }
 
   async close(): Promise<void> {
@@ -84,13 +84,13 @@ class VolumeServer {
   }
 }
 
-async function answerOpened(volume: RawVolume, question: VolumeFrame): Promise<Uint8Array> {
-  const { type, offset, payload } = question;
+async function executeRequest(volume: RawVolume, request: VolumeFrame): Promise<Uint8Array> {
+  const { type, offset, payload } = request;
   switch (type) {
     case "hash":
-      return hashBlocks(volume, offset, Math.min(HASHED_BLOCKS_MAX, decodeNumber(question, 0)));
+      return hashBlocks(volume, offset, Math.min(HASHED_BLOCKS_MAX, decodeNumber(request, 0)));
     case "read":
-      return volume.read(offset, Math.min(VOLUME_BLOCK_BYTES, decodeNumber(question, 0)));
+      return volume.read(offset, Math.min(VOLUME_BLOCK_BYTES, decodeNumber(request, 0)));
     case "write":
       await volume.write(offset, payload);
       return NOTHING;

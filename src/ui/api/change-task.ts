@@ -8,19 +8,19 @@ import { type ObjectMeta } from "../../api/object-meta.ts";
 
 export const CHANGE_TASK_ANNOTATION = "twinrun.dev/change";
 
-const texts = z.record(z.string(), z.string());
+const stringMap = z.record(z.string(), z.string());
 
 const changeTask = z.object({
   /** The fields of the form, see ui/core/hardware-change.ts. */
-  fields: texts,
+  fields: stringMap,
   /** True once the VirtualMachine has the new hardware, or the change was cancelled. */
   isChanged: z.boolean(),
   /** The ProtectedVM that is removed for the change. */
   protection: z.object({
     name: z.string(),
     uid: z.string(),
-    labels: texts,
-    annotations: texts,
+    labels: stringMap,
+    annotations: stringMap,
     spec: z.record(z.string(), z.unknown()),
   }),
 });

@@ -3,8 +3,8 @@ import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 
 const filePath = z.string("an absolute path").regex(/^\/[^\0]*$/, "an absolute path");
-const httpsAddress = (says: string): z.ZodString =>
-  z.string(says).refine((text) => URL.canParse(text) && new URL(text).protocol === "https:", says);
+const httpsAddress = (message: string): z.ZodString =>
+  z.string(message).refine((text) => URL.canParse(text) && new URL(text).protocol === "https:", message);
 
 const SCOPE_RULE = "one scope without spaces, such as groups";
 const MINUTES_RULE = "a number of minutes from 1 to 480";

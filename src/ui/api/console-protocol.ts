@@ -2,7 +2,7 @@
  * The protocol between the web console's frontend and its server.
  *
  *   POST /api/clusters   {}                       -> ConsoleClusters
- *   POST /api/sign-in    SignInRequest            -> SignInAnswer
+ *   POST /api/sign-in    SignInRequest            -> SignInResponse
  *   POST /api/renew      {}                       -> { renewInMs }, as in ConsoleClusters
  *   POST /api/sign-out   { cluster }              -> {}
  *   POST /api/call       CallRequest              -> the object, as the API server returns it
@@ -29,7 +29,7 @@ export const KEY_PROTOCOL_PREFIX = "key.twinrun.dev.";
 /** The IndexedDB database that stores unfinished imports and exports. */
 export const TRANSFER_STORE = "twinrun-transfers";
 /** The server's heartbeat interval. */
-export const BEAT_MS = 1_000;
+export const CONSOLE_HEARTBEAT_MS = 1_000;
 /** The OIDC redirect path. It is not a valid cluster name, so it cannot collide with one. */
 export const SIGNED_IN_PATH = "/_signed-in";
 
@@ -75,13 +75,13 @@ const watchRequest = z.union([
 ]);
 export type WatchRequest = z.output<typeof watchRequest>;
 
-export type ShownObject = { readonly apiVersion: string; readonly kind: string; readonly metadata: ObjectMeta };
+export type ConsoleObject = { readonly apiVersion: string; readonly kind: string; readonly metadata: ObjectMeta };
 
 export type FeedMessage =
   | { readonly tag: "beat" }
   /** One batch of a full list. After the last batch, cached objects that were not listed are deleted. */
-  | { readonly tag: "listed"; readonly id: number; readonly objects: readonly ShownObject[]; readonly isLast: boolean }
-  | { readonly tag: "changed" | "deleted"; readonly id: number; readonly object: ShownObject }
+  | { readonly tag: "listed"; readonly id: number; readonly objects: readonly ConsoleObject[]; readonly isLast: boolean }
+  | { readonly tag: "changed" | "deleted"; readonly id: number; readonly object: ConsoleObject }
   /** The API server is unreachable. The console server retries and relists. */
   | { readonly tag: "away"; readonly id: number; readonly says: string }
   /** The watch has ended: the user lacks permission or is not signed in, or the kind does not exist. */
@@ -210,7 +210,7 @@ const signInRequests = {
 } as const;
 export type SignInRequest = z.output<(typeof signInRequests)[keyof typeof signInRequests]>;
 /** `key` is for a ticket, `address` is the provider's page, and `returnTo` is the page at which the user began to sign in. */
-export type SignInAnswer = { readonly key?: string; readonly address?: string; readonly returnTo?: string };
+export type SignInResponse = { readonly key?: string; readonly address?: string; readonly returnTo?: string };
 const signOutRequest = z.strictObject({ cluster });
 
 export type ConsoleClusters = {

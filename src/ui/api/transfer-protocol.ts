@@ -5,7 +5,7 @@
  * the user's credentials, and reads raw disk blocks from the page or sends them to it. It stores no file and opens no image.
  *
  *   1. The page sends a TransferRequest.
- *   2. The server sends TransferMessages. The page answers each BlockQuestion with `{ "tag": "answer" }`, in order.
+ *   2. The server sends TransferMessages. The page answers each TransferBlockRequest with `{ "tag": "answer" }`, in order.
  *   3. The server ends with `done` or `failed`.
  *
  * Messages are JSON. Content goes before the message that it belongs to, as binary messages of at most CONTENT_PART_BYTES and
@@ -24,7 +24,7 @@ const text = z.string("a text of at most 1,024 characters").max(1_024, "a text o
 const NAMESPACE = 'the name of a namespace: at most 63 lower-case letters, digits and "-"';
 const namespace = z.string(NAMESPACE).regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, NAMESPACE);
 const count = z.int("a whole number above 0").min(1, "a whole number above 0");
-const yesOrNo = z.boolean("true or false");
+const booleanField = z.boolean("true or false");
 
 const FLAGS = [
   "name",
@@ -48,8 +48,8 @@ const machine = z.strictObject({
   name: text.optional(),
   cores: count.optional(),
   memoryBytes: z.number("a number").positive("a number above 0").optional(),
-  isEfi: yesOrNo,
-  isWindows: yesOrNo,
+  isEfi: booleanField,
+  isWindows: booleanField,
   diskController: z.enum(["sata", "virtio-scsi", "another"], "sata, virtio-scsi or another").optional(),
   networks: z.array(text, "a list").max(64, "at most 64 networks"),
   extras: z
@@ -63,7 +63,7 @@ const machine = z.strictObject({
 const disk = z.strictObject({
   virtualBytes: count,
   identity: z.string("16 hexadecimal digits").regex(/^[0-9a-f]{16}$/, "16 hexadecimal digits"),
-  isBlank: yesOrNo,
+  isBlank: booleanField,
 });
 
 const importRequest = z.strictObject({
@@ -77,9 +77,9 @@ const importRequest = z.strictObject({
   texts,
   cpus: count.optional(),
   mode: text.optional(),
-  isOverwriting: yesOrNo,
+  isOverwriting: booleanField,
   /** Creates one volume and no VM, for example for an ISO. */
-  isVolumeOnly: yesOrNo,
+  isVolumeOnly: booleanField,
   template: z.strictObject({ name: text, content: z.unknown() }).optional(),
   machine: machine.optional(),
   disks: z.array(disk, "a list of disks").min(1, "at least one disk").max(8, "at most 8 disks"),
@@ -92,11 +92,11 @@ const exportRequest = z.strictObject({
   namespace,
   name: z.string("a name").regex(/^[a-z0-9][-.a-z0-9]{0,252}$/, "a name"),
   texts,
-  isOva: yesOrNo,
+  isOva: booleanField,
   /** The user has confirmed pausing a running VM. */
-  isLive: yesOrNo,
+  isLive: booleanField,
   /** The connection broke while this export had the guest paused, perhaps because the server died. */
-  wasPaused: yesOrNo,
+  wasPaused: booleanField,
 });
 
 export const transferRequest = z.discriminatedUnion("tag", [importRequest, exportRequest], "import or export");
@@ -105,7 +105,7 @@ export type ExportRequest = z.output<typeof exportRequest>;
 export type TransferRequest = ImportRequest | ExportRequest;
 
 /** `disk` is the disk's index in the list of an import, or its name in an export. */
-export type BlockQuestion = { readonly disk: string; readonly diskBytes: number; readonly offset: number } & (
+export type TransferBlockRequest = { readonly disk: string; readonly diskBytes: number; readonly offset: number } & (
   | { readonly tag: "hash"; readonly count: number }
   | { readonly tag: "read"; readonly bytes: number }
   | { readonly tag: "write" }
@@ -134,15 +134,15 @@ export type ExportResult = {
   };
 };
 
-export type TransferNews =
+export type TransferUpdate =
   | { readonly tag: "beat" }
   | { readonly tag: "said"; readonly line: string }
   | { readonly tag: "progress"; readonly line: string; readonly share?: number | undefined }
   | { readonly tag: "paused"; readonly isPaused: boolean };
 
 export type TransferMessage =
-  | TransferNews
-  | BlockQuestion
+  | TransferUpdate
+  | TransferBlockRequest
   | { readonly tag: "done"; readonly result: ImportResult | ExportResult }
   /** `isPassing` marks a transient error: a retry may succeed. */
   | ({ readonly tag: "failed"; readonly isPassing: boolean } & ConsoleError);

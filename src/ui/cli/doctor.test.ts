@@ -10,20 +10,20 @@ import {
   buildObject,
   buildPod,
   buildWorkload,
-  calmKubeVirt,
-  calmWorkloads,
+  healthyKubeVirt,
+  healthyWorkloads,
 } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { buildSeenFault } from "../../../test/fixtures/cluster/resources.ts";
-import { buildShownVm, calmConditions, buildCondition, nowMs } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildVmView, healthyConditions, buildCondition, nowMs } from "../../../test/fixtures/ui/vm-views.ts";
 import { checkCluster } from "../doctor/core/cluster-checks.ts";
 import { type ClusterFacts, type GuestFacts } from "../doctor/core/facts.ts";
 import { type Finding, hasFailure } from "../doctor/core/findings.ts";
 import { checkGuest } from "../doctor/core/guest-checks.ts";
 import { known } from "../../lib/known.ts";
-import { type ShownVmi } from "../../cluster/core/objects/object-views.ts";
+import { type VmiView } from "../../cluster/core/objects/object-views.ts";
 import { checkNodes } from "../doctor/core/node-checks.ts";
 
 const calm = (level: Finding["level"]): boolean => level === "ok" || level === "note";
@@ -39,18 +39,18 @@ test("a healthy cluster has no warnings", () => {
   expect(hasFailure(groups)).toBe(false);
 });
 
-type Wrong = {
+type ExpectedFinding = {
   readonly when: string;
   readonly level: Finding["level"];
   readonly check: string;
-  readonly says: Names;
+  readonly message: Names;
   readonly remedy?: Names;
 };
 
-function expectFinding(findings: readonly Finding[], { level, check, says, remedy }: Wrong): void {
+function expectFinding(findings: readonly Finding[], { level, check, message, remedy }: ExpectedFinding): void {
   const wrong = wrongOf(findings);
   expect(wrong.map((finding) => `${finding.level} ${finding.check}`)).toEqual([`${level} ${check}`]);
-  expect(wrong[0]?.message).toEqual(textWith(says));
+  expect(wrong[0]?.message).toEqual(textWith(message));
   if (remedy !== undefined) {
     expect(wrong[0]?.remedy).toEqual(textWith(remedy));
   }
@@ -58,7 +58,7 @@ function expectFinding(findings: readonly Finding[], { level, check, says, remed
 
 const kubevirt = (configuration: Json, version = "v1.9.0"): Partial<ClusterFacts> => ({
   kubevirts: known([
-    { ...calmKubeVirt, spec: { configuration }, status: { observedKubeVirtVersion: version, phase: "Deployed" } },
+    { ...healthyKubeVirt, spec: { configuration }, status: { observedKubeVirtVersion: version, phase: "Deployed" } },
   ]),
 });
 const gates = { developerConfiguration: { featureGates: ["Sidecar"], disabledFeatureGates: ["ImageVolume"] } };
@@ -68,12 +68,12 @@ const profile = (customProfile: Json): Json => ({
 });
 const without = (component: string): Partial<ClusterFacts> => ({
   workloads: known(
-    calmWorkloads.filter(({ metadata }) => metadata.labels?.["app.kubernetes.io/component"] !== component),
+    healthyWorkloads.filter(({ metadata }) => metadata.labels?.["app.kubernetes.io/component"] !== component),
   ),
 });
 const instead = (component: string, difference: Parameters<typeof buildWorkload>[1]): Partial<ClusterFacts> => ({
   workloads: known(
-    calmWorkloads.map((each) =>
+    healthyWorkloads.map((each) =>
       each.metadata.labels?.["app.kubernetes.io/component"] === component ? buildWorkload(component, difference) : each,
     ),
   ),
@@ -89,20 +89,20 @@ const certificate = (fromDays: number, untilDays: number): Partial<ClusterFacts>
 });
 const members = (...given: NonNullable<Parameters<typeof buildEtcdMember>[1]>[]): Partial<ClusterFacts> => ({
   workloads: known([
-    ...calmWorkloads.filter(({ kind }) => kind !== "StatefulSet"),
+    ...healthyWorkloads.filter(({ kind }) => kind !== "StatefulSet"),
     ...given.map((each, index) => buildEtcdMember(index, each)),
   ]),
 });
 const quorumArgs = ["--store=etcd:https://etcd-0:2379"];
 
 describe("of the cluster", () => {
-  test.each<Wrong & { readonly facts: Partial<ClusterFacts> }>([
+  test.each<ExpectedFinding & { readonly facts: Partial<ClusterFacts> }>([
     {
       when: "an old Kubernetes",
       facts: { kubernetesVersion: known("v1.31.2") },
       level: "failure",
       check: "Kubernetes",
-      says: /v1[.]31[.]2/,
+      message: /v1[.]31[.]2/,
       remedy: /1[.]32/,
     },
     {
@@ -110,7 +110,7 @@ describe("of the cluster", () => {
       facts: { resources: known(new Set(["protectedvms.twinrun.dev"])) },
       level: "failure",
       check: "CustomResources",
-      says: /guestpairs/,
+      message: /guestpairs/,
       remedy: /helm/,
     },
     {
@@ -118,7 +118,7 @@ describe("of the cluster", () => {
       facts: { kubevirts: { tag: "absent" } },
       level: "failure",
       check: "KubeVirt",
-      says: [],
+      message: [],
       remedy: /install/,
     },
     {
@@ -126,7 +126,7 @@ describe("of the cluster", () => {
       facts: kubevirt(gates, "v1.3.1"),
       level: "failure",
       check: "KubeVirt",
-      says: /v1[.]3[.]1/,
+      message: /v1[.]3[.]1/,
       remedy: /upgrade/,
     },
     {
@@ -134,7 +134,7 @@ describe("of the cluster", () => {
       facts: kubevirt({ developerConfiguration: { featureGates: ["HostDisk"] } }, "v1.8.2"),
       level: "failure",
       check: "HookAdmission",
-      says: "Sidecar",
+      message: "Sidecar",
       remedy: /"featureGates":\["HostDisk","Sidecar"\]/,
     },
     {
@@ -144,14 +144,14 @@ describe("of the cluster", () => {
       }),
       level: "failure",
       check: "HookAdmission",
-      says: /off/,
+      message: /off/,
     },
     {
       when: "no binding where one is wanted",
       facts: instead("operator", { args: ["--hook-mode=NetworkBinding", "--hook-image=registry.example/hook:1"] }),
       level: "failure",
       check: "HookAdmission",
-      says: [],
+      message: [],
       remedy: /"twinrun":\{"sidecarImage":"registry[.]example[/]hook:1","domainAttachmentType":"managedTap"\}/,
     },
     {
@@ -159,7 +159,7 @@ describe("of the cluster", () => {
       facts: { workloads: known([]) },
       level: "failure",
       check: "Installation",
-      says: /namespace twinrun/,
+      message: /namespace twinrun/,
       remedy: /--system-namespace/,
     },
     {
@@ -167,7 +167,7 @@ describe("of the cluster", () => {
       facts: instead("operator", { status: {} }),
       level: "failure",
       check: "Operator",
-      says: [],
+      message: [],
       remedy: /kubectl get pods -n twinrun/,
     },
     {
@@ -175,21 +175,21 @@ describe("of the cluster", () => {
       facts: instead("operator", { status: { readyReplicas: 1 } }),
       level: "warning",
       check: "Operator",
-      says: [],
+      message: [],
     },
     {
       when: "no quorum",
       facts: instead("quorum", { args: quorumArgs, status: {} }),
       level: "failure",
       check: "Quorum",
-      says: [],
+      message: [],
     },
     {
       when: "leases",
       facts: instead("quorum", { args: ["--store", "lease:twinrun"] }),
       level: "warning",
       check: "QuorumStore",
-      says: "API",
+      message: "API",
       remedy: /etcd/,
     },
     {
@@ -197,49 +197,49 @@ describe("of the cluster", () => {
       facts: instead("quorum", {}),
       level: "unknown",
       check: "QuorumStore",
-      says: [],
+      message: [],
     },
     {
       when: "[doctor-etcd-majority] etcd without a majority, though the first member is well",
       facts: members({ ready: 1 }, { ready: 0 }, { ready: 0 }),
       level: "failure",
       check: "QuorumStore",
-      says: /1 of 3/,
+      message: /1 of 3/,
     },
     {
       when: "etcd whose other members were scaled to nothing",
       facts: members({ ready: 1 }, { ready: 0, replicas: 0 }, { ready: 0, replicas: 0 }),
       level: "failure",
       check: "QuorumStore",
-      says: /1 of 3/,
+      message: /1 of 3/,
     },
     {
       when: "[doctor-etcd-member] etcd whose first member alone is away",
       facts: members({ ready: 0 }, { ready: 1 }, { ready: 1 }),
       level: "warning",
       check: "QuorumStore",
-      says: /2 of 3/,
+      message: /2 of 3/,
     },
     {
       when: "etcd that somebody deleted a member of",
       facts: members({ ready: 1 }, { ready: 1 }),
       level: "warning",
       check: "QuorumStore",
-      says: /2 of 3/,
+      message: /2 of 3/,
     },
     {
       when: "the chart's etcd gone altogether",
       facts: members(),
       level: "failure",
       check: "QuorumStore",
-      says: /0 of 3/,
+      message: /0 of 3/,
     },
     {
       when: "[doctor-image-volumes] image volumes that Kubernetes drops",
       facts: kubevirt({ developerConfiguration: { featureGates: ["Sidecar"] } }),
       level: "warning",
       check: "ImageVolume",
-      says: /v1[.]34[.]4/,
+      message: /v1[.]34[.]4/,
       remedy: /"disabledFeatureGates":\["ImageVolume"\]/,
     },
     {
@@ -250,7 +250,7 @@ describe("of the cluster", () => {
       },
       level: "failure",
       check: "HookAdmission",
-      says: /NetworkBindingPlugins/,
+      message: /NetworkBindingPlugins/,
       remedy: /1[.]5/,
     },
     {
@@ -258,7 +258,7 @@ describe("of the cluster", () => {
       facts: instead("operator", { args: ["--hook-mode=Plugin"] }),
       level: "failure",
       check: "HookAdmission",
-      says: "Plugins",
+      message: "Plugins",
       remedy: /featureGates.*Plugins/,
     },
     {
@@ -269,7 +269,7 @@ describe("of the cluster", () => {
       },
       level: "failure",
       check: "HookAdmission",
-      says: "v1.8.4",
+      message: "v1.8.4",
       remedy: /1[.]9/,
     },
     {
@@ -277,14 +277,14 @@ describe("of the cluster", () => {
       facts: instead("agent", { kind: "DaemonSet", status: { numberReady: 2, desiredNumberScheduled: 3 } }),
       level: "warning",
       check: "Agents",
-      says: /2 of 3/,
+      message: /2 of 3/,
     },
     {
       when: "no agents",
       facts: instead("agent", { kind: "DaemonSet", status: {} }),
       level: "failure",
       check: "Agents",
-      says: [],
+      message: [],
     },
     {
       when: "an upgrade under way",
@@ -297,54 +297,54 @@ describe("of the cluster", () => {
       }),
       level: "warning",
       check: "Versions",
-      says: ["0.1.0", "0.2.0"],
+      message: ["0.1.0", "0.2.0"],
     },
     {
       when: "one node",
       facts: { nodes: known([buildNode("node-a")]) },
       level: "failure",
       check: "FitNodes",
-      says: "1",
+      message: "1",
     },
     {
       when: "nodes that may not be read",
       facts: { nodes: { tag: "unknown", why: "forbidden" } },
       level: "unknown",
       check: "FitNodes",
-      says: /forbidden/,
+      message: /forbidden/,
     },
     {
       when: "a certificate that has ended",
       facts: certificate(-365, -1),
       level: "failure",
       check: "Certificates",
-      says: /expired 24h ago/,
+      message: /expired 24h ago/,
     },
     {
       when: "a certificate that was not renewed",
       facts: certificate(-350, 15),
       level: "warning",
       check: "Certificates",
-      says: "15d",
+      message: "15d",
     },
     {
       when: "Secrets that may not be read",
       facts: { certificates: { tag: "unknown", why: "forbidden" } },
       level: "unknown",
       check: "Certificates",
-      says: /forbidden/,
+      message: /forbidden/,
     },
   ])("$when", ({ facts, ...wrong }) => {
     expectFinding(checkCluster(buildClusterFacts(facts)).findings, wrong);
   });
 
   test("[doctor-private-registry] a private registry is named where the hook cannot be pulled from it", () => {
-    const [operator = buildWorkload("operator"), ...others] = calmWorkloads;
+    const [operator = buildWorkload("operator"), ...others] = healthyWorkloads;
     const template = { spec: { ...operator.spec?.template?.spec, imagePullSecrets: [{ name: "registry" }] } };
     const cluster = buildClusterFacts({
       workloads: known([{ ...operator, spec: { ...operator.spec, template } }, ...others]),
     });
-    const wrong = { level: "warning", check: "PullSecrets", says: [] } as const;
+    const wrong = { level: "warning", check: "PullSecrets", message: [] } as const;
     const remedyIn = (namespace: string): RegExp =>
       new RegExp(`serviceaccount default -n ${namespace} -p '{"imagePullSecrets":\\[{"name":"registry"}]}'`);
     expectFinding(checkGuest(cluster, buildGuestFacts()).findings, { when: "", ...wrong, remedy: remedyIn("shop") });
@@ -371,7 +371,7 @@ describe("of the cluster", () => {
 describe("of a node", () => {
   const pods = known([buildPod("agent", "node-a")]);
   test.each<
-    Wrong & {
+    ExpectedFinding & {
       readonly node: Parameters<typeof buildNode>[1];
       readonly facts?: Partial<ClusterFacts>;
       readonly cordoned?: boolean;
@@ -382,7 +382,7 @@ describe("of a node", () => {
       node: { ready: "False" },
       level: "warning",
       check: "NodeFit",
-      says: "Ready",
+      message: "Ready",
       remedy: /describe node/,
     },
     {
@@ -391,7 +391,7 @@ describe("of a node", () => {
       cordoned: true,
       level: "warning",
       check: "NodeFit",
-      says: /cordoned/,
+      message: /cordoned/,
       remedy: /uncordon/,
     },
     {
@@ -399,7 +399,7 @@ describe("of a node", () => {
       node: { labels: { "kubevirt.io/schedulable": "false" } },
       level: "warning",
       check: "NodeFit",
-      says: [],
+      message: [],
     },
     {
       when: "there is no agent",
@@ -407,7 +407,7 @@ describe("of a node", () => {
       facts: { pods: known([]) },
       level: "warning",
       check: "NodeFit",
-      says: [],
+      message: [],
     },
     {
       when: "the agent is not Ready",
@@ -415,7 +415,7 @@ describe("of a node", () => {
       facts: { pods: known([buildPod("agent", "node-a", "False")]) },
       level: "warning",
       check: "NodeFit",
-      says: ["node-a", "Ready"],
+      message: ["node-a", "Ready"],
       remedy: /kubectl logs -n twinrun/,
     },
     {
@@ -426,7 +426,7 @@ describe("of a node", () => {
       },
       level: "unknown",
       check: "Kernel",
-      says: [],
+      message: [],
     },
     {
       when: "its probe failed under a seccomp filter that engines do not have",
@@ -436,7 +436,7 @@ describe("of a node", () => {
       },
       level: "warning",
       check: "Shim",
-      says: /EPERM/,
+      message: /EPERM/,
       remedy: /--smoke-test/,
     },
     {
@@ -444,7 +444,7 @@ describe("of a node", () => {
       node: { annotations: { "twinrun.dev/replication-mib-per-second": "10G" } },
       level: "warning",
       check: "LinkCapacity",
-      says: '"10G"',
+      message: '"10G"',
       remedy: /replication-mib-per-second=1000/,
     },
     {
@@ -452,7 +452,7 @@ describe("of a node", () => {
       node: { annotations: { "twinrun.dev/replication-links": "192.0.2.1" } },
       level: "failure",
       check: "ReplicationLinks",
-      says: /NAME=ADDRESS/,
+      message: /NAME=ADDRESS/,
       remedy: /annotate node node-a/,
     },
     {
@@ -460,7 +460,7 @@ describe("of a node", () => {
       node: { labels: { "cpu-model.node.kubevirt.io/Skylake-Client": "false" } },
       level: "warning",
       check: "NodeLabels",
-      says: "0",
+      message: "0",
     },
   ])("$when", ({ node, facts = {}, cordoned = false, ...wrong }) => {
     const one = { ...buildNode("node-a", node), spec: { unschedulable: cordoned } };
@@ -503,18 +503,18 @@ const withSpec = (spec: Json, preset: Json = {}): Partial<GuestFacts> => ({
     spec: { runStrategy: "Manual", template: { spec }, ...preset },
   }),
 });
-const withVm = (difference: Parameters<typeof buildShownVm>[0]): Partial<GuestFacts> => ({
-  vm: buildShownVm(difference),
+const withVm = (difference: Parameters<typeof buildVmView>[0]): Partial<GuestFacts> => ({
+  vm: buildVmView(difference),
 });
 const withCondition = (...parts: Parameters<typeof buildCondition>): Partial<GuestFacts> => ({
-  vm: buildShownVm({
-    conditions: [...calmConditions.filter(({ type }) => type !== parts[0]), buildCondition(...parts)],
+  vm: buildVmView({
+    conditions: [...healthyConditions.filter(({ type }) => type !== parts[0]), buildCondition(...parts)],
   }),
 });
 const runningVmi = (
   name: string,
   difference: { readonly namespace?: string; readonly guest?: string; readonly claim?: string } = {},
-): ShownVmi => ({
+): VmiView => ({
   apiVersion: "kubevirt.io/v1",
   kind: "VirtualMachineInstance",
   metadata: {
@@ -533,41 +533,41 @@ const unlike = (label: string): Partial<ClusterFacts> => ({
 });
 
 describe("of a ProtectedVM", () => {
-  test.each<Wrong & { readonly guest?: Partial<GuestFacts>; readonly cluster?: Partial<ClusterFacts> }>([
+  test.each<ExpectedFinding & { readonly guest?: Partial<GuestFacts>; readonly cluster?: Partial<ClusterFacts> }>([
     {
       when: "stalled",
       guest: withCondition("Stalled", "True", "NodesMissing", "add a node"),
       level: "failure",
       check: "Stalled",
-      says: /NodesMissing: add a node/,
+      message: /NodesMissing: add a node/,
     },
     {
       when: "not ready",
       guest: withCondition("Ready", "False", "Synchronising", "copying"),
       level: "warning",
       check: "Ready",
-      says: /copying/,
+      message: /copying/,
     },
     {
       when: "no quorum",
       guest: withCondition("QuorumReachable", "False", "Unreachable", "no answer"),
       level: "failure",
       check: "QuorumReachable",
-      says: /no answer/,
+      message: /no answer/,
     },
     {
       when: "nobody reports",
       guest: withCondition("LinksHealthy", "Unknown", "NotReported", "no report"),
       level: "unknown",
       check: "LinksHealthy",
-      says: /no report/,
+      message: /no report/,
     },
     {
       when: "no VM",
       guest: { virtualMachine: { tag: "absent" } },
       level: "failure",
       check: "VirtualMachine",
-      says: ["VirtualMachine", "web"],
+      message: ["VirtualMachine", "web"],
       remedy: /spec[.]virtualMachineRef[.]name/,
     },
     {
@@ -582,7 +582,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "failure",
       check: "RunStrategy",
-      says: /Always/,
+      message: /Always/,
       remedy: /patch vm -n shop web/,
     },
     {
@@ -597,7 +597,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "GitOps",
-      says: /Argo CD/,
+      message: /Argo CD/,
       remedy: /ignoreDifferences/,
     },
     {
@@ -612,14 +612,14 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "GitOps",
-      says: /Flux/,
+      message: /Flux/,
     },
     {
       when: "a device of the host",
       guest: withSpec({ domain: { devices: { gpus: [{ name: "a" }], autoattachPodInterface: false } } }),
       level: "failure",
       check: "GuestSpec",
-      says: "spec.template.spec.domain.devices.gpus",
+      message: "spec.template.spec.domain.devices.gpus",
     },
     {
       when: "a hook sidecar with a ConfigMap, for which the operator refuses it",
@@ -634,7 +634,7 @@ describe("of a ProtectedVM", () => {
       ),
       level: "failure",
       check: "GuestSpec",
-      says: ["spec.template.metadata.annotations", "hookSidecars", "ConfigMap"],
+      message: ["spec.template.metadata.annotations", "hookSidecars", "ConfigMap"],
       remedy: [],
     },
     {
@@ -642,24 +642,24 @@ describe("of a ProtectedVM", () => {
       cluster: {
         workloads: known([
           buildWorkload("operator", { args: ["--hook-mode=NetworkBinding"] }),
-          ...calmWorkloads.slice(1),
+          ...healthyWorkloads.slice(1),
         ]),
       },
       guest: withSpec({ domain: { devices: { autoattachPodInterface: false } } }),
       level: "failure",
       check: "GuestSpec",
-      says: [],
+      message: [],
       remedy: /hook.mode=Sidecar/,
     },
     {
       when: "[doctor-instance-type] an instance type",
       guest: {
         ...withSpec({ domain: {} }, { instancetype: { name: "u1.medium" } }),
-        vm: { ...buildShownVm(), status: {} },
+        vm: { ...buildVmView(), status: {} },
       },
       level: "failure",
       check: "GuestSpec",
-      says: ["spec.instancetype", "u1.medium"],
+      message: ["spec.instancetype", "u1.medium"],
       remedy: "VirtualMachine",
     },
     {
@@ -670,7 +670,7 @@ describe("of a ProtectedVM", () => {
       }),
       level: "warning",
       check: "GuestSpec",
-      says: [],
+      message: [],
       remedy: /multus/,
     },
     {
@@ -678,7 +678,7 @@ describe("of a ProtectedVM", () => {
       cluster: { nodes: known([buildNode("node-a"), buildNode("node-c")]) },
       level: "failure",
       check: "Placement",
-      says: "node-b",
+      message: "node-b",
       remedy: /node-a, node-c/,
     },
     {
@@ -686,28 +686,28 @@ describe("of a ProtectedVM", () => {
       cluster: { nodes: known([buildNode("node-a"), buildNode("node-b", { ready: "False" })]) },
       level: "failure",
       check: "Placement",
-      says: ["node-b", "Ready"],
+      message: ["node-b", "Ready"],
     },
     {
       when: "labels that no two nodes have",
       guest: withVm({ spec: { virtualMachineRef: { name: "web" }, placement: { nodeSelector: { rack: "1" } } } }),
       level: "failure",
       check: "Placement",
-      says: ["0", "rack=1"],
+      message: ["0", "rack=1"],
     },
     {
       when: "unlike processors",
       cluster: unlike("cpu-model.node.kubevirt.io/Skylake-Client"),
       level: "failure",
       check: "NodesAlike",
-      says: [],
+      message: [],
     },
     {
       when: "unlike machines",
       cluster: unlike("machine-type.node.kubevirt.io/pc-q35-rhel9.6.0"),
       level: "failure",
       check: "NodesAlike",
-      says: [],
+      message: [],
     },
     {
       when: "a class that does not exist",
@@ -716,7 +716,7 @@ describe("of a ProtectedVM", () => {
       }),
       level: "failure",
       check: "Storage",
-      says: "fast",
+      message: "fast",
       remedy: /local/,
     },
     {
@@ -725,21 +725,21 @@ describe("of a ProtectedVM", () => {
       guest: withVm({ spec: { virtualMachineRef: { name: "web" }, storage: { first: {}, second: {} } } }),
       level: "warning",
       check: "Storage",
-      says: [],
+      message: [],
     },
     {
       when: "a volume that is not there",
       guest: { volumes: known(new Set<string>()) },
       level: "failure",
       check: "Volumes",
-      says: ["web-system", "shop"],
+      message: ["web-system", "shop"],
     },
     {
       when: "a network that is not there",
       guest: { networks: known(new Map<string, object>()) },
       level: "failure",
       check: "Networks",
-      says: /shop[/]lan/,
+      message: /shop[/]lan/,
     },
     {
       when: "one volume under both sides",
@@ -748,22 +748,22 @@ describe("of a ProtectedVM", () => {
       },
       level: "failure",
       check: "VolumePerSide",
-      says: /shop[/]one/,
+      message: /shop[/]one/,
     },
     {
       when: "a disk that is isolated",
-      guest: { vm: buildShownVm({ status: { faults: [buildSeenFault({ state: "Isolated" })] } }) },
+      guest: { vm: buildVmView({ status: { faults: [buildSeenFault({ state: "Isolated" })] } }) },
       level: "failure",
       check: "Faults",
-      says: ["disk/system", "node-a"],
+      message: ["disk/system", "node-a"],
       remedy: "kubectl twinrun faults clear web node-a/disk/system -n shop",
     },
     {
       when: "a disk that is out of service",
-      guest: { vm: buildShownVm({ status: { faults: [buildSeenFault()] } }) },
+      guest: { vm: buildVmView({ status: { faults: [buildSeenFault()] } }) },
       level: "warning",
       check: "Faults",
-      says: ["disk/system", "node-a", "write failed: EIO"],
+      message: ["disk/system", "node-a", "write failed: EIO"],
     },
     {
       when: "a guest that changes more than its share of the links carries",
@@ -782,7 +782,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "LinkShare",
-      says: ["node-a", "45 MiB/s"],
+      message: ["node-a", "45 MiB/s"],
       remedy: "twinrun.dev/replication-mib-per-second",
     },
     {
@@ -797,7 +797,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "Tracking",
-      says: "node-a",
+      message: "node-a",
       remedy: /restarted/,
     },
     {
@@ -817,7 +817,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "failure",
       check: "Tracking",
-      says: ["node-a", "softDirty: swap"],
+      message: ["node-a", "softDirty: swap"],
     },
     {
       when: "a quorum that dies with the guest",
@@ -826,7 +826,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "warning",
       check: "QuorumPlaces",
-      says: /node-a or node-b/,
+      message: /node-a or node-b/,
     },
   ])("$when", ({ guest = {}, cluster = {}, ...wrong }) => {
     expectFinding(checkGuest(buildClusterFacts(cluster), buildGuestFacts(guest)).findings, wrong);

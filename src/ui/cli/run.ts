@@ -6,9 +6,9 @@ import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { EXIT_STATUSES } from "./shell/cli-failure.ts";
 import { type Invocation, parseCommandLine } from "./shell/command-line.ts";
 import { COMMAND_NAMES, type CommandName, resolveCommandName, SHELLS } from "./shell/command-table.ts";
-import { COMPLETE_WORD, writeScript } from "./shell/completion.ts";
+import { COMPLETE_WORD, formatCompletionScript } from "./shell/completion.ts";
 import { openCluster } from "./shell/connection.ts";
-import { writeCommandHelp, writeHelp } from "./shell/help.ts";
+import { formatCommandHelp, formatCliHelp } from "./shell/help.ts";
 import { runFailover, runSwitchover, runUnprotect } from "./commands/run-changes.ts";
 import { runConsole } from "./commands/run-console.ts";
 import { runComplete } from "./commands/run-complete.ts";
@@ -17,12 +17,12 @@ import { runExport } from "./commands/run-export.ts";
 import { runImport } from "./commands/run-import.ts";
 import { runIncidents, runNotify } from "./commands/run-incidents.ts";
 import { runFaults } from "./commands/run-faults.ts";
-import { runLogs } from "./commands/run-logs.ts";
+import { runSupportBundle } from "./commands/run-support-bundle.ts";
 import { runMaintenance } from "./commands/run-maintenance.ts";
 import { runProtect } from "./commands/run-protect.ts";
 import { runRecovery } from "./commands/run-recovery.ts";
 import { runResync } from "./commands/run-resync.ts";
-import { runScreen } from "./commands/run-screen.ts";
+import { runVnc } from "./commands/run-vnc.ts";
 import { runSerial } from "./commands/run-serial.ts";
 import { runAdvise, runSlow } from "./commands/run-slow.ts";
 import { runDescribe, runEvents, runStatus } from "./commands/run-status.ts";
@@ -30,9 +30,9 @@ import { runVerify } from "./commands/run-verify.ts";
 import { runVersion } from "./commands/run-version.ts";
 import { type Session } from "./shell/session.ts";
 import { type Terminal } from "./shell/terminal.ts";
-import { CliFailure, type CliFailureCode, usageWrong } from "../../lib/cli-failure.ts";
+import { CliFailure, type CliFailureCode, usageError } from "../../lib/cli-failure.ts";
 
-export type Surroundings = {
+export type CliContext = {
   readonly terminal: Terminal;
   readonly environment: NodeJS.ProcessEnv;
   readonly ownVersion: string;
@@ -41,31 +41,31 @@ export type Surroundings = {
 };
 
 /** Returns the exit status. Prints expected errors in one sentence, and rethrows bugs. */
-export async function run(args: readonly string[], surroundings: Surroundings): Promise<number> {
-  const { terminal, environment, signal } = surroundings;
+export async function run(args: readonly string[], context: CliContext): Promise<number> {
+  const { terminal, environment, signal } = context;
   try {
     if (args[0] === COMPLETE_WORD) {
       terminal.print(await runComplete(args.slice(1), environment));
       return 0;
     }
-    return await runCommand(parseCommandLine(args), surroundings);
+    return await runCommand(parseCommandLine(args), context);
   } catch (error) {
     if (signal.aborted) {
-      terminal.say("interrupted");
+      terminal.log("interrupted");
       return 128 + constants.signals.SIGINT;
     }
-    return explain(error, terminal);
+    return reportFailure(error, terminal);
   }
 }
 
-function explain(error: unknown, terminal: Terminal): number {
+function reportFailure(error: unknown, terminal: Terminal): number {
   if (!(error instanceof Failure)) {
     throw error;
   }
   const code = codeOf(error as Failure<{ readonly code: string }>);
-  terminal.say(`${terminal.saysPaint.bad("error:")} ${error.message}`);
+  terminal.log(`${terminal.stderrPaint.bad("error:")} ${error.message}`);
   if (code === "UsageWrong") {
-    terminal.say("Run `kubectl twinrun help` for usage");
+    terminal.log("Run `kubectl twinrun help` for usage");
   }
   return EXIT_STATUSES[code].status;
 }
@@ -77,8 +77,8 @@ function codeOf(error: Failure<{ readonly code: string }>): CliFailureCode {
   if (error instanceof InputFailure) {
     return "UsageWrong";
   }
-  const noEntry = ["Unreachable", "TimedOut", "Untrusted", "Unauthorized", "Forbidden", "AccessUnusable"] as const;
-  return hasKubeCode(error, ...noEntry) ? "Unreachable" : "Failed";
+  const accessCodes = ["Unreachable", "TimedOut", "Untrusted", "Unauthorized", "Forbidden", "AccessUnusable"] as const;
+  return hasKubeCode(error, ...accessCodes) ? "Unreachable" : "Failed";
 }
 
 type NeedsCluster = Exclude<CommandName, "help" | "completion" | "console">;
@@ -103,14 +103,14 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   incidents: runIncidents,
   notify: runNotify,
   doctor: runDoctor,
-  vnc: runScreen,
+  vnc: runVnc,
   serial: runSerial,
-  "support-bundle": runLogs,
+  "support-bundle": runSupportBundle,
   version: runVersion,
 };
 
-async function runCommand(invocation: Invocation, surroundings: Surroundings): Promise<number> {
-  const { terminal } = surroundings;
+async function runCommand(invocation: Invocation, context: CliContext): Promise<number> {
+  const { terminal } = context;
   const { command, names } = invocation;
   if (command === "help") {
     terminal.print(chooseHelp(names[0]));
@@ -121,28 +121,28 @@ async function runCommand(invocation: Invocation, surroundings: Surroundings): P
     return 0;
   }
   if (command === "console") {
-    return runConsole({ ...surroundings, invocation, systemNamespace: findSystemNamespace(invocation, surroundings) });
+    return runConsole({ ...context, invocation, systemNamespace: findSystemNamespace(invocation, context) });
   }
-  return runWithCluster(COMMANDS_BY_NAME[command], invocation, surroundings);
+  return runWithCluster(COMMANDS_BY_NAME[command], invocation, context);
 }
 
 function chooseHelp(word: string | undefined): readonly string[] {
   const name = resolveCommandName(word);
   if (word !== undefined && name === undefined) {
-    throw usageWrong(`there is no command ${word}; commands are ${COMMAND_NAMES.join(", ")}`);
+    throw usageError(`there is no command ${word}; commands are ${COMMAND_NAMES.join(", ")}`);
   }
-  return name === undefined || name === "help" ? writeHelp() : writeCommandHelp(name);
+  return name === undefined || name === "help" ? formatCliHelp() : formatCommandHelp(name);
 }
 
 function chooseScript(word: string): string {
   const shell = SHELLS.find((each) => each === word);
   if (shell === undefined) {
-    throw usageWrong(`completion is for ${SHELLS.join(", ")}, not for ${word}`);
+    throw usageError(`completion is for ${SHELLS.join(", ")}, not for ${word}`);
   }
-  return writeScript(shell).trimEnd();
+  return formatCompletionScript(shell).trimEnd();
 }
 
-const findSystemNamespace = ({ texts }: Invocation, { environment }: Pick<Surroundings, "environment">): string =>
+const findSystemNamespace = ({ texts }: Invocation, { environment }: Pick<CliContext, "environment">): string =>
   texts.get("system-namespace") ?? environment["TWINRUN_NAMESPACE"] ?? "twinrun";
 
 const DEFAULT_TIMEOUT_MS = 30_000;
@@ -152,7 +152,7 @@ const FOREVER_MS = 2 ** 31 - 1;
 async function runWithCluster(
   command: (session: Session) => Promise<number>,
   invocation: Invocation,
-  { terminal, environment, ownVersion, signal }: Surroundings,
+  { terminal, environment, ownVersion, signal }: CliContext,
 ): Promise<number> {
   const { texts, numbers } = invocation;
   const timeoutMs = numbers.get("request-timeout") ?? DEFAULT_TIMEOUT_MS;

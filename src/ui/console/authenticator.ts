@@ -10,26 +10,26 @@ import { Failure } from "../../lib/failure.ts";
 /** An error that is shown to the user. `status` is the HTTP status. */
 export class ConsoleRefusal extends Failure<{ readonly code: string; readonly status: number }> {}
 
-export const refuse = (status: number, code: string, says: string): ConsoleRefusal =>
-  new ConsoleRefusal({ code, status }, says);
+export const refuse = (status: number, code: string, message: string): ConsoleRefusal =>
+  new ConsoleRefusal({ code, status }, message);
 
-export const mustSignIn = (cluster: string): ConsoleRefusal =>
+export const signInRequired = (cluster: string): ConsoleRefusal =>
   refuse(401, "Unauthorized", `sign in to ${cluster} first`);
 export const noSuchCluster = (): ConsoleRefusal => refuse(404, "NoCluster", "this console has no cluster of that name");
 
-export type SignedIn = { readonly body: object; readonly headers: OutgoingHttpHeaders };
+export type AuthResponse = { readonly body: object; readonly headers: OutgoingHttpHeaders };
 
-export interface Visitors {
+export interface ConsoleAuthenticator {
   listClusters(request: IncomingMessage): Promise<ConsoleClusters>;
   /** Returns the user's own credentials. Throws a {@link ConsoleRefusal}. */
   findAccess(request: IncomingMessage, cluster: string): AccessSource;
   /**
    * Calls `onEnd` when one of the request's sessions ends. Returns an unsubscribe function, or undefined without a session.
    */
-  followSessions(request: IncomingMessage, onEnd: () => void): (() => void) | undefined;
+  watchSessions(request: IncomingMessage, onEnd: () => void): (() => void) | undefined;
   /** This and the next two throw a {@link ConsoleRefusal}. */
-  signIn(request: IncomingMessage, asked: SignInRequest): Promise<SignedIn>;
+  signIn(request: IncomingMessage, signInRequest: SignInRequest): Promise<AuthResponse>;
   /** Gets a new token from the identity provider, if that is due. */
-  renew(request: IncomingMessage): Promise<SignedIn>;
-  signOut(request: IncomingMessage, cluster: string): Promise<SignedIn>;
+  renew(request: IncomingMessage): Promise<AuthResponse>;
+  signOut(request: IncomingMessage, cluster: string): Promise<AuthResponse>;
 }

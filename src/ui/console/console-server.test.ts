@@ -5,8 +5,8 @@ import { type AddressInfo } from "node:net";
 import { gzipSync } from "node:zlib";
 import { WebSocket } from "ws";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { PlayedApiServer } from "../../../test/fixtures/cluster/fake-api-server.ts";
-import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { FakeApiServer } from "../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { type FeedMessage, WATCH_PROTOCOL } from "../api/console-protocol.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
@@ -20,19 +20,19 @@ import { TokenAuthenticator } from "./token-authenticator.ts";
 const sessionKey = { current: Buffer.alloc(32, 1) };
 const page = { type: "text/html; charset=utf-8", packed: gzipSync("<html>") };
 const files = new Map([["/index.html", page]]);
-const vm = buildShownVm();
+const vm = buildVmView();
 
-let api: PlayedApiServer;
+let api: FakeApiServer;
 let server: ConsoleServer;
 beforeAll(async () => {
-  api = await PlayedApiServer.open({ "annas-token": "anna" });
+  api = await FakeApiServer.open({ "annas-token": "anna" });
   api.put(vm);
   const clusters = [
     { name: "berlin", server: api.url, ca: undefined },
     { name: "hamburg", server: api.url, ca: undefined },
   ];
-  const visitors = new TokenAuthenticator({ clusters, systemNamespace: "twinrun", readKey: () => sessionKey.current });
-  server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, visitors, files, log: silentLog });
+  const authenticator = new TokenAuthenticator({ clusters, systemNamespace: "twinrun", readKey: () => sessionKey.current });
+  server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator, files, log: silentLog });
 });
 afterAll(async () => {
   await server.close();
@@ -43,11 +43,11 @@ beforeEach(() => {
 });
 
 type Headers = Readonly<Record<string, string>>;
-type Answer = { readonly status: number; readonly headers: IncomingHttpHeaders; readonly body: string };
+type HttpResponse = { readonly status: number; readonly headers: IncomingHttpHeaders; readonly body: string };
 
 const ownHeaders = { "x-twinrun": "1" };
 
-function ask(path: string, headers: Headers, body?: object, port = server.port): Promise<Answer> {
+function sendRequest(path: string, headers: Headers, body?: object, port = server.port): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const method = body === undefined ? "GET" : "POST";
     const sent = request({ host: "127.0.0.1", port, path, method, headers }, (reply) => {
@@ -62,7 +62,7 @@ function ask(path: string, headers: Headers, body?: object, port = server.port):
 }
 
 async function signIn(cluster = "berlin"): Promise<string> {
-  const { status, headers } = await ask("/api/sign-in", ownHeaders, { cluster, token: "annas-token" });
+  const { status, headers } = await sendRequest("/api/sign-in", ownHeaders, { cluster, token: "annas-token" });
   expect(status).toBe(200);
   const [cookie = ""] = headers["set-cookie"] ?? [];
   expect(cookie).toMatch(/^__Host-twinrun-[a-z]+=[\w-]+; Max-Age=\d+; Path=\/; Secure; HttpOnly; SameSite=Strict$/);
@@ -83,7 +83,7 @@ describe("authentication", () => {
     const cookie = await signIn();
     api.requests.length = 0;
     const foreign = { authorization: "Bearer other", "impersonate-user": "root", "x-remote-user": "root" };
-    const { status, headers } = await ask("/api/call", { ...ownHeaders, cookie, ...foreign }, change());
+    const { status, headers } = await sendRequest("/api/call", { ...ownHeaders, cookie, ...foreign }, change());
     expect(status).toBe(200);
     expect(headers["set-cookie"]).toBeUndefined();
     const [seen] = api.requests;
@@ -102,9 +102,9 @@ describe("authentication", () => {
   });
 
   test("nothing is forwarded without a session, and an invalid token creates no session", async () => {
-    expect((await ask("/api/call", ownHeaders, change())).status).toBe(401);
+    expect((await sendRequest("/api/call", ownHeaders, change())).status).toBe(401);
     expect(api.requests).toEqual([]);
-    const { status, headers, body } = await ask("/api/sign-in", ownHeaders, { cluster: "berlin", token: "wrong" });
+    const { status, headers, body } = await sendRequest("/api/sign-in", ownHeaders, { cluster: "berlin", token: "wrong" });
     expect({ status, cookie: headers["set-cookie"] }).toEqual({ status: 401, cookie: undefined });
     expect(JSON.parse(body)).toMatchObject({ says: textWith("berlin") });
   });
@@ -112,25 +112,25 @@ describe("authentication", () => {
   test("a session is valid for one cluster, and only with the key that encrypted it", async () => {
     const cookie = await signIn();
     const moved = cookie.replace("berlin", "hamburg");
-    expect((await ask("/api/call", { ...ownHeaders, cookie: moved }, change("hamburg"))).status).toBe(401);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie: moved }, change("hamburg"))).status).toBe(401);
     const before = sessionKey.current;
     sessionKey.current = Buffer.alloc(32, 2);
-    expect((await ask("/api/call", { ...ownHeaders, cookie }, change())).status).toBe(401);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie }, change())).status).toBe(401);
     sessionKey.current = before;
-    expect((await ask("/api/call", { ...ownHeaders, cookie }, change())).status).toBe(200);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie }, change())).status).toBe(200);
   });
 
   test("a cross-origin request is refused, even with the cookie", async () => {
     const cookie = await signIn();
-    expect((await ask("/api/call", { cookie }, change())).status).toBe(403);
-    expect((await ask("/api/call", { ...ownHeaders, cookie, origin: "http://another.test" }, change())).status).toBe(
+    expect((await sendRequest("/api/call", { cookie }, change())).status).toBe(403);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie, origin: "http://another.test" }, change())).status).toBe(
       403,
     );
-    expect((await ask("/api/call", { ...ownHeaders, cookie, host: "another.test" }, change())).status).toBe(421);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie, host: "another.test" }, change())).status).toBe(421);
   });
 
   test("signing out clears the cookie", async () => {
-    const { headers } = await ask("/api/sign-out", ownHeaders, { cluster: "berlin" });
+    const { headers } = await sendRequest("/api/sign-out", ownHeaders, { cluster: "berlin" });
     expect(headers["set-cookie"]?.[0]).toMatch(/^__Host-twinrun-berlin=; Max-Age=0;/);
   });
 });
@@ -139,9 +139,9 @@ describe("request validation", () => {
   test("a request names a cluster and an object, and cannot lead elsewhere", async () => {
     const cookie = await signIn();
     api.requests.length = 0;
-    let heard = 0;
+    let received = 0;
     const other = createServer((_request, response) => {
-      heard += 1;
+      received += 1;
       response.end();
     }).listen(0, "127.0.0.1");
     await once(other, "listening");
@@ -154,41 +154,41 @@ describe("request validation", () => {
       { ...change(), path: `//${elsewhere}/api` },
     ];
     for (const body of wrong) {
-      expect((await ask("/api/call", { ...ownHeaders, cookie }, body)).status).toBeGreaterThanOrEqual(400);
+      expect((await sendRequest("/api/call", { ...ownHeaders, cookie }, body)).status).toBeGreaterThanOrEqual(400);
     }
     expect(api.requests).toEqual([]);
     // A name is a single path segment.
     for (const part of [`../../../..//${elsewhere}/x`, "..", ".", "a%2fb", "a\\b"]) {
       for (const field of ["name", "namespace"]) {
-        const { status, body } = await ask("/api/call", { ...ownHeaders, cookie }, { ...change(), [field]: part });
+        const { status, body } = await sendRequest("/api/call", { ...ownHeaders, cookie }, { ...change(), [field]: part });
         expect({ status, body }).toEqual({ status: 400, body: textWith(field) });
       }
     }
     expect(api.requests).toEqual([]);
-    await ask("/api/call", { ...ownHeaders, cookie }, { ...change(), name: "x?y#z" });
+    await sendRequest("/api/call", { ...ownHeaders, cookie }, { ...change(), name: "x?y#z" });
     expect(api.requests.map(({ path }) => path.split("?")[0])).toEqual([
       "/apis/twinrun.dev/v1alpha1/namespaces/shop/protectedvms/x%3Fy%23z",
     ]);
     other.close();
-    expect(heard).toBe(0);
+    expect(received).toBe(0);
   });
 
   test("a validation error names the field, and the request size is limited", async () => {
     const cookie = await signIn();
-    const { status, body } = await ask("/api/sign-out", { ...ownHeaders, cookie }, { cluster: 7 });
+    const { status, body } = await sendRequest("/api/sign-out", { ...ownHeaders, cookie }, { cluster: 7 });
     expect({ status, body }).toMatchObject({ status: 400, body: expect.stringContaining("cluster") });
     const long = { ...change(), patch: { text: "x".repeat(300_000) } };
-    expect((await ask("/api/call", { ...ownHeaders, cookie }, long)).status).toBe(413);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie }, long)).status).toBe(413);
   });
 
   test("pages load no external content, cannot be framed, and allow no path traversal", async () => {
-    const { status, headers } = await ask("/berlin/machines/shop/web", {});
+    const { status, headers } = await sendRequest("/berlin/machines/shop/web", {});
     expect(status).toBe(200);
     expect(headers).toMatchObject({ "x-content-type-options": "nosniff", "referrer-policy": "no-referrer" });
     expect(headers["content-security-policy"]).toMatch(
       /^default-src 'none'; script-src 'self';.*frame-ancestors 'none'$/,
     );
-    expect((await ask("/assets/..%2f..%2f..%2fpackage.json", {})).status).toBe(404);
+    expect((await sendRequest("/assets/..%2f..%2f..%2fpackage.json", {})).status).toBe(404);
   });
 });
 
@@ -206,7 +206,7 @@ function collect(socket: WebSocket): FeedMessage[] {
 }
 
 /** Polls until the test times out. */
-async function findOne(find: () => unknown): Promise<void> {
+async function waitUntilFound(find: () => unknown): Promise<void> {
   while (find() === undefined) {
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
@@ -234,22 +234,22 @@ describe("watches", () => {
       socket.send(JSON.stringify({ tag: "watch", id, cluster, kind }));
     };
     watch(1, "berlin", "ProtectedVM");
-    await findOne(() => messages.find((each) => each.tag === "listed" && each.isLast));
+    await waitUntilFound(() => messages.find((each) => each.tag === "listed" && each.isLast));
     expect(messages[0]).toMatchObject({ id: 1, objects: [{ kind: "ProtectedVM", metadata: { name: "web" } }] });
-    await findOne(() => api.requests.find(({ path }) => path.includes("watch=true")));
+    await waitUntilFound(() => api.requests.find(({ path }) => path.includes("watch=true")));
     api.put({ ...vm, metadata: { ...vm.metadata, name: "mail" } });
-    await findOne(() => messages.find(({ tag }) => tag === "changed"));
+    await waitUntilFound(() => messages.find(({ tag }) => tag === "changed"));
     expect(messages.at(-1)).toMatchObject({ id: 1, object: { metadata: { name: "mail" } } });
     api.forbidden.add("nodes");
     watch(2, "berlin", "Node");
-    await findOne(() => messages.find((each) => each.tag === "refused" && each.id === 2));
+    await waitUntilFound(() => messages.find((each) => each.tag === "refused" && each.id === 2));
     expect(messages.at(-1)).toMatchObject({
       code: "Forbidden",
       says: expect.stringContaining('"anna" cannot GET nodes'),
     });
     // A session for one cluster does not authenticate the user in the other.
     watch(3, "hamburg", "ProtectedVM");
-    await findOne(() => messages.find((each) => each.tag === "refused" && each.id === 3));
+    await waitUntilFound(() => messages.find((each) => each.tag === "refused" && each.id === 3));
     expect(messages.at(-1)).toMatchObject({ code: "Unauthorized", says: textWith("hamburg") });
     socket.close();
   });
@@ -257,10 +257,10 @@ describe("watches", () => {
   test("an API server outage is reported, and the watch resumes afterwards", async () => {
     const messages: FeedMessage[] = [];
     const stopping = new AbortController();
-    const first = await PlayedApiServer.open({ "annas-token": "anna" });
+    const first = await FakeApiServer.open({ "annas-token": "anna" });
     const { url } = first;
     const access = { server: url, tls: {}, headers: { authorization: "Bearer annas-token" } };
-    const cluster = new Cluster({ read: () => Promise.resolve(access), forget: () => undefined });
+    const cluster = new Cluster({ read: () => Promise.resolve(access), invalidate: () => undefined });
     const feeding = feedObjects({
       cluster,
       kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
@@ -269,16 +269,16 @@ describe("watches", () => {
       signal: stopping.signal,
       send: (message) => void messages.push(message),
       backlog: { isBehind: false, whenCaughtUp: () => Promise.resolve() },
-      turns: new ListLimiter(),
+      limiter: new ListLimiter(),
       backoffMinMs: 10,
     });
-    await findOne(() => first.requests.find(({ path }) => path.includes("watch=true")));
+    await waitUntilFound(() => first.requests.find(({ path }) => path.includes("watch=true")));
     await first.close();
-    await findOne(() => messages.find(({ tag }) => tag === "away"));
-    const second = await PlayedApiServer.open({ "annas-token": "anna" }, Number(url.port));
-    await findOne(() => second.requests.find(({ path }) => path.includes("watch=true")));
+    await waitUntilFound(() => messages.find(({ tag }) => tag === "away"));
+    const second = await FakeApiServer.open({ "annas-token": "anna" }, Number(url.port));
+    await waitUntilFound(() => second.requests.find(({ path }) => path.includes("watch=true")));
     second.put(vm);
-    await findOne(() => messages.find(({ tag }) => tag === "changed"));
+    await waitUntilFound(() => messages.find(({ tag }) => tag === "changed"));
     const tags = messages.map(({ tag }) => tag);
     expect(tags.filter((tag, index) => tag !== tags[index - 1])).toEqual(["listed", "away", "listed", "changed"]);
     stopping.abort();
@@ -291,7 +291,7 @@ describe("watches", () => {
     const names: string[] = [];
     const stopping = new AbortController();
     const access = { server: api.url, tls: {}, headers: { authorization: "Bearer annas-token" } };
-    const cluster = new Cluster({ read: () => Promise.resolve(access), forget: () => undefined });
+    const cluster = new Cluster({ read: () => Promise.resolve(access), invalidate: () => undefined });
     const waiting: (() => void)[] = [];
     const backlog = {
       isBehind: false,
@@ -310,20 +310,20 @@ describe("watches", () => {
       signal: stopping.signal,
       send,
       backlog,
-      turns: new ListLimiter(),
+      limiter: new ListLimiter(),
     });
     const put = (name: string): void => {
       api.put({ apiVersion: kind.apiVersion, kind: kind.kind, metadata: { name } });
     };
-    await findOne(() => api.requests.find(({ path }) => /guestpairs.*watch=true/.test(path)));
+    await waitUntilFound(() => api.requests.find(({ path }) => /guestpairs.*watch=true/.test(path)));
     backlog.isBehind = true;
     put("first");
-    await findOne(() => waiting[0]);
+    await waitUntilFound(() => waiting[0]);
     put("second");
     expect(names).toEqual(["listed", "first"]);
     backlog.isBehind = false;
     waiting[0]?.();
-    await findOne(() => names[2]);
+    await waitUntilFound(() => names[2]);
     expect(names).toEqual(["listed", "first", "second"]);
     stopping.abort();
     await feeding;
@@ -335,32 +335,32 @@ describe("a local console", () => {
   test("admits a user with the printed URL, does not expose the credentials, and sets no cookie", async () => {
     const access = { server: api.url, tls: {}, headers: { authorization: "Bearer annas-token" } };
     const source = { read: () => Promise.resolve(access), forget: () => undefined };
-    const visitor = new LocalAuthenticator({
+    const authenticator = new LocalAuthenticator({
       accesses: new Map([["lab", source]]),
       current: "lab",
       systemNamespace: "twinrun",
     });
-    const local = await ConsoleServer.open({ host: "127.0.0.1", port: 0, visitors: visitor, files, log: silentLog });
-    const send = (path: string, headers: Headers, body: object): Promise<Answer> =>
-      ask(path, headers, body, local.port);
+    const local = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator: authenticator, files, log: silentLog });
+    const send = (path: string, headers: Headers, body: object): Promise<HttpResponse> =>
+      sendRequest(path, headers, body, local.port);
     expect((await send("/api/call", ownHeaders, change("lab"))).status).toBe(401);
     expect((await send("/api/sign-in", ownHeaders, { ticket: "guessed" })).status).toBe(401);
-    const ticket = visitor.makeTicket(false);
+    const ticket = authenticator.createTicket(false);
     const { body, headers } = await send("/api/sign-in", ownHeaders, { ticket });
     expect(headers["set-cookie"]).toBeUndefined();
     expect((await send("/api/sign-in", ownHeaders, { ticket })).status).toBe(401);
     const { key } = JSON.parse(body) as { readonly key: string };
     const known = { ...ownHeaders, "x-twinrun-key": key };
-    const answer = await send("/api/call", known, change("lab"));
-    expect(answer.status).toBe(200);
+    const reply = await send("/api/call", known, change("lab"));
+    expect(reply.status).toBe(200);
     const clusters = await send("/api/clusters", known, {});
     expect(JSON.parse(clusters.body)).toMatchObject({ clusters: [{ name: "lab", isSignedIn: true }], current: "lab" });
-    expect(answer.body + clusters.body).not.toContain("annas-token");
+    expect(reply.body + clusters.body).not.toContain("annas-token");
     const socket = openSocket({ origin: local.address }, [WATCH_PROTOCOL, `key.twinrun.dev.${key}`], local.port);
     const messages = collect(socket);
     await once(socket, "open");
     socket.send(JSON.stringify({ tag: "watch", id: 1, cluster: "lab", kind: "ProtectedVM" }));
-    await findOne(() => messages.find(({ tag }) => tag === "listed"));
+    await waitUntilFound(() => messages.find(({ tag }) => tag === "listed"));
     socket.close();
     await local.close();
   });

@@ -17,15 +17,15 @@ import { CONSOLE_HEADER, consoleRequests, KEY_PROTOCOL_PREFIX, type SignInReques
 import { InputFailure, parseInput } from "../../api/checked-input.ts";
 import { STREAM_CLOSES } from "../../api/guest-streams.ts";
 import { TRANSFER_PATH } from "../api/transfer-protocol.ts";
-import { keepPulse } from "../../platform/kube/keepalive.ts";
+import { startKeepalive } from "../../platform/kube/keepalive.ts";
 import { Failure } from "../../lib/failure.ts";
 import { limitConnections } from "../../platform/net/connection-limit.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { joinGuestStream, refuseStream } from "./guest-stream.ts";
+import { proxyGuestStream, refuseStream } from "./guest-stream.ts";
 import { type PageFiles, servePage } from "./page-files.ts";
 import { runCall } from "./run-call.ts";
 import { PageTransfers, type TransferSettings } from "./transfer/page-transfers.ts";
-import { ConsoleRefusal, refuse, type SignedIn, type Visitors } from "./authenticator.ts";
+import { ConsoleRefusal, refuse, type AuthResponse, type ConsoleAuthenticator } from "./authenticator.ts";
 import { serveWatches } from "./watch-socket.ts";
 
 export type ConsoleTls = { readonly cert: Buffer; readonly key: Buffer };
@@ -37,7 +37,7 @@ export type ConsoleServerOptions = {
   readonly address?: string;
   /** Without a certificate the server uses plain HTTP, which is only suitable for localhost. */
   readonly tls?: ConsoleTls;
-  readonly visitors: Visitors;
+  readonly authenticator: ConsoleAuthenticator;
   readonly files: PageFiles;
   readonly transfers?: TransferSettings;
   readonly log: Log;
@@ -46,11 +46,11 @@ export type ConsoleServerOptions = {
 const BODY_LENGTH_MAX = 256 * 1024;
 const MESSAGE_LENGTH_MAX = 4_096;
 /** The limit for input that a user types or pastes at once. */
-const TYPED_LENGTH_MAX = 1024 * 1024;
+const INPUT_LENGTH_MAX = 1024 * 1024;
 /** Large enough for the cookies of several clusters. */
 const HEADER_BYTES_MAX = 64 * 1024;
 /** Long enough for a page to learn that it has to sign in. */
-const STRANGER_MS = 5_000;
+const UNAUTHENTICATED_TIMEOUT_MS = 5_000;
 const CONNECTIONS_MAX = 1_000;
 const TIMEOUT_MS = 30_000;
 
@@ -70,7 +70,7 @@ export class ConsoleServer {
   });
   readonly #streams = new WebSocketServer({
     noServer: true,
-    maxPayload: TYPED_LENGTH_MAX,
+    maxPayload: INPUT_LENGTH_MAX,
     handleProtocols: chooseProtocol,
   });
   readonly #transfers: PageTransfers;
@@ -80,7 +80,7 @@ export class ConsoleServer {
   private constructor(options: ConsoleServerOptions) {
     this.#options = options;
     this.#transfers = new PageTransfers(options.transfers ?? { systemNamespace: "twinrun" }, options.log);
-    const listener = (request: IncomingMessage, response: ServerResponse): void => void this.#answer(request, response);
+    const listener = (request: IncomingMessage, response: ServerResponse): void => void this.#serve(request, response);
     const limits = { maxHeaderSize: HEADER_BYTES_MAX, handshakeTimeout: TIMEOUT_MS };
     this.#server =
       options.tls === undefined
@@ -129,7 +129,7 @@ export class ConsoleServer {
     await Promise.all([closed, this.#transfers.finish()]);
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     for (const [name, value] of Object.entries(COMMON_HEADERS)) {
       response.setHeader(name, value);
     }
@@ -141,18 +141,18 @@ export class ConsoleServer {
       }
       this.#assertOwnHost(request);
       if (url.startsWith("/api/")) {
-        await this.#answerCall(request, response);
+        await this.#serveCall(request, response);
       } else if (method === "GET" || method === "HEAD") {
         servePage(this.#options.files, request, response);
       } else {
         throw refuse(405, "WrongMethod", "pages can only be read");
       }
     } catch (error) {
-      this.#explain(error, response);
+      this.#sendError(error, response);
     }
   }
 
-  async #answerCall(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serveCall(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { headers, method, url = "" } = request;
     const isForeign = headers.origin !== undefined && headers.origin !== this.#address;
     if (headers[CONSOLE_HEADER] !== "1" || isForeign) {
@@ -161,31 +161,31 @@ export class ConsoleServer {
     if (method !== "POST") {
       throw refuse(405, "WrongMethod", "the method must be POST");
     }
-    const left = new AbortController();
+    const disconnect = new AbortController();
     response.once("close", () => {
-      left.abort();
+      disconnect.abort();
     });
-    const { body, headers: extra } = await this.#run(url, request, left.signal);
+    const { body, headers: extra } = await this.#run(url, request, disconnect.signal);
     response
       .writeHead(200, { ...extra, "content-type": "application/json", "cache-control": "no-store" })
       .end(JSON.stringify(body));
   }
 
-  async #run(path: string, request: IncomingMessage, signal: AbortSignal): Promise<SignedIn> {
-    const { visitors } = this.#options;
+  async #run(path: string, request: IncomingMessage, signal: AbortSignal): Promise<AuthResponse> {
+    const { authenticator } = this.#options;
     const body = await readBody(request);
     switch (path) {
       case "/api/clusters":
-        return { body: await visitors.listClusters(request), headers: {} };
+        return { body: await authenticator.listClusters(request), headers: {} };
       case "/api/sign-in":
-        return visitors.signIn(request, parseSignIn(body));
+        return authenticator.signIn(request, parseSignIn(body));
       case "/api/renew":
-        return visitors.renew(request);
+        return authenticator.renew(request);
       case "/api/sign-out":
-        return visitors.signOut(request, parseBody(consoleRequests.signOutRequest, body).cluster);
+        return authenticator.signOut(request, parseBody(consoleRequests.signOutRequest, body).cluster);
       case "/api/call": {
         const call = parseBody(consoleRequests.callRequest, body);
-        return { body: await runCall(visitors.findAccess(request, call.cluster), call, signal), headers: {} };
+        return { body: await runCall(authenticator.findAccess(request, call.cluster), call, signal), headers: {} };
       }
       default:
         throw refuse(404, "NotFound", "there is no such request");
@@ -198,38 +198,38 @@ export class ConsoleServer {
     }
   }
 
-  #explain(error: unknown, response: ServerResponse): void {
+  #sendError(error: unknown, response: ServerResponse): void {
     const isExpected = error instanceof ConsoleRefusal || error instanceof InputFailure;
     if (!isExpected) {
       this.#options.log.error({ error }, "a request failed");
     }
     const { status, code } =
       error instanceof ConsoleRefusal ? error.detail : { status: isExpected ? 400 : 500, code: "Failed" };
-    const says = isExpected ? error.message : "internal error; see the console server's log";
+    const message = isExpected ? error.message : "internal error; see the console server's log";
     response
       .writeHead(status, { "content-type": "application/json", "cache-control": "no-store" })
-      .end(JSON.stringify({ code, says }));
+      .end(JSON.stringify({ code, says: message }));
   }
 
   #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     socket.on("error", () => socket.destroy());
     const { headers, url } = request;
     const isOwn = headers.origin === this.#address && headers.host === new URL(this.#address).host;
-    const { visitors, log } = this.#options;
+    const { authenticator, log } = this.#options;
     if (isOwn && url === "/api/watch") {
       this.#sockets.handleUpgrade(request, socket, head, (client) => {
-        this.#keep(client, request);
-        serveWatches(client, request, visitors, log);
+        this.#bindToSessions(client, request);
+        serveWatches(client, request, authenticator, log);
       });
     } else if (isOwn && url?.startsWith("/api/stream?") === true) {
       this.#streams.handleUpgrade(request, socket, head, (client) => {
-        this.#keep(client, request);
+        this.#bindToSessions(client, request);
         void this.#stream(client, request, new URL(url, this.#address).searchParams);
       });
     } else if (isOwn && url === TRANSFER_PATH) {
       this.#streams.handleUpgrade(request, socket, head, (client) => {
-        this.#keep(client, request);
-        this.#transfers.serve(client, (cluster) => visitors.findAccess(request, cluster));
+        this.#bindToSessions(client, request);
+        this.#transfers.serve(client, (cluster) => authenticator.findAccess(request, cluster));
       });
     } else {
       socket.end(`HTTP/1.1 ${isOwn ? "404 Not Found" : "403 Forbidden"}\r\nconnection: close\r\n\r\n`);
@@ -237,28 +237,28 @@ export class ConsoleServer {
   }
 
   /** Closes the WebSocket when the page stops responding or a session ends. The page reconnects with its current cookie. */
-  #keep(client: WebSocket, request: IncomingMessage): void {
+  #bindToSessions(client: WebSocket, request: IncomingMessage): void {
     const end = (): void => {
       client.close(STREAM_CLOSES.stops, "the session has ended");
       client.terminate(); // A client that ignores the close frame could otherwise keep sending.
     };
-    const unfollow = this.#options.visitors.followSessions(request, end);
-    if (unfollow !== undefined) {
+    const unsubscribe = this.#options.authenticator.watchSessions(request, end);
+    if (unsubscribe !== undefined) {
       this.#markAuthenticated(request.socket);
     }
-    const timer = unfollow === undefined ? setTimeout(end, STRANGER_MS) : undefined;
+    const timer = unsubscribe === undefined ? setTimeout(end, UNAUTHENTICATED_TIMEOUT_MS) : undefined;
     client.on("error", () => undefined); // A close event follows every error.
     client.once("close", () => {
       clearTimeout(timer);
-      unfollow?.();
+      unsubscribe?.();
     });
-    keepPulse(client);
+    startKeepalive(client);
   }
 
   async #stream(client: WebSocket, request: IncomingMessage, query: URLSearchParams): Promise<void> {
     try {
-      const wanted = parseBody(consoleRequests.streamRequest, Object.fromEntries(query));
-      await joinGuestStream(client, this.#options.visitors.findAccess(request, wanted.cluster), wanted);
+      const streamRequest = parseBody(consoleRequests.streamRequest, Object.fromEntries(query));
+      await proxyGuestStream(client, this.#options.authenticator.findAccess(request, streamRequest.cluster), streamRequest);
     } catch (error) {
       if (!(error instanceof Failure)) {
         this.#options.log.error({ error }, "a stream failed");
@@ -271,9 +271,9 @@ export class ConsoleServer {
 
 /** Selects the sign-in method first, so that a validation error names the field. */
 function parseSignIn(body: unknown): SignInRequest {
-  const ways = consoleRequests.signInRequests;
-  const [, schema = ways.token] =
-    Object.entries(ways).find(([field]) => Object.hasOwn(Object(body) as object, field)) ?? [];
+  const methods = consoleRequests.signInRequests;
+  const [, schema = methods.token] =
+    Object.entries(methods).find(([field]) => Object.hasOwn(Object(body) as object, field)) ?? [];
   return parseBody(schema, body);
 }
 

@@ -5,13 +5,13 @@
 import { type UserSession } from "./session-times.ts";
 
 /** Above this limit the oldest entry is evicted; its token has most likely expired. */
-const REMEMBERED_MAX = 10_000;
+const ENTRIES_MAX = 10_000;
 
-type Follower = { readonly ids: readonly string[]; readonly onEnd: () => void };
+type Subscriber = { readonly ids: readonly string[]; readonly onEnd: () => void };
 
 export class EndedSessions {
   readonly #ended = new Set<string>();
-  readonly #followers = new Set<Follower>();
+  readonly #subscribers = new Set<Subscriber>();
 
   hasEnded({ id }: UserSession): boolean {
     return this.#ended.has(id);
@@ -20,10 +20,10 @@ export class EndedSessions {
   end({ id }: UserSession): void {
     this.#ended.add(id);
     const [oldest = ""] = this.#ended;
-    if (this.#ended.size > REMEMBERED_MAX) {
+    if (this.#ended.size > ENTRIES_MAX) {
       this.#ended.delete(oldest);
     }
-    for (const { ids, onEnd } of this.#followers) {
+    for (const { ids, onEnd } of this.#subscribers) {
       if (ids.includes(id)) {
         onEnd();
       }
@@ -31,13 +31,13 @@ export class EndedSessions {
   }
 
   /** Calls `onEnd` when the first of the sessions becomes invalid. Returns an unsubscribe function. */
-  follow(sessions: readonly UserSession[], onEnd: () => void): () => void {
-    const follower = { ids: sessions.map(({ id }) => id), onEnd };
+  subscribe(sessions: readonly UserSession[], onEnd: () => void): () => void {
+    const subscriber = { ids: sessions.map(({ id }) => id), onEnd };
     const timer = setTimeout(onEnd, Math.min(...sessions.map(({ tokenUntilMs }) => tokenUntilMs)) - Date.now());
-    this.#followers.add(follower);
+    this.#subscribers.add(subscriber);
     return () => {
       clearTimeout(timer);
-      this.#followers.delete(follower);
+      this.#subscribers.delete(subscriber);
     };
   }
 }

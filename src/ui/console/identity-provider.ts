@@ -6,7 +6,7 @@
  */
 import * as openid from "openid-client";
 import { type Log } from "../../platform/telemetry/log.ts";
-import { openProviderFetch } from "./provider-fetch.ts";
+import { createProviderFetch } from "./provider-fetch.ts";
 import { type ProviderTokens } from "./session-times.ts";
 import { ConsoleRefusal, refuse } from "./authenticator.ts";
 
@@ -17,14 +17,14 @@ export type IdentityProviderOptions = {
   readonly readSecret: (() => string) | undefined;
   readonly scopes: readonly string[];
   readonly ca: Buffer | undefined;
-  readonly returnAddress: string;
+  readonly redirectUri: string;
   readonly log: Log;
 };
 
 /** The values that bind the provider's response to the browser that started the sign-in. */
 export type SignInSecrets = { readonly state: string; readonly nonce: string; readonly verifier: string };
 
-type Granted = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
+type TokenResponse = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
 
 const TIMEOUT_SECONDS = 10;
 const REASON_LENGTH_MAX = 300;
@@ -43,11 +43,11 @@ export class IdentityProvider {
   }
 
   /** Returns the authorization URL, and the secrets that the browser stores until the redirect. Throws a ConsoleRefusal. */
-  begin(): Promise<{ readonly address: string; readonly secrets: SignInSecrets }> {
-    return this.#ask(async (configuration) => {
+  startSignIn(): Promise<{ readonly address: string; readonly secrets: SignInSecrets }> {
+    return this.#request(async (configuration) => {
       const [state, nonce, verifier] = [openid.randomState(), openid.randomNonce(), openid.randomPKCECodeVerifier()];
       const address = openid.buildAuthorizationUrl(configuration, {
-        redirect_uri: this.#options.returnAddress,
+        redirect_uri: this.#options.redirectUri,
         scope: selectScopes(this.#options.scopes, configuration.serverMetadata()).join(" "),
         state,
         nonce,
@@ -58,11 +58,11 @@ export class IdentityProvider {
     });
   }
 
-  /** `answer` is the query string of the redirect. Throws a ConsoleRefusal. */
-  finish(answer: string, { state, nonce, verifier }: SignInSecrets): Promise<ProviderTokens> {
-    return this.#ask(async (configuration) => {
-      const address = new URL(this.#options.returnAddress);
-      address.search = answer;
+  /** `query` is the query string of the redirect. Throws a ConsoleRefusal. */
+  finishSignIn(query: string, { state, nonce, verifier }: SignInSecrets): Promise<ProviderTokens> {
+    return this.#request(async (configuration) => {
+      const address = new URL(this.#options.redirectUri);
+      address.search = query;
       const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier, idTokenExpected: true };
       return this.#readTokens(await openid.authorizationCodeGrant(configuration, address, checks));
     });
@@ -70,7 +70,7 @@ export class IdentityProvider {
 
   /** Throws a ConsoleRefusal: with status 401 if the provider has ended the session, and another one if it may work later. */
   renew(refreshToken: string, subject: string): Promise<ProviderTokens> {
-    return this.#ask(async (configuration) => {
+    return this.#request(async (configuration) => {
       const granted = await openid.refreshTokenGrant(configuration, refreshToken).catch((error: unknown) => {
         throw isRefreshRefused(error)
           ? refuse(401, "Unauthorized", `${this.name} has ended the session (${quoteError(error)})`)
@@ -86,7 +86,7 @@ export class IdentityProvider {
 
   /** Never throws: the user is signed out of the console in any case, and provider errors are logged. */
   async revoke(refreshToken: string): Promise<void> {
-    await this.#ask(async (configuration) => {
+    await this.#request(async (configuration) => {
       if (configuration.serverMetadata().revocation_endpoint === undefined) {
         // Dex cannot revoke, but accepts each refresh token only once. The successor is discarded.
         await openid.refreshTokenGrant(configuration, refreshToken);
@@ -96,7 +96,7 @@ export class IdentityProvider {
     }).catch(() => undefined);
   }
 
-  #readTokens(granted: Granted): ProviderTokens {
+  #readTokens(granted: TokenResponse): ProviderTokens {
     const { id_token: idToken, refresh_token: refreshToken } = granted;
     const subject = granted.claims()?.sub;
     if (idToken === undefined || subject === undefined) {
@@ -105,12 +105,12 @@ export class IdentityProvider {
     return { idToken, refreshToken, subject };
   }
 
-  async #ask<T>(question: (configuration: openid.Configuration) => Promise<T>): Promise<T> {
+  async #request<T>(send: (configuration: openid.Configuration) => Promise<T>): Promise<T> {
     try {
       this.#configuration ??= this.#discover();
-      return await question(await this.#configuration);
+      return await send(await this.#configuration);
     } catch (error) {
-      const refusal = error instanceof ConsoleRefusal ? error : this.#explain(error);
+      const refusal = error instanceof ConsoleRefusal ? error : this.#toRefusal(error);
       // The library's errors contain full responses, including tokens, so only the message is logged.
       this.#options.log.warn({ says: refusal.message }, "identity provider request failed");
       throw refusal;
@@ -120,11 +120,11 @@ export class IdentityProvider {
   async #discover(): Promise<openid.Configuration> {
     const { issuer, clientId, readSecret, ca } = this.#options;
     const authenticate: openid.ClientAuth = (server, ...rest) => {
-      const takesBasic = server.token_endpoint_auth_methods_supported?.includes("client_secret_basic") ?? true;
-      const withSecret = takesBasic ? authenticateWithBasic : openid.ClientSecretPost;
+      const supportsBasic = server.token_endpoint_auth_methods_supported?.includes("client_secret_basic") ?? true;
+      const withSecret = supportsBasic ? authenticateWithBasic : openid.ClientSecretPost;
       (readSecret === undefined ? openid.None() : withSecret(readSecret()))(server, ...rest);
     };
-    const options = { timeout: TIMEOUT_SECONDS, [openid.customFetch]: openProviderFetch(ca) };
+    const options = { timeout: TIMEOUT_SECONDS, [openid.customFetch]: createProviderFetch(ca) };
     try {
       return await openid.discovery(new URL(issuer), clientId, undefined, authenticate, options);
     } catch (error) {
@@ -133,7 +133,7 @@ export class IdentityProvider {
     }
   }
 
-  #explain(error: unknown): ConsoleRefusal {
+  #toRefusal(error: unknown): ConsoleRefusal {
     if (error instanceof openid.AuthorizationResponseError || error instanceof openid.ResponseBodyError) {
       const reason = quoteError(error);
       return error instanceof openid.AuthorizationResponseError || error.error === "invalid_grant"

@@ -12,7 +12,7 @@ test("two pages are read at a time, and a slow one releases its slot exactly onc
   const turns = new ListLimiter();
   const ends: (() => void)[] = [];
   for (let count = 0; count < 6; count += 1) {
-    void turns.take().then((end) => ends.push(end));
+    void turns.acquire().then((end) => ends.push(end));
   }
   await jest.advanceTimersByTimeAsync(100);
   expect(ends).toHaveLength(2);

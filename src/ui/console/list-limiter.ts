@@ -3,34 +3,34 @@
  * other replica fails, and peak memory is rarely returned to the OS.
  */
 
-const TURNS_MAX = 2;
+const SLOTS_MAX = 2;
 /** One user's slow list must not keep those of the others waiting. */
-const TURN_MS_MAX = 250;
+const SLOT_TIMEOUT_MS = 250;
 
 export class ListLimiter {
   readonly #waiting: (() => void)[] = [];
-  #freeCount = TURNS_MAX;
+  #freeCount = SLOTS_MAX;
 
   /** Resolves in FIFO order with a function that releases the slot. The slot is also released after a timeout. */
-  async take(): Promise<() => void> {
+  async acquire(): Promise<() => void> {
     if (this.#freeCount === 0) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     } else {
       this.#freeCount -= 1;
     }
-    let isOver = false;
-    const end = (): void => {
+    let isReleased = false;
+    const release = (): void => {
       clearTimeout(timer);
-      if (!isOver) {
-        isOver = true;
-        this.#passOn();
+      if (!isReleased) {
+        isReleased = true;
+        this.#releaseSlot();
       }
     };
-    const timer = setTimeout(end, TURN_MS_MAX);
-    return end;
+    const timer = setTimeout(release, SLOT_TIMEOUT_MS);
+    return release;
   }
 
-  #passOn(): void {
+  #releaseSlot(): void {
     const next = this.#waiting.shift();
     if (next === undefined) {
       this.#freeCount += 1;

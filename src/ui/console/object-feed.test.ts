@@ -14,14 +14,14 @@ test("an idle watch is not reported as an outage, and is restarted without delay
   jest.spyOn(performance, "now").mockImplementation(() => nowMs);
   const stopping = new AbortController();
   const tags: string[] = [];
-  const watch: Cluster["watch"] = async (_kind, { timeoutSeconds, silenceMs }) => {
-    nowMs += Math.min(1_000 * timeoutSeconds, silenceMs);
+  const watch: Cluster["watch"] = async (_kind, { timeoutSeconds, idleTimeoutMs }) => {
+    nowMs += Math.min(1_000 * timeoutSeconds, idleTimeoutMs);
     if (nowMs > 3_600_000) {
       stopping.abort();
     }
-    if (silenceMs < 1_000 * timeoutSeconds) {
+    if (idleTimeoutMs < 1_000 * timeoutSeconds) {
       stopping.abort();
-      throw timedOut("the watch", silenceMs);
+      throw timedOut("the watch", idleTimeoutMs);
     }
   };
   await feedObjects({
@@ -32,7 +32,7 @@ test("an idle watch is not reported as an outage, and is restarted without delay
     signal: stopping.signal,
     send: ({ tag }) => tags.push(tag),
     backlog: { isBehind: false, whenCaughtUp: async () => undefined },
-    turns: new ListLimiter(),
+    limiter: new ListLimiter(),
   });
   expect([tags, nowMs > 3_600_000]).toEqual([["listed"], true]);
 });

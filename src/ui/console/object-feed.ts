@@ -3,11 +3,11 @@
  * is in the page, not here. An unreachable API server is retried; a refusal is final, and the page may request the
  * watch again.
  */
-import { type FeedMessage, type ShownObject } from "../api/console-protocol.ts";
+import { type FeedMessage, type ConsoleObject } from "../api/console-protocol.ts";
 import { type Cluster, type ListPage, type ListScope, type WatchEvent } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { type ResourceKind } from "../../platform/kube/kube-object.ts";
-import { doubtOf } from "../../platform/kube/reflector.ts";
+import { versionSuspicionOf } from "../../platform/kube/reflector.ts";
 import {
   initialProgress,
   nextStep,
@@ -26,7 +26,7 @@ type Feed = {
   readonly signal: AbortSignal;
   readonly send: (message: FeedMessage) => void;
   readonly backlog: Pick<PageBacklog, "isBehind" | "whenCaughtUp">;
-  readonly turns: ListLimiter;
+  readonly limiter: ListLimiter;
   readonly backoffMinMs?: number;
 };
 
@@ -38,29 +38,29 @@ const PAGE_SIZE = 25;
  */
 const OBJECTS_PER_MESSAGE = 25;
 /** The server ends a watch before the idle timeout, because a watch of events gets no bookmarks. */
-const WATCH_TIMES = { timeoutSeconds: 60, answerMs: 15_000, silenceMs: 90_000 };
+const WATCH_TIMEOUTS = { timeoutSeconds: 60, responseTimeoutMs: 15_000, idleTimeoutMs: 90_000 };
 
 /** A watch that lasted this long counts as successful, even without events. */
-const LASTED_MS = 1_000;
+const HEALTHY_WATCH_MIN_MS = 1_000;
 
 export async function feedObjects(feed: Feed): Promise<void> {
   const { id, signal, send, backoffMinMs = 1_000 } = feed;
   let progress = initialProgress;
-  let isAway = false;
+  let isUnreachable = false;
   while (!signal.aborted) {
-    const event = await takeStep(feed, progress);
+    const event = await runStep(feed, progress);
     const error = event.tag === "failed" || event.tag === "watchFailed" ? event.error : undefined;
     if (hasKubeCode(error, "Forbidden", "Unauthorized", "NotFound", "AccessUnusable")) {
       send({ tag: "refused", id, code: error.detail.code, says: error.message });
       return;
     }
-    if (isSilence(error) && !isAway && !isAborted(signal)) {
+    if (isOutage(error) && !isUnreachable && !isAborted(signal)) {
       send({ tag: "away", id, says: (error as Error).message });
     }
-    isAway = isSilence(error);
+    isUnreachable = isOutage(error);
     const next = nextStep(progress, event, { backoffMinMs, backoffMaxMs: BACKOFF_MAX_MS });
     // A list shows at once that the API server is back; a watch would only show it at the next change.
-    progress = isAway ? { ...next, step: { tag: "list" } } : next;
+    progress = isUnreachable ? { ...next, step: { tag: "list" } } : next;
     await sleep(progress.delayMs, signal);
   }
 }
@@ -69,9 +69,9 @@ export async function feedObjects(feed: Feed): Promise<void> {
 const isAborted = (signal: AbortSignal): boolean => signal.aborted;
 
 /** An expired resource version and an aborted watch are not outages. */
-const isSilence = (error: unknown): boolean => error !== undefined && !hasKubeCode(error, "Expired", "Aborted");
+const isOutage = (error: unknown): boolean => error !== undefined && !hasKubeCode(error, "Expired", "Aborted");
 
-async function takeStep(feed: Feed, { step, hasExpired }: Progress): Promise<ReflectorEvent> {
+async function runStep(feed: Feed, { step, hasExpired }: Progress): Promise<ReflectorEvent> {
   try {
     return step.tag === "list"
       ? { tag: "listed", resourceVersion: await listObjects(feed, hasExpired) }
@@ -85,26 +85,26 @@ async function takeStep(feed: Feed, { step, hasExpired }: Progress): Promise<Ref
 }
 
 async function listObjects(feed: Feed, hasExpired: boolean): Promise<string> {
-  const { cluster, kind, scope, id, signal, send, backlog, turns } = feed;
-  let endTurn = (): void => undefined;
-  const whenReady = async (): Promise<void> => {
-    endTurn();
+  const { cluster, kind, scope, id, signal, send, backlog, limiter } = feed;
+  let releaseSlot = (): void => undefined;
+  const waitUntilReady = async (): Promise<void> => {
+    releaseSlot();
     await backlog.whenCaughtUp();
-    endTurn = await turns.take();
+    releaseSlot = await limiter.acquire();
   };
-  const take = ({ items }: ListPage<ShownObject>): void => {
+  const forward = ({ items }: ListPage<ConsoleObject>): void => {
     for (let first = 0; first < items.length; first += OBJECTS_PER_MESSAGE) {
-      const objects = items.slice(first, first + OBJECTS_PER_MESSAGE).map(withoutManagers);
+      const objects = items.slice(first, first + OBJECTS_PER_MESSAGE).map(withoutManagedFields);
       send({ tag: "listed", id, objects, isLast: false });
     }
   };
   try {
-    const what = { kind, ...scope, pageSize: hasExpired ? 0 : PAGE_SIZE, whenReady };
-    const resourceVersion = await cluster.listPages(what, take, { signal });
+    const query = { kind, ...scope, pageSize: hasExpired ? 0 : PAGE_SIZE, waitUntilReady };
+    const resourceVersion = await cluster.listPages(query, forward, { signal });
     send({ tag: "listed", id, objects: [], isLast: true });
     return resourceVersion;
   } finally {
-    endTurn();
+    releaseSlot();
   }
 }
 
@@ -117,35 +117,35 @@ async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
   const behind = new AbortController();
   let resourceVersion = from;
   const startedAtMs = performance.now();
-  const readResult = (): { readonly resourceVersion: string; readonly isFruitful: boolean } => ({
+  const readResult = (): { readonly resourceVersion: string; readonly madeProgress: boolean } => ({
     resourceVersion,
-    isFruitful: resourceVersion !== from || performance.now() - startedAtMs > LASTED_MS,
+    madeProgress: resourceVersion !== from || performance.now() - startedAtMs > HEALTHY_WATCH_MIN_MS,
   });
-  const take = (event: WatchEvent<ShownObject>): void => {
+  const forward = (event: WatchEvent<ConsoleObject>): void => {
     if (event.tag === "bookmark") {
       resourceVersion = event.resourceVersion;
       return;
     }
     resourceVersion = event.object.metadata.resourceVersion ?? "";
     const tag = event.tag === "deleted" ? "deleted" : "changed";
-    send({ tag, id, object: withoutManagers(event.object) });
+    send({ tag, id, object: withoutManagedFields(event.object) });
     if (backlog.isBehind) {
       behind.abort();
     }
   };
   try {
-    const either = AbortSignal.any([signal, behind.signal]);
-    await cluster.watch<ShownObject>(kind, { ...scope, ...WATCH_TIMES, resourceVersion: from, signal: either }, take);
+    const combinedSignal = AbortSignal.any([signal, behind.signal]);
+    await cluster.watch<ConsoleObject>(kind, { ...scope, ...WATCH_TIMEOUTS, resourceVersion: from, signal: combinedSignal }, forward);
     return { tag: "watchEnded", ...readResult() };
   } catch (error) {
     return behind.signal.aborted
       ? { tag: "watchEnded", ...readResult() }
-      : { tag: "watchFailed", ...readResult(), error, doubt: doubtOf(error) };
+      : { tag: "watchFailed", ...readResult(), error, suspicion: versionSuspicionOf(error) };
   }
 }
 
 /** managedFields are often longer than the rest of the object. */
-const withoutManagers = (object: ShownObject): ShownObject => ({
+const withoutManagedFields = (object: ConsoleObject): ConsoleObject => ({
   ...object,
-  metadata: { ...object.metadata, managedFields: undefined } as ShownObject["metadata"],
+  metadata: { ...object.metadata, managedFields: undefined } as ConsoleObject["metadata"],
 });

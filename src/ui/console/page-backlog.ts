@@ -2,7 +2,7 @@
 import { type WebSocket } from "ws";
 
 /** In addition to the kernel's socket buffer. */
-const BEHIND_BYTES = 64 * 1024;
+const HIGH_WATER_BYTES = 64 * 1024;
 
 export class PageBacklog {
   readonly #socket: WebSocket;
@@ -14,7 +14,7 @@ export class PageBacklog {
   }
 
   get isBehind(): boolean {
-    return this.#socket.readyState === this.#socket.OPEN && this.#socket.bufferedAmount > BEHIND_BYTES;
+    return this.#socket.readyState === this.#socket.OPEN && this.#socket.bufferedAmount > HIGH_WATER_BYTES;
   }
 
   send(text: string): void {

@@ -12,7 +12,7 @@ import { gunzipSync, gzipSync } from "node:zlib";
 import { Failure } from "../../lib/failure.ts";
 
 /** Only the gzipped content is stored, which every browser accepts. */
-type PageFile = { readonly type: string; readonly packed: Buffer };
+type PageFile = { readonly type: string; readonly gzipped: Buffer };
 export type PageFiles = ReadonlyMap<string, PageFile>;
 
 export class PagesMissing extends Failure<{ readonly code: "PagesMissing" }> {}
@@ -20,7 +20,7 @@ export class PagesMissing extends Failure<{ readonly code: "PagesMissing" }> {}
 /** The output directory of `make console`. The npm package and the image use the same path. */
 export const PAGES_DIRECTORY = join(import.meta.dirname, "../../../build/console");
 
-const START_PAGE = "/index.html";
+const INDEX_PAGE = "/index.html";
 const TYPES: Readonly<Record<string, string>> = {
   ".css": "text/css; charset=utf-8",
   ".html": "text/html; charset=utf-8",
@@ -28,7 +28,7 @@ const TYPES: Readonly<Record<string, string>> = {
   ".svg": "image/svg+xml",
   ".woff2": "font/woff2",
 };
-const writePolicy = (nonce: string): string =>
+const formatCsp = (nonce: string): string =>
   [
     "default-src 'none'",
     "script-src 'self'",
@@ -49,13 +49,13 @@ export function readPageFiles(directory: string = PAGES_DIRECTORY): PageFiles {
       (name) => extname(name) in TYPES,
     );
     const files = names.map((name) => {
-      const packed = gzipSync(readFileSync(join(directory, name)));
-      return [`/${name}`, { type: TYPES[extname(name)] ?? "", packed }] as const;
+      const gzipped = gzipSync(readFileSync(join(directory, name)));
+      return [`/${name}`, { type: TYPES[extname(name)] ?? "", gzipped }] as const;
     });
     return new Map(files);
   } catch (cause) {
-    const says = `the console's pages are not in ${directory}: run \`make console\` in the checkout`;
-    throw new PagesMissing({ code: "PagesMissing" }, says, { cause });
+    const message = `the console's pages are not in ${directory}: run \`make console\` in the checkout`;
+    throw new PagesMissing({ code: "PagesMissing" }, message, { cause });
   }
 }
 
@@ -63,40 +63,40 @@ export function readPageFiles(directory: string = PAGES_DIRECTORY): PageFiles {
 export function servePage(files: PageFiles, { url = "/", headers }: IncomingMessage, response: ServerResponse): void {
   const [path = "/"] = url.split("?", 1);
   const isHashed = path.startsWith("/assets/");
-  const file = path === START_PAGE ? undefined : files.get(path);
-  const start = files.get(START_PAGE);
-  if (file === undefined && !isHashed && start !== undefined) {
-    serveStart(start, response);
+  const file = path === INDEX_PAGE ? undefined : files.get(path);
+  const index = files.get(INDEX_PAGE);
+  if (file === undefined && !isHashed && index !== undefined) {
+    serveIndex(index, response);
     return;
   }
   if (file === undefined) {
     response.writeHead(404, { "content-type": "text/plain" }).end("there is no such file\n");
     return;
   }
-  serveFile(file, { isHashed, takesGzip: /\bgzip\b/.test(String(headers["accept-encoding"])) }, response);
+  serveFile(file, { isHashed, acceptsGzip: /\bgzip\b/.test(String(headers["accept-encoding"])) }, response);
 }
 
-type Delivery = { readonly isHashed: boolean; readonly takesGzip: boolean };
+type ServeOptions = { readonly isHashed: boolean; readonly acceptsGzip: boolean };
 
-function serveFile(file: PageFile, { isHashed, takesGzip: isPacked }: Delivery, response: ServerResponse): void {
+function serveFile(file: PageFile, { isHashed, acceptsGzip: isGzipped }: ServeOptions, response: ServerResponse): void {
   response
     .writeHead(200, {
       "content-type": file.type,
       "cache-control": isHashed ? "public, max-age=31536000, immutable" : "no-cache",
       vary: "accept-encoding",
-      ...(isPacked ? { "content-encoding": "gzip" } : {}),
+      ...(isGzipped ? { "content-encoding": "gzip" } : {}),
     })
-    .end(isPacked ? file.packed : gunzipSync(file.packed));
+    .end(isGzipped ? file.gzipped : gunzipSync(file.gzipped));
 }
 
-function serveStart({ type, packed }: PageFile, response: ServerResponse): void {
+function serveIndex({ type, gzipped }: PageFile, response: ServerResponse): void {
   const nonce = randomBytes(16).toString("base64");
   response
     .writeHead(200, {
       "content-type": type,
       "cache-control": "no-store",
-      "content-security-policy": writePolicy(nonce),
+      "content-security-policy": formatCsp(nonce),
       "cross-origin-opener-policy": "same-origin",
     })
-    .end(gunzipSync(packed).toString().replace("<head>", `<head><meta name="style-nonce" nonce="${nonce}">`));
+    .end(gunzipSync(gzipped).toString().replace("<head>", `<head><meta name="style-nonce" nonce="${nonce}">`));
 }

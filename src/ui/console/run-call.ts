@@ -4,7 +4,7 @@ import { API_VERSION } from "../../api/custom-resource.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
-import { ask, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { tryLookup, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { refuse } from "./authenticator.ts";
 import { type AccessSource } from "../../platform/kube/access.ts";
@@ -34,10 +34,10 @@ export async function runCall(access: AccessSource, request: CallRequest, signal
     }
     // Loaded lazily to save memory on a server that never runs doctor.
     const options = { timeoutMs: TIMEOUT_MS, signal, fieldManager: FIELD_MANAGER };
-    return await (await import("./run-inquiry.ts")).runInquiry(cluster, request, options);
+    return await (await import("./run-diagnostics.ts")).runDiagnostics(cluster, request, options);
   } catch (error) {
     if (error instanceof KubeFailure) {
-      throw refuse(statusOf(error), error.detail.code, saysOf(error));
+      throw refuse(statusOf(error), error.detail.code, apiMessageOf(error));
     }
     throw error instanceof CliFailure ? refuse(409, error.detail.code, error.message) : error;
   } finally {
@@ -51,8 +51,8 @@ async function send(cluster: Cluster, request: Extract<CallRequest, { kind: stri
   const apiVersion = API_VERSIONS[request.kind];
   const kind = kindOf(apiVersion, request.kind);
   if (kind.namespaced !== (namespace !== undefined)) {
-    const says = namespace === undefined ? `must be given for a ${kind.kind}` : `a ${kind.kind} has none; leave it out`;
-    throw refuse(400, "WrongNamespace", `namespace: ${says}`);
+    const message = namespace === undefined ? `must be given for a ${kind.kind}` : `a ${kind.kind} has none; leave it out`;
+    throw refuse(400, "WrongNamespace", `namespace: ${message}`);
   }
   switch (request.verb) {
     case "create": {
@@ -75,7 +75,7 @@ async function send(cluster: Cluster, request: Extract<CallRequest, { kind: stri
       return {};
     }
     case "list":
-      return ask(listObjects({ cluster, call: { timeoutMs: TIMEOUT_MS } }, kind, { namespace }));
+      return tryLookup(listObjects({ cluster, call: { timeoutMs: TIMEOUT_MS } }, kind, { namespace }));
     case "pause":
     case "unpause": {
       const ref = { kind: { ...kind, apiVersion: "subresources.kubevirt.io/v1" }, namespace, name: request.name };
@@ -96,4 +96,4 @@ function statusOf(error: KubeFailure): number {
 }
 
 /** Prefers the API server's own message. */
-const saysOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);
+const apiMessageOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);

@@ -23,9 +23,9 @@ const HOUR_MS = 3_600_000;
 /** After a working day a user signs in again, whatever the provider allows. */
 export const SESSION_MAX_MS = 8 * HOUR_MS;
 
-/** The session of a pasted token ends with the token, and after `lengthMs` at the latest. */
-export function beginTokenSession(id: string, token: string, nowMs: number, lengthMs = HOUR_MS): UserSession {
-  const untilMs = Math.min(nowMs + lengthMs, readTokenEnd(token));
+/** The session of a pasted token ends with the token, and after `lifetimeMs` at the latest. */
+export function createTokenSession(id: string, token: string, nowMs: number, lifetimeMs = HOUR_MS): UserSession {
+  const untilMs = Math.min(nowMs + lifetimeMs, readTokenExpiry(token));
   return { id, token, tokenUntilMs: untilMs, untilMs };
 }
 
@@ -38,7 +38,7 @@ export function planProviderSession(
   { idToken, refreshToken, subject }: ProviderTokens,
   nowMs: number,
 ): UserSession {
-  const tokenUntilMs = Math.min(untilMs, nowMs + HOUR_MS, readTokenEnd(idToken));
+  const tokenUntilMs = Math.min(untilMs, nowMs + HOUR_MS, readTokenExpiry(idToken));
   if (refreshToken === undefined) {
     return { id, token: idToken, tokenUntilMs, untilMs: tokenUntilMs };
   }
@@ -47,7 +47,7 @@ export function planProviderSession(
 }
 
 /** Only a JWT includes its expiry time. */
-function readTokenEnd(token: string): number {
+function readTokenExpiry(token: string): number {
   try {
     const claims = JSON.parse(Buffer.from(token.split(".")[1] ?? "", "base64url").toString()) as { exp?: unknown };
     return typeof claims.exp === "number" ? claims.exp * 1_000 : Infinity;

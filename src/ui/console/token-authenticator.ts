@@ -8,11 +8,11 @@ import { type ConsoleConfig } from "../api/console-config.ts";
 import { type ConsoleClusters, type SignInRequest } from "../api/console-protocol.ts";
 import { type AccessSource } from "../../platform/kube/access.ts";
 import { type IdentityProvider, type SignInSecrets } from "./identity-provider.ts";
-import { type KnownCluster, openToken, TokenCheck } from "./known-cluster.ts";
+import { type KnownCluster, createTokenAccess, TokenVerifier } from "./known-cluster.ts";
 import { openCookie, removeCookie, type Sealable, sealCookie } from "./sealed-cookies.ts";
 import { EndedSessions } from "./ended-sessions.ts";
-import { beginTokenSession, planProviderSession, SESSION_MAX_MS, type UserSession } from "./session-times.ts";
-import { ConsoleRefusal, mustSignIn, noSuchCluster, refuse, type SignedIn, type Visitors } from "./authenticator.ts";
+import { createTokenSession, planProviderSession, SESSION_MAX_MS, type UserSession } from "./session-times.ts";
+import { ConsoleRefusal, signInRequired, noSuchCluster, refuse, type AuthResponse, type ConsoleAuthenticator } from "./authenticator.ts";
 
 type TokenAuthenticatorOptions = Pick<ConsoleConfig, "systemNamespace"> & {
   readonly clusters: readonly KnownCluster[];
@@ -31,15 +31,15 @@ const PROVIDER_COOKIE = "_provider";
 const ATTEMPT_COOKIE = "_attempt";
 const ATTEMPT_MS = 10 * 60_000;
 
-const answerWith = (body: object, ...cookies: readonly (readonly string[])[]): SignedIn => ({
+const respondWith = (body: object, ...cookies: readonly (readonly string[])[]): AuthResponse => ({
   body,
   headers: { "set-cookie": cookies.flat() },
 });
 
-export class TokenAuthenticator implements Visitors {
+export class TokenAuthenticator implements ConsoleAuthenticator {
   readonly #options: TokenAuthenticatorOptions;
-  readonly #ends = new EndedSessions();
-  readonly #check = new TokenCheck();
+  readonly #endedSessions = new EndedSessions();
+  readonly #verifier = new TokenVerifier();
 
   constructor(options: TokenAuthenticatorOptions) {
     this.#options = options;
@@ -47,106 +47,106 @@ export class TokenAuthenticator implements Visitors {
 
   listClusters(request: IncomingMessage): Promise<ConsoleClusters> {
     const { clusters, systemNamespace } = this.#options;
-    const shown = clusters.map((cluster) => ({
+    const views = clusters.map((cluster) => ({
       name: cluster.name,
       isSignedIn: this.#findSession(request, cluster) !== undefined,
       provider: this.#findProvider(cluster)?.name,
     }));
-    const current = (shown.find(({ isSignedIn }) => isSignedIn) ?? shown[0])?.name;
+    const current = (views.find(({ isSignedIn }) => isSignedIn) ?? views[0])?.name;
     const renewInMs = findRenewInMs(this.#readSession(request, PROVIDER_COOKIE));
-    return Promise.resolve({ signsInWith: "token", clusters: shown, current, systemNamespace, renewInMs });
+    return Promise.resolve({ signsInWith: "token", clusters: views, current, systemNamespace, renewInMs });
   }
 
   findAccess(request: IncomingMessage, name: string): AccessSource {
     const cluster = this.#findCluster(name);
     const session = this.#findSession(request, cluster);
     if (session === undefined) {
-      throw mustSignIn(name);
+      throw signInRequired(name);
     }
-    return openToken(cluster, session.token);
+    return createTokenAccess(cluster, session.token);
   }
 
-  followSessions(request: IncomingMessage, onEnd: () => void): (() => void) | undefined {
+  watchSessions(request: IncomingMessage, onEnd: () => void): (() => void) | undefined {
     const sessions = this.#options.clusters.flatMap((cluster) => this.#findSession(request, cluster) ?? []);
-    return sessions.length === 0 ? undefined : this.#ends.follow(sessions, onEnd);
+    return sessions.length === 0 ? undefined : this.#endedSessions.subscribe(sessions, onEnd);
   }
 
-  signIn(request: IncomingMessage, asked: SignInRequest): Promise<SignedIn> {
-    if ("token" in asked) {
-      return this.#takeToken(this.#findCluster(asked.cluster), asked.token);
+  signIn(request: IncomingMessage, signInRequest: SignInRequest): Promise<AuthResponse> {
+    if ("token" in signInRequest) {
+      return this.#signInWithToken(this.#findCluster(signInRequest.cluster), signInRequest.token);
     }
-    if ("returnTo" in asked) {
-      return this.#beginAtProvider(this.#findCluster(asked.cluster), asked.returnTo);
+    if ("returnTo" in signInRequest) {
+      return this.#startOidcSignIn(this.#findCluster(signInRequest.cluster), signInRequest.returnTo);
     }
-    if ("answer" in asked) {
-      return this.#finishAtProvider(request, asked.answer);
+    if ("answer" in signInRequest) {
+      return this.#finishOidcSignIn(request, signInRequest.answer);
     }
     throw refuse(400, "NoToken", "paste a token to sign in");
   }
 
-  async renew(request: IncomingMessage): Promise<SignedIn> {
+  async renew(request: IncomingMessage): Promise<AuthResponse> {
     const { provider, readKey } = this.#options;
     const session = this.#readSession(request, PROVIDER_COOKIE);
     const renewInMs = findRenewInMs(session);
     // Another tab may have renewed it a moment ago, and many providers accept a refresh token only once.
     if (provider === undefined || session?.renewal === undefined || renewInMs !== 0) {
-      return answerWith({ renewInMs });
+      return respondWith({ renewInMs });
     }
     try {
       const tokens = await provider.renew(session.renewal.refreshToken, session.renewal.subject);
       const next = planProviderSession(session, tokens, Date.now());
-      return answerWith({ renewInMs: findRenewInMs(next) }, sealCookie(readKey(), PROVIDER_COOKIE, next));
+      return respondWith({ renewInMs: findRenewInMs(next) }, sealCookie(readKey(), PROVIDER_COOKIE, next));
     } catch (error) {
       if (!(error instanceof ConsoleRefusal) || error.detail.status !== 401) {
         throw error;
       }
-      this.#ends.end(session);
-      return answerWith({}, removeCookie(PROVIDER_COOKIE));
+      this.#endedSessions.end(session);
+      return respondWith({}, removeCookie(PROVIDER_COOKIE));
     }
   }
 
-  async signOut(request: IncomingMessage, name: string): Promise<SignedIn> {
+  async signOut(request: IncomingMessage, name: string): Promise<AuthResponse> {
     const cookies = this.#listCookies(this.#findCluster(name));
     for (const session of cookies.flatMap((cookie) => this.#readSession(request, cookie) ?? [])) {
-      this.#ends.end(session);
+      this.#endedSessions.end(session);
       if (session.renewal !== undefined) {
         await this.#options.provider?.revoke(session.renewal.refreshToken);
       }
     }
-    return answerWith({}, ...cookies.map(removeCookie));
+    return respondWith({}, ...cookies.map(removeCookie));
   }
 
-  async #takeToken(cluster: KnownCluster, token: string): Promise<SignedIn> {
+  async #signInWithToken(cluster: KnownCluster, token: string): Promise<AuthResponse> {
     const { readKey, tokenSessionMs } = this.#options;
-    await this.#check.assertKnown(cluster, token, "rejected this token: it is invalid or has expired");
-    const session = beginTokenSession(randomUUID(), token, Date.now(), tokenSessionMs);
-    return answerWith({}, sealCookie(readKey(), cluster.name, session));
+    await this.#verifier.verify(cluster, token, "rejected this token: it is invalid or has expired");
+    const session = createTokenSession(randomUUID(), token, Date.now(), tokenSessionMs);
+    return respondWith({}, sealCookie(readKey(), cluster.name, session));
   }
 
-  async #beginAtProvider(cluster: KnownCluster, returnTo: string): Promise<SignedIn> {
+  async #startOidcSignIn(cluster: KnownCluster, returnTo: string): Promise<AuthResponse> {
     const provider = this.#findProvider(cluster);
     if (provider === undefined) {
       throw refuse(400, "NoProvider", `${cluster.name} trusts no identity provider; paste a token to sign in`);
     }
-    const { address, secrets } = await provider.begin();
+    const { address, secrets } = await provider.startSignIn();
     const attempt: Attempt = { ...secrets, cluster: cluster.name, returnTo, untilMs: Date.now() + ATTEMPT_MS };
-    return answerWith({ address }, sealCookie(this.#options.readKey(), ATTEMPT_COOKIE, attempt));
+    return respondWith({ address }, sealCookie(this.#options.readKey(), ATTEMPT_COOKIE, attempt));
   }
 
-  async #finishAtProvider(request: IncomingMessage, answer: string): Promise<SignedIn> {
+  async #finishOidcSignIn(request: IncomingMessage, query: string): Promise<AuthResponse> {
     const { provider, readKey } = this.#options;
     const attempt = openCookie(readKey(), ATTEMPT_COOKIE, request) as Attempt | undefined;
-    if (provider === undefined || attempt?.state !== new URLSearchParams(answer).get("state")) {
-      const says = "this sign-in was started in another browser, or more than ten minutes ago; sign in again";
-      throw refuse(401, "Unauthorized", says);
+    if (provider === undefined || attempt?.state !== new URLSearchParams(query).get("state")) {
+      const message = "this sign-in was started in another browser, or more than ten minutes ago; sign in again";
+      throw refuse(401, "Unauthorized", message);
     }
-    const tokens = await provider.finish(answer, attempt);
-    const distrust = `does not accept tokens from ${provider.name}: its API server needs this issuer and client id`;
-    await this.#check.assertKnown(this.#findCluster(attempt.cluster), tokens.idToken, distrust);
+    const tokens = await provider.finishSignIn(query, attempt);
+    const invalidMessage = `does not accept tokens from ${provider.name}: its API server needs this issuer and client id`;
+    await this.#verifier.verify(this.#findCluster(attempt.cluster), tokens.idToken, invalidMessage);
     const nowMs = Date.now();
     const session = planProviderSession({ id: randomUUID(), untilMs: nowMs + SESSION_MAX_MS }, tokens, nowMs);
     const cookie = sealCookie(readKey(), PROVIDER_COOKIE, session);
-    return answerWith({ returnTo: attempt.returnTo }, cookie, removeCookie(ATTEMPT_COOKIE));
+    return respondWith({ returnTo: attempt.returnTo }, cookie, removeCookie(ATTEMPT_COOKIE));
   }
 
   #findCluster(name: string): KnownCluster {
@@ -175,7 +175,7 @@ export class TokenAuthenticator implements Visitors {
 
   #readSession(request: IncomingMessage, cookie: string): UserSession | undefined {
     const session = openCookie(this.#options.readKey(), cookie, request) as UserSession | undefined;
-    return session === undefined || this.#ends.hasEnded(session) ? undefined : session;
+    return session === undefined || this.#endedSessions.hasEnded(session) ? undefined : session;
   }
 }
 

@@ -4,7 +4,7 @@
 import { type IncomingMessage } from "node:http";
 import { type WebSocket } from "ws";
 import {
-  BEAT_MS,
+  CONSOLE_HEARTBEAT_MS,
   CHANGING_LABEL,
   consoleRequests,
   type FeedMessage,
@@ -20,7 +20,7 @@ import { type Log } from "../../platform/telemetry/log.ts";
 import { ListLimiter } from "./list-limiter.ts";
 import { feedObjects } from "./object-feed.ts";
 import { PageBacklog } from "./page-backlog.ts";
-import { ConsoleRefusal, refuse, type Visitors } from "./authenticator.ts";
+import { ConsoleRefusal, refuse, type ConsoleAuthenticator } from "./authenticator.ts";
 import { feedOperatorHealth } from "./operator-feed.ts";
 
 const AGENTS = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
@@ -57,32 +57,32 @@ const WATCHES_MAX = 32;
 /** A tab that stops reading is disconnected before it exhausts the memory. It reconnects automatically. */
 const UNSENT_BYTES_MAX = 64 * 1024 * 1024;
 const TRY_AGAIN_LATER = 1_013;
-const WRONG_MESSAGE = 1_008;
+const POLICY_VIOLATION = 1_008;
 
 /** All tabs share one limiter per cluster. The name has been checked against the configuration, so the map is bounded. */
-const turnsByCluster = new Map<string, ListLimiter>();
+const limitersByCluster = new Map<string, ListLimiter>();
 
-function findTurns(cluster: string): ListLimiter {
-  const turns = turnsByCluster.get(cluster) ?? new ListLimiter();
-  turnsByCluster.set(cluster, turns);
-  return turns;
+function findLimiter(cluster: string): ListLimiter {
+  const limiter = limitersByCluster.get(cluster) ?? new ListLimiter();
+  limitersByCluster.set(cluster, limiter);
+  return limiter;
 }
 
-export function serveWatches(socket: WebSocket, request: IncomingMessage, visitors: Visitors, log: Log): void {
-  const tab = new TabWatches(socket, (cluster) => visitors.findAccess(request, cluster), log);
-  const beat = setInterval(() => {
+export function serveWatches(socket: WebSocket, request: IncomingMessage, authenticator: ConsoleAuthenticator, log: Log): void {
+  const tab = new TabWatches(socket, (cluster) => authenticator.findAccess(request, cluster), log);
+  const heartbeat = setInterval(() => {
     tab.send({ tag: "beat" });
-  }, BEAT_MS);
+  }, CONSOLE_HEARTBEAT_MS);
   socket.on("message", (data, isBinary) => {
     const message = isBinary ? undefined : parseWatchRequest((data as Buffer).toString());
     if (message === undefined) {
-      socket.close(WRONG_MESSAGE, "no such request");
+      socket.close(POLICY_VIOLATION, "no such request");
     } else {
-      tab.take(message);
+      tab.onRequest(message);
     }
   });
   socket.on("close", () => {
-    clearInterval(beat);
+    clearInterval(heartbeat);
     tab.stop();
   });
 }
@@ -111,7 +111,7 @@ class TabWatches {
     }
   }
 
-  take(message: WatchRequest): void {
+  onRequest(message: WatchRequest): void {
     const { id } = message;
     this.#watches.get(id)?.abort();
     this.#watches.delete(id);
@@ -120,11 +120,11 @@ class TabWatches {
     }
     this.#watch(message).catch((error: unknown) => {
       const code = error instanceof ConsoleRefusal ? error.detail.code : "Failed";
-      const says = error instanceof Failure ? error.message : "internal error; see the console server's log";
+      const message = error instanceof Failure ? error.message : "internal error; see the console server's log";
       if (!(error instanceof Failure)) {
         this.#log.error({ error }, "a watch failed");
       }
-      this.send({ tag: "refused", id, code, says });
+      this.send({ tag: "refused", id, code, says: message });
     });
   }
 
@@ -157,7 +157,7 @@ class TabWatches {
       return;
     }
     const scope = findScope(kind, watch);
-    await feedObjects({ ...feed, kind: KINDS[kind].kind, scope, backlog: this.#backlog, turns: findTurns(cluster) });
+    await feedObjects({ ...feed, kind: KINDS[kind].kind, scope, backlog: this.#backlog, limiter: findLimiter(cluster) });
   }
 
   #openCluster(name: string): Cluster {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildUsageDays } from "../../../test/fixtures/monitoring/monitored-vms.ts";
-import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { monitoring } from "../../api/monitoring.ts";
 import { type Layer, type UsageDay } from "../../api/monitoring-status.ts";
 import { type Advice } from "../../monitoring/core/slowdown/advice.ts";
@@ -21,7 +21,7 @@ function advise(
   { probe = { http: {} }, trips = 1, spec, history = [] }: Difference = {},
 ): Advice {
   const probes = [{ name: "web", state: "Met", roundTripsCount: trips }];
-  const vm = buildShownVm({
+  const vm = buildVmView({
     spec: {
       virtualMachineRef: { name: "web-vm" },
       monitoring: monitoring.parse({ probes: [{ name: "web", port: 80, ...probe }] }),

@@ -2,9 +2,9 @@
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Advice, decideAdvice } from "../../monitoring/core/slowdown/advice.ts";
 import { type DescribedField } from "./described-fields.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
-export function adviseVm(vm: ShownVm, nowMs: number): Advice {
+export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
   const { metadata, spec = {}, status = {} } = vm;
   return decideAdvice(
     {
@@ -24,7 +24,7 @@ export function adviseVm(vm: ShownVm, nowMs: number): Advice {
 }
 
 /** The history is sorted newest first. */
-function findMoveTime({ history = [], primary }: NonNullable<ShownVm["status"]>): number | undefined {
+function findMoveTime({ history = [], primary }: NonNullable<ProtectedVmView["status"]>): number | undefined {
   const elsewhere = history.findIndex((turn) => turn.primary !== undefined && turn.primary !== primary?.node);
   const arrival = elsewhere < 0 ? undefined : history[Math.max(0, elsewhere - 1)];
   return arrival && Date.parse(arrival.at);
@@ -36,7 +36,7 @@ export function listAdviceFields(advice: Advice): readonly DescribedField[] {
     return [];
   }
   const { step, later } = advice;
-  const afterwards = `Apply only this step, then check again. It may also resolve these: ${later.map(({ says }) => says).join(" ")}`;
+  const afterwards = `Apply only this step, then check again. It may also resolve these: ${later.map(({ says: message }) => message).join(" ")}`;
   return [
     ["Why", step.evidence],
     ["Cost to protection", step.cost],

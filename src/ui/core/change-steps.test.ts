@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
-import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildCondition, buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
 import { findChangeTask } from "../api/change-task.ts";
-import { beginChangeTask, encodeChangeTask, encodeProtectionAgain, findChangeStage } from "./change-steps.ts";
+import { createChangeTask, encodeChangeTask, encodeReprotection, findChangeStage } from "./change-steps.ts";
 import { encodeManifest } from "./manifests.ts";
 
 const machine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "web", namespace: "shop" } };
@@ -10,8 +10,8 @@ const withAnnotations = (annotations: Readonly<Record<string, string>>) => ({
   ...machine,
   metadata: { ...machine.metadata, annotations },
 });
-const vm = buildShownVm({ annotations: { team: "shop", "twinrun.dev/failover-from": "node-a" } });
-const task = beginChangeTask(vm, { memory: "8Gi" });
+const vm = buildVmView({ annotations: { team: "shop", "twinrun.dev/failover-from": "node-a" } });
+const task = createChangeTask(vm, { memory: "8Gi" });
 
 test("the task is stored on the VirtualMachine, and foreign content is ignored", () => {
   expect(findChangeTask(mergeJson(machine, encodeChangeTask(task)) as typeof machine)).toEqual(task);
@@ -23,7 +23,7 @@ test("the task is stored on the VirtualMachine, and foreign content is ignored",
 test("the stage follows from the objects alone", () => {
   const changed = { ...task, isChanged: true };
   const unready = [buildCondition("Ready", "False", "Creating", "")];
-  const next = buildShownVm({ uid: "u-2", conditions: unready });
+  const next = buildVmView({ uid: "u-2", conditions: unready });
   expect([
     findChangeStage(task, machine, vm),
     findChangeStage(task, machine, { ...vm, metadata: { ...vm.metadata, deletionTimestamp: "2026-01-31T08:30:00Z" } }),
@@ -32,7 +32,7 @@ test("the stage follows from the objects alone", () => {
     findChangeStage(changed, machine, undefined),
     findChangeStage(changed, machine, { ...next, status: {} }),
     findChangeStage(changed, machine, next),
-    findChangeStage(changed, machine, buildShownVm({ uid: "u-2" })),
+    findChangeStage(changed, machine, buildVmView({ uid: "u-2" })),
   ]).toEqual(["begun", "ending", "ending", "unprotected", "changed", "restarting", "protecting", "done"]);
 });
 
@@ -43,7 +43,7 @@ test("the new protection repeats no request, no recovery, and protects no other 
     virtualMachineTemplate: {},
     virtualMachineRef: { name: "payroll" },
   };
-  expect(encodeProtectionAgain({ ...task, protection: { ...task.protection, spec } }, machine)).toEqual({
+  expect(encodeReprotection({ ...task, protection: { ...task.protection, spec } }, machine)).toEqual({
     metadata: {
       name: "web",
       namespace: "shop",

@@ -10,19 +10,19 @@ import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
 import { type HardwareFields } from "./hardware-change.ts";
-import { keepOwnAnnotations } from "./manifests.ts";
+import { pickUserAnnotations } from "./manifests.ts";
 import { type NewProtectedVm } from "./new-protection.ts";
 import { type ObjectHead } from "../../cluster/core/objects/object-views.ts";
-import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type ChangeStage = "begun" | "ending" | "unprotected" | "changed" | "restarting" | "protecting" | "done";
 
-export function beginChangeTask({ metadata, spec = {} }: ShownVm, fields: HardwareFields): ChangeTask {
+export function createChangeTask({ metadata, spec = {} }: ProtectedVmView, fields: HardwareFields): ChangeTask {
   const { name, uid = "", labels = {} } = metadata;
   return {
     fields,
     isChanged: false,
-    protection: { name, uid, labels, annotations: keepOwnAnnotations(metadata), spec },
+    protection: { name, uid, labels, annotations: pickUserAnnotations(metadata), spec },
   };
 }
 
@@ -35,10 +35,10 @@ export const encodeChangeTask = (task: ChangeTask | undefined): { readonly metad
 });
 
 /** `vm` is the ProtectedVM of the task's name, if there is one. */
-export function findChangeStage(task: ChangeTask, machine: ObjectHead, vm: ShownVm | undefined): ChangeStage {
+export function findChangeStage(task: ChangeTask, machine: ObjectHead, vm: ProtectedVmView | undefined): ChangeStage {
   if (vm === undefined) {
-    const isGivenBack = machine.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
-    return task.isChanged ? "changed" : isGivenBack ? "unprotected" : "ending";
+    const isReleased = machine.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
+    return task.isChanged ? "changed" : isReleased ? "unprotected" : "ending";
   }
   if (vm.metadata.uid === task.protection.uid) {
     return vm.metadata.deletionTimestamp === undefined ? "begun" : "ending";
@@ -46,7 +46,7 @@ export function findChangeStage(task: ChangeTask, machine: ObjectHead, vm: Shown
   return findLateStage(vm);
 }
 
-function findLateStage(vm: ShownVm): ChangeStage {
+function findLateStage(vm: ProtectedVmView): ChangeStage {
   if (findVmCondition(vm, "Ready")?.status === "True") {
     return "done";
   }
@@ -57,7 +57,7 @@ function findLateStage(vm: ShownVm): ChangeStage {
  * Recreates the ProtectedVM, always for this VirtualMachine regardless of the annotation's content. A recovered guest
  * is a VirtualMachine by now, and must not be restored from its recovery point again.
  */
-export function encodeProtectionAgain({ protection }: ChangeTask, { metadata }: ObjectHead): NewProtectedVm {
+export function encodeReprotection({ protection }: ChangeTask, { metadata }: ObjectHead): NewProtectedVm {
   const { name, labels, annotations, spec } = protection;
   return {
     metadata: {

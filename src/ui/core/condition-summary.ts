@@ -4,8 +4,8 @@ import { type Tone, TONES, toSentence } from "./protection-summary.ts";
 import {
   type KubeCondition,
   type ObjectHead,
-  type ShownPolicy,
-  type ShownSites,
+  type DrPolicyView,
+  type SplitSitePairView,
 } from "../../cluster/core/objects/object-views.ts";
 
 export type ConditionSummary = { readonly tone: Tone; readonly word: string; readonly sentence: string };
@@ -52,7 +52,7 @@ function findWorst(
   )[0];
 }
 
-export function summarizeSites({ status }: ShownSites): ConditionSummary {
+export function summarizeSites({ status }: SplitSitePairView): ConditionSummary {
   const sentence =
     (status?.guestsCount ?? 0) === 0
       ? "Each site has a node for a VM. No VM is placed on them yet."
@@ -60,12 +60,12 @@ export function summarizeSites({ status }: ShownSites): ConditionSummary {
   return findWorst(status?.conditions, SITE_RULES) ?? { tone: "good", word: "Ready", sentence };
 }
 
-export function summarizePolicy({ status }: ShownPolicy): ConditionSummary {
-  const well: ConditionSummary =
+export function summarizePolicy({ status }: DrPolicyView): ConditionSummary {
+  const healthy: ConditionSummary =
     (status?.guests?.count ?? 0) === 0
       ? { tone: "off", word: "Not used", sentence: "No VM uses this policy." }
       : { tone: "good", word: "Up to date", sentence: "Every VM meets its RPO." };
-  return findWorst(status?.conditions, POLICY_RULES) ?? well;
+  return findWorst(status?.conditions, POLICY_RULES) ?? healthy;
 }
 
 export type Summarized<T> = { readonly object: T; readonly summary: ConditionSummary };

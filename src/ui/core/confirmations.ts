@@ -4,38 +4,38 @@
 import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Json } from "../../lib/json-merge.ts";
-import { isMeantBy } from "../../cluster/core/faults/component-faults.ts";
+import { matchesClearRequest } from "../../cluster/core/faults/component-faults.ts";
 import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
-import { findVmCondition, isAdopted, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
-import { type Question } from "../../lib/confirmation.ts";
+import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
 
-export type Offer =
-  | { readonly tag: "refused"; readonly says: string }
-  | { readonly tag: "possible"; readonly question: Question; readonly request: Request };
+export type ActionOffer =
+  | { readonly tag: "refused"; readonly message: string }
+  | { readonly tag: "possible"; readonly confirmation: ConfirmationPrompt; readonly request: Request };
 
 /** Builds the request patch. It includes the uid, so it fails on a recreated object, but no resourceVersion. */
-export const encodeRequest = ({ metadata }: ShownVm, request: Request): Json => ({
+export const encodeRequest = ({ metadata }: ProtectedVmView, request: Request): Json => ({
   metadata: { uid: metadata.uid, annotations: { [annotationOf(request)]: valueOfRequest(request) } },
 });
 
-export const encodeResync = ({ metadata }: ShownVm, at: string): Json => ({
+export const encodeResync = ({ metadata }: ProtectedVmView, at: string): Json => ({
   metadata: { uid: metadata.uid, annotations: { [FULL_RESYNC_ANNOTATION]: at } },
 });
 
-export const askResync = ({ metadata }: ShownVm): Question => ({
+export const buildResyncConfirmation = ({ metadata }: ProtectedVmView): ConfirmationPrompt => ({
   explains: ["The VM keeps running, but is unprotected until the resync is complete."],
   asks: `Run a full resync of ${metadata.name}?`,
 });
 
-const refuse = (says: string): Offer => ({ tag: "refused", says });
+const refuse = (message: string): ActionOffer => ({ tag: "refused", message });
 
-const refuseUnsynced = (vm: ShownVm, message: string): Offer =>
+const refuseUnsynced = (vm: ProtectedVmView, message: string): ActionOffer =>
   refuse(
     findVmState(vm) === "Unknown" ? `the state of ${vm.metadata.name} is unknown: ${explainVmState(vm)}` : message,
   );
 
-export function offerSwitchover(vm: ShownVm): Offer {
+export function offerSwitchover(vm: ProtectedVmView): ActionOffer {
   const { name } = vm.metadata;
   const [from, to] = [vm.status?.primary?.node, vm.status?.standby?.node];
   if (to === undefined) {
@@ -47,7 +47,7 @@ export function offerSwitchover(vm: ShownVm): Offer {
   return {
     tag: "possible",
     request: { tag: "switchover", to },
-    question: {
+    confirmation: {
       explains: [
         `${name} resumes there, usually within a second. Open connections stay open.`,
         ...(from === undefined ? [] : [`${from} is the standby from then on.`]),
@@ -57,7 +57,7 @@ export function offerSwitchover(vm: ShownVm): Offer {
   };
 }
 
-export function offerFailover(vm: ShownVm): Offer {
+export function offerFailover(vm: ProtectedVmView): ActionOffer {
   const { name } = vm.metadata;
   const from = vm.status?.primary?.node;
   if (from === undefined) {
@@ -71,7 +71,7 @@ export function offerFailover(vm: ShownVm): Offer {
   return {
     tag: "possible",
     request: { tag: "failover", from },
-    question: {
+    confirmation: {
       explains: [
         `The QEMU of ${name} on ${from} is killed. ${standby} resumes from the last acknowledged checkpoint; clients see a pause.`,
         "The VM is unprotected until a new standby is in sync. (switchover does the same without a fault.)",
@@ -83,43 +83,43 @@ export function offerFailover(vm: ShownVm): Offer {
 }
 
 /** `what` is `all`, or a COMPONENT, NODE or NODE/COMPONENT. Refused if no fault matches. */
-export function offerClear(vm: ShownVm, what: string): Offer {
+export function offerClear(vm: ProtectedVmView, what: string): ActionOffer {
   const faults = vm.status?.faults ?? [];
-  const meant = faults.filter((fault) => isMeantBy(what, fault));
+  const matching = faults.filter((fault) => matchesClearRequest(what, fault));
   const listNames = (records: typeof faults): string =>
     [...new Set(records.map(({ node, component }) => `${node}/${component}`))].join(", ");
-  if (meant.length === 0) {
-    const has = faults.length === 0 ? "nothing has failed" : `its faults are ${listNames(faults)}`;
-    return refuse(`${vm.metadata.name} has no ${what === "all" ? "fault" : what} to clear: ${has}`);
+  if (matching.length === 0) {
+    const detail = faults.length === 0 ? "nothing has failed" : `its faults are ${listNames(faults)}`;
+    return refuse(`${vm.metadata.name} has no ${what === "all" ? "fault" : what} to clear: ${detail}`);
   }
-  const isOut = meant.some(({ repairedAt }) => repairedAt === undefined);
+  const isStillFaulty = matching.some(({ repairedAt }) => repairedAt === undefined);
   return {
     tag: "possible",
     request: { tag: "clear", what },
-    question: {
+    confirmation: {
       explains: [
-        `Past faults of ${listNames(meant)} no longer count: a new replica may be created there immediately.`,
-        ...(isOut ? ["Some components are still faulty; see: kubectl twinrun faults"] : []),
+        `Past faults of ${listNames(matching)} no longer count: a new replica may be created there immediately.`,
+        ...(isStillFaulty ? ["Some components are still faulty; see: kubectl twinrun faults"] : []),
       ],
       asks: "Return to service?",
     },
   };
 }
 
-const isDiscarding = ({ metadata }: ShownVm): boolean => metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
+const isDiscarding = ({ metadata }: ProtectedVmView): boolean => metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
 const WAITS_FOR_CONSENT = ["LastCopy", "PairLost"];
 const MACHINE_GONE = ["VirtualMachineNotFound", "VirtualMachineReplaced"];
 const RESTORING = ["RestoreIncomplete", "RestoreUnconfirmed"];
-const isStalledBy = (vm: ShownVm, reasons: readonly string[]): boolean =>
+const isStalledBy = (vm: ProtectedVmView, reasons: readonly string[]): boolean =>
   reasons.includes(findVmCondition(vm, "Stalled")?.reason ?? "");
 
-const hasOnlyLastCopy = (vm: ShownVm): boolean =>
+const hasOnlyLastCopy = (vm: ProtectedVmView): boolean =>
   isStalledBy(vm, [...WAITS_FOR_CONSENT, ...RESTORING]) ||
   (isStalledBy(vm, MACHINE_GONE) && vm.status?.term !== undefined);
 
 /** Describes the effect of a deletion on a VM that cannot simply keep running unprotected. */
-function findUnusualEnd(vm: ShownVm): { readonly explains: readonly string[]; readonly result: string } | undefined {
+function findSpecialOutcome(vm: ProtectedVmView): { readonly explains: readonly string[]; readonly result: string } | undefined {
   const { name, namespace = "default" } = vm.metadata;
   if (isStalledBy(vm, RESTORING) && !isDiscarding(vm)) {
     const result = "its restored objects and volumes stay";
@@ -142,7 +142,7 @@ function findUnusualEnd(vm: ShownVm): { readonly explains: readonly string[]; re
 }
 
 /** If data would be lost, the user has to type the name. */
-export function encodeFarewell(vm: ShownVm): Question {
+export function buildUnprotectConfirmation(vm: ProtectedVmView): ConfirmationPrompt {
   const { name } = vm.metadata;
   if (vm.spec?.recoverFrom?.use === "Test") {
     return {
@@ -150,7 +150,7 @@ export function encodeFarewell(vm: ShownVm): Question {
       asks: `End the test ${name}?`,
     };
   }
-  const unusual = findUnusualEnd(vm);
+  const unusual = findSpecialOutcome(vm);
   if (unusual !== undefined) {
     return { explains: unusual.explains, asks: `Delete ProtectedVM ${name}?`, word: name };
   }
@@ -176,19 +176,19 @@ export function encodeFarewell(vm: ShownVm): Question {
   };
 }
 
-export function decideFarewell(now: ShownVm | undefined, before: ShownVm): WaitStep {
+export function decideUnprotectStep(now: ProtectedVmView | undefined, before: ProtectedVmView): WaitStep {
   const { name, uid } = before.metadata;
   if (now === undefined || now.metadata.uid !== uid) {
     const rest = isAdopted(before)
-      ? describeReturned(before)
+      ? describeReleased(before)
       : "the VM is gone, with the volumes that were created for it";
-    return { tag: "done", says: `${name} is not protected any more; ${findUnusualEnd(before)?.result ?? rest}` };
+    return { tag: "done", message: `${name} is not protected any more; ${findSpecialOutcome(before)?.result ?? rest}` };
   }
   return decideDeletionWait(now);
 }
 
 /** An instance that was started for Twinrun is tied to its node, whatever KubeVirt's condition LiveMigratable claims. */
-function describeReturned(vm: ShownVm): string {
+function describeReleased(vm: ProtectedVmView): string {
   const { name, namespace = "default" } = vm.metadata;
   const machine = machineNameOf(vm) ?? name;
   const returned = `VirtualMachine ${machine} has its original spec again`;
@@ -197,12 +197,12 @@ function describeReturned(vm: ShownVm): string {
     : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: virtctl restart ${machine} -n ${namespace}`;
 }
 
-function decideDeletionWait(now: ShownVm): WaitStep {
+function decideDeletionWait(now: ProtectedVmView): WaitStep {
   if (isStalledBy(now, WAITS_FOR_CONSENT) && !isDiscarding(now)) {
-    return { tag: "refused", says: `the deletion waits: ${findVmCondition(now, "Stalled")?.message ?? ""}` };
+    return { tag: "refused", message: `the deletion waits: ${findVmCondition(now, "Stalled")?.message ?? ""}` };
   }
   const messages = [findVmCondition(now, "Stalled"), findVmCondition(now, "Reconciling"), findVmCondition(now, "Ready")]
     .filter((condition) => condition?.status === "True" || condition?.reason === "Deleting")
     .flatMap(({ message } = { type: "", status: "" }) => (message === undefined || message === "" ? [] : [message]));
-  return { tag: "waiting", says: messages[0] ?? "the replicas are being deleted" };
+  return { tag: "waiting", message: messages[0] ?? "the replicas are being deleted" };
 }

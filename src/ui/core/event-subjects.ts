@@ -1,11 +1,11 @@
 /** The objects whose events count as events of a ProtectedVM: itself, its VirtualMachine, both instances and its GuestPair. */
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 type ObjectOfGuest = { readonly kind: string; readonly namespace: string; readonly name: string };
 
-export function listEventSubjects(vms: readonly ShownVm[], systemNamespace: string): readonly ObjectOfGuest[] {
+export function listEventSubjects(vms: readonly ProtectedVmView[], systemNamespace: string): readonly ObjectOfGuest[] {
   return vms.flatMap(({ metadata, spec, status }) => {
     const namespace = metadata.namespace ?? "";
     const vm = machineNameOf({ metadata, spec });

@@ -1,14 +1,14 @@
 /** Tables and remedies of `faults`. */
 import { type FaultStatus } from "../../api/fault.ts";
-import { writeAgeOf } from "../../lib/age.ts";
-import { type Paint } from "../../lib/colors.ts";
+import { formatAgeOf } from "../../lib/age.ts";
+import { type Palette } from "../../lib/colors.ts";
 import { listAllFaults } from "../../cluster/core/faults/hardware-faults.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { type Column } from "../../lib/table.ts";
 
-export type ShownFault = { readonly vm: ShownVm; readonly fault: FaultStatus };
+export type FaultView = { readonly vm: ProtectedVmView; readonly fault: FaultStatus };
 
-export const listShownFaults = (vms: readonly ShownVm[]): readonly ShownFault[] =>
+export const listFaultViews = (vms: readonly ProtectedVmView[]): readonly FaultView[] =>
   vms.flatMap((vm) => listAllFaults(vm.status).map((fault) => ({ vm, fault })));
 
 export type FaultTable = {
@@ -18,7 +18,7 @@ export type FaultTable = {
   readonly nowMs: number;
 };
 
-const PAINTS: Readonly<Record<FaultStatus["state"], keyof Paint>> = {
+const PAINTS: Readonly<Record<FaultStatus["state"], keyof Palette>> = {
   Isolated: "bad",
   OutOfService: "doubtful",
   InService: "good",
@@ -29,15 +29,15 @@ export function listFaultColumns({
   withName,
   isWide,
   nowMs,
-}: FaultTable): readonly Column<ShownFault>[] {
-  const column = (head: string, cell: (fault: FaultStatus) => string): Column<ShownFault> => ({
+}: FaultTable): readonly Column<FaultView>[] {
+  const column = (head: string, cell: (fault: FaultStatus) => string): Column<FaultView> => ({
     head,
     cell: ({ fault }) => cell(fault),
   });
-  const age = (time: string | undefined): string => (time === undefined ? "<none>" : writeAgeOf(time, nowMs));
+  const age = (time: string | undefined): string => (time === undefined ? "<none>" : formatAgeOf(time, nowMs));
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: ShownFault) => vm.metadata.namespace ?? "" }] : []),
-    ...(withName ? [{ head: "NAME", cell: ({ vm }: ShownFault) => vm.metadata.name }] : []),
+    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: FaultView) => vm.metadata.namespace ?? "" }] : []),
+    ...(withName ? [{ head: "NAME", cell: ({ vm }: FaultView) => vm.metadata.name }] : []),
     column("NODE", ({ node }) => node),
     column("COMPONENT", ({ component }) => component),
     { ...column("STATE", ({ state }) => state), paint: ({ fault }) => PAINTS[fault.state] },
@@ -53,20 +53,20 @@ export function listFaultColumns({
 }
 
 /** The remedy for each component that is not in service, once for each component. */
-export function writeRemedies(shown: readonly ShownFault[]): readonly string[] {
-  const lines = shown.filter(({ fault }) => fault.state !== "InService").map(writeRemedy);
+export function formatRemedies(faults: readonly FaultView[]): readonly string[] {
+  const lines = faults.filter(({ fault }) => fault.state !== "InService").map(formatRemedy);
   return lines.length === 0 ? [] : ["", "What to do:", ...new Set(lines)];
 }
 
-function writeRemedy({ vm: { metadata }, fault: { node, component, state, remedy } }: ShownFault): string {
+function formatRemedy({ vm: { metadata }, fault: { node, component, state, remedy } }: FaultView): string {
   const { name, namespace = "default" } = metadata;
   const clear = `kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
   return `  ${component} of ${node}: ${remedy}${state === "Isolated" ? `; then ${clear}` : ""}`;
 }
 
 /** Machine-readable form: each record with the name of its ProtectedVM. */
-export const encodeFaults = (shown: readonly ShownFault[]): unknown => ({
-  faults: shown.map(({ vm: { metadata }, fault }) => ({
+export const encodeFaults = (faults: readonly FaultView[]): unknown => ({
+  faults: faults.map(({ vm: { metadata }, fault }) => ({
     namespace: metadata.namespace,
     protectedVm: metadata.name,
     ...fault,

@@ -5,8 +5,8 @@ import { parseQuantity } from "../../lib/quantity.ts";
 /** Error message by field name. Valid fields have none. */
 export type FieldErrors = Readonly<Record<string, string | undefined>>;
 
-export const hasFieldErrors = (troubles: FieldErrors): boolean =>
-  Object.values(troubles).some((each) => each !== undefined);
+export const hasFieldErrors = (errors: FieldErrors): boolean =>
+  Object.values(errors).some((each) => each !== undefined);
 
 export const validateName = (text: string): string | undefined =>
   NAME_PATTERN.test(text) && text.length <= NAME_LENGTH_MAX
@@ -33,5 +33,5 @@ export function validateNetwork(text: string): string | undefined {
 }
 
 /** Validates an optional field. */
-export const unlessEmpty = (text: string, find: (text: string) => string | undefined): string | undefined =>
-  text === "" ? undefined : find(text);
+export const unlessEmpty = (text: string, validate: (text: string) => string | undefined): string | undefined =>
+  text === "" ? undefined : validate(text);

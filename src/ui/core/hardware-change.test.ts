@@ -3,7 +3,7 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { type Json, mergeJson, readPath } from "../../lib/json-merge.ts";
 import {
   type ChangedMachine,
-  findHardwareTroubles,
+  validateHardwareFields,
   type HardwareFields,
   planHardwareChange,
   proposeHardware,
@@ -46,8 +46,8 @@ const machine: ChangedMachine = {
 const change = (fields: HardwareFields, of = machine): Json => mergeJson(of.spec, planHardwareChange(of, fields).patch);
 const readDomain = (spec: Json, ...path: readonly string[]): unknown =>
   readPath(spec, "template", "spec", "domain", ...path);
-const listTroubles = (fields: HardwareFields): unknown =>
-  JSON.parse(JSON.stringify(findHardwareTroubles(machine, fields)));
+const listErrors = (fields: HardwareFields): unknown =>
+  JSON.parse(JSON.stringify(validateHardwareFields(machine, fields)));
 
 test("unchanged fields produce no change", () => {
   const fields = proposeHardware(machine);
@@ -58,13 +58,13 @@ test("unchanged fields produce no change", () => {
     "size system": "20Gi",
     "size data": "100Gi",
   });
-  expect(planHardwareChange(machine, fields)).toEqual({ says: [], patch: {}, enlarged: [] });
-  expect(listTroubles(fields)).toEqual({});
+  expect(planHardwareChange(machine, fields)).toEqual({ summary: [], patch: {}, enlarged: [] });
+  expect(listErrors(fields)).toEqual({});
 });
 
 test("CPUs and memory are what was asked for, wherever the spec had them, also beside other changes", () => {
   const spec = change({ processors: "6", memory: "8Gi", "newCard 0": "pod", "newDisk 0": "5Gi" });
-  expect(readHardware(spec)).toMatchObject({ processors: 6, memory: "8Gi" });
+  expect(readHardware(spec)).toMatchObject({ cpus: 6, memory: "8Gi" });
   expect(readDomain(spec, "cpu")).toEqual({ cores: 6, model: "EPYC" });
   expect(readDomain(spec, "resources")).toEqual({ requests: { memory: "8Gi", cpu: "1" }, limits: { memory: "8Gi" } });
   expect(readDomain(change({ memory: "8Gi" }), "cpu")).toEqual({ sockets: 2, cores: 2, model: "EPYC" });
@@ -72,7 +72,7 @@ test("CPUs and memory are what was asked for, wherever the spec had them, also b
 
 test("a NIC keeps its address and its model on another network, and a new one gets the model", () => {
   const fields = { "card lan": "pod", "newCard 0": "", "newCard 1": "infra/backup" };
-  expect(planHardwareChange(machine, fields).says).toEqual([textWith("lan", "pod"), textWith("net2", "infra/backup")]);
+  expect(planHardwareChange(machine, fields).summary).toEqual([textWith("lan", "pod"), textWith("net2", "infra/backup")]);
   expect(readDomain(change(fields), "devices", "interfaces")).toEqual([
     { name: "lan", masquerade: {}, model: "e1000e", macAddress: "02:00:00:00:00:01" },
     { name: "net2", bridge: {}, model: "e1000e" },
@@ -80,9 +80,9 @@ test("a NIC keeps its address and its model on another network, and a new one ge
 });
 
 test("the NIC that KubeVirt adds by itself stays beside a new one, and does not come back when the last is taken out", () => {
-  expect(readHardware(change({ "card lan": "" })).cards).toEqual([]);
+  expect(readHardware(change({ "card lan": "" })).nics).toEqual([]);
   const bare = { ...machine, spec: { template: { spec: { domain: { memory: { guest: "1Gi" } } } } } };
-  expect(readHardware(change({ "newCard 0": "lan" }, bare)).cards.map(({ network }) => network)).toEqual([
+  expect(readHardware(change({ "newCard 0": "lan" }, bare)).nics.map(({ network }) => network)).toEqual([
     "pod",
     "lan",
   ]);
@@ -91,7 +91,7 @@ test("the NIC that KubeVirt adds by itself stays beside a new one, and does not 
 test("disks grow, are detached without data loss, and are added under an unused name", () => {
   const fields = { "size system": "30Gi", "detach data": "yes", "newDisk 0": "5Gi" };
   expect(planHardwareChange(machine, fields)).toMatchObject({
-    says: [textWith("data", "web-data"), textWith("disk3", "5Gi"), textWith("30Gi", "20Gi")],
+    summary: [textWith("data", "web-data"), textWith("disk3", "5Gi"), textWith("30Gi", "20Gi")],
     enlarged: [{ claim: "web-system", size: "30Gi" }],
   });
   const spec = change(fields);
@@ -113,6 +113,6 @@ test.each([
   [{ "newCard 0": "a/b/c" }, "newCard 0", /NAMESPACE\/NAME/],
   [{ "card lan": "pod", "newCard 0": "pod" }, "newCard 0", []],
   [{ "detach system": "yes", "detach data": "yes" }, "detach system", []],
-])("%j is refused at its field", (fields, field, says) => {
-  expect(listTroubles(fields)).toEqual({ [field]: textWith(says) });
+])("%j is refused at its field", (fields, field, message) => {
+  expect(listErrors(fields)).toEqual({ [field]: textWith(message) });
 });

@@ -8,11 +8,11 @@ import { type Json, mergeJson, readObject, readObjects, readText } from "../../l
 import { parseQuantity } from "../../lib/quantity.ts";
 import { type FieldErrors, validateCount, validateNetwork, validateSize, unlessEmpty } from "./form-fields.ts";
 import {
-  encodeCard,
+  encodeNic,
   encodeDataVolume,
   encodeGuestSize,
   POD_NETWORK,
-  PROCESSORS_MAX,
+  VM_CPUS_MAX,
   readHardware,
   readInstanceSpec,
   readItemName,
@@ -30,7 +30,7 @@ export type ChangedMachine = {
 
 export type HardwareChange = {
   /** A line for each difference; none if nothing changes. */
-  readonly says: readonly string[];
+  readonly summary: readonly string[];
   /** A merge patch of the spec. */
   readonly patch: Json;
   readonly enlarged: readonly { readonly claim: string; readonly size: string }[];
@@ -41,39 +41,39 @@ const findClaim = ({ claims }: ChangedMachine, name: string | undefined): Json |
 
 /** Returns the form's initial values. */
 export function proposeHardware(machine: ChangedMachine): HardwareFields {
-  const { processors, memory, cards, disks } = readHardware(machine.spec);
+  const { cpus, memory, nics, disks } = readHardware(machine.spec);
   const sizes = disks.flatMap(({ name, claim, isCdrom }) => {
     const size = readText(findClaim(machine, claim), "spec", "resources", "requests", "storage");
     return size === undefined || isCdrom ? [] : [[`size ${name}`, size] as const];
   });
   return {
-    processors: String(processors),
+    processors: String(cpus),
     memory,
-    ...Object.fromEntries(cards.map(({ name, network }) => [`card ${name}`, network])),
+    ...Object.fromEntries(nics.map(({ name, network }) => [`card ${name}`, network])),
     ...Object.fromEntries(sizes),
   };
 }
 
 /** Lists the name and value of each non-empty field with this prefix. */
-const listFilled = (fields: HardwareFields, sort: string): readonly (readonly [string, string])[] =>
-  Object.entries(fields).filter(([field, value]) => field.startsWith(`${sort} `) && value !== "");
+const listFilled = (fields: HardwareFields, prefix: string): readonly (readonly [string, string])[] =>
+  Object.entries(fields).filter(([field, value]) => field.startsWith(`${prefix} `) && value !== "");
 
-export function findHardwareTroubles(machine: ChangedMachine, given: HardwareFields): FieldErrors {
+export function validateHardwareFields(machine: ChangedMachine, given: HardwareFields): FieldErrors {
   const before = proposeHardware(machine);
   const fields = { ...before, ...given };
   const cards = [...listFilled(fields, "card"), ...listFilled(fields, "newCard")];
-  const [, ...onPodToo] = cards.filter(([, network]) => network === POD_NETWORK).map(([field]) => field);
+  const [, ...extraPodNics] = cards.filter(([, network]) => network === POD_NETWORK).map(([field]) => field);
   const { disks } = readHardware(machine.spec);
   const detached = listFilled(fields, "detach");
-  const findShrinking = (field: string, size: string): string | undefined =>
+  const validateGrowth = (field: string, size: string): string | undefined =>
     (parseQuantity(size) ?? 0) < (parseQuantity(before[field] ?? "") ?? 0)
       ? `must be ${before[field] ?? ""} or more: a disk cannot shrink`
       : undefined;
-  const ofEach: readonly (readonly [string, string | undefined])[] = [
+  const deviceErrors: readonly (readonly [string, string | undefined])[] = [
     ...cards.map(([field, network]) => [field, validateNetwork(network)] as const),
-    ...onPodToo.map((field) => [field, "must be another network: only one NIC can be on the pod network"] as const),
+    ...extraPodNics.map((field) => [field, "must be another network: only one NIC can be on the pod network"] as const),
     ...listFilled(fields, "size").map(
-      ([field, size]) => [field, validateSize(size) ?? findShrinking(field, size)] as const,
+      ([field, size]) => [field, validateSize(size) ?? validateGrowth(field, size)] as const,
     ),
     ...listFilled(fields, "newDisk").map(([field, size]) => [field, unlessEmpty(size, validateSize)] as const),
     ...(detached.length < disks.length
@@ -81,9 +81,9 @@ export function findHardwareTroubles(machine: ChangedMachine, given: HardwareFie
       : detached.slice(0, 1).map(([field]) => [field, "must stay empty: the VM needs a disk"] as const)),
   ];
   return {
-    processors: validateCount(fields["processors"] ?? "", 1, PROCESSORS_MAX),
+    processors: validateCount(fields["processors"] ?? "", 1, VM_CPUS_MAX),
     memory: validateSize(fields["memory"] ?? ""),
-    ...Object.fromEntries(ofEach),
+    ...Object.fromEntries(deviceErrors),
   };
 }
 
@@ -92,31 +92,31 @@ export function planHardwareChange(machine: ChangedMachine, given: HardwareField
   const before = proposeHardware(machine);
   const fields = { ...before, ...given };
   const { processors = "", memory = "" } = fields;
-  const domain = encodeGuestSize(machine.spec, { processors: Number(processors), memory });
+  const domain = encodeGuestSize(machine.spec, { cpus: Number(processors), memory });
   const size = {
-    says: [
+    summary: [
       ...("cpu" in domain ? [`CPUs: ${processors} instead of ${before["processors"] ?? ""}.`] : []),
       ...("memory" in domain ? [`Memory: ${memory} instead of ${before["memory"] ?? ""}.`] : []),
     ],
     patch: { template: { spec: { domain } } },
   };
   const enlarged = readHardware(machine.spec).disks.flatMap(({ name, claim = "" }) => {
-    const [now = "", wanted = ""] = [before[`size ${name}`], fields[`size ${name}`]];
-    return (parseQuantity(wanted) ?? 0) > (parseQuantity(now) ?? Infinity) ? [{ name, claim, now, size: wanted }] : [];
+    const [now = "", desired = ""] = [before[`size ${name}`], fields[`size ${name}`]];
+    return (parseQuantity(desired) ?? 0) > (parseQuantity(now) ?? Infinity) ? [{ name, claim, now, size: desired }] : [];
   });
-  const parts = [size, planCards(machine, fields), planDisks(machine, fields)].filter(({ says }) => says.length > 0);
+  const parts = [size, planNics(machine, fields), planDisks(machine, fields)].filter(({ summary }) => summary.length > 0);
   return {
-    says: [
-      ...parts.flatMap(({ says }) => says),
-      ...enlarged.map(({ name, now, size: wanted }) => `Disk ${name}: ${wanted} instead of ${now}.`),
+    summary: [
+      ...parts.flatMap(({ summary }) => summary),
+      ...enlarged.map(({ name, now, size: desired }) => `Disk ${name}: ${desired} instead of ${now}.`),
     ],
     // The first patch is taken as it is, because merging it would drop its nulls; the others have none.
     patch: parts.slice(1).reduce((all, { patch }) => mergeJson(all, patch), parts[0]?.patch ?? {}),
-    enlarged: enlarged.map(({ claim, size: wanted }) => ({ claim, size: wanted })),
+    enlarged: enlarged.map(({ claim, size: desired }) => ({ claim, size: desired })),
   };
 }
 
-type Part = Pick<HardwareChange, "says" | "patch">;
+type Part = Pick<HardwareChange, "summary" | "patch">;
 
 /** Returns `count` unused names such as `disk2`. */
 function listFreeNames(prefix: string, count: number, isTaken: (name: string) => boolean): readonly string[] {
@@ -130,39 +130,39 @@ function listFreeNames(prefix: string, count: number, isTaken: (name: string) =>
 const pickText = (from: Json | undefined, field: string): Json =>
   readText(from, field) === undefined ? {} : { [field]: readText(from, field) };
 
-function planCards({ spec }: ChangedMachine, fields: HardwareFields): Part {
+function planNics({ spec }: ChangedMachine, fields: HardwareFields): Part {
   const instance = readInstanceSpec(spec);
   const interfaces = readObjects(instance, "domain", "devices", "interfaces");
-  const { cards } = readHardware(spec);
-  const old = cards.map(({ name, network }, index) => {
-    const wanted = fields[`card ${name}`] ?? network;
-    const card = interfaces.find((each) => readItemName(each) === name) ?? { name };
-    if (wanted === network) {
-      return { says: [], items: [{ card, network: readObjects(instance, "networks")[index] }] };
+  const { nics } = readHardware(spec);
+  const old = nics.map(({ name, network }, index) => {
+    const desired = fields[`card ${name}`] ?? network;
+    const nic = interfaces.find((each) => readItemName(each) === name) ?? { name };
+    if (desired === network) {
+      return { summary: [], items: [{ nic, network: readObjects(instance, "networks")[index] }] };
     }
-    const kept = { ...pickText(card, "model"), ...pickText(card, "macAddress") };
-    return wanted === ""
-      ? { says: [`NIC ${name} is removed.`], items: [] }
-      : { says: [`NIC ${name}: on ${wanted} instead of ${network}.`], items: [encodeCard(name, wanted, kept)] };
+    const preserved = { ...pickText(nic, "model"), ...pickText(nic, "macAddress") };
+    return desired === ""
+      ? { summary: [`NIC ${name} is removed.`], items: [] }
+      : { summary: [`NIC ${name}: on ${desired} instead of ${network}.`], items: [encodeNic(name, desired, preserved)] };
   });
   const networks = listFilled(fields, "newCard").map(([, network]) => network);
-  const added = listFreeNames("net", networks.length, (name) => cards.some((card) => card.name === name)).map(
+  const added = listFreeNames("net", networks.length, (name) => nics.some((card) => card.name === name)).map(
     (name, index) => ({
-      says: [`A new NIC ${name} on ${networks[index] ?? ""}.`],
+      summary: [`A new NIC ${name} on ${networks[index] ?? ""}.`],
       // The guest has a driver for the model of its first NIC.
-      items: [encodeCard(name, networks[index] ?? "", pickText(interfaces[0], "model"))],
+      items: [encodeNic(name, networks[index] ?? "", pickText(interfaces[0], "model"))],
     }),
   );
   const all = [...old, ...added];
   const items = all.flatMap(
-    (each): readonly { readonly card: Json; readonly network: Json | undefined }[] => each.items,
+    (each): readonly { readonly nic: Json; readonly network: Json | undefined }[] => each.items,
   );
   const devices = {
-    interfaces: items.map(({ card }) => card),
+    interfaces: items.map(({ nic }) => nic),
     ...(items.length === 0 ? { autoattachPodInterface: false } : {}),
   };
   return {
-    says: all.flatMap(({ says }) => says),
+    summary: all.flatMap(({ summary }) => summary),
     patch: { template: { spec: { domain: { devices }, networks: items.map(({ network }) => network) } } },
   };
 }
@@ -170,8 +170,8 @@ function planCards({ spec }: ChangedMachine, fields: HardwareFields): Part {
 function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
   const instance = readInstanceSpec(machine.spec);
   const { disks } = readHardware(machine.spec);
-  const gone = disks.filter(({ name }) => (fields[`detach ${name}`] ?? "") !== "");
-  const stays = (item: Json): boolean => !gone.some(({ name }) => name === readItemName(item));
+  const detached = disks.filter(({ name }) => (fields[`detach ${name}`] ?? "") !== "");
+  const isRetained = (item: Json): boolean => !detached.some(({ name }) => name === readItemName(item));
   const attached = readObjects(instance, "domain", "devices", "disks");
   // New disks are like the first one: the guest has a driver for its bus, and its class has volumes on the guest's node.
   const bus = attached.flatMap((disk) => readText(disk, "disk", "bus") ?? [])[0] ?? "virtio";
@@ -188,15 +188,15 @@ function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
     size: sizes[index] ?? "",
   }));
   const templates = readObjects(machine.spec, "dataVolumeTemplates").filter(
-    (each) => !gone.some(({ claim }) => claim === readText(each, "metadata", "name")),
+    (each) => !detached.some(({ claim }) => claim === readText(each, "metadata", "name")),
   );
   const volumes = [
-    ...readObjects(instance, "volumes").filter(stays),
+    ...readObjects(instance, "volumes").filter(isRetained),
     ...added.map(({ name, claim }) => ({ name, dataVolume: { name: claim } })),
   ];
   return {
-    says: [
-      ...gone.map(
+    summary: [
+      ...detached.map(
         ({ name, claim }) => `Disk ${name} is detached${claim === undefined ? "" : `; its volume ${claim} stays`}.`,
       ),
       ...added.map(({ name, size }) => `A new, empty disk ${name} of ${size}.`),
@@ -211,7 +211,7 @@ function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
       template: {
         spec: {
           domain: {
-            devices: { disks: [...attached.filter(stays), ...added.map(({ name }) => ({ name, disk: { bus } }))] },
+            devices: { disks: [...attached.filter(isRetained), ...added.map(({ name }) => ({ name, disk: { bus } }))] },
           },
           volumes,
         },

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "@jest/globals";
-import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { type FaultStatus } from "../../api/fault.ts";
-import { type GuestTurn, layLanes, listTurns, measureProtected } from "./lanes.ts";
+import { type RoleHistoryEntry, buildLanes, listRoleHistory, measureProtected } from "./lanes.ts";
 
 const at = (minute: number): string => new Date(minute * 60_000).toISOString();
 const ms = (minute: number): number => minute * 60_000;
 const span = { fromMs: ms(10), toMs: ms(70) };
 
 /** The latest first, as in the status. */
-const turns: readonly GuestTurn[] = [
+const entries: readonly RoleHistoryEntry[] = [
   { at: at(40), primary: "node-b", standby: "node-c", ready: true, says: "in sync" },
   { at: at(30), primary: "node-b", standby: "node-c", ready: false, says: "a copy" },
   { at: at(20), primary: "node-b", ready: false, says: "node-a went silent" },
@@ -18,24 +18,24 @@ const fault = { node: "node-a", component: "host", lastAt: at(20), repairedAt: a
 
 describe("the last hour", () => {
   test("each node has a lane of its roles, and equal adjacent intervals are merged", () => {
-    expect(layLanes({ turns, faults: [fault] }, span)).toEqual([
+    expect(buildLanes({ entries, faults: [fault] }, span)).toEqual([
       {
         node: "node-a",
-        stretches: [
+        intervals: [
           { part: "lost", fromMs: ms(20), toMs: ms(50) },
           { part: "runs", fromMs: ms(10), toMs: ms(20) },
         ],
       },
       {
         node: "node-b",
-        stretches: [
+        intervals: [
           { part: "holds", fromMs: ms(10), toMs: ms(20) },
           { part: "runs", fromMs: ms(20), toMs: ms(70) },
         ],
       },
       {
         node: "node-c",
-        stretches: [
+        intervals: [
           { part: "copies", fromMs: ms(30), toMs: ms(40) },
           { part: "holds", fromMs: ms(40), toMs: ms(70) },
         ],
@@ -44,15 +44,15 @@ describe("the last hour", () => {
   });
 
   test("how much of the known time it was protected", () => {
-    expect(measureProtected(turns, span)).toBeCloseTo((100 * 40) / 60);
-    expect(measureProtected(turns.slice(0, 1), span)).toBe(100);
+    expect(measureProtected(entries, span)).toBeCloseTo((100 * 40) / 60);
+    expect(measureProtected(entries.slice(0, 1), span)).toBe(100);
     expect(measureProtected([], span)).toBeUndefined();
   });
 
   test("without a history the Ready condition gives the current entry", () => {
-    const [turn, ...more] = listTurns(buildShownVm({ status: { history: undefined } }));
+    const [turn, ...more] = listRoleHistory(buildVmView({ status: { history: undefined } }));
     expect(turn).toMatchObject({ at: "2026-01-31T08:10:00Z", primary: "node-a", standby: "node-b", ready: true });
     expect(more).toEqual([]);
-    expect(listTurns(buildShownVm({ status: { history: turns } }))).toBe(turns);
+    expect(listRoleHistory(buildVmView({ status: { history: entries } }))).toBe(entries);
   });
 });

@@ -1,9 +1,9 @@
 /** Role timeline of a guest, with one lane per node. */
 import { type FaultStatus } from "../../api/fault.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 /** The roles from `at` until the next entry. */
-export type GuestTurn = {
+export type RoleHistoryEntry = {
   readonly at: string;
   readonly primary?: string | undefined;
   readonly standby?: string | undefined;
@@ -14,14 +14,14 @@ export type GuestTurn = {
   readonly by?: string | undefined;
 };
 
-const findNodes = (status: ShownVm["status"]): Pick<GuestTurn, "primary" | "standby"> => ({
+const findNodes = (status: ProtectedVmView["status"]): Pick<RoleHistoryEntry, "primary" | "standby"> => ({
   primary: status?.primary?.node,
   standby: status?.standby?.node,
 });
 
 /** Returns the history, newest first, or derives one entry from the conditions if the operator writes none. */
-export function listTurns({ status }: ShownVm): readonly GuestTurn[] {
-  const { history } = (status ?? {}) as { readonly history?: readonly GuestTurn[] };
+export function listRoleHistory({ status }: ProtectedVmView): readonly RoleHistoryEntry[] {
+  const { history } = (status ?? {}) as { readonly history?: readonly RoleHistoryEntry[] };
   const ready = status?.conditions?.find(({ type }) => type === "Ready");
   if (history !== undefined || ready === undefined) {
     return history ?? [];
@@ -31,22 +31,22 @@ export function listTurns({ status }: ShownVm): readonly GuestTurn[] {
 }
 
 /** `runs`: primary. `holds`: standby in sync. `copies`: standby resyncing. `lost`: node down. */
-export type LanePart = "runs" | "holds" | "copies" | "lost";
-export type LaneStretch = { readonly part: LanePart; readonly fromMs: number; readonly toMs: number };
-export type Lane = { readonly node: string; readonly stretches: readonly LaneStretch[] };
+export type LaneState = "runs" | "holds" | "copies" | "lost";
+export type LaneInterval = { readonly part: LaneState; readonly fromMs: number; readonly toMs: number };
+export type Lane = { readonly node: string; readonly intervals: readonly LaneInterval[] };
 export type Span = { readonly fromMs: number; readonly toMs: number };
 
-type LifeOfGuest = { readonly turns: readonly GuestTurn[]; readonly faults: readonly FaultStatus[] };
+type GuestHistory = { readonly entries: readonly RoleHistoryEntry[]; readonly faults: readonly FaultStatus[] };
 
 /** Entries may be in any order. */
-export function layLanes({ turns, faults }: LifeOfGuest, span: Span): readonly Lane[] {
-  const periods = listPeriods(turns, span);
+export function buildLanes({ entries, faults }: GuestHistory, span: Span): readonly Lane[] {
+  const periods = listPeriods(entries, span);
   const nodes = new Set(
-    periods.flatMap(({ turn }) => [turn.primary, turn.standby]).filter((node) => node !== undefined),
+    periods.flatMap(({ entry }) => [entry.primary, entry.standby]).filter((node) => node !== undefined),
   );
   return [...nodes].toSorted().map((node) => {
-    const occupied = periods.flatMap(({ turn, ...rest }) => {
-      const part = findPart(turn, node);
+    const occupied = periods.flatMap(({ entry, ...rest }) => {
+      const part = findState(entry, node);
       return part === undefined ? [] : [{ part, ...rest }];
     });
     const lost = faults
@@ -57,31 +57,31 @@ export function layLanes({ turns, faults }: LifeOfGuest, span: Span): readonly L
         toMs: fault.repairedAt === undefined ? span.toMs : Math.min(span.toMs, Date.parse(fault.repairedAt)),
       }))
       .filter(({ fromMs, toMs }) => toMs > fromMs);
-    return { node, stretches: joinEqual([...lost, ...occupied]) };
+    return { node, intervals: mergeAdjacent([...lost, ...occupied]) };
   });
 }
 
-function listPeriods(turns: readonly GuestTurn[], span: Span): readonly (Span & { readonly turn: GuestTurn })[] {
-  const sorted = turns.toSorted((one, other) => Date.parse(one.at) - Date.parse(other.at));
+function listPeriods(entries: readonly RoleHistoryEntry[], span: Span): readonly (Span & { readonly entry: RoleHistoryEntry })[] {
+  const sorted = entries.toSorted((one, other) => Date.parse(one.at) - Date.parse(other.at));
   return sorted
-    .map((turn, index) => ({
-      turn,
-      fromMs: Math.max(span.fromMs, Date.parse(turn.at)),
+    .map((entry, index) => ({
+      entry,
+      fromMs: Math.max(span.fromMs, Date.parse(entry.at)),
       toMs: Math.min(span.toMs, Date.parse(sorted[index + 1]?.at ?? "") || span.toMs),
     }))
     .filter(({ fromMs, toMs }) => toMs > fromMs);
 }
 
-function findPart({ primary, standby, ready }: GuestTurn, node: string): LanePart | undefined {
+function findState({ primary, standby, ready }: RoleHistoryEntry, node: string): LaneState | undefined {
   if (node === primary) {
     return "runs";
   }
   return node === standby ? (ready ? "holds" : "copies") : undefined;
 }
 
-function joinEqual(stretches: readonly LaneStretch[]): readonly LaneStretch[] {
-  const joined: LaneStretch[] = [];
-  for (const next of stretches) {
+function mergeAdjacent(intervals: readonly LaneInterval[]): readonly LaneInterval[] {
+  const joined: LaneInterval[] = [];
+  for (const next of intervals) {
     const last = joined.at(-1);
     if (last?.part === next.part && last.toMs === next.fromMs) {
       joined[joined.length - 1] = { ...last, toMs: next.toMs };
@@ -93,9 +93,9 @@ function joinEqual(stretches: readonly LaneStretch[]): readonly LaneStretch[] {
 }
 
 /** Returns the percentage of the recorded time in which the guest was protected; undefined without records. */
-export function measureProtected(turns: readonly GuestTurn[], span: Span): number | undefined {
-  const periods = listPeriods(turns, span);
+export function measureProtected(entries: readonly RoleHistoryEntry[], span: Span): number | undefined {
+  const periods = listPeriods(entries, span);
   const sum = (of: typeof periods): number => of.reduce((total, { fromMs, toMs }) => total + toMs - fromMs, 0);
   const known = sum(periods);
-  return known === 0 ? undefined : (100 * sum(periods.filter(({ turn }) => turn.ready))) / known;
+  return known === 0 ? undefined : (100 * sum(periods.filter(({ entry }) => entry.ready))) / known;
 }

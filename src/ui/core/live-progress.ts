@@ -1,81 +1,81 @@
 /** Live protection texts: progress, result, and remedies after a refusal. */
 import { liveProtection, type LiveProtectionStatus, MAX_PAUSE_MS_DEFAULT } from "../../api/live-protection.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
-import { writeAge, writeAgeOf } from "../../lib/age.ts";
-import { writeSize } from "../../lib/size.ts";
+import { formatAge, formatAgeOf } from "../../lib/age.ts";
+import { formatSize } from "../../lib/size.ts";
 import { type DescribedField } from "./described-fields.ts";
-import { findMigration, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { findMigration, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 /** Returns an error message unless the value is valid for spec.liveProtection.maxPauseMs. */
-export function findPauseTrouble(maxPauseMs: number): string | undefined {
-  const wanted = liveProtection.safeParse({ maxPauseMs }).error?.issues[0]?.message;
-  return wanted === undefined ? undefined : `must be ${wanted}`;
+export function validateMaxPause(maxPauseMs: number): string | undefined {
+  const expected = liveProtection.safeParse({ maxPauseMs }).error?.issues[0]?.message;
+  return expected === undefined ? undefined : `must be ${expected}`;
 }
 
-export const findMaxPauseMs = ({ spec }: ShownVm): number => spec?.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT;
+export const findMaxPauseMs = ({ spec }: ProtectedVmView): number => spec?.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT;
 
 /** The pause in milliseconds with which a refused guest could move; undefined where no allowed pause would help. */
-export function findLongerPauseMs(vm: ShownVm): number | undefined {
+export function findLongerPauseMs(vm: ProtectedVmView): number | undefined {
   const { phase, neededPauseMs = 0 } = vm.status?.liveProtection ?? {};
   const helps = phase === "Refused" && neededPauseMs > findMaxPauseMs(vm);
-  return helps && findPauseTrouble(neededPauseMs) === undefined ? neededPauseMs : undefined;
+  return helps && validateMaxPause(neededPauseMs) === undefined ? neededPauseMs : undefined;
 }
 
 /** Formats the migration's current step, percentage and estimate; undefined outside a migration. */
-export function writeMigration(vm: ShownVm): string | undefined {
+export function formatMigrationProgress(vm: ProtectedVmView): string | undefined {
   const migration = findMigration(vm);
   if (migration === undefined) {
     return undefined;
   }
   const { phase, message = `phase ${phase}` } = migration;
-  return phase === "Switch" ? `the VM is paused, ${message}` : `${message}${writeCopied(migration)}`;
+  return phase === "Switch" ? `the VM is paused, ${message}` : `${message}${formatCopied(migration)}`;
 }
 
-function writeCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
-  const rest = secondsLeft === undefined ? "" : `, about ${writeAge(secondsLeft * 1_000)} left`;
+function formatCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
+  const rest = secondsLeft === undefined ? "" : `, about ${formatAge(secondsLeft * 1_000)} left`;
   return percent === undefined ? rest : `: ${Math.floor(percent)} %${rest}`;
 }
 
 /** Formats the target node and the pause; undefined unless the guest has moved. */
-export function writeArrival({ status }: ShownVm): string | undefined {
+export function formatMigrationResult({ status }: ProtectedVmView): string | undefined {
   const { phase, targetNode = "the second node", pauseMs } = status?.liveProtection ?? {};
   const pause = pauseMs === undefined ? "" : `, and QEMU paused it for ${pauseMs} ms`;
   return phase === "Moved" ? `the VM has moved to ${targetNode} without a restart${pause}` : undefined;
 }
 
 /** Returns the migration's source node, which has the VirtualMachine's own VMI, while it is the standby. */
-export function findLeftNode({ status = {} }: ShownVm): string | undefined {
+export function findVacatedNode({ status = {} }: ProtectedVmView): string | undefined {
   const { phase, sourceNode } = status.liveProtection ?? {};
   return phase === "Moved" && status.standby?.node === sourceNode ? sourceNode : undefined;
 }
 
-/** Warns that KubeVirt's tools do not reach the guest by the VirtualMachine's name; `node` is what {@link findLeftNode} found. */
-export const sayLeftNode = (vm: ShownVm, node: string): string =>
+/** Warns that KubeVirt's tools do not reach the guest by the VirtualMachine's name; `node` is what {@link findVacatedNode} found. */
+export const formatVirtctlWarning = (vm: ProtectedVmView, node: string): string =>
   `virtctl on VirtualMachine ${machineNameOf(vm) ?? vm.metadata.name} now shows the standby on ${node}`;
 
 /** Empty for a guest that was started under protection. */
-export function listLiveFields(vm: ShownVm, nowMs: number): readonly DescribedField[] {
+export function listLiveFields(vm: ProtectedVmView, nowMs: number): readonly DescribedField[] {
   const live = vm.status?.liveProtection;
   if (live === undefined) {
     return [];
   }
   const { phase, reason, since, sourceNode, attempt, leftBytes, message } = live;
-  const age = since === undefined ? "" : `, since ${writeAgeOf(since, nowMs)}`;
-  const migration = writeMigration(vm);
+  const age = since === undefined ? "" : `, since ${formatAgeOf(since, nowMs)}`;
+  const migration = formatMigrationProgress(vm);
   return [
     ["Phase", `${phase}${reason === undefined ? "" : ` (${reason})`}${age}`],
-    ["Message", migration ?? writeArrival(vm) ?? message],
+    ["Message", migration ?? formatMigrationResult(vm) ?? message],
     ["Ran on", sourceNode],
     ["Attempt", attempt?.toString()],
-    ["Left to copy", migration === undefined ? undefined : writeLeft(leftBytes)],
-    ["Pause", writePauses(vm)],
+    ["Left to copy", migration === undefined ? undefined : formatRemaining(leftBytes)],
+    ["Pause", formatPauses(vm)],
   ];
 }
 
-const writeLeft = (bytes: number | undefined): string | undefined =>
-  bytes === undefined ? undefined : writeSize(bytes);
+const formatRemaining = (bytes: number | undefined): string | undefined =>
+  bytes === undefined ? undefined : formatSize(bytes);
 
-function writePauses(vm: ShownVm): string {
+function formatPauses(vm: ProtectedVmView): string {
   const neededMs = vm.status?.liveProtection?.neededPauseMs;
   return `${findMaxPauseMs(vm)} ms allowed${neededMs === undefined ? "" : `, ${neededMs} ms needed`}`;
 }

@@ -1,24 +1,24 @@
 /** Reads and writes CPUs, memory, NICs and disks in a VirtualMachine's spec. */
-import { completeInstance } from "../../api/kubevirt-defaults.ts";
+import { applyKubevirtDefaults } from "../../api/kubevirt-defaults.ts";
 import { type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
 import { claimNameOf } from "../../cluster/core/guest/guest-source.ts";
 
 /** The name that users enter for the pod network. */
 export const POD_NETWORK = "pod";
-export const PROCESSORS_MAX = 256;
+export const VM_CPUS_MAX = 256;
 
 export type MachineHardware = {
-  readonly processors: number;
+  readonly cpus: number;
   readonly memory: string;
-  readonly cards: readonly { readonly name: string; readonly network: string }[];
+  readonly nics: readonly { readonly name: string; readonly network: string }[];
   /** `claim` is undefined for a disk that lives in the pod. */
   readonly disks: readonly { readonly name: string; readonly claim: string | undefined; readonly isCdrom: boolean }[];
 };
 
 /** The spec of the instance, with what KubeVirt adds to it. */
 export const readInstanceSpec = (machineSpec: Json): Json =>
-  completeInstance(readObject(machineSpec, "template", "spec"));
+  applyKubevirtDefaults(readObject(machineSpec, "template", "spec"));
 
 export const readItemName = (item: Json): string => readText(item, "name") ?? "";
 
@@ -27,9 +27,9 @@ export function readHardware(machineSpec: Json): MachineHardware {
   const count = (part: string): number => Number(readPath(instance, "domain", "cpu", part)) || 1;
   const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readItemName(volume), volume]));
   return {
-    processors: readSockets(instance) * count("cores") * count("threads"),
+    cpus: readSockets(instance) * count("cores") * count("threads"),
     memory: readMemorySize(instance) ?? "",
-    cards: readObjects(instance, "networks").map((network) => ({
+    nics: readObjects(instance, "networks").map((network) => ({
       name: readItemName(network),
       network: readText(network, "multus", "networkName") ?? POD_NETWORK,
     })),
@@ -44,7 +44,7 @@ export function readHardware(machineSpec: Json): MachineHardware {
 /** Builds a merge patch of the VMI's `domain`. Unchanged values keep their form, such as two sockets. */
 export function encodeGuestSize(
   machineSpec: Json,
-  { processors, memory }: Pick<MachineHardware, "processors" | "memory">,
+  { cpus, memory }: Pick<MachineHardware, "cpus" | "memory">,
 ): Json {
   const before = readHardware(machineSpec);
   // KubeVirt refuses a guest whose memory does not fit what its pod asks for.
@@ -53,20 +53,20 @@ export function encodeGuestSize(
     .map(([field]) => [field, { memory }] as const);
   const withResources = resources.length === 0 ? {} : { resources: Object.fromEntries(resources) };
   return {
-    ...(processors === before.processors ? {} : { cpu: { sockets: null, threads: null, cores: processors } }),
+    ...(cpus === before.cpus ? {} : { cpu: { sockets: null, threads: null, cores: cpus } }),
     ...(memory === before.memory ? {} : { memory: { guest: memory, maxGuest: null }, ...withResources }),
   };
 }
 
 /** The item of `interfaces` and that of `networks`. */
-export const encodeCard = (
+export const encodeNic = (
   name: string,
   network: string,
   more: Json,
-): { readonly card: Json; readonly network: Json } =>
+): { readonly nic: Json; readonly network: Json } =>
   network === POD_NETWORK
-    ? { card: { name, ...more, masquerade: {} }, network: { name, pod: {} } }
-    : { card: { name, ...more, bridge: {} }, network: { name, multus: { networkName: network } } };
+    ? { nic: { name, ...more, masquerade: {} }, network: { name, pod: {} } }
+    : { nic: { name, ...more, bridge: {} }, network: { name, multus: { networkName: network } } };
 
 type NewVolume = {
   readonly claim: string;

@@ -2,7 +2,7 @@
 import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
 import { CHANGING_LABEL } from "../api/console-protocol.ts";
 import { type ObjectMeta } from "../../api/object-meta.ts";
-import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
+import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
 import {
   DISCARD_DISKS_ANNOTATION,
   FULL_RESYNC_ANNOTATION,
@@ -15,7 +15,7 @@ import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.t
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
 import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 
-const LEFT_OUT = new Set<string>([
+const OMITTED_KEYS = new Set<string>([
   "kubectl.kubernetes.io/last-applied-configuration",
   "kubevirt.io/latest-observed-api-version",
   "kubevirt.io/storage-observed-api-version",
@@ -27,28 +27,28 @@ const LEFT_OUT = new Set<string>([
   ID_ANNOTATION,
   LAST_OVERRIDE_ANNOTATION,
   ORIGINAL_ANNOTATION,
-  RECOVERY_ASKED_BY_ANNOTATION,
+  RECOVERY_REQUESTER_ANNOTATION,
   VERIFY_ANNOTATION,
 ]);
 
 type Texts = Readonly<Record<string, string>>;
 
-const keepOwn = (marks: Texts = {}): Texts =>
-  Object.fromEntries(Object.entries(marks).filter(([key]) => !LEFT_OUT.has(key)));
+const omitSystemKeys = (entries: Texts = {}): Texts =>
+  Object.fromEntries(Object.entries(entries).filter(([key]) => !OMITTED_KEYS.has(key)));
 
-export const keepOwnAnnotations = ({ annotations }: ObjectMeta): Texts => keepOwn(annotations);
+export const pickUserAnnotations = ({ annotations }: ObjectMeta): Texts => omitSystemKeys(annotations);
 
 /** A protected VirtualMachine is shown as its owner wrote it, and not as Twinrun has changed it. */
 export function encodeManifest(object: ClusterObject): Json {
   const { apiVersion, kind, metadata } = object;
-  const marks = Object.entries({ labels: keepOwn(metadata.labels), annotations: keepOwnAnnotations(metadata) });
+  const entries = Object.entries({ labels: omitSystemKeys(metadata.labels), annotations: pickUserAnnotations(metadata) });
   return {
     apiVersion,
     kind,
     metadata: {
       name: metadata.name,
       ...(metadata.namespace === undefined ? {} : { namespace: metadata.namespace }),
-      ...Object.fromEntries(marks.filter(([, texts]) => Object.keys(texts).length > 0)),
+      ...Object.fromEntries(entries.filter(([, texts]) => Object.keys(texts).length > 0)),
     },
     spec: kind === "VirtualMachine" ? readOriginalSpec(object) : object.spec,
   };

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
-import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { present } from "../../lib/assert.ts";
 import { layOutMap, MAP_BOX, type MapDrawing, type MapPoint, splitMap } from "./map-layout.ts";
 import { buildServiceMap, type ServiceMap } from "./service-map.ts";
@@ -8,7 +8,7 @@ import { buildServiceMap, type ServiceMap } from "./service-map.ts";
 /** Guest N depends on the guests that the Nth list names; those beyond the last list are missing. */
 function buildMap(lists: readonly (readonly number[])[]): ServiceMap {
   const vms = lists.map((list, index) =>
-    buildShownVm({
+    buildVmView({
       name: `g${index}`,
       spec: { monitoring: { dependsOn: list.map((to) => ({ protectedVm: `g${to}` })) } },
     }),

@@ -66,19 +66,19 @@ export function layOutMap(map: ServiceMap): MapDrawing | undefined {
   );
   const boxes = new Map<MapNode, Slot>();
   const findBox = (node: MapNode): Slot => {
-    const askers = boxes.has(node) ? [] : edges.filter(({ to, isBack }) => to === node && !isBack);
-    const row = Math.max(0, ...askers.map(({ from }) => findBox(from).row + 2));
+    const callers = boxes.has(node) ? [] : edges.filter(({ to, isBack }) => to === node && !isBack);
+    const row = Math.max(0, ...callers.map(({ from }) => findBox(from).row + 2));
     const box = boxes.get(node) ?? { row, width: MAP_BOX.width, above: [], x: 0 };
     boxes.set(node, box);
     return box;
   };
-  const ways = edges.map((edge) => {
+  const routes = edges.map((edge) => {
     const [upper, lower] = edge.isBack
       ? [findBox(edge.to), findBox(edge.from)]
       : [findBox(edge.from), findBox(edge.to)];
-    return { edge, upper, lower, passed: reserveWay(upper, lower) };
+    return { edge, upper, lower, passed: reserveRoute(upper, lower) };
   });
-  const slots = [...boxes.values(), ...ways.flatMap(({ passed }) => passed)];
+  const slots = [...boxes.values(), ...routes.flatMap(({ passed }) => passed)];
   const width = placeSlots(slots);
   return {
     width,
@@ -86,36 +86,36 @@ export function layOutMap(map: ServiceMap): MapDrawing | undefined {
     boxes: [...boxes]
       .map(([node, box]) => ({ node, x: box.x - box.width / 2, y: topOf(box) }))
       .sort((one, other) => one.y - other.y || one.x - other.x),
-    lines: ways.map(traceLine),
+    lines: routes.map(traceLine),
   };
 }
 
 /** The slots between two boxes, the label first. A box that depends on itself has only the label. */
-function reserveWay(upper: Slot, lower: Slot): readonly [Slot, ...Slot[]] {
+function reserveRoute(upper: Slot, lower: Slot): readonly [Slot, ...Slot[]] {
   let last: Slot = { row: upper.row + 1, width: LABEL.width, above: [upper], x: 0 };
-  const way: [Slot, ...Slot[]] = [last];
+  const route: [Slot, ...Slot[]] = [last];
   while (last.row + 1 < lower.row) {
     last = { row: last.row + 1, width: PASSING_WIDTH, above: [last], x: 0 };
-    way.push(last);
+    route.push(last);
   }
   if (lower !== upper) {
     lower.above.push(last);
   }
-  return way;
+  return route;
 }
 
 const meanOf = (values: readonly number[]): number =>
   values.reduce((sum, value) => sum + value, 0) / Math.max(1, values.length);
 
 /** Puts each slot of a row as near to its target position as its neighbours allow. */
-function placeRow(row: readonly Slot[], wishOf: (slot: Slot) => number): void {
-  const wishes = row.map((slot) => ({ slot, wish: wishOf(slot) })).sort((one, other) => one.wish - other.wish);
+function placeRow(row: readonly Slot[], targetOf: (slot: Slot) => number): void {
+  const targets = row.map((slot) => ({ slot, targetX: targetOf(slot) })).sort((one, other) => one.targetX - other.targetX);
   let end = -Infinity;
-  for (const { slot, wish } of wishes) {
-    slot.x = Math.max(wish, end + GAP.x + slot.width / 2);
+  for (const { slot, targetX } of targets) {
+    slot.x = Math.max(targetX, end + GAP.x + slot.width / 2);
     end = slot.x + slot.width / 2;
   }
-  const pushed = Math.round(meanOf(wishes.map(({ slot, wish }) => slot.x - wish)));
+  const pushed = Math.round(meanOf(targets.map(({ slot, targetX }) => slot.x - targetX)));
   row.forEach((slot) => (slot.x -= pushed));
 }
 
@@ -139,14 +139,14 @@ const topOf = ({ row }: Slot): number =>
   row * GAP.y + Math.ceil(row / 2) * MAP_BOX.height + Math.floor(row / 2) * LABEL.height;
 const bottomOf = (slot: Slot): number => topOf(slot) + (slot.row % 2 === 0 ? MAP_BOX.height : LABEL.height);
 
-type Way = {
+type Route = {
   readonly edge: Edge;
   readonly upper: Slot;
   readonly lower: Slot;
   readonly passed: readonly [Slot, ...Slot[]];
 };
 
-function traceLine({ edge: { isBack, ...edge }, upper, lower, passed }: Way): MapLine {
+function traceLine({ edge: { isBack, ...edge }, upper, lower, passed }: Route): MapLine {
   const [first] = passed;
   const label = { x: first.x, y: topOf(first) + LABEL.height / 2 };
   const reach = MAP_BOX.width / 2 - INSET;

@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
-import { listGuestObstacles } from "../../api/guest-obstacles.ts";
+import { listGuestBlockers } from "../../api/guest-blockers.ts";
 import { readObject, readObjects } from "../../lib/json-merge.ts";
 import { readHardware } from "./machine-hardware.ts";
-import { canBeTemplate, encodeNewMachine, findMachineTroubles, type MachineFields } from "./new-machine.ts";
+import { canBeTemplate, encodeNewMachine, validateMachineFields, type MachineFields } from "./new-machine.ts";
 
 const fields: MachineFields = {
   namespace: "shop",
@@ -53,9 +53,9 @@ test.each(["image", "iso", "template"])(
   (source) => {
     const spec = encodeNewMachine({ ...fields, source, userData: "#cloud-config\n" }, template);
     expect([spec["runStrategy"], spec["running"]]).toEqual(["Halted", undefined]);
-    expect(readHardware(spec)).toMatchObject({ processors: 2, memory: "2Gi", cards: [{ network: "lan" }] });
+    expect(readHardware(spec)).toMatchObject({ cpus: 2, memory: "2Gi", nics: [{ network: "lan" }] });
     const limits = source === "iso" ? [{ code: "DiskIsNotCopied", severity: "limited" }] : [];
-    expect(listGuestObstacles(readObject(spec, "template", "spec"))).toMatchObject(limits);
+    expect(listGuestBlockers(readObject(spec, "template", "spec"))).toMatchObject(limits);
   },
 );
 
@@ -90,6 +90,6 @@ test.each<[Partial<MachineFields>, string]>([
   [{ userData: "ä".repeat(1_025) }, "userData"],
   [{ source: "template", address: "" }, "template"],
 ])("error %# is reported only at its field", (given, field) => {
-  const troubles = Object.entries(findMachineTroubles({ ...fields, ...given }, undefined));
-  expect(troubles.filter(([, says]) => says !== undefined).map(([name]) => name)).toEqual([field]);
+  const errors = Object.entries(validateMachineFields({ ...fields, ...given }, undefined));
+  expect(errors.filter(([, message]) => message !== undefined).map(([name]) => name)).toEqual([field]);
 });

@@ -13,8 +13,8 @@ import {
   validateSize,
   unlessEmpty,
 } from "./form-fields.ts";
-import { encodeCard, encodeDataVolume, encodeGuestSize, PROCESSORS_MAX, readItemName } from "./machine-hardware.ts";
-import { type ShownVirtualMachine } from "../../cluster/core/objects/object-views.ts";
+import { encodeNic, encodeDataVolume, encodeGuestSize, VM_CPUS_MAX, readItemName } from "./machine-hardware.ts";
+import { type VirtualMachineView } from "../../cluster/core/objects/object-views.ts";
 
 export type MachineFields = {
   readonly namespace: string;
@@ -42,7 +42,7 @@ const REGISTRY = "docker://";
 const USER_DATA_BYTES_MAX = 2_048;
 
 /** A clone of a running VM's disk would be inconsistent, and a protected VM may have newer data on its other node. */
-export const canBeTemplate = ({ metadata, status }: ShownVirtualMachine): boolean =>
+export const canBeTemplate = ({ metadata, status }: VirtualMachineView): boolean =>
   status?.created !== true && metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
 
 /** True if the ISO is imported into a volume. An ISO from a registry is a containerDisk instead. */
@@ -50,17 +50,17 @@ export const hasIsoVolume = ({ source, address }: MachineFields): boolean =>
   source === "iso" && !address.startsWith(REGISTRY);
 
 /** `template` is the machine that `fields.template` names, if there is one. */
-export function findMachineTroubles(fields: MachineFields, template: ShownVirtualMachine | undefined): FieldErrors {
+export function validateMachineFields(fields: MachineFields, template: VirtualMachineView | undefined): FieldErrors {
   const common = {
     namespace: validateName(fields.namespace),
     name: validateName(fields.name),
-    processors: validateCount(fields.processors, 1, PROCESSORS_MAX),
+    processors: validateCount(fields.processors, 1, VM_CPUS_MAX),
     memory: validateSize(fields.memory),
     storageClass: unlessEmpty(fields.storageClass, validateName),
   };
   if (fields.source === "template") {
-    const says = "must be a stopped, unprotected VM in this namespace";
-    return { ...common, template: template === undefined ? says : undefined };
+    const message = "must be a stopped, unprotected VM in this namespace";
+    return { ...common, template: template === undefined ? message : undefined };
   }
   const isLong = fields.source === "image" && new TextEncoder().encode(fields.userData).length > USER_DATA_BYTES_MAX;
   return {
@@ -76,8 +76,8 @@ export function findMachineTroubles(fields: MachineFields, template: ShownVirtua
 }
 
 /** The spec of the VirtualMachine. */
-export function encodeNewMachine(fields: MachineFields, template: ShownVirtualMachine | undefined): Json {
-  const spec = fields.source === "template" ? encodeCopy(fields, template?.spec ?? {}) : encodeFresh(fields);
+export function encodeNewMachine(fields: MachineFields, template: VirtualMachineView | undefined): Json {
+  const spec = fields.source === "template" ? encodeClone(fields, template?.spec ?? {}) : encodeFresh(fields);
   return { runStrategy: "Halted", ...spec };
 }
 
@@ -85,12 +85,12 @@ type NewDisk = { readonly disk: Json; readonly volume: Json; readonly template?:
 
 function encodeFresh(fields: MachineFields): Json {
   const disks = listNewDisks(fields);
-  const { card, network } = encodeCard("net1", fields.network, fields.devices === "virtio" ? {} : { model: "e1000e" });
+  const { nic, network } = encodeNic("net1", fields.network, fields.devices === "virtio" ? {} : { model: "e1000e" });
   const domain = {
     cpu: { cores: Number(fields.processors) },
     memory: { guest: fields.memory },
     ...(fields.firmware === "efi" ? { firmware: { bootloader: { efi: { secureBoot: false } } } } : {}),
-    devices: { disks: disks.map(({ disk }) => disk), interfaces: [card] },
+    devices: { disks: disks.map(({ disk }) => disk), interfaces: [nic] },
   };
   return {
     dataVolumeTemplates: disks.flatMap(({ template }) => (template === undefined ? [] : [template])),
@@ -129,7 +129,7 @@ function listNewDisks(fields: MachineFields): readonly NewDisk[] {
 }
 
 /** Clones each volume, and omits the original's identity: addresses, serial numbers and labels. */
-function encodeCopy(fields: MachineFields, original: Json): Json {
+function encodeClone(fields: MachineFields, original: Json): Json {
   const { name, namespace, storageClass, processors, memory } = fields;
   const instance = readObject(original, "template", "spec");
   const volumes = readObjects(instance, "volumes").map((volume) => {
@@ -145,7 +145,7 @@ function encodeCopy(fields: MachineFields, original: Json): Json {
     mergeJson(card, { macAddress: null }),
   );
   const domain = {
-    ...encodeGuestSize(original, { processors: Number(processors), memory }),
+    ...encodeGuestSize(original, { cpus: Number(processors), memory }),
     ...(readPath(instance, "domain", "firmware") === undefined ? {} : { firmware: { uuid: null, serial: null } }),
     devices: { interfaces },
   };

@@ -23,8 +23,8 @@ export type NewProtectedVm = {
 };
 
 /** Fields that have their default value are left out. */
-export function encodeProtection(wanted: NewProtection): NewProtectedVm {
-  const { name, namespace, virtualMachine, mode, placement, mayRestart, more } = wanted;
+export function encodeProtection(options: NewProtection): NewProtectedVm {
+  const { name, namespace, virtualMachine, mode, placement, mayRestart, more } = options;
   const annotations = { [ALLOW_RESTART_ANNOTATION]: "true" };
   return {
     metadata: { name, namespace, ...(mayRestart ? { annotations } : {}) },

@@ -5,14 +5,14 @@ import { type ConditionSummary } from "./condition-summary.ts";
 import { toSentence } from "./protection-summary.ts";
 import { type NewProtectedVm } from "./new-protection.ts";
 import { type WaitStep } from "./requests.ts";
-import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
-import { type Question } from "../../lib/confirmation.ts";
+import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
 
 /** `test`: boot and discard. `start`: the source site is lost. `move`: the guest still runs at its source site. */
-export type RecoveryDeed = "test" | "start" | "move";
+export type RecoveryOperation = "test" | "start" | "move";
 
 export type NewRecovery = {
-  readonly verb: RecoveryDeed;
+  readonly verb: RecoveryOperation;
   /** NAME or NAMESPACE/NAME at the site that the guest comes from. */
   readonly guest: string;
   readonly uid: string | undefined;
@@ -27,7 +27,7 @@ export type NewRecovery = {
 /** The default placement. */
 export const ANY_NODES = { nodeSelector: { "kubernetes.io/os": "linux" } } as const;
 
-export function nameRecovered(guest: string, verb: RecoveryDeed): string {
+export function defaultRecoveredName(guest: string, verb: RecoveryOperation): string {
   const own = guest.split("/").at(-1) ?? "";
   return verb === "test" ? `${own}-recovery-test` : own;
 }
@@ -44,7 +44,7 @@ export function encodeRecovery({
   placement,
 }: NewRecovery): NewProtectedVm {
   return {
-    metadata: { name: name ?? nameRecovered(guest, verb), namespace },
+    metadata: { name: name ?? defaultRecoveredName(guest, verb), namespace },
     spec: {
       mode,
       recoverFrom: {
@@ -61,10 +61,10 @@ export function encodeRecovery({
 }
 
 /** Builds the confirmation prompt for a start or a move. */
-export function askTakeover({
+export function buildRecoveryConfirmation({
   metadata: { name, namespace = "" },
   spec,
-}: Pick<ShownVm, "metadata"> & { readonly spec: Json }): Question {
+}: Pick<ProtectedVmView, "metadata"> & { readonly spec: Json }): ConfirmationPrompt {
   const guest = readText(spec, "recoverFrom", "guest") ?? "";
   const at = readText(spec, "recoverFrom", "at") ?? "Latest";
   const explains =
@@ -80,31 +80,31 @@ export function askTakeover({
   return { explains, asks: `Run ${guest} here from now on?`, word: name };
 }
 
-export function judgeTestRun(vm: ShownVm | undefined): WaitStep {
+export function evaluateTestRun(vm: ProtectedVmView | undefined): WaitStep {
   const known = vm?.status?.recovery;
   const test = known?.test;
   if (test === undefined || known === undefined) {
-    return judgeProgress(vm);
+    return evaluateProgress(vm);
   }
-  const says = `${known.guest}, point ${known.point} of ${known.at}: ${test.message}`;
+  const message = `${known.guest}, point ${known.point} of ${known.at}: ${test.message}`;
   return test.result === "Passed"
-    ? { tag: "done", says: `passed: ${says}` }
-    : { tag: "refused", says: `${test.result === "Failed" ? "failed" : "not proven"}: ${says}` };
+    ? { tag: "done", message: `passed: ${message}` }
+    : { tag: "refused", message: `${test.result === "Failed" ? "failed" : "not proven"}: ${message}` };
 }
 
-export function judgeTakeover(vm: ShownVm | undefined): WaitStep {
+export function evaluateRecoveryStart(vm: ProtectedVmView | undefined): WaitStep {
   const { primary, recovery } = vm?.status ?? {};
   return primary === undefined || recovery === undefined
-    ? judgeProgress(vm)
+    ? evaluateProgress(vm)
     : {
         tag: "done",
-        says:
+        message:
           `${recovery.guest} runs on ${primary.node}, from point ${recovery.point} of ${recovery.at}; it is being protected: ` +
           `kubectl twinrun status -n ${vm?.metadata.namespace ?? ""} --watch`,
       };
 }
 
-const ARRIVALS = {
+const RECOVERY_LABELS = {
   Test: {
     done: ["good", "Test passed"],
     waiting: ["mending", "Being tested"],
@@ -118,15 +118,15 @@ const ARRIVALS = {
 } as const;
 
 /** Summarizes the progress of a guest with `recoverFrom` as a label and a sentence. */
-export function summarizeArrival(vm: ShownVm): ConditionSummary {
+export function summarizeRecoveryProgress(vm: ProtectedVmView): ConditionSummary {
   const { recovery } = vm.status ?? {};
   const use = vm.spec?.recoverFrom?.use ?? "Test";
   if (use === "Takeover" && recovery?.completedAt !== undefined && !isBeingCreated(vm)) {
     return summarizeRecovered(recovery);
   }
-  const { tag, says } = use === "Test" ? judgeTestRun(vm) : judgeTakeover(vm);
-  const [tone, word] = ARRIVALS[use][tag];
-  return { tone, word, sentence: toSentence(says) };
+  const { tag, message } = use === "Test" ? evaluateTestRun(vm) : evaluateRecoveryStart(vm);
+  const [tone, word] = RECOVERY_LABELS[use][tag];
+  return { tone, word, sentence: toSentence(message) };
 }
 
 function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryStatus): ConditionSummary {
@@ -139,21 +139,21 @@ function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryS
     : { tone: known.obstacle === undefined ? "mending" : "needsYou", word: "Failing back", sentence };
 }
 
-const isBeingCreated = (vm: ShownVm): boolean =>
+const isBeingCreated = (vm: ProtectedVmView): boolean =>
   ["Creating", "Stalled"].includes(findVmCondition(vm, "Ready")?.reason ?? "") && vm.status?.primary === undefined;
 
-function judgeProgress(vm: ShownVm | undefined): WaitStep {
+function evaluateProgress(vm: ProtectedVmView | undefined): WaitStep {
   if (vm === undefined) {
-    return { tag: "refused", says: "the ProtectedVM was deleted meanwhile" };
+    return { tag: "refused", message: "the ProtectedVM was deleted meanwhile" };
   }
   const [ready, stalled] = [findVmCondition(vm, "Ready"), findVmCondition(vm, "Stalled")];
   if (stalled?.status === "True") {
-    return { tag: "refused", says: `action required (${stalled.reason}): ${stalled.message}` };
+    return { tag: "refused", message: `action required (${stalled.reason}): ${stalled.message}` };
   }
-  return { tag: "waiting", says: `${ready?.message ?? "waiting for the operator"}${writeFilled(vm.status?.recovery)}` };
+  return { tag: "waiting", message: `${ready?.message ?? "waiting for the operator"}${formatFilled(vm.status?.recovery)}` };
 }
 
-function writeFilled(recovery: Pick<RecoveryStatus, "disks"> | undefined): string {
+function formatFilled(recovery: Pick<RecoveryStatus, "disks"> | undefined): string {
   const sum = (field: "bytes" | "filledBytes"): number =>
     (recovery?.disks ?? []).reduce((all, disk) => all + disk[field], 0);
   const bytes = sum("bytes");

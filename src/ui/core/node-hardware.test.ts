@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
-import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
-import { listLinksToPeers, listNodeComplaints, listNodeHardware } from "./node-hardware.ts";
+import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
+import { listLinksToPeers, listNodeProblemConditions, listNodeHardware } from "./node-hardware.ts";
 
 test("a node's hardware comes only from its Node object", () => {
   const conditions = [
@@ -22,11 +22,11 @@ test("a node's hardware comes only from its Node object", () => {
     System: textWith("KVM"),
     "Replication links": textWith("ring", "192.0.2.1", "lan", "198.51.100.1"),
   });
-  expect(listNodeComplaints(node)).toEqual(["DiskPressure, full"]);
+  expect(listNodeProblemConditions(node)).toEqual(["DiskPressure, full"]);
 });
 
 test("a link has the worst state that any VM reports", () => {
-  const other = buildShownVm({
+  const other = buildVmView({
     status: {
       links: [
         { name: "fast", alive: true, rttMs: 3 },
@@ -34,7 +34,7 @@ test("a link has the worst state that any VM reports", () => {
       ],
     },
   });
-  expect(listLinksToPeers("node-b", [buildShownVm(), other])).toEqual([
+  expect(listLinksToPeers("node-b", [buildVmView(), other])).toEqual([
     { peer: "node-a", name: "slow", alive: false, rttMs: undefined },
     { peer: "node-a", name: "fast", alive: true, rttMs: 3 },
   ]);

@@ -1,12 +1,12 @@
 /** Node details: hardware from the Node object, links and faults from the status of its guests. */
 import { type FaultStatus } from "../../api/fault.ts";
 import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../api/requests.ts";
-import { writeSize } from "../../lib/size.ts";
-import { readUplinkAnnotation } from "../../cluster/core/objects/node-fitness.ts";
+import { formatSize } from "../../lib/size.ts";
+import { readUplinkAnnotation } from "../../cluster/core/objects/node-eligibility.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
-import { sayHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
+import { formatHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
-import { findBetweenSides, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { readReplicationSummary, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const HOST_MODEL_LABEL = "host-model-cpu.node.kubevirt.io/";
 const KVM_DEVICE = "devices.kubevirt.io/kvm";
@@ -14,25 +14,25 @@ const KVM_DEVICE = "devices.kubevirt.io/kvm";
 const joinKnown = (...parts: readonly (string | undefined)[]): string =>
   parts.filter((part) => part !== undefined && part !== "").join(", ");
 
-function writeRoom({ status }: Node, resource: string): string {
-  const write = (amount: string | undefined, after: string): string | undefined => {
+function formatCapacity({ status }: Node, resource: string): string {
+  const format = (amount: string | undefined, after: string): string | undefined => {
     const bytes = parseQuantity(amount ?? "");
-    return bytes === undefined ? undefined : `${writeSize(bytes)}${after}`;
+    return bytes === undefined ? undefined : `${formatSize(bytes)}${after}`;
   };
-  return joinKnown(write(status?.capacity?.[resource], ""), write(status?.allocatable?.[resource], " for pods"));
+  return joinKnown(format(status?.capacity?.[resource], ""), format(status?.allocatable?.[resource], " for pods"));
 }
 
-function writeProcessors({ metadata, status }: Node): string {
+function formatCpus({ metadata, status }: Node): string {
   const model = Object.keys(metadata.labels ?? {}).find((label) => label.startsWith(HOST_MODEL_LABEL));
   return joinKnown(status?.capacity?.["cpu"], model?.slice(HOST_MODEL_LABEL.length), status?.nodeInfo?.architecture);
 }
 
-function writeKvm({ status }: Node): string {
+function formatKvm({ status }: Node): string {
   const devices = status?.allocatable?.[KVM_DEVICE];
   return devices === undefined ? "" : devices === "0" ? "no KVM" : "KVM";
 }
 
-function writeLinks({ metadata: { annotations = {} } }: Node): string {
+function formatLinks({ metadata: { annotations = {} } }: Node): string {
   const capacity = annotations[LINK_CAPACITY_ANNOTATION];
   const links =
     annotations[REPLICATION_LINKS_ANNOTATION]?.split(",").map((link) => link.trim().replace("=", " at ")) ?? [];
@@ -43,12 +43,12 @@ function writeLinks({ metadata: { annotations = {} } }: Node): string {
 export function listNodeHardware(node: Node): readonly (readonly [name: string, value: string])[] {
   const { nodeInfo, addresses = [] } = node.status ?? {};
   const all = [
-    ["CPUs", writeProcessors(node)],
-    ["Memory", writeRoom(node, "memory")],
-    ["System disk", writeRoom(node, "ephemeral-storage")],
-    ["System", joinKnown(nodeInfo?.osImage, nodeInfo?.kernelVersion, writeKvm(node))],
+    ["CPUs", formatCpus(node)],
+    ["Memory", formatCapacity(node, "memory")],
+    ["System disk", formatCapacity(node, "ephemeral-storage")],
+    ["System", joinKnown(nodeInfo?.osImage, nodeInfo?.kernelVersion, formatKvm(node))],
     ["Address", joinKnown(...addresses.filter(({ type }) => type === "InternalIP").map(({ address }) => address))],
-    ["Replication links", writeLinks(node)],
+    ["Replication links", formatLinks(node)],
     ["Uplinks", joinKnown(...readUplinkAnnotation(node))],
   ] as const;
   return all.filter(([, value]) => value !== "");
@@ -57,7 +57,7 @@ export function listNodeHardware(node: Node): readonly (readonly [name: string, 
 /**
  * Lists problems reported by the kubelet and problem detectors. All conditions but Ready are True when something is wrong.
  */
-export const listNodeComplaints = ({ status }: Node): readonly string[] =>
+export const listNodeProblemConditions = ({ status }: Node): readonly string[] =>
   (status?.conditions ?? [])
     .filter(({ type, status: is }) => is === "True" && /Pressure$|Unavailable$|Problem$|Deadlock$|^Readonly/.test(type))
     .map(({ type, message = "" }) => joinKnown(type, message));
@@ -70,11 +70,11 @@ export type LinkToPeer = {
 };
 
 /** Each link to each other node once: down if it is for any guest, with the longest round trip. Those that are down come first. */
-export function listLinksToPeers(node: string, vms: readonly ShownVm[]): readonly LinkToPeer[] {
+export function listLinksToPeers(node: string, vms: readonly ProtectedVmView[]): readonly LinkToPeer[] {
   const seen = vms.flatMap((vm) => {
     const sides = [vm.status?.primary?.node, vm.status?.standby?.node];
     const peer = sides.includes(node) ? sides.find((each) => each !== node) : undefined;
-    return peer === undefined ? [] : findBetweenSides(vm).links.map((link) => ({ ...link, peer }));
+    return peer === undefined ? [] : readReplicationSummary(vm).links.map((link) => ({ ...link, peer }));
   });
   const key = ({ alive, peer, name }: LinkToPeer): string => `${String(alive)} ${peer} ${name}`;
   return [...Map.groupBy(seen, ({ peer, name }) => `${peer} ${name}`).values()]
@@ -92,13 +92,13 @@ export function listLinksToPeers(node: string, vms: readonly ShownVm[]): readonl
 }
 
 /** Lists each degraded hardware part once, with its remedy. */
-export function listAilingParts(node: string, vms: readonly ShownVm[]): readonly string[] {
+export function listDegradedHardware(node: string, vms: readonly ProtectedVmView[]): readonly string[] {
   const faults = vms.flatMap(({ status }) => status?.hardwareFaults ?? []).filter((fault) => fault.node === node);
-  return [...new Map(faults.map((fault) => [fault.part, `${sayHardwareFault(fault)}; ${fault.remedy}`])).values()];
+  return [...new Map(faults.map((fault) => [fault.part, `${formatHardwareFault(fault)}; ${fault.remedy}`])).values()];
 }
 
 /** The components of the node that do not work or are isolated, each once, whichever guest has seen it. */
-export function listFailedComponents(node: string, vms: readonly ShownVm[]): readonly FaultStatus[] {
+export function listFailedComponents(node: string, vms: readonly ProtectedVmView[]): readonly FaultStatus[] {
   const faults = vms
     .flatMap(({ status }) => status?.faults ?? [])
     .filter((fault) => fault.node === node && fault.state !== "InService");

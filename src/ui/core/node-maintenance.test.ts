@@ -6,15 +6,15 @@ import { encodeMaintenance } from "../../cluster/core/objects/maintenance.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
 import {
-  decideBeginning,
-  decideEmptied,
-  decideWhole,
-  encodeBeginning,
-  encodeEnd,
-  judgeNode,
+  decideMaintenanceStart,
+  decideEvacuationStep,
+  decideReprotectionStep,
+  encodeMaintenanceStart,
+  encodeMaintenanceEnd,
+  evaluatePowerOff,
   type MaintenanceFacts,
 } from "./node-maintenance.ts";
-import { type ShownPair } from "../../cluster/core/objects/vm-views.ts";
+import { type GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 
 const since = "2026-01-31T08:30:00Z";
 const mark = encodeMaintenance({ by: "root", since, reason: "kernel", wasCordoned: false });
@@ -22,7 +22,7 @@ const maintained = { annotations: { "twinrun.dev/maintenance": mark } };
 
 type Cluster = { readonly marked?: string; readonly away?: string };
 
-function facts(pairs: readonly ShownPair[], { marked, away }: Cluster = {}): MaintenanceFacts {
+function facts(pairs: readonly GuestPairView[], { marked, away }: Cluster = {}): MaintenanceFacts {
   const nodes = ["node-a", "node-b", "node-c"].map((name) =>
     buildNode(name, { ...(name === marked ? maintained : {}), ready: name === away ? "Unknown" : "True" }),
   );
@@ -32,67 +32,67 @@ function facts(pairs: readonly ShownPair[], { marked, away }: Cluster = {}): Mai
 describe("maintenance may begin", () => {
   test("when every VM there has a standby in sync; the effects are listed", () => {
     const pairs = [buildPairOn("web", { runsOn: "node-a" }), buildPairOn("db", { runsOn: "node-b" })];
-    expect(decideBeginning(facts(pairs))).toEqual({
+    expect(decideMaintenanceStart(facts(pairs))).toEqual({
       tag: "possible",
       explains: [textWith("node-a"), textWith("shop/web", "node-b"), textWith("1"), textWith()],
     });
     const elsewhere = buildPairOn("far", { nodes: ["node-b", "node-c"], runsOn: "node-b", isInSync: false });
-    expect(decideBeginning(facts([elsewhere]))).toMatchObject({ tag: "possible" });
-    expect(decideBeginning(facts([buildPairOn("off", { rests: true })]))).toMatchObject({ tag: "possible" });
-    expect(decideBeginning(facts([buildPairOn("new", { isNew: true })]))).toMatchObject({ tag: "possible" });
+    expect(decideMaintenanceStart(facts([elsewhere]))).toMatchObject({ tag: "possible" });
+    expect(decideMaintenanceStart(facts([buildPairOn("off", { isShutDown: true })]))).toMatchObject({ tag: "possible" });
+    expect(decideMaintenanceStart(facts([buildPairOn("new", { isNew: true })]))).toMatchObject({ tag: "possible" });
   });
 
   test("not while the only complete copy of a guest is there", () => {
-    expect(decideBeginning(facts([buildPairOn("web", { runsOn: "node-a", isInSync: false })]))).toEqual({
+    expect(decideMaintenanceStart(facts([buildPairOn("web", { runsOn: "node-a", isInSync: false })]))).toEqual({
       tag: "refused",
-      says: textWith("shop/web", "node-a", "node-b", "kubectl twinrun status web -n shop --watch"),
+      message: textWith("shop/web", "node-a", "node-b", "kubectl twinrun status web -n shop --watch"),
     });
   });
 
   test("not while a VM's primary is unknown", () => {
-    expect(decideBeginning(facts([buildPairOn("web", {})]))).toEqual({
+    expect(decideMaintenanceStart(facts([buildPairOn("web", {})]))).toEqual({
       tag: "refused",
-      says: textWith("shop/web", "kubectl twinrun status web -n shop"),
+      message: textWith("shop/web", "kubectl twinrun status web -n shop"),
     });
   });
 
   test("not while a guest migrates into its protection", () => {
     const liveProtection = { attempt: "1", sourceNode: "node-b", maxPauseMs: 300 };
-    const pair = mergeJson(buildPairOn("web", { isNew: true }), { spec: { liveProtection } }) as ShownPair;
-    expect(decideBeginning(facts([pair]))).toEqual({
+    const pair = mergeJson(buildPairOn("web", { isNew: true }), { spec: { liveProtection } }) as GuestPairView;
+    expect(decideMaintenanceStart(facts([pair]))).toEqual({
       tag: "refused",
-      says: textWith("shop/web", "node-b", "node-a", "kubectl twinrun status web -n shop --watch"),
+      message: textWith("shop/web", "node-b", "node-a", "kubectl twinrun status web -n shop --watch"),
     });
   });
 
   test("not while clients could not reach a guest on its other node", () => {
-    const says = textWith("shop/web", "node-a", "node-b", "eth0", "kubectl twinrun doctor");
+    const message = textWith("shop/web", "node-a", "node-b", "eth0", "kubectl twinrun doctor");
     const moving = buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" });
-    expect(decideBeginning(facts([moving]))).toEqual({ tag: "refused", says });
+    expect(decideMaintenanceStart(facts([moving]))).toEqual({ tag: "refused", message });
     const staying = buildPairOn("web", { runsOn: "node-b", uplinkDownOn: "node-a" });
-    expect(decideBeginning(facts([staying]))).toMatchObject({ tag: "possible" });
+    expect(decideMaintenanceStart(facts([staying]))).toMatchObject({ tag: "possible" });
   });
 
   test("not while the quorum does not answer: a guest that loses its standby would pause", () => {
-    const pair = buildPairOn("web", { runsOn: "node-b", isQuorumAway: true });
-    expect(decideBeginning(facts([pair]))).toMatchObject({ tag: "refused" });
+    const pair = buildPairOn("web", { runsOn: "node-b", isQuorumDown: true });
+    expect(decideMaintenanceStart(facts([pair]))).toMatchObject({ tag: "refused" });
   });
 
   test("not while another node is in maintenance", () => {
-    expect(decideBeginning(facts([], { marked: "node-b" }))).toEqual({
+    expect(decideMaintenanceStart(facts([], { marked: "node-b" }))).toEqual({
       tag: "refused",
-      says: textWith(since, "root", "node-a", "kubectl twinrun maintenance node-b end"),
+      message: textWith(since, "root", "node-a", "kubectl twinrun maintenance node-b end"),
     });
   });
 
   test("only once", () => {
-    expect(decideBeginning(facts([], { marked: "node-a" }))).toEqual({ tag: "begun" });
+    expect(decideMaintenanceStart(facts([], { marked: "node-a" }))).toEqual({ tag: "begun" });
   });
 });
 
 describe("a node in maintenance", () => {
   const marked = { marked: "node-a" };
-  const judge = (pair: ShownPair, cluster: Cluster = marked): unknown => judgeNode(facts([pair], cluster));
+  const evaluate = (pair: GuestPairView, cluster: Cluster = marked): unknown => evaluatePowerOff(facts([pair], cluster));
   const not = (...names: readonly string[]): unknown => ({
     mayBeSwitchedOff: false,
     says: textWith("node-a", "shop/web", names),
@@ -100,37 +100,37 @@ describe("a node in maintenance", () => {
 
   test("may be switched off when the operator has nothing more to move, and says what is unprotected then", () => {
     const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}` });
-    expect(judge(settled)).toEqual({
+    expect(evaluate(settled)).toEqual({
       mayBeSwitchedOff: true,
       says: textWith("node-a", "shop/web"),
     });
-    expect(judgeNode(facts([], marked))).toEqual({ mayBeSwitchedOff: true, says: textWith("node-a") });
+    expect(evaluatePowerOff(facts([], marked))).toEqual({ mayBeSwitchedOff: true, message: textWith("node-a") });
   });
 
   test("may not while a guest runs there, may run there, or the operator has not reported", () => {
-    expect(judge(buildPairOn("web", { runsOn: "node-a" }))).toEqual(not("node-b"));
-    expect(judge(buildPairOn("web", { runsOn: "node-a", isInSync: false }))).toEqual(not("node-b"));
-    expect(judge(buildPairOn("web", {}))).toEqual(not());
+    expect(evaluate(buildPairOn("web", { runsOn: "node-a" }))).toEqual(not("node-b"));
+    expect(evaluate(buildPairOn("web", { runsOn: "node-a", isInSync: false }))).toEqual(not("node-b"));
+    expect(evaluate(buildPairOn("web", {}))).toEqual(not());
     const unsettled = not();
-    expect(judge(buildPairOn("web", { runsOn: "node-b" }))).toEqual(unsettled);
-    expect(judge(buildPairOn("web", { runsOn: "node-b", settledFor: "node-a@2025-12-31T00:00:00Z" }))).toEqual(
+    expect(evaluate(buildPairOn("web", { runsOn: "node-b" }))).toEqual(unsettled);
+    expect(evaluate(buildPairOn("web", { runsOn: "node-b", settledFor: "node-a@2025-12-31T00:00:00Z" }))).toEqual(
       unsettled,
     );
   });
 
   test("may not while the node that runs a guest is away: the copy here may be the only one", () => {
     const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}` });
-    expect(judge(settled, { ...marked, away: "node-b" })).toEqual(not("node-b", "Ready"));
+    expect(evaluate(settled, { ...marked, away: "node-b" })).toEqual(not("node-b", "Ready"));
   });
 
   test("may not while the quorum does not answer, or clients could not reach a guest on its other node", () => {
-    const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}`, isQuorumAway: true });
-    expect(judge(settled)).toEqual(not());
-    expect(judge(buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" }))).toEqual(not("node-b", "eth0"));
+    const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}`, isQuorumDown: true });
+    expect(evaluate(settled)).toEqual(not());
+    expect(evaluate(buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" }))).toEqual(not("node-b", "eth0"));
   });
 
   test("is distinguished from a node that is not", () => {
-    expect(judge(buildPairOn("web", { runsOn: "node-a" }), {})).toEqual({
+    expect(evaluate(buildPairOn("web", { runsOn: "node-a" }), {})).toEqual({
       mayBeSwitchedOff: false,
       says: textWith("node-a", "1"),
     });
@@ -138,9 +138,9 @@ describe("a node in maintenance", () => {
 
   test("is waited for until it is empty, unless somebody ends it", () => {
     const pair = buildPairOn("web", { runsOn: "node-a" });
-    expect(decideEmptied(facts([pair], marked))).toMatchObject({ tag: "waiting" });
-    expect(decideEmptied(facts([pair]))).toMatchObject({ tag: "refused" });
-    expect(decideEmptied(facts([], marked))).toMatchObject({ tag: "done" });
+    expect(decideEvacuationStep(facts([pair], marked))).toMatchObject({ tag: "waiting" });
+    expect(decideEvacuationStep(facts([pair]))).toMatchObject({ tag: "refused" });
+    expect(decideEvacuationStep(facts([], marked))).toMatchObject({ tag: "done" });
   });
 });
 
@@ -148,24 +148,24 @@ test("after the end all its guests are waited for", () => {
   const pairs = [
     buildPairOn("web", { runsOn: "node-b", isInSync: false }),
     buildPairOn("db", { runsOn: "node-b" }),
-    buildPairOn("off", { rests: true }),
+    buildPairOn("off", { isShutDown: true }),
   ];
-  expect(decideWhole(facts(pairs))).toEqual({
+  expect(decideReprotectionStep(facts(pairs))).toEqual({
     tag: "waiting",
-    says: textWith("2", "3", "shop/web"),
+    message: textWith("2", "3", "shop/web"),
   });
-  expect(decideWhole(facts(pairs.slice(1)))).toMatchObject({ tag: "done" });
+  expect(decideReprotectionStep(facts(pairs.slice(1)))).toMatchObject({ tag: "done" });
 });
 
 test("a node is cordoned with the mark and uncordoned without, unless it was cordoned before", () => {
   const node = buildNode("node-a");
   const begin = (before: Node): Node =>
-    mergeJson(before, encodeBeginning(before, { by: "root", since, reason: "" })) as unknown as Node;
+    mergeJson(before, encodeMaintenanceStart(before, { by: "root", since, reason: "" })) as unknown as Node;
   const begun = begin(node);
   expect(begun.spec).toEqual({ unschedulable: true });
-  const ended = mergeJson(begun, encodeEnd(begun)) as unknown as Node;
+  const ended = mergeJson(begun, encodeMaintenanceEnd(begun)) as unknown as Node;
   expect(ended.spec).toEqual({});
   expect(ended.metadata.annotations).toEqual(node.metadata.annotations);
   const cordoned = begin({ ...node, spec: { unschedulable: true } });
-  expect(mergeJson(cordoned, encodeEnd(cordoned))).toMatchObject({ spec: { unschedulable: true } });
+  expect(mergeJson(cordoned, encodeMaintenanceEnd(cordoned))).toMatchObject({ spec: { unschedulable: true } });
 });

@@ -10,13 +10,13 @@ import {
   encodeMaintenance,
   findMaintenance,
   type Maintenance,
-  nameMaintenance,
+  maintenanceIdOf,
 } from "../../cluster/core/objects/maintenance.ts";
-import { type PairLike, summarizePair } from "../../cluster/core/objects/pair-brief.ts";
-import { writeAgeOf } from "../../lib/age.ts";
+import { type PairLike, summarizePair } from "../../cluster/core/objects/pair-summary.ts";
+import { formatAgeOf } from "../../lib/age.ts";
 import { type WaitStep } from "./requests.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
-import { type Paint } from "../../lib/colors.ts";
+import { type Palette } from "../../lib/colors.ts";
 import { type Column } from "../../lib/table.ts";
 
 export type MaintenanceFacts = {
@@ -46,50 +46,50 @@ export function listGuestsOn({ node, nodes, pairs }: MaintenanceFacts): readonly
   const readyNodes = new Set(nodes.filter(isReady).map(({ metadata }) => metadata.name));
   return pairs
     .flatMap((pair) => {
-      const places = (pair.spec?.sides ?? []).map((side) => side.node);
-      return places.includes(name) ? [viewGuest({ name, maintenance, places, readyNodes }, pair)] : [];
+      const sideNodes = (pair.spec?.sides ?? []).map((side) => side.node);
+      return sideNodes.includes(name) ? [viewGuest({ name, maintenance, sideNodes, readyNodes }, pair)] : [];
     })
     .toSorted((one, other) => (one.guest < other.guest ? -1 : 1));
 }
 
-type Place = {
+type NodeContext = {
   readonly name: string;
   readonly maintenance: Maintenance | undefined;
-  readonly places: readonly string[];
+  readonly sideNodes: readonly string[];
   readonly readyNodes: ReadonlySet<string>;
 };
 
 const isReady = ({ status }: Node): boolean => isTrue(status?.conditions, "Ready");
 
-const nameGuest = ({ metadata }: PairLike): string =>
+const formatGuestName = ({ metadata }: PairLike): string =>
   metadata.annotations?.[vmiAnnotations.protectedVm] ?? metadata.name;
 
-function viewGuest(place: Place, pair: PairLike): GuestOnNode {
-  const { name, places } = place;
-  const brief = summarizePair(pair);
-  const { primary, isWhole } = brief;
-  const rests = isWhole && primary === undefined;
+function viewGuest(context: NodeContext, pair: PairLike): GuestOnNode {
+  const { name, sideNodes } = context;
+  const summary = summarizePair(pair);
+  const { primary, isRedundant } = summary;
+  const isStopped = isRedundant && primary === undefined;
   const isHere = primary === name;
-  const lacks = isHere ? brief.lacksToMove : brief.lacks;
-  const otherNode = places.find((each) => each !== name) ?? "";
+  const lacks = isHere ? summary.switchoverBlocker : summary.failoverBlocker;
+  const otherNode = sideNodes.find((each) => each !== name) ?? "";
   return {
-    guest: nameGuest(pair),
-    here: rests ? "resting" : isHere ? "primary" : "standby",
+    guest: formatGuestName(pair),
+    here: isStopped ? "resting" : isHere ? "primary" : "standby",
     runsOn: primary,
     otherNode,
-    isInSync: isWhole && !rests,
+    isInSync: isRedundant && !isStopped,
     lacks,
-    awaits: lacks ?? findAwaited(viewMove(place, otherNode, pair), { primary, isWhole, rests }),
+    awaits: lacks ?? findAwaited(viewMove(context, otherNode, pair), { primary, isWhole: isRedundant, isStopped }),
   };
 }
 
-function viewMove({ name, maintenance, readyNodes }: Place, otherNode: string, { metadata }: PairLike): Move {
+function viewMove({ name, maintenance, readyNodes }: NodeContext, otherNode: string, { metadata }: PairLike): Move {
   const settledFor = metadata.annotations?.[SETTLED_ANNOTATION];
-  const isMoving = maintenance !== undefined && settledFor !== nameMaintenance(name, maintenance);
+  const isMoving = maintenance !== undefined && settledFor !== maintenanceIdOf(name, maintenance);
   return { name, otherNode, isMoving, isOtherReady: readyNodes.has(otherNode) };
 }
 
-type Sight = { readonly primary: string | undefined; readonly isWhole: boolean; readonly rests: boolean };
+type PairState = { readonly primary: string | undefined; readonly isWhole: boolean; readonly isStopped: boolean };
 
 type Move = {
   readonly name: string;
@@ -100,70 +100,70 @@ type Move = {
 
 function findAwaited(
   { name, otherNode, isMoving, isOtherReady }: Move,
-  { primary, isWhole, rests }: Sight,
+  { primary, isWhole, isStopped }: PairState,
 ): string | undefined {
   if (primary === name) {
     return isWhole ? `its switchover to ${otherNode}` : `its standby on ${otherNode} to be in sync`;
   }
-  if (primary === undefined && !rests) {
+  if (primary === undefined && !isStopped) {
     return "a primary";
   }
-  if (!rests && !isOtherReady) {
+  if (!isStopped && !isOtherReady) {
     // That node's last report may be stale, so the copy on this node may be the only one.
     return `${otherNode} to be Ready, where it runs`;
   }
-  const says = rests ? "the operator" : "the operator, which is looking for another node for its standby";
-  return isMoving ? says : undefined;
+  const message = isStopped ? "the operator" : "the operator, which is looking for another node for its standby";
+  return isMoving ? message : undefined;
 }
 
-export type SwitchOffVerdict = { readonly mayBeSwitchedOff: boolean; readonly says: string };
+export type SwitchOffVerdict = { readonly mayBeSwitchedOff: boolean; readonly message: string };
 
 /** Decides whether the node can be powered off without an outage or data loss. */
-export function judgeNode(facts: MaintenanceFacts): SwitchOffVerdict {
+export function evaluatePowerOff(facts: MaintenanceFacts): SwitchOffVerdict {
   const { name } = facts.node.metadata;
   const guests = listGuestsOn(facts);
   const waiting = guests.filter(({ awaits }) => awaits !== undefined);
   const [first] = waiting;
   if (findMaintenance(facts.node) === undefined) {
-    return { mayBeSwitchedOff: false, says: sayNotBegun(name, guests) };
+    return { mayBeSwitchedOff: false, message: formatNotBegun(name, guests) };
   }
   if (first !== undefined) {
     const others = waiting.length === 1 ? "" : `, and ${waiting.length - 1} more`;
     return {
       mayBeSwitchedOff: false,
-      says: `${name} must not be switched off yet: ${first.guest} awaits ${first.awaits ?? ""}${others}`,
+      message: `${name} must not be switched off yet: ${first.guest} awaits ${first.awaits ?? ""}${others}`,
     };
   }
   const unprotected = guests.filter(({ here }) => here === "standby").map(({ guest }) => guest);
-  const price = unprotected.length === 0 ? "" : `; unprotected until it is back: ${unprotected.join(", ")}`;
-  return { mayBeSwitchedOff: true, says: `${name} may be switched off now${price}` };
+  const caveat = unprotected.length === 0 ? "" : `; unprotected until it is back: ${unprotected.join(", ")}`;
+  return { mayBeSwitchedOff: true, message: `${name} may be switched off now${caveat}` };
 }
 
-function sayNotBegun(name: string, guests: readonly GuestOnNode[]): string {
+function formatNotBegun(name: string, guests: readonly GuestOnNode[]): string {
   const running = guests.filter(({ here }) => here === "primary").length;
   return `${name} is not in maintenance; VMs with a replica there: ${guests.length}, primaries: ${running}`;
 }
 
-export type Beginning =
-  | { readonly tag: "refused"; readonly says: string }
+export type MaintenanceStartDecision =
+  | { readonly tag: "refused"; readonly message: string }
   | { readonly tag: "begun" }
   | { readonly tag: "possible"; readonly explains: readonly string[] };
 
-export function decideBeginning(facts: MaintenanceFacts): Beginning {
+export function decideMaintenanceStart(facts: MaintenanceFacts): MaintenanceStartDecision {
   const { node, nodes } = facts;
   const { name } = node.metadata;
   const other = nodes.find((each) => each.metadata.name !== name && findMaintenance(each) !== undefined);
   if (other !== undefined) {
-    return { tag: "refused", says: sayOther(name, other) };
+    return { tag: "refused", message: formatOtherMaintenance(name, other) };
   }
   if (findMaintenance(node) !== undefined) {
     return { tag: "begun" };
   }
-  const migration = sayMigration(facts);
-  return migration === undefined ? judgeGuests(name, listGuestsOn(facts)) : { tag: "refused", says: migration };
+  const migration = formatMigration(facts);
+  return migration === undefined ? evaluateGuests(name, listGuestsOn(facts)) : { tag: "refused", message: migration };
 }
 
-function sayMigration({ node, pairs }: MaintenanceFacts): string | undefined {
+function formatMigration({ node, pairs }: MaintenanceFacts): string | undefined {
   const pair = pairs.find(
     ({ spec }) =>
       spec?.liveProtection !== undefined && spec.sides?.some((side) => side.node === node.metadata.name) === true,
@@ -173,26 +173,26 @@ function sayMigration({ node, pairs }: MaintenanceFacts): string | undefined {
     return undefined;
   }
   const { sourceNode } = liveProtection;
-  const [guest, target] = [nameGuest(pair), sides.find((side) => side.node !== sourceNode)];
+  const [guest, target] = [formatGuestName(pair), sides.find((side) => side.node !== sourceNode)];
   return (
     `${guest} migrates from ${sourceNode} to ${target?.node ?? ""}, to be protected without a restart: wait until it is ` +
-    `protected (${statusOf(guest)} --watch)`
+    `protected (${formatStatusCommand(guest)} --watch)`
   );
 }
 
-function judgeGuests(name: string, guests: readonly GuestOnNode[]): Beginning {
-  const kept = guests.find(({ here, isInSync }) => here === "primary" && !isInSync);
+function evaluateGuests(name: string, guests: readonly GuestOnNode[]): MaintenanceStartDecision {
+  const unsynced = guests.find(({ here, isInSync }) => here === "primary" && !isInSync);
   const lost = guests.find(({ here, runsOn }) => here !== "resting" && runsOn === undefined);
-  if (kept !== undefined || lost !== undefined) {
-    return { tag: "refused", says: kept === undefined ? sayLost(lost?.guest ?? "") : sayKept(name, kept) };
+  if (unsynced !== undefined || lost !== undefined) {
+    return { tag: "refused", message: unsynced === undefined ? formatUnknownPrimary(lost?.guest ?? "") : formatOnlyCopy(name, unsynced) };
   }
-  const bound = guests.find(({ lacks }) => lacks !== undefined);
-  return bound === undefined
-    ? { tag: "possible", explains: explainBeginning(name, guests) }
-    : { tag: "refused", says: sayBound(name, bound) };
+  const blocked = guests.find(({ lacks }) => lacks !== undefined);
+  return blocked === undefined
+    ? { tag: "possible", explains: explainEvacuation(name, guests) }
+    : { tag: "refused", message: formatBlocked(name, blocked) };
 }
 
-function sayOther(name: string, other: Node): string {
+function formatOtherMaintenance(name: string, other: Node): string {
   const { by, since } = findMaintenance(other) ?? { by: "", since: "" };
   const begun = `${since === "" ? "" : ` since ${since}`}${by === "" ? "" : `, by ${by}`}`;
   return (
@@ -201,37 +201,37 @@ function sayOther(name: string, other: Node): string {
   );
 }
 
-const sayKept = (name: string, { guest, otherNode }: GuestOnNode): string =>
-  `the only complete copy of ${guest} is on ${name}: wait until ${otherNode} has one (${statusOf(guest)} --watch), or shut the ` +
+const formatOnlyCopy = (name: string, { guest, otherNode }: GuestOnNode): string =>
+  `the only complete copy of ${guest} is on ${name}: wait until ${otherNode} has one (${formatStatusCommand(guest)} --watch), or shut the ` +
   "VM down from inside";
-const sayBound = (name: string, { guest, lacks = "" }: GuestOnNode): string =>
+const formatBlocked = (name: string, { guest, lacks = "" }: GuestOnNode): string =>
   `${guest} still needs ${name}: it has to wait for ${lacks}; see what is wrong: kubectl twinrun doctor`;
-const sayLost = (guest: string): string => `the primary of ${guest} is unknown: check it first (${statusOf(guest)})`;
+const formatUnknownPrimary = (guest: string): string => `the primary of ${guest} is unknown: check it first (${formatStatusCommand(guest)})`;
 
-function statusOf(guest: string): string {
+function formatStatusCommand(guest: string): string {
   const [namespace = "", name = ""] = guest.split("/");
   return `kubectl twinrun status ${name} -n ${namespace}`;
 }
 
-const SHOWN_MAX = 10;
+const LISTED_MAX = 10;
 
-function explainBeginning(name: string, guests: readonly GuestOnNode[]): readonly string[] {
+function explainEvacuation(name: string, guests: readonly GuestOnNode[]): readonly string[] {
   const moving = guests.filter(({ here }) => here === "primary");
-  const shown = moving.slice(0, SHOWN_MAX).map(({ guest, otherNode }) => `  ${guest} moves to ${otherNode}`);
+  const lines = moving.slice(0, LISTED_MAX).map(({ guest, otherNode }) => `  ${guest} moves to ${otherNode}`);
   const standbys = guests.filter(({ here }) => here === "standby").length;
   return [
     moving.length === 0
       ? `${name} is cordoned; no VM runs there.`
       : `${name} is cordoned. Its VMs switch over one at a time; clients keep their connections:`,
-    ...shown,
-    ...(moving.length > SHOWN_MAX ? [`  and ${moving.length - SHOWN_MAX} more`] : []),
+    ...lines,
+    ...(moving.length > LISTED_MAX ? [`  and ${moving.length - LISTED_MAX} more`] : []),
     ...(standbys === 0 ? [] : [`VMs with their standby there: ${standbys}.`]),
     "Standbys move to other nodes where placement allows; otherwise the VM is unprotected until the maintenance ends.",
   ];
 }
 
 /** A merge patch of the Node. */
-export function encodeBeginning(node: Node, { by, since, reason }: Omit<Maintenance, "wasCordoned">): Json {
+export function encodeMaintenanceStart(node: Node, { by, since, reason }: Omit<Maintenance, "wasCordoned">): Json {
   const wasCordoned = node.spec?.unschedulable === true;
   const mark = encodeMaintenance({ by, since, reason, wasCordoned });
   return {
@@ -241,7 +241,7 @@ export function encodeBeginning(node: Node, { by, since, reason }: Omit<Maintena
 }
 
 /** If the node was cordoned before the maintenance, it stays cordoned. */
-export function encodeEnd(node: Node): Json {
+export function encodeMaintenanceEnd(node: Node): Json {
   const wasCordoned = findMaintenance(node)?.wasCordoned === true;
   return {
     metadata: { annotations: { [MAINTENANCE_ANNOTATION]: null } },
@@ -250,34 +250,34 @@ export function encodeEnd(node: Node): Json {
 }
 
 /** Progress until the node can be powered off. */
-export function decideEmptied(facts: MaintenanceFacts): WaitStep {
+export function decideEvacuationStep(facts: MaintenanceFacts): WaitStep {
   if (findMaintenance(facts.node) === undefined) {
-    return { tag: "refused", says: "another user ended the maintenance" };
+    return { tag: "refused", message: "another user ended the maintenance" };
   }
-  const { mayBeSwitchedOff, says } = judgeNode(facts);
-  return { tag: mayBeSwitchedOff ? "done" : "waiting", says };
+  const { mayBeSwitchedOff, message } = evaluatePowerOff(facts);
+  return { tag: mayBeSwitchedOff ? "done" : "waiting", message };
 }
 
 /** Progress until every guest with a side on the node is protected again. */
-export function decideWhole(facts: MaintenanceFacts): WaitStep {
+export function decideReprotectionStep(facts: MaintenanceFacts): WaitStep {
   const { name } = facts.node.metadata;
   const guests = listGuestsOn(facts);
-  const broken = guests.filter(({ isInSync, here }) => !isInSync && here !== "resting");
-  return broken.length === 0
-    ? { tag: "done", says: `${name} is back in service, and every VM with a replica there is protected` }
+  const unprotected = guests.filter(({ isInSync, here }) => !isInSync && here !== "resting");
+  return unprotected.length === 0
+    ? { tag: "done", message: `${name} is back in service, and every VM with a replica there is protected` }
     : {
         tag: "waiting",
-        says: `${guests.length - broken.length} of ${guests.length} VMs are protected; the next is ${broken[0]?.guest ?? ""}`,
+        message: `${guests.length - unprotected.length} of ${guests.length} VMs are protected; the next is ${unprotected[0]?.guest ?? ""}`,
       };
 }
 
-export function sayMaintenance({ metadata }: Node, { by, since, reason }: Maintenance, nowMs: number): string {
-  const when = since === "" ? "" : ` since ${since} (${writeAgeOf(since, nowMs)})`;
+export function formatMaintenance({ metadata }: Node, { by, since, reason }: Maintenance, nowMs: number): string {
+  const when = since === "" ? "" : ` since ${since} (${formatAgeOf(since, nowMs)})`;
   const who = by === "" ? "" : `, by ${by}`;
   return `${metadata.name} is in maintenance${when}${who}${reason === "" ? "" : `: ${reason}`}`;
 }
 
-const paintAwaited = ({ awaits }: GuestOnNode): keyof Paint => (awaits === undefined ? "good" : "doubtful");
+const paintAwaited = ({ awaits }: GuestOnNode): keyof Palette => (awaits === undefined ? "good" : "doubtful");
 
 export const guestColumns: readonly Column<GuestOnNode>[] = [
   { head: "GUEST", cell: ({ guest }) => guest },

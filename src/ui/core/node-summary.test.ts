@@ -1,13 +1,13 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
-import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildCondition, buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { summarizeNode } from "./node-summary.ts";
 import { summarizeProtection } from "./protection-summary.ts";
 
 const machineOf = (name: string, isReady: boolean) => {
   const conditions = [buildCondition("Ready", isReady ? "True" : "False", "Protected", "")];
-  const vm = buildShownVm({ name, conditions });
+  const vm = buildVmView({ name, conditions });
   return { vm, summary: summarizeProtection(vm) };
 };
 

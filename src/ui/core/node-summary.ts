@@ -1,7 +1,7 @@
 /** Node summary: its primaries and standbys, and the impact of its failure. */
 import { isTrue } from "../../api/conditions.ts";
 import { findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
-import { type ShownMachine } from "./protection-summary.ts";
+import { type MachineView } from "./protection-summary.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
 import { warnOfUnknown } from "./vm-state.ts";
 
@@ -16,11 +16,11 @@ export type NodeSummary = {
   readonly sentence: string;
 };
 
-const SHOWN_MAX = 3;
+const LISTED_MAX = 3;
 
-export function summarizeNode(node: Node, machines: readonly ShownMachine[]): NodeSummary {
+export function summarizeNode(node: Node, machines: readonly MachineView[]): NodeSummary {
   const { name } = node.metadata;
-  const listNames = (of: readonly ShownMachine[]): readonly string[] =>
+  const listNames = (of: readonly MachineView[]): readonly string[] =>
     of.map(({ vm: { metadata } }) => `${metadata.namespace ?? ""}/${metadata.name}`).toSorted();
   const here = machines.filter(({ vm }) => vm.status?.primary?.node === name);
   const stopping = listNames(here.filter(({ summary }) => summary.tone !== "good"));
@@ -30,18 +30,18 @@ export function summarizeNode(node: Node, machines: readonly ShownMachine[]): No
     maintenance: findMaintenance(node),
     running: listNames(here),
     standingBy: listNames(machines.filter(({ vm }) => vm.status?.standby?.node === name)),
-    sentence: warnOfUnknown(here.map(({ vm }) => vm)) ?? sayLoss(here.length, stopping),
+    sentence: warnOfUnknown(here.map(({ vm }) => vm)) ?? formatLoss(here.length, stopping),
   };
 }
 
-function sayLoss(runningCount: number, stopping: readonly string[]): string {
+function formatLoss(runningCount: number, stopping: readonly string[]): string {
   if (runningCount === 0) {
     return "No VM would stop if it failed now.";
   }
   if (stopping.length === 0) {
     return `If it fails now, ${runningCount === 1 ? "its VM fails" : `all ${runningCount} VMs fail`} over.`;
   }
-  const rest = stopping.length - SHOWN_MAX;
-  const names = `${stopping.slice(0, SHOWN_MAX).join(", ")}${rest > 0 ? ` and ${rest} more` : ""}`;
+  const rest = stopping.length - LISTED_MAX;
+  const names = `${stopping.slice(0, LISTED_MAX).join(", ")}${rest > 0 ? ` and ${rest} more` : ""}`;
   return `If it fails now, ${stopping.length} of ${runningCount} VMs would stop: ${names}.`;
 }

@@ -1,6 +1,6 @@
 /** Selection and summaries of the other clusters that the VM list watches. */
 import { type ConsoleClusters } from "../api/console-protocol.ts";
-import { type ShownMachine, type Tone, TONES } from "./protection-summary.ts";
+import { type MachineView, type Tone, TONES } from "./protection-summary.ts";
 
 /** Each uses one of a tab's few watches, and streams all its ProtectedVMs. */
 const WATCHED_MAX = 8;
@@ -13,34 +13,34 @@ export type OtherCluster = { readonly name: string; readonly tag: "watched" | "u
  */
 export function listOtherClusters(
   { clusters, signsInWith }: ConsoleClusters,
-  shown: string,
+  current: string,
   opened: readonly string[],
 ): readonly OtherCluster[] {
-  const others = clusters.filter(({ name }) => name !== shown);
+  const others = clusters.filter(({ name }) => name !== current);
   const usable = others.filter(({ isSignedIn }) => isSignedIn).map(({ name }) => name);
-  const wanted = new Set([
+  const candidates = new Set([
     ...opened.filter((name) => usable.includes(name)),
     ...(signsInWith === "token" ? usable : []),
   ]);
-  const watched = [...wanted].slice(0, WATCHED_MAX);
+  const watched = [...candidates].slice(0, WATCHED_MAX);
   return others.map(({ name, isSignedIn }) => ({
     name,
     tag: watched.includes(name) ? "watched" : isSignedIn ? "unasked" : "signedOut",
   }));
 }
 
-export function summarizeCluster(machines: readonly ShownMachine[]): { readonly tone: Tone; readonly says: string } {
+export function summarizeCluster(machines: readonly MachineView[]): { readonly tone: Tone; readonly message: string } {
   const count = (tone: Tone): number => machines.filter(({ summary }) => summary.tone === tone).length;
-  const [needy, mending, good] = [count("needsYou"), count("mending"), count("good")];
+  const [needsAttention, recovering, good] = [count("needsYou"), count("mending"), count("good")];
   const parts = [
     [count("down"), "down"],
     [count("unknown"), "unknown"],
-    [needy, needy === 1 ? "needs attention" : "need attention"],
-    [mending, "not protected yet"],
+    [needsAttention, needsAttention === 1 ? "needs attention" : "need attention"],
+    [recovering, "not protected yet"],
     [count("off"), "not running"],
     [good, "protected"],
   ] as const;
-  const said = parts.filter(([number]) => number > 0).map((part) => part.join(" "));
+  const labels = parts.filter(([number]) => number > 0).map((part) => part.join(" "));
   const tone = TONES.find((each) => each !== "off" && count(each) > 0) ?? "off";
-  return { tone, says: said.length === 0 ? "No VM is protected" : said.join(", ") };
+  return { tone, message: labels.length === 0 ? "No VM is protected" : labels.join(", ") };
 }

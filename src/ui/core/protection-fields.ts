@@ -30,16 +30,16 @@ export const proposeProtection = ([first = "", second = ""]: readonly string[], 
   detectionTimeoutMs: "",
 });
 
-export function findProtectionTroubles(fields: ProtectionFields): FieldErrors {
+export function validateProtectionFields(fields: ProtectionFields): FieldErrors {
   return {
-    ...findPlaceTroubles(fields),
+    ...validatePlacement(fields),
     policy: unlessEmpty(fields.policy, validateName),
     maxAddedLatencyMs: unlessEmpty(fields.maxAddedLatencyMs, (text) => validateCount(text, 1, 60_000)),
     detectionTimeoutMs: unlessEmpty(fields.detectionTimeoutMs, (text) => validateCount(text, 50, 60_000)),
   };
 }
 
-function findPlaceTroubles({ place, first, second, labels, sites }: ProtectionFields): FieldErrors {
+function validatePlacement({ place, first, second, labels, sites }: ProtectionFields): FieldErrors {
   switch (place) {
     case "nodes": {
       const same = first === second ? "must differ from the primary node" : undefined;

@@ -1,29 +1,29 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { buildCondition, buildShownVm, calmConditions } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildCondition, buildVmView, healthyConditions } from "../../../test/fixtures/ui/vm-views.ts";
 import { sortMachines, summarizeMachines, summarizeProtection, toSentence } from "./protection-summary.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
 const notReady = buildCondition("Ready", "False", "Unprotected", "no second side can be made");
 const stalled = buildCondition("Stalled", "True", "NodesMissing", "only node-a is ready: switch node-b on again");
 const without = { standby: undefined, resync: undefined, disks: [] };
 
-const cases: readonly (readonly [string, ShownVm, object])[] = [
+const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
   [
     "a whole pair",
-    buildShownVm(),
+    buildVmView(),
     { tone: "good", word: "Protected", sentence: "If either node fails now, web keeps running on the other one." },
   ],
   [
     "a whole pair that boots anew",
-    buildShownVm({ spec: { mode: "HighAvailability" } }),
+    buildVmView({ spec: { mode: "HighAvailability" } }),
     { tone: "good", sentence: "If either node fails now, web boots on the other one with no disk writes lost." },
   ],
   [
     "a whole pair that could not fail over",
-    buildShownVm({
-      conditions: calmConditions.map((each) =>
+    buildVmView({
+      conditions: healthyConditions.map((each) =>
         each.type === "QuorumReachable"
           ? buildCondition(each.type, "False", "Unreachable", "no replica answers")
           : each,
@@ -33,7 +33,7 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
   ],
   [
     "a copy under way",
-    buildShownVm({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
+    buildVmView({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
     {
       tone: "mending",
       sentence: "web runs on node-a alone. Resyncing to node-b: 62 %, about 74s left.",
@@ -42,7 +42,7 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
   ],
   [
     "a guest that waits for a person",
-    buildShownVm({ conditions: [notReady, stalled], status: { ...without, primary } }),
+    buildVmView({ conditions: [notReady, stalled], status: { ...without, primary } }),
     {
       tone: "needsYou",
       word: "Unprotected",
@@ -52,17 +52,17 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
   ],
   [
     "a guest that was shut down",
-    buildShownVm({ conditions: [notReady], status: { ...without, primary: undefined } }),
+    buildVmView({ conditions: [notReady], status: { ...without, primary: undefined } }),
     { tone: "off", word: "Not running", sentence: "No second side can be made." },
   ],
   [
     "a guest that cannot be protected at all",
-    buildShownVm({ conditions: [notReady, stalled], status: { ...without, primary: undefined } }),
+    buildVmView({ conditions: [notReady, stalled], status: { ...without, primary: undefined } }),
     { tone: "needsYou", word: "Unprotected" },
   ],
   [
     "a ProtectedVM that nobody has seen yet",
-    { ...buildShownVm(), status: undefined } as unknown as ShownVm,
+    { ...buildVmView(), status: undefined } as unknown as ProtectedVmView,
     { tone: "unknown", word: "Unknown", since: undefined },
   ],
 ];
@@ -77,9 +77,9 @@ describe("protection summary", () => {
     ["False", "the cluster is as the spec wants it", "web runs on node-a alone."],
   ] as const)(
     "for a VM without a standby, only work in progress is shown: Reconciling=%s",
-    (status, says, sentence) => {
-      const conditions = [notReady, buildCondition("Reconciling", status, "Any", says)];
-      expect(summarizeProtection(buildShownVm({ conditions, status: { ...without, primary } })).sentence).toEqual(
+    (status, message, sentence) => {
+      const conditions = [notReady, buildCondition("Reconciling", status, "Any", message)];
+      expect(summarizeProtection(buildVmView({ conditions, status: { ...without, primary } })).sentence).toEqual(
         sentence,
       );
     },

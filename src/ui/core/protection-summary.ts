@@ -1,8 +1,8 @@
 /** Protection summary of a VM: a label and a sentence. */
-import { hasLeft } from "../../api/recovery-return.ts";
-import { writeAge } from "../../lib/age.ts";
-import { writeMigration } from "./live-progress.ts";
-import { findSyncPercent, findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { hasLeft } from "../../api/failback.ts";
+import { formatAge } from "../../lib/age.ts";
+import { formatMigrationProgress } from "./live-progress.ts";
+import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
 
 /**
@@ -23,23 +23,23 @@ export type ProtectionSummary = {
   readonly since: string | undefined;
 };
 
-export function summarizeProtection(vm: ShownVm): ProtectionSummary {
+export function summarizeProtection(vm: ProtectedVmView): ProtectionSummary {
   const ready = findVmCondition(vm, "Ready");
   const stalled = findVmCondition(vm, "Stalled");
   const remedy = stalled?.status === "True" ? stalled.message : undefined;
   const common = { since: ready?.lastTransitionTime, remedy };
   if (vm.spec?.recoverFrom?.use === "Test") {
     // For a test, Ready means passed, not protected.
-    return { ...common, tone: "off", word: "Recovery test", sentence: sayTest(vm) };
+    return { ...common, tone: "off", word: "Recovery test", sentence: formatTest(vm) };
   }
   return { ...common, ...describeVm(vm, remedy) };
 }
 
-const describeVm = (vm: ShownVm, remedy: string | undefined): Said =>
-  describeLeft(vm) ?? describeInactive(vm) ?? describeLive(vm, remedy) ?? describeGuest(vm, remedy);
+const describeVm = (vm: ProtectedVmView, remedy: string | undefined): Description =>
+  describeFailback(vm) ?? describeInactive(vm) ?? describeLive(vm, remedy) ?? describeGuest(vm, remedy);
 
 /** A VM that is not known to run. */
-function describeInactive(vm: ShownVm): (Said & Pick<ProtectionSummary, "since">) | undefined {
+function describeInactive(vm: ProtectedVmView): (Description & Pick<ProtectionSummary, "since">) | undefined {
   const { name } = vm.metadata;
   const word = findVmState(vm);
   const why = toSentence(explainVmState(vm));
@@ -61,43 +61,43 @@ function describeInactive(vm: ShownVm): (Said & Pick<ProtectionSummary, "since">
 }
 
 /** A guest that has failed back still has a paused primary here. */
-function describeLeft(vm: ShownVm): Said | undefined {
-  const back = vm.status?.recovery?.return;
-  const word = back?.phase === "Returned" ? "Failed back" : "Failing back";
-  return back !== undefined && hasLeft(back)
-    ? { tone: "off", word, sentence: toSentence(back.message), remedy: back.obstacle }
+function describeFailback(vm: ProtectedVmView): Description | undefined {
+  const failback = vm.status?.recovery?.return;
+  const word = failback?.phase === "Returned" ? "Failed back" : "Failing back";
+  return failback !== undefined && hasLeft(failback)
+    ? { tone: "off", word, sentence: toSentence(failback.message), remedy: failback.obstacle }
     : undefined;
 }
 
 /** During live protection the guest has no primary: it runs in its original VMI. */
-function describeLive(vm: ShownVm, remedy: string | undefined): Said | undefined {
+function describeLive(vm: ProtectedVmView, remedy: string | undefined): Description | undefined {
   const { phase, sourceNode, reason } = vm.status?.liveProtection ?? {};
-  const runs = sayAlone(vm, sourceNode);
+  const runs = formatUnprotected(vm, sourceNode);
   if (phase === "Refused" && reason !== "SourceNotFound" && remedy !== undefined) {
     return { tone: "needsYou", word: "Unprotected", sentence: `${runs} It cannot be protected while it runs.` };
   }
   return describeMigration(vm, runs, remedy === undefined ? "mending" : "needsYou");
 }
 
-const sayAlone = ({ metadata }: ShownVm, node: string | undefined): string =>
+const formatUnprotected = ({ metadata }: ProtectedVmView, node: string | undefined): string =>
   `${metadata.name} runs ${node === undefined ? "without a copy" : `on ${node} alone`}.`;
 
-function describeMigration(vm: ShownVm, runs: string, tone: Tone): Said | undefined {
-  const says = writeMigration(vm);
-  if (says === undefined) {
+function describeMigration(vm: ProtectedVmView, runs: string, tone: Tone): Description | undefined {
+  const message = formatMigrationProgress(vm);
+  if (message === undefined) {
     return undefined;
   }
   return vm.status?.liveProtection?.phase === "Switch"
-    ? { tone, word: "Paused", sentence: toSentence(says) }
-    : { tone, word: "Not protected yet", sentence: `${runs} ${toSentence(says)}` };
+    ? { tone, word: "Paused", sentence: toSentence(message) }
+    : { tone, word: "Not protected yet", sentence: `${runs} ${toSentence(message)}` };
 }
 
-const sayTest = (vm: ShownVm): string =>
+const formatTest = (vm: ProtectedVmView): string =>
   toSentence(findVmCondition(vm, "Ready")?.message ?? "waiting for the operator");
 
-function describeGuest(vm: ShownVm, remedy: string | undefined): Said {
+function describeGuest(vm: ProtectedVmView, remedy: string | undefined): Description {
   if (findVmCondition(vm, "Ready")?.status === "True") {
-    return describeWhole(vm);
+    return describeReady(vm);
   }
   const { name } = vm.metadata;
   const node = vm.status?.primary?.node;
@@ -106,29 +106,29 @@ function describeGuest(vm: ShownVm, remedy: string | undefined): Said {
   }
   const alone = `${name} runs on ${node} alone.`;
   return remedy === undefined
-    ? { tone: "mending", word: "Not protected yet", sentence: `${alone}${describeCopy(vm)}` }
+    ? { tone: "mending", word: "Not protected yet", sentence: `${alone}${describeResync(vm)}` }
     : { tone: "needsYou", word: "Unprotected", sentence: `${alone} If that node fails, it stops.` };
 }
 
-type Said = Pick<ProtectionSummary, "tone" | "word" | "sentence"> & { readonly remedy?: string | undefined };
+type Description = Pick<ProtectionSummary, "tone" | "word" | "sentence"> & { readonly remedy?: string | undefined };
 
-function describeWhole(vm: ShownVm): Said {
+function describeReady(vm: ProtectedVmView): Description {
   const { name } = vm.metadata;
   const quorum = findVmCondition(vm, "QuorumReachable");
   if (quorum?.status === "False") {
     const sentence = `${name} is running and in sync, but cannot fail over while the quorum is unreachable.`;
     return { tone: "needsYou", word: "Failover blocked", sentence, remedy: quorum.message };
   }
-  const goesOn =
+  const outcome =
     vm.spec?.mode === "HighAvailability"
       ? "boots on the other one with no disk writes lost"
       : "keeps running on the other one";
-  return { tone: "good", word: "Protected", sentence: `If either node fails now, ${name} ${goesOn}.` };
+  return { tone: "good", word: "Protected", sentence: `If either node fails now, ${name} ${outcome}.` };
 }
 
-function describeAbsent(vm: ShownVm, needsYou: boolean): Said {
-  const says = findVmCondition(vm, "Ready")?.message ?? "";
-  const sentence = says === "" ? `No node reports that it runs ${vm.metadata.name}.` : toSentence(says);
+function describeAbsent(vm: ProtectedVmView, needsYou: boolean): Description {
+  const message = findVmCondition(vm, "Ready")?.message ?? "";
+  const sentence = message === "" ? `No node reports that it runs ${vm.metadata.name}.` : toSentence(message);
   if (needsYou) {
     return { tone: "needsYou", word: "Unprotected", sentence };
   }
@@ -137,20 +137,20 @@ function describeAbsent(vm: ShownVm, needsYou: boolean): Said {
     : { tone: "off", word: "Not running", sentence };
 }
 
-function describeWork(vm: ShownVm): string {
+function describeWork(vm: ProtectedVmView): string {
   const work = findVmCondition(vm, "Reconciling");
-  const says = work?.status === "True" ? (work.message ?? "") : "";
-  return says === "" ? "" : ` ${toSentence(says)}`;
+  const message = work?.status === "True" ? (work.message ?? "") : "";
+  return message === "" ? "" : ` ${toSentence(message)}`;
 }
 
-function describeCopy(vm: ShownVm): string {
+function describeResync(vm: ProtectedVmView): string {
   const percent = findSyncPercent(vm);
   const node = vm.status?.standby?.node;
   if (percent === undefined || node === undefined) {
     return describeWork(vm);
   }
   const left = vm.status?.resync?.secondsLeft;
-  const rest = left === undefined ? "" : `, about ${writeAge(left * 1_000)} left`;
+  const rest = left === undefined ? "" : `, about ${formatAge(left * 1_000)} left`;
   return ` Resyncing to ${node}: ${Math.floor(percent)} %${rest}.`;
 }
 
@@ -161,18 +161,18 @@ export function toSentence(message: string): string {
   return `${beginning}${text.slice(1)}${/[.!?:]$/.test(text) ? "" : "."}`;
 }
 
-export type ShownMachine = { readonly vm: ShownVm; readonly summary: ProtectionSummary };
+export type MachineView = { readonly vm: ProtectedVmView; readonly summary: ProtectionSummary };
 
 /** The worst first, and among equals by name. */
-export function sortMachines(machines: readonly ShownMachine[]): readonly ShownMachine[] {
-  const key = ({ vm: { metadata }, summary }: ShownMachine): string =>
+export function sortMachines(machines: readonly MachineView[]): readonly MachineView[] {
+  const key = ({ vm: { metadata }, summary }: MachineView): string =>
     `${TONES.indexOf(summary.tone)} ${metadata.name}\n${metadata.namespace ?? ""}`;
   const keys = new Map(machines.map((machine) => [machine, key(machine)]));
   return machines.toSorted((one, other) => ((keys.get(one) ?? "") < (keys.get(other) ?? "") ? -1 : 1));
 }
 
 /** Counts the VMs that are down, unknown or unprotected. */
-export function summarizeMachines(machines: readonly ShownMachine[]): string {
+export function summarizeMachines(machines: readonly MachineView[]): string {
   const count = (...tones: readonly Tone[]): number =>
     machines.filter(({ summary }) => tones.includes(summary.tone)).length;
   const [down, unknown, unsafe] = [count("down"), count("unknown"), count("needsYou", "mending")];

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { buildCondition, buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { listQuorumUses } from "./quorum-summary.ts";
 
 test("VMs are grouped by their active quorum, and an unreachable one comes first", () => {
@@ -8,13 +8,13 @@ test("VMs are grouped by their active quorum, and an unreachable one comes first
     alternate: [{ host: "::1", port: 2 }],
     inForce: "alternate",
   };
-  const cutOff = buildShownVm({
+  const cutOff = buildVmView({
     status: { quorum },
     conditions: [buildCondition("QuorumReachable", "False", "Unreachable", "")],
   });
-  const silent = buildShownVm({ conditions: [buildCondition("QuorumReachable", "Unknown", "NotReported", "")] });
-  expect(listQuorumUses([buildShownVm(), buildShownVm(), cutOff, silent])).toEqual([
-    { addresses: "[::1]:2", isAlternate: true, guestsCount: 1, cutOff: [cutOff] },
-    { addresses: "", isAlternate: false, guestsCount: 2, cutOff: [] },
+  const silent = buildVmView({ conditions: [buildCondition("QuorumReachable", "Unknown", "NotReported", "")] });
+  expect(listQuorumUses([buildVmView(), buildVmView(), cutOff, silent])).toEqual([
+    { addresses: "[::1]:2", isAlternate: true, guestsCount: 1, disconnected: [cutOff] },
+    { addresses: "", isAlternate: false, guestsCount: 2, disconnected: [] },
   ]);
 });

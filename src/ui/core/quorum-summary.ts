@@ -1,5 +1,5 @@
 /** Quorum summary: guests grouped by their active quorum, with its reachability. */
-import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type QuorumUse = {
   /** Addresses of the active quorum; empty for the installation's default quorum. */
@@ -8,10 +8,10 @@ export type QuorumUse = {
   readonly isAlternate: boolean;
   readonly guestsCount: number;
   /** The guests that do not reach it, and cannot fail over. */
-  readonly cutOff: readonly ShownVm[];
+  readonly disconnected: readonly ProtectedVmView[];
 };
 
-function findInForce({ status }: ShownVm): Pick<QuorumUse, "addresses" | "isAlternate"> {
+function findActive({ status }: ProtectedVmView): Pick<QuorumUse, "addresses" | "isAlternate"> {
   const { quorum } = status ?? {};
   const replicas = quorum?.[quorum.inForce] ?? [];
   return {
@@ -21,15 +21,15 @@ function findInForce({ status }: ShownVm): Pick<QuorumUse, "addresses" | "isAlte
 }
 
 /** Unreachable quorums come first. A guest counts only while its engines report reachability. */
-export function listQuorumUses(vms: readonly ShownVm[]): readonly QuorumUse[] {
-  const reach = (vm: ShownVm): string => findVmCondition(vm, "QuorumReachable")?.status ?? "Unknown";
-  const told = vms.filter((vm) => reach(vm) !== "Unknown");
-  return [...Map.groupBy(told, (vm) => findInForce(vm).addresses)]
+export function listQuorumUses(vms: readonly ProtectedVmView[]): readonly QuorumUse[] {
+  const reach = (vm: ProtectedVmView): string => findVmCondition(vm, "QuorumReachable")?.status ?? "Unknown";
+  const reporting = vms.filter((vm) => reach(vm) !== "Unknown");
+  return [...Map.groupBy(reporting, (vm) => findActive(vm).addresses)]
     .map(([addresses, guests]) => ({
       addresses,
-      isAlternate: guests.some((vm) => findInForce(vm).isAlternate),
+      isAlternate: guests.some((vm) => findActive(vm).isAlternate),
       guestsCount: guests.length,
-      cutOff: guests.filter((vm) => reach(vm) === "False"),
+      disconnected: guests.filter((vm) => reach(vm) === "False"),
     }))
-    .toSorted((one, other) => other.cutOff.length - one.cutOff.length || (one.addresses < other.addresses ? -1 : 1));
+    .toSorted((one, other) => other.disconnected.length - one.disconnected.length || (one.addresses < other.addresses ? -1 : 1));
 }

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../api/protected-vm.ts";
 import { proposeProtection } from "./protection-fields.ts";
-import { encodeRecoveryFields, findRecoveryTroubles, proposeRecovery, type RecoveryFields } from "./recovery-fields.ts";
+import { encodeRecoveryFields, validateRecoveryFields, proposeRecovery, type RecoveryFields } from "./recovery-fields.ts";
 
 const fieldsOf = (verb: string, given: Partial<RecoveryFields> = {}): RecoveryFields => ({
   ...proposeProtection(["node-a", "node-b"]),
@@ -46,6 +46,6 @@ test.each<[Partial<RecoveryFields>, string]>([
   [{ place: "labels", labels: "rack" }, "labels"],
   [{ detectionTimeoutMs: "49" }, "detectionTimeoutMs"],
 ])("%j is refused at its field", (given, field) => {
-  const troubles = Object.entries(findRecoveryTroubles(fieldsOf("start", given)));
-  expect(troubles.filter(([, says]) => says !== undefined).map(([name]) => name)).toEqual([field]);
+  const errors = Object.entries(validateRecoveryFields(fieldsOf("start", given)));
+  expect(errors.filter(([, message]) => message !== undefined).map(([name]) => name)).toEqual([field]);
 });

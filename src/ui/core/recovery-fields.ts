@@ -1,12 +1,12 @@
 /** Form fields for recovering a guest from another site. */
-import { AT_SAYS, isValidAt } from "../../api/recover-from.ts";
+import { AT_HINT, isValidAt } from "../../api/recover-from.ts";
 import { type FieldErrors, validateName } from "./form-fields.ts";
 import { type NewProtectedVm } from "./new-protection.ts";
-import { encodeRecovery, nameRecovered, type RecoveryDeed } from "./new-recovery.ts";
+import { encodeRecovery, defaultRecoveredName, type RecoveryOperation } from "./new-recovery.ts";
 import {
   encodeOptions,
   encodePlacement,
-  findProtectionTroubles,
+  validateProtectionFields,
   proposeProtection,
   type ProtectionFields,
 } from "./protection-fields.ts";
@@ -26,20 +26,20 @@ export type RecoveryFields = ProtectionFields & OwnFields;
 const REASON_LENGTH_MAX = 1_024;
 
 /** Defaults to a test, which is harmless. */
-const readDeed = (verb: string): RecoveryDeed => (verb === "start" || verb === "move" ? verb : "test");
+const parseOperation = (verb: string): RecoveryOperation => (verb === "start" || verb === "move" ? verb : "test");
 
 /** A guest is recovered in the namespace, and under the name, that it had. */
 export function proposeRecovery({ guest, verb }: Pick<OwnFields, "guest" | "verb">): OwnFields {
   const [namespace = "", name = ""] = guest.split("/");
-  const deed = readDeed(verb);
+  const operation = parseOperation(verb);
   return {
-    verb: deed,
+    verb: operation,
     guest,
     uid: "",
     at: "Latest",
     reason: "",
     namespace,
-    name: name === "" ? "" : nameRecovered(guest, deed),
+    name: name === "" ? "" : defaultRecoveredName(guest, operation),
     place: "any",
   };
 }
@@ -50,15 +50,15 @@ const pickProtection = (fields: RecoveryFields): ProtectionFields => {
   return fields.verb === "test" ? { ...fields, mode, policy, maxAddedLatencyMs, detectionTimeoutMs } : fields;
 };
 
-export function findRecoveryTroubles(fields: RecoveryFields): FieldErrors {
+export function validateRecoveryFields(fields: RecoveryFields): FieldErrors {
   const { verb, guest, at, reason } = fields;
   const parts = guest.split("/");
   const isGuest = parts.length === 2 && parts.every((part) => validateName(part) === undefined);
   const hasReason = verb === "test" || (reason !== "" && reason.length <= REASON_LENGTH_MAX);
   return {
-    ...findProtectionTroubles(pickProtection(fields)),
+    ...validateProtectionFields(pickProtection(fields)),
     guest: isGuest ? undefined : "must be NAMESPACE/NAME, such as shop/web",
-    at: verb === "move" || isValidAt(at) ? undefined : `must be ${AT_SAYS}`,
+    at: verb === "move" || isValidAt(at) ? undefined : `must be ${AT_HINT}`,
     reason: hasReason ? undefined : `must say why the VM is to run here, in ${REASON_LENGTH_MAX} characters at most`,
     namespace: validateName(fields.namespace),
     name: validateName(fields.name),
@@ -67,7 +67,7 @@ export function findRecoveryTroubles(fields: RecoveryFields): FieldErrors {
 
 export function encodeRecoveryFields(fields: RecoveryFields): NewProtectedVm {
   const { guest, namespace, name } = fields;
-  const [verb, protection] = [readDeed(fields.verb), pickProtection(fields)];
+  const [verb, protection] = [parseOperation(fields.verb), pickProtection(fields)];
   const at = verb === "move" || fields.at === "Latest" ? undefined : fields.at;
   const reason = verb === "test" ? undefined : fields.reason;
   const { metadata, spec } = encodeRecovery({

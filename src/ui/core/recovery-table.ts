@@ -1,37 +1,37 @@
 /** Output of `recovery points` and `recovery report`, as tables and in machine-readable form. */
 import { type ListedPoint } from "../../api/recovery-schemas.ts";
 import {
-  findWithinPercent,
-  type ObjectiveSummary,
-  summarizeObjective,
-} from "../../recovery/core/plan/objective-record.ts";
+  computeCompliancePercent,
+  type RpoSummary,
+  summarizeRpo,
+} from "../../recovery/core/plan/rpo-history.ts";
 import { type CsvRow } from "../../lib/csv.ts";
-import { writeAge, writeAgeOf } from "../../lib/age.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { formatAge, formatAgeOf } from "../../lib/age.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { type Column } from "../../lib/table.ts";
-import { describeKind } from "../../replication/core/journal/recovery-order.ts";
-import { writeRecoveryPoint } from "./recovery-text.ts";
-import { writeSize } from "../../lib/size.ts";
-import { isDamageNotice } from "../../recovery/core/wire/damage-notice.ts";
+import { formatPointKind } from "../../replication/core/journal/recovery-spec.ts";
+import { formatRecoveryPoint } from "./recovery-text.ts";
+import { formatSize } from "../../lib/size.ts";
+import { isDamageMarker } from "../../recovery/core/wire/damage-marker.ts";
 
 type Test = ListedPoint["test"];
 
-function writeTest(test: Test, nowMs: number): string {
-  const failure = isDamageNotice(test) ? "DAMAGED, found" : "FAILED";
-  return test === undefined ? "<none>" : `${test.passed ? "passed" : failure} ${writeAgeOf(test.at, nowMs)} ago`;
+function formatTest(test: Test, nowMs: number): string {
+  const failure = isDamageMarker(test) ? "DAMAGED, found" : "FAILED";
+  return test === undefined ? "<none>" : `${test.passed ? "passed" : failure} ${formatAgeOf(test.at, nowMs)} ago`;
 }
 
 export const listPointColumns = (nowMs: number): readonly Column<ListedPoint>[] => [
   { head: "POINT", cell: ({ number }) => String(number) },
   { head: "TIME", cell: ({ at }) => at },
-  { head: "AGE", cell: ({ at }) => writeAgeOf(at, nowMs) },
-  { head: "KIND", cell: ({ kind, memory }) => describeKind(kind, memory) },
+  { head: "AGE", cell: ({ at }) => formatAgeOf(at, nowMs) },
+  { head: "KIND", cell: ({ kind, memory }) => formatPointKind(kind, memory) },
   { head: "GROUP", cell: ({ group }) => group ?? "<none>" },
-  { head: "SENT", cell: ({ bytes }) => writeSize(bytes) },
+  { head: "SENT", cell: ({ bytes }) => formatSize(bytes) },
   { head: "LOCKED UNTIL", cell: ({ lockedUntil }) => lockedUntil ?? "<none>" },
   {
     head: "TEST",
-    cell: ({ test }) => writeTest(test, nowMs),
+    cell: ({ test }) => formatTest(test, nowMs),
     paint: ({ test }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
   },
 ];
@@ -50,10 +50,10 @@ export const encodePoint = ({ number, at, kind, group, bytes, memory, lockedUnti
   memory,
 });
 
-export type LatenessRow = {
-  readonly vm: ShownVm;
+export type RpoReportRow = {
+  readonly vm: ProtectedVmView;
   /** Undefined while the guest never had a point. */
-  readonly summary: ObjectiveSummary | undefined;
+  readonly summary: RpoSummary | undefined;
   /** Time of the latest application-consistent point. */
   readonly frozenPoint: string | undefined;
   /** The latest test of any point that the vault has reported. */
@@ -62,9 +62,9 @@ export type LatenessRow = {
 
 /** If `sinceMs` is not given, the summary covers the whole known history. */
 export const summarizeVms = (
-  vms: readonly ShownVm[],
+  vms: readonly ProtectedVmView[],
   { nowMs, sinceMs = Infinity }: { readonly nowMs: number; readonly sinceMs?: number | undefined },
-): readonly LatenessRow[] =>
+): readonly RpoReportRow[] =>
   vms.map((vm) => {
     const recovery = vm.status?.disasterRecovery;
     const { points = [], lastTest } = recovery ?? {};
@@ -72,12 +72,12 @@ export const summarizeVms = (
     return {
       vm,
       frozenPoint: points.find(({ kind }) => kind === "Application")?.at,
-      summary: recovery && summarizeObjective(recovery, { fromMs: nowMs - sinceMs, nowMs }),
+      summary: recovery && summarizeRpo(recovery, { fromMs: nowMs - sinceMs, nowMs }),
       test: tests.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at))[0],
     };
   });
 
-const percentOf = ({ summary }: LatenessRow): number | undefined => summary && findWithinPercent([summary]);
+const percentOf = ({ summary }: RpoReportRow): number | undefined => summary && computeCompliancePercent([summary]);
 
 export function listReportColumns({
   withNamespace,
@@ -85,40 +85,40 @@ export function listReportColumns({
 }: {
   readonly withNamespace: boolean;
   readonly nowMs: number;
-}): readonly Column<LatenessRow>[] {
-  const known = (head: string, cell: (summary: ObjectiveSummary) => string): Column<LatenessRow> => ({
+}): readonly Column<RpoReportRow>[] {
+  const known = (head: string, cell: (summary: RpoSummary) => string): Column<RpoReportRow> => ({
     head,
     cell: ({ summary }) => (summary === undefined ? "<none>" : cell(summary)),
   });
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: LatenessRow) => vm.metadata.namespace ?? "" }] : []),
+    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: RpoReportRow) => vm.metadata.namespace ?? "" }] : []),
     { head: "NAME", cell: ({ vm }) => vm.metadata.name },
     { head: "POLICY", cell: ({ vm }) => vm.spec?.disasterRecovery?.policyRef.name ?? "<none>" },
-    { head: "OBJECTIVE", cell: ({ vm }) => writeObjective(vm) },
-    { head: "NEWEST POINT", cell: ({ vm }) => writeRecoveryPoint(vm, nowMs) },
+    { head: "OBJECTIVE", cell: ({ vm }) => formatRpo(vm) },
+    { head: "NEWEST POINT", cell: ({ vm }) => formatRecoveryPoint(vm, nowMs) },
     {
       head: "NEWEST FROZEN",
-      cell: ({ frozenPoint }) => (frozenPoint === undefined ? "<none>" : writeAgeOf(frozenPoint, nowMs)),
+      cell: ({ frozenPoint }) => (frozenPoint === undefined ? "<none>" : formatAgeOf(frozenPoint, nowMs)),
     },
-    known("KNOWN FOR", ({ sinceMs }) => writeAge(nowMs - sinceMs)),
+    known("KNOWN FOR", ({ sinceMs }) => formatAge(nowMs - sinceMs)),
     { head: "WITHIN", cell: (row) => (percentOf(row) === undefined ? "<none>" : `${percentOf(row) ?? ""}%`) },
     known("MISSED", ({ missedCount, missedMs }) =>
-      missedCount === 0 ? "never" : `${missedCount === 1 ? "once" : `${missedCount} times`}, ${writeAge(missedMs)}`,
+      missedCount === 0 ? "never" : `${missedCount === 1 ? "once" : `${missedCount} times`}, ${formatAge(missedMs)}`,
     ),
     known("WORST AGE", ({ worstAgeSeconds }) =>
-      worstAgeSeconds === undefined ? "<none>" : writeAge(1_000 * worstAgeSeconds),
+      worstAgeSeconds === undefined ? "<none>" : formatAge(1_000 * worstAgeSeconds),
     ),
-    known("NOT KNOWN", ({ unknownMs }) => writeAge(unknownMs)),
-    { head: "LAST TEST", cell: ({ test }) => writeTest(test, nowMs) },
+    known("NOT KNOWN", ({ unknownMs }) => formatAge(unknownMs)),
+    { head: "LAST TEST", cell: ({ test }) => formatTest(test, nowMs) },
   ];
 }
 
-function writeObjective({ status }: ShownVm): string {
+function formatRpo({ status }: ProtectedVmView): string {
   const seconds = status?.disasterRecovery?.objectiveSeconds;
-  return seconds === undefined ? "<none>" : writeAge(1_000 * seconds);
+  return seconds === undefined ? "<none>" : formatAge(1_000 * seconds);
 }
 
-export function encodeLatenessRow(row: LatenessRow): CsvRow {
+export function encodeRpoReportRow(row: RpoReportRow): CsvRow {
   const { vm, frozenPoint, summary, test } = row;
   const { newestPoint, objectiveSeconds } = vm.status?.disasterRecovery ?? {};
   return {
@@ -135,12 +135,12 @@ export function encodeLatenessRow(row: LatenessRow): CsvRow {
 }
 
 /** With all fields, also if nothing is known: the first row names the columns. */
-function encodeSummary(summary: ObjectiveSummary | undefined): CsvRow {
-  const measure = (read: (known: ObjectiveSummary) => string | number | undefined): string | number | undefined =>
+function encodeSummary(summary: RpoSummary | undefined): CsvRow {
+  const measure = (read: (known: RpoSummary) => string | number | undefined): string | number | undefined =>
     summary && read(summary);
   return {
     knownSince: measure(({ sinceMs }) => new Date(sinceMs).toISOString()),
-    withinPercent: measure((known) => findWithinPercent([known])),
+    withinPercent: measure((known) => computeCompliancePercent([known])),
     missedCount: measure(({ missedCount }) => missedCount),
     missedSeconds: measure(({ missedMs }) => Math.round(missedMs / 1_000)),
     worstAgeSeconds: measure(({ worstAgeSeconds }) => worstAgeSeconds),

@@ -1,10 +1,10 @@
 /** Progress of an annotation-based request, derived from the object and from events since the request. */
 import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { countOccurrences, type KubeEvent } from "../../cluster/core/objects/object-views.ts";
-import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
-/** Progress of an operation. `says` is shown whenever it changes. */
-export type WaitStep = { readonly tag: "waiting" | "done" | "refused"; readonly says: string };
+/** Progress of an operation. `message` is shown whenever it changes. */
+export type WaitStep = { readonly tag: "waiting" | "done" | "refused"; readonly message: string };
 
 export type Request =
   | { readonly tag: "switchover"; readonly to: string }
@@ -12,8 +12,8 @@ export type Request =
   | { readonly tag: "override"; readonly override: OverrideRequest }
   | { readonly tag: "clear"; readonly what: string };
 
-export type RequestSight = {
-  readonly vm: ShownVm | undefined;
+export type RequestObservation = {
+  readonly vm: ProtectedVmView | undefined;
   readonly request: Request;
   /** Events of this ProtectedVM that were not there before the request. */
   readonly newEvents: readonly KubeEvent[];
@@ -53,33 +53,33 @@ const REASONS = {
 /** The operator removes the annotation and gives the reason in an event, which may arrive slightly later. */
 const EVENT_GRACE_MS = 15_000;
 
-export function judgeRequest({ vm, request, newEvents, goneForMs }: RequestSight): WaitStep {
+export function evaluateRequest({ vm, request, newEvents, goneForMs }: RequestObservation): WaitStep {
   if (vm === undefined) {
-    return { tag: "refused", says: "the ProtectedVM was deleted meanwhile" };
+    return { tag: "refused", message: "the ProtectedVM was deleted meanwhile" };
   }
-  const asked = vm.metadata.annotations?.[annotationOf(request)];
-  if (asked !== undefined) {
-    return asked === valueOfRequest(request)
-      ? { tag: "waiting", says: writeWaiting(vm) }
-      : { tag: "refused", says: `another user requested ${asked} meanwhile` };
+  const pending = vm.metadata.annotations?.[annotationOf(request)];
+  if (pending !== undefined) {
+    return pending === valueOfRequest(request)
+      ? { tag: "waiting", message: formatWaiting(vm) }
+      : { tag: "refused", message: `another user requested ${pending} meanwhile` };
   }
   const reasons = REASONS[request.tag];
   const refusal = newEvents.findLast(({ reason }) => reason === reasons.refused);
   if (refusal !== undefined) {
-    return { tag: "refused", says: `refused by the operator: ${refusal.note ?? "no reason given"}` };
+    return { tag: "refused", message: `refused by the operator: ${refusal.note ?? "no reason given"}` };
   }
   if (isDone(vm, request) || newEvents.some(({ reason }) => reason === reasons.done)) {
-    return { tag: "done", says: writeDone(vm, request) };
+    return { tag: "done", message: formatDone(vm, request) };
   }
   return goneForMs < EVENT_GRACE_MS
-    ? { tag: "waiting", says: "the operator has accepted the request" }
+    ? { tag: "waiting", message: "the operator has accepted the request" }
     : {
         tag: "refused",
-        says: "the operator removed the request, but the roles did not change; `kubectl twinrun events` may show why",
+        message: "the operator removed the request, but the roles did not change; `kubectl twinrun events` may show why",
       };
 }
 
-function isDone({ status }: ShownVm, request: Request): boolean {
+function isDone({ status }: ProtectedVmView, request: Request): boolean {
   const node = status?.primary?.node;
   switch (request.tag) {
     case "switchover":
@@ -92,21 +92,21 @@ function isDone({ status }: ShownVm, request: Request): boolean {
   }
 }
 
-function writeWaiting(vm: ShownVm): string {
+function formatWaiting(vm: ProtectedVmView): string {
   const reconciling = findVmCondition(vm, "Reconciling");
   return reconciling?.status === "True" && reconciling.message !== undefined && reconciling.message !== ""
     ? reconciling.message
     : "waiting for the operator";
 }
 
-function writeDone({ status }: ShownVm, request: Request): string {
+function formatDone({ status }: ProtectedVmView, request: Request): string {
   if (request.tag === "override") {
     return `${request.override.node} owns the VM now; it resumes there, or boots if necessary`;
   }
-  return request.tag === "clear" ? "the faults are cleared" : writeMoved(status, request);
+  return request.tag === "clear" ? "the faults are cleared" : formatMoved(status, request);
 }
 
-function writeMoved(status: ShownVm["status"], request: Exclude<Request, { tag: "override" | "clear" }>): string {
+function formatMoved(status: ProtectedVmView["status"], request: Exclude<Request, { tag: "override" | "clear" }>): string {
   const node = status?.primary?.node ?? (request.tag === "switchover" ? request.to : "the other node");
   const durationMs = request.tag === "failover" ? status?.lastFailover?.durationMs : undefined;
   return `the VM runs on ${node}${durationMs === undefined ? "" : `; it was paused for ${durationMs} ms`}`;

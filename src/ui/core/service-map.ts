@@ -9,7 +9,7 @@ import {
   type ServiceSummary,
   summarizeService,
 } from "./service-summary.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type MapNode = {
   readonly key: string;
@@ -30,26 +30,26 @@ export type ServiceMap = ReadonlyMap<string, MapNode>;
 type Named = Pick<MapNode, "kind" | "namespace" | "name">;
 
 const mapKeyOf = ({ kind, namespace, name }: Named): string => `${namespace}/${kind}/${name}`;
-const nameVm = ({ metadata: { namespace = "", name } }: ShownVm): Named => ({ kind: "ProtectedVM", namespace, name });
-export const mapKeyOfVm = (vm: ShownVm): string => mapKeyOf(nameVm(vm));
+const identifyVm = ({ metadata: { namespace = "", name } }: ProtectedVmView): Named => ({ kind: "ProtectedVM", namespace, name });
+export const mapKeyOfVm = (vm: ProtectedVmView): string => mapKeyOf(identifyVm(vm));
 
-export type MapSight = {
+export type ServiceMapOptions = {
   readonly nowMs: number;
   /** True if all ProtectedVMs of the namespaces are given, so an absent one does not exist. */
   readonly isComplete: boolean;
 };
 
 /** Includes the guests that have dependencies, and those dependencies. */
-export function buildServiceMap(vms: readonly ShownVm[], sight: MapSight): ServiceMap {
-  const asked = new Map(vms.map((vm) => [vm, listDependencies(vm, sight)]));
-  const nodes = new Map([...asked.values()].flat().map((node) => [node.key, node]));
-  for (const [vm, dependencies] of asked) {
+export function buildServiceMap(vms: readonly ProtectedVmView[], options: ServiceMapOptions): ServiceMap {
+  const callees = new Map(vms.map((vm) => [vm, listDependencies(vm, options)]));
+  const nodes = new Map([...callees.values()].flat().map((node) => [node.key, node]));
+  for (const [vm, dependencies] of callees) {
     const key = mapKeyOfVm(vm);
     if (dependencies.length > 0 || nodes.has(key)) {
       const edges = dependencies.map(({ key: to, latencyMs }) => ({ to, latencyMs }));
-      const summary = summarizeService(vm, sight.nowMs);
+      const summary = summarizeService(vm, options.nowMs);
       const latencyMs = summary.state === "Stale" ? undefined : findWorstProbe(vm)?.latencyMs;
-      nodes.set(key, { ...nameVm(vm), key, summary, latencyMs, edges });
+      nodes.set(key, { ...identifyVm(vm), key, summary, latencyMs, edges });
     }
   }
   return new Map(
@@ -60,14 +60,14 @@ export function buildServiceMap(vms: readonly ShownVm[], sight: MapSight): Servi
 }
 
 /** Lists each dependency once, as reported in the guest's status. */
-function listDependencies(vm: ShownVm, { nowMs, isComplete }: MapSight): readonly MapNode[] {
-  const { namespace } = nameVm(vm);
-  const told = vm.status?.monitoring?.dependencies ?? [];
+function listDependencies(vm: ProtectedVmView, { nowMs, isComplete }: ServiceMapOptions): readonly MapNode[] {
+  const { namespace } = identifyVm(vm);
+  const reported = vm.status?.monitoring?.dependencies ?? [];
   const isStale = hasStaleProbes(vm, nowMs);
   const nodes = (vm.spec?.monitoring?.dependsOn ?? []).map(({ protectedVm, service = "" }): MapNode => {
     const kind = protectedVm === undefined ? "Service" : "ProtectedVM";
     const named = { kind, namespace, name: protectedVm ?? service } as const;
-    const found = told.find((each) => each.kind === kind && each.name === named.name);
+    const found = reported.find((each) => each.kind === kind && each.name === named.name);
     const summary =
       kind === "ProtectedVM" && isComplete
         ? describeService("Missing", `There is no ProtectedVM ${named.name} in namespace ${namespace}.`)
@@ -82,7 +82,7 @@ const describeDependency = (found: DependencyStatus | undefined, isStale: boolea
     ? describeService("Stale")
     : describeService(found?.state ?? "Unknown", found?.trouble === undefined ? "" : toSentence(found.trouble));
 
-export const nameMapNode = ({ kind, name }: Named): string => (kind === "Service" ? `service/${name}` : name);
+export const formatMapNodeName = ({ kind, name }: Named): string => (kind === "Service" ? `service/${name}` : name);
 
 export type MapRow = {
   readonly node: MapNode;
@@ -118,9 +118,9 @@ export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
     }
     path.delete(node.key);
   };
-  const askers = [...map.values()].filter(({ key, edges }) => edges.length > 0 && (top ?? key) === key);
-  const asked = new Set(askers.flatMap(({ edges }) => edges.map(({ to }) => to)));
-  for (const node of [...askers.filter(({ key }) => !asked.has(key)), ...askers]) {
+  const callers = [...map.values()].filter(({ key, edges }) => edges.length > 0 && (top ?? key) === key);
+  const callees = new Set(callers.flatMap(({ edges }) => edges.map(({ to }) => to)));
+  for (const node of [...callers.filter(({ key }) => !callees.has(key)), ...callers]) {
     if (!seen.has(node.key)) {
       visit(node, undefined, []);
     }
@@ -129,7 +129,7 @@ export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
 }
 
 /** Formats the note next to a node's state. */
-export function sayMapNote({ node, repeats }: MapRow): string {
+export function formatMapNote({ node, repeats }: MapRow): string {
   if (repeats !== undefined) {
     return repeats === "cycle" ? "This closes a cycle." : "Its dependencies are shown above.";
   }

@@ -3,18 +3,18 @@
  * protected, and an unprotected one fast.
  */
 import { type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
-import { writeAgeOf } from "../../lib/age.ts";
-import { judgeObjective } from "../../monitoring/core/slowdown/objective.ts";
+import { formatAgeOf } from "../../lib/age.ts";
+import { evaluateSlo } from "../../monitoring/core/slowdown/objective.ts";
 import { type ConditionSummary } from "./condition-summary.ts";
 import { toSentence } from "./protection-summary.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
 
 /**
  * Worst first. `Slower`: slower than usual, but within its SLOs. `Stale`: the metrics are out of date. `Missing` and
  * `NoProbes` apply to dependencies.
  */
-const SERVICE_WORDS = {
+const SERVICE_LABELS = {
   Failing: { tone: "needsYou", word: "Failing" },
   Slow: { tone: "needsYou", word: "Slow" },
   Slower: { tone: "mending", word: "Slower than usual" },
@@ -25,21 +25,21 @@ const SERVICE_WORDS = {
   Met: { tone: "good", word: "In time" },
 } as const;
 
-export type ServiceState = keyof typeof SERVICE_WORDS;
+export type ServiceState = keyof typeof SERVICE_LABELS;
 export type ServiceSummary = ConditionSummary & { readonly state: ServiceState };
 
 export const describeService = (state: ServiceState, sentence = ""): ServiceSummary => ({
-  ...SERVICE_WORDS[state],
+  ...SERVICE_LABELS[state],
   state,
   sentence,
 });
 
 /** 0 for the worst state. */
-export const rankService = ({ state }: ServiceSummary): number => Object.keys(SERVICE_WORDS).indexOf(state);
+export const rankService = ({ state }: ServiceSummary): number => Object.keys(SERVICE_LABELS).indexOf(state);
 
-export const isProbed = ({ spec }: ShownVm): boolean => (spec?.monitoring?.probes?.length ?? 0) > 0;
+export const isProbed = ({ spec }: ProtectedVmView): boolean => (spec?.monitoring?.probes?.length ?? 0) > 0;
 
-export function findLastingSlowdown({ status }: ShownVm): Slowdown | undefined {
+export function findOngoingSlowdown({ status }: ProtectedVmView): Slowdown | undefined {
   const slowdown = status?.monitoring?.slowdown;
   return slowdown?.until === undefined ? slowdown : undefined;
 }
@@ -47,11 +47,11 @@ export function findLastingSlowdown({ status }: ShownVm): Slowdown | undefined {
 /** While metrics are steady the status is written only every few minutes, so a lower age proves nothing. */
 const STALE_AFTER_MS = 15 * 60_000;
 
-export const hasStaleProbes = (vm: ShownVm, nowMs: number): boolean =>
+export const hasStaleProbes = (vm: ProtectedVmView, nowMs: number): boolean =>
   vm.status?.monitoring !== undefined &&
   (readOutageMessage(vm) !== undefined || nowMs - Date.parse(vm.status.monitoring.at) > STALE_AFTER_MS);
 
-export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
+export function summarizeService(vm: ProtectedVmView, nowMs: number): ServiceSummary {
   if (!isProbed(vm)) {
     return describeService("NoProbes", `${vm.metadata.name} has no probes.`);
   }
@@ -59,33 +59,33 @@ export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
   if (!hasStaleProbes(vm, nowMs)) {
     return found;
   }
-  const age = writeAgeOf(vm.status?.monitoring?.at, nowMs);
-  const then = `The metrics of ${vm.metadata.name} are ${age} old; last known state: ${found.word.toLowerCase()}.`;
-  return describeService("Stale", `${then} Check that the operator is running: kubectl twinrun doctor.`);
+  const age = formatAgeOf(vm.status?.monitoring?.at, nowMs);
+  const lastKnown = `The metrics of ${vm.metadata.name} are ${age} old; last known state: ${found.word.toLowerCase()}.`;
+  return describeService("Stale", `${lastKnown} Check that the operator is running: kubectl twinrun doctor.`);
 }
 
 /** A slowdown ends only when the probe has been quick for a while, and meanwhile its latency must not be called slower than usual. */
-function isBackToUsual({ status }: ShownVm, { probe, healthyMs = 0 }: Slowdown): boolean {
+function isBackToUsual({ status }: ProtectedVmView, { probe, healthyMs = 0 }: Slowdown): boolean {
   const { latencyMs = Infinity } = status?.monitoring?.probes.find(({ name }) => name === probe) ?? {};
   return latencyMs <= healthyMs;
 }
 
-function describeFindings(vm: ShownVm): ServiceSummary {
-  const { reason, message } = judgeObjective(vm.status?.monitoring);
-  const lasting = findLastingSlowdown(vm);
-  if (lasting !== undefined && (reason === "Met" || reason === "Slow")) {
+function describeFindings(vm: ProtectedVmView): ServiceSummary {
+  const { reason, message } = evaluateSlo(vm.status?.monitoring);
+  const ongoing = findOngoingSlowdown(vm);
+  if (ongoing !== undefined && (reason === "Met" || reason === "Slow")) {
     // The sentence begins with the name of the guest, which keeps its spelling.
-    const summary = describeService(reason === "Met" ? "Slower" : "Slow", lasting.says);
-    return reason === "Met" && isBackToUsual(vm, lasting) ? { ...summary, word: "Recovering" } : summary;
+    const summary = describeService(reason === "Met" ? "Slower" : "Slow", ongoing.says);
+    return reason === "Met" && isBackToUsual(vm, ongoing) ? { ...summary, word: "Recovering" } : summary;
   }
   return describeService(reason === "NotMeasured" ? "Unknown" : reason, toSentence(message));
 }
 
-export type ShownService = { readonly vm: ShownVm; readonly summary: ServiceSummary };
+export type ServiceView = { readonly vm: ProtectedVmView; readonly summary: ServiceSummary };
 
 /** The guests with probes, the worst first, and among equals by namespace and name. */
-export function rankServices(vms: readonly ShownVm[], nowMs: number): readonly ShownService[] {
-  const key = ({ vm: { metadata }, summary }: ShownService): string =>
+export function rankServices(vms: readonly ProtectedVmView[], nowMs: number): readonly ServiceView[] {
+  const key = ({ vm: { metadata }, summary }: ServiceView): string =>
     `${rankService(summary)} ${metadata.namespace ?? ""}\n${metadata.name}`;
   return vms
     .filter(isProbed)
@@ -94,8 +94,8 @@ export function rankServices(vms: readonly ShownVm[], nowMs: number): readonly S
 }
 
 /** The most relevant probe: the one of its slowdown, else the worst, and among equals the slowest. */
-export function findWorstProbe(vm: ShownVm): ProbeStatus | undefined {
-  const slowed = findLastingSlowdown(vm)?.probe;
+export function findWorstProbe(vm: ProtectedVmView): ProbeStatus | undefined {
+  const slowed = findOngoingSlowdown(vm)?.probe;
   const rank = ({ name, state }: ProbeStatus): number =>
     2 * rankService(describeService(state)) - (name === slowed ? 1 : 0);
   return vm.status?.monitoring?.probes.toSorted(
@@ -104,7 +104,7 @@ export function findWorstProbe(vm: ShownVm): ProbeStatus | undefined {
 }
 
 /** Counts the services by state. */
-export function summarizeServices(services: readonly ShownService[]): string {
+export function summarizeServices(services: readonly ServiceView[]): string {
   const count = (...states: readonly ServiceState[]): number =>
     services.filter(({ summary }) => states.includes(summary.state)).length;
   const counts = [
@@ -113,13 +113,13 @@ export function summarizeServices(services: readonly ShownService[]): string {
     [count("Stale", "Unknown"), "not measured"],
     [count("Met"), "in time"],
   ] as const;
-  const parts = counts.filter(([some]) => some > 0).map(([some, says]) => `${some} ${says}`);
+  const parts = counts.filter(([some]) => some > 0).map(([some, message]) => `${some} ${message}`);
   return parts.length === 0 ? "No VM has probes." : `${parts.join(", ")}.`;
 }
 
 /** Example for a ProtectedVM without probes. */
 export const FIRST_PROBE = {
-  says: "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
+  message: "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
   lines: [
     "spec:",
     "  monitoring:",

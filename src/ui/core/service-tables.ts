@@ -1,25 +1,25 @@
 /** The tables of `slow`: of all services, and of the probes of one. */
 import { probeKindOf, type ProbeSpec } from "../../api/monitoring.ts";
 import { type ProbeStatus } from "../../api/monitoring-status.ts";
-import { type Paint } from "../../lib/colors.ts";
+import { type Palette } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
 import { type Column } from "../../lib/table.ts";
-import { type MapRow, nameMapNode, sayMapNote } from "./service-map.ts";
+import { type MapRow, formatMapNodeName, formatMapNote } from "./service-map.ts";
 import { type Tone } from "./protection-summary.ts";
 import {
   describeService,
-  findLastingSlowdown,
+  findOngoingSlowdown,
   findWorstProbe,
   hasStaleProbes,
   type ServiceSummary,
-  type ShownService,
+  type ServiceView,
 } from "./service-summary.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
-import { sayCauses } from "./slowdown-text.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { formatCauses } from "./slowdown-text.ts";
 
 const NONE = "<none>";
 
-export const TONE_PAINTS: Readonly<Record<Tone, keyof Paint>> = {
+export const TONE_PAINTS: Readonly<Record<Tone, keyof Palette>> = {
   down: "bad",
   unknown: "doubtful",
   needsYou: "bad",
@@ -28,7 +28,7 @@ export const TONE_PAINTS: Readonly<Record<Tone, keyof Paint>> = {
   good: "good",
 };
 
-export const writeLatency = (ms: number | undefined): string => (ms === undefined ? NONE : `${round(ms)} ms`);
+export const formatProbeLatency = (ms: number | undefined): string => (ms === undefined ? NONE : `${round(ms)} ms`);
 
 const stateColumn: Column<{ readonly summary: ServiceSummary }> = {
   head: "STATE",
@@ -36,30 +36,30 @@ const stateColumn: Column<{ readonly summary: ServiceSummary }> = {
   paint: ({ summary }) => TONE_PAINTS[summary.tone],
 };
 
-export function listServiceColumns(withNamespace: boolean): readonly Column<ShownService>[] {
-  const writeCause = ({ vm }: ShownService): string => {
-    const slowdown = findLastingSlowdown(vm);
-    return slowdown === undefined ? NONE : sayCauses(slowdown);
+export function listServiceColumns(withNamespace: boolean): readonly Column<ServiceView>[] {
+  const formatCause = ({ vm }: ServiceView): string => {
+    const slowdown = findOngoingSlowdown(vm);
+    return slowdown === undefined ? NONE : formatCauses(slowdown);
   };
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: ShownService) => vm.metadata.namespace ?? "" }] : []),
+    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: ServiceView) => vm.metadata.namespace ?? "" }] : []),
     { head: "NAME", cell: ({ vm }) => vm.metadata.name },
     stateColumn,
     { head: "PROBE", cell: ({ vm }) => findWorstProbe(vm)?.name ?? NONE },
-    { head: "LATENCY", cell: ({ vm }) => writeLatency(findWorstProbe(vm)?.latencyMs) },
-    { head: "USUAL", cell: ({ vm }) => writeLatency(findWorstProbe(vm)?.healthyMs) },
-    { head: "CAUSE", cell: writeCause },
+    { head: "LATENCY", cell: ({ vm }) => formatProbeLatency(findWorstProbe(vm)?.latencyMs) },
+    { head: "USUAL", cell: ({ vm }) => formatProbeLatency(findWorstProbe(vm)?.healthyMs) },
+    { head: "CAUSE", cell: formatCause },
   ];
 }
 
-export type ShownProbe = {
+export type ProbeView = {
   readonly spec: ProbeSpec;
   readonly found: ProbeStatus | undefined;
   readonly summary: ServiceSummary;
 };
 
 /** Every probe of the spec, also one that the operator has not seen yet. */
-export function listShownProbes(vm: ShownVm, nowMs: number): readonly ShownProbe[] {
+export function listProbeViews(vm: ProtectedVmView, nowMs: number): readonly ProbeView[] {
   return (vm.spec?.monitoring?.probes ?? []).map((spec) => {
     const found = vm.status?.monitoring?.probes.find(({ name }) => name === spec.name);
     const state = hasStaleProbes(vm, nowMs) ? "Stale" : (found?.state ?? "Unknown");
@@ -67,18 +67,18 @@ export function listShownProbes(vm: ShownVm, nowMs: number): readonly ShownProbe
   });
 }
 
-/** Lists the probes' problems that `said` does not already mention. */
-export const listProbeTroubles = (probes: readonly ShownProbe[], said: string): readonly string[] =>
+/** Lists the probes' problems that `summaryText` does not already mention. */
+export const listProbeProblems = (probes: readonly ProbeView[], summaryText: string): readonly string[] =>
   probes
-    .filter(({ summary }) => !said.includes(summary.sentence))
+    .filter(({ summary }) => !summaryText.includes(summary.sentence))
     .map(({ spec, summary }) => `Probe ${spec.name}: ${summary.sentence}`);
 
-export const probeColumns: readonly Column<ShownProbe>[] = [
+export const probeColumns: readonly Column<ProbeView>[] = [
   { head: "PROBE", cell: ({ spec }) => spec.name },
   { head: "ASKS", cell: ({ spec }) => `${probeKindOf(spec)}/${spec.port}` },
   stateColumn,
-  { head: "LATENCY", cell: ({ found }) => writeLatency(found?.latencyMs) },
-  { head: "USUAL", cell: ({ found }) => writeLatency(found?.healthyMs) },
+  { head: "LATENCY", cell: ({ found }) => formatProbeLatency(found?.latencyMs) },
+  { head: "USUAL", cell: ({ found }) => formatProbeLatency(found?.healthyMs) },
   {
     head: "OBJECTIVE",
     cell: ({ spec: { objective } }) =>
@@ -91,14 +91,14 @@ export const probeColumns: readonly Column<ShownProbe>[] = [
 /** For the rows of the service map that are edges. */
 export const dependencyColumns: readonly Column<MapRow>[] = [
   { head: "MACHINE", cell: ({ node, from }) => `${node.namespace}/${from?.node.name ?? ""}` },
-  { head: "DEPENDS-ON", cell: ({ node }) => nameMapNode(node) },
+  { head: "DEPENDS-ON", cell: ({ node }) => formatMapNodeName(node) },
   { head: "STATE", cell: ({ node }) => node.summary.word, paint: ({ node }) => TONE_PAINTS[node.summary.tone] },
-  { head: "LATENCY", cell: ({ from }) => writeLatency(from?.latencyMs) },
-  { head: "NOTE", cell: (row) => (row.repeats === "above" ? "" : sayMapNote(row)) || NONE },
+  { head: "LATENCY", cell: ({ from }) => formatProbeLatency(from?.latencyMs) },
+  { head: "NOTE", cell: (row) => (row.repeats === "above" ? "" : formatMapNote(row)) || NONE },
 ];
 
 /** Machine-readable findings, without the daily usage. */
-export function encodeService({ vm: { metadata, status }, summary }: ShownService): unknown {
+export function encodeService({ vm: { metadata, status }, summary }: ServiceView): unknown {
   const { at, probes = [], slowdown, dependencies } = status?.monitoring ?? {};
   const { state, sentence: says } = summary;
   return { namespace: metadata.namespace, protectedVm: metadata.name, state, says, at, probes, slowdown, dependencies };

@@ -1,31 +1,31 @@
 /** Texts about the comparison of a standby with its guest. */
 import { type VerificationStatus } from "../../api/verification.ts";
-import { writeAgeOf } from "../../lib/age.ts";
-import { writeSize } from "../../lib/size.ts";
+import { formatAgeOf } from "../../lib/age.ts";
+import { formatSize } from "../../lib/size.ts";
 
 type Outcome = NonNullable<VerificationStatus["last"]>;
 
-export function writeOutcome({ comparedBytes, differingBytes, leftBytes, unknownBytes, epoch }: Outcome): string {
-  const compared = `${writeSize(comparedBytes)} compared up to checkpoint ${epoch}`;
+export function formatVerifyOutcome({ comparedBytes, differingBytes, leftBytes, unknownBytes, epoch }: Outcome): string {
+  const compared = `${formatSize(comparedBytes)} compared up to checkpoint ${epoch}`;
   const unknown =
-    unknownBytes === 0 ? "" : `; ${writeSize(unknownBytes)} could not be compared, because the VM kept writing there`;
+    unknownBytes === 0 ? "" : `; ${formatSize(unknownBytes)} could not be compared, because the VM kept writing there`;
   if (differingBytes === 0) {
     return `equal: ${compared}${unknown}`;
   }
   const left =
-    leftBytes === 0 ? "copied again and equal since" : `copied again, and ${writeSize(leftBytes)} still differ`;
-  return `DIFFERED: ${writeSize(differingBytes)} of ${compared}; ${left}${unknown}`;
+    leftBytes === 0 ? "copied again and equal since" : `copied again, and ${formatSize(leftBytes)} still differ`;
+  return `DIFFERED: ${formatSize(differingBytes)} of ${compared}; ${left}${unknown}`;
 }
 
 /** A cell of a table: `never`, `43%` while a comparison is under way, else its age, with a word if the sides were not equal. */
-export function writeVerified(verification: VerificationStatus | undefined, nowMs: number): string {
+export function formatVerified(verification: VerificationStatus | undefined, nowMs: number): string {
   const { percent, last } = verification ?? {};
   if (percent !== undefined) {
     return `${Math.floor(percent)}%`;
   }
   return last === undefined
     ? "never"
-    : `${writeAgeOf(last.at, nowMs)}${last.differingBytes === 0 ? "" : " (differed)"}`;
+    : `${formatAgeOf(last.at, nowMs)}${last.differingBytes === 0 ? "" : " (differed)"}`;
 }
 
 export function listVerificationFields(
@@ -35,8 +35,8 @@ export function listVerificationFields(
   const { percent, last, refusal } = verification ?? {};
   return [
     ["In progress", percent === undefined ? undefined : `${Math.floor(percent)}%`],
-    ["Last", last && `${last.at} (${writeAgeOf(last.at, nowMs)} ago)`],
-    ["Result", last && writeOutcome(last)],
-    ["Not done", refusal && `${refusal.at} (${writeAgeOf(refusal.at, nowMs)} ago): ${refusal.message}`],
+    ["Last", last && `${last.at} (${formatAgeOf(last.at, nowMs)} ago)`],
+    ["Result", last && formatVerifyOutcome(last)],
+    ["Not done", refusal && `${refusal.at} (${formatAgeOf(refusal.at, nowMs)} ago): ${refusal.message}`],
   ];
 }

@@ -1,9 +1,9 @@
 /** The state of a protected VM in one word, the same in the CLI and the console. */
-import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type VmState = "Protected" | "Unprotected" | "Down" | "Stopped" | "Unknown" | "Test";
 
-export function findVmState(vm: ShownVm): VmState {
+export function findVmState(vm: ProtectedVmView): VmState {
   if (vm.spec?.recoverFrom?.use === "Test") {
     return "Test";
   }
@@ -15,10 +15,10 @@ export function findVmState(vm: ShownVm): VmState {
 }
 
 /** Without the quorum the standby cannot take over. */
-const findReadyState = (vm: ShownVm): VmState =>
+const findReadyState = (vm: ProtectedVmView): VmState =>
   findVmCondition(vm, "QuorumReachable")?.status === "False" ? "Unprotected" : "Protected";
 
-function findUnreadyState(vm: ShownVm): VmState {
+function findUnreadyState(vm: ProtectedVmView): VmState {
   const reason = findVmCondition(vm, "Running")?.reason ?? inferRunningReason(vm);
   if (reason === "Down" || reason === "Stopped") {
     return reason;
@@ -27,22 +27,22 @@ function findUnreadyState(vm: ShownVm): VmState {
 }
 
 /** An operator of version 0.1 does not write the condition Running. */
-function inferRunningReason(vm: ShownVm): string | undefined {
+function inferRunningReason(vm: ProtectedVmView): string | undefined {
   const reason = findVmCondition(vm, "Ready")?.reason;
   if (reason === "NotRunning") {
-    const isWanted = (["Reconciling", "Stalled"] as const).some((type) => findVmCondition(vm, type)?.status === "True");
-    return isWanted ? "Down" : "Stopped";
+    const shouldRun = (["Reconciling", "Stalled"] as const).some((type) => findVmCondition(vm, type)?.status === "True");
+    return shouldRun ? "Down" : "Stopped";
   }
   return reason === "Stalled" && vm.status?.term !== undefined ? "Down" : undefined;
 }
 
 /** Explains why the VM is Down, Stopped or Unknown. */
-export const explainVmState = (vm: ShownVm): string =>
+export const explainVmState = (vm: ProtectedVmView): string =>
   (findVmCondition(vm, "Running") ?? findVmCondition(vm, "Ready"))?.message ??
   "the operator has not written a status yet";
 
 /** A caveat for any summary of these VMs; undefined if the state of all is known. */
-export function warnOfUnknown(vms: readonly ShownVm[]): string | undefined {
+export function warnOfUnknown(vms: readonly ProtectedVmView[]): string | undefined {
   const count = vms.filter((vm) => findVmState(vm) === "Unknown").length;
   return count === 0 ? undefined : `The state of ${count} of ${vms.length} VMs is unknown.`;
 }

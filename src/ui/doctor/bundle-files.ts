@@ -24,7 +24,7 @@ export type CollectedLog = {
 export type Bundle = {
   /** The top-level directory. */
   readonly root: string;
-  readonly madeAt: string;
+  readonly createdAt: string;
   readonly ownVersion: string;
   readonly collected: readonly Collected[];
   readonly logs: readonly CollectedLog[];
@@ -33,7 +33,7 @@ export type Bundle = {
   /** The output of `faults -o wide`. */
   readonly faults: string;
   /** Read errors other than `missing` above. */
-  readonly troubles: readonly string[];
+  readonly errors: readonly string[];
 };
 
 /** Redacts everything. The first file lists what is included and what is missing. */
@@ -41,7 +41,7 @@ export function listBundleFiles(bundle: Bundle): SupportBundle["files"] {
   const { root, collected, logs, doctor, faults } = bundle;
   const objects = collected.flatMap(({ plural, objects: all }) =>
     all.map((object) => ({
-      path: `${root}/objects/${plural}/${nameFile(object)}.yaml`,
+      path: `${root}/objects/${plural}/${formatFileName(object)}.yaml`,
       content: `${encodeOutput(redactObject(object as unknown as Json), "yaml")}\n`,
     })),
   );
@@ -50,7 +50,7 @@ export function listBundleFiles(bundle: Bundle): SupportBundle["files"] {
     content: redactText(text),
   }));
   return [
-    { path: `${root}/README.txt`, content: writeContents(bundle) },
+    { path: `${root}/README.txt`, content: formatContents(bundle) },
     { path: `${root}/doctor.txt`, content: redactText(doctor.text) },
     { path: `${root}/doctor.json`, content: `${encodeOutput(redactObject(doctor.report as Json), "json")}\n` },
     { path: `${root}/faults.txt`, content: redactText(faults) },
@@ -59,16 +59,16 @@ export function listBundleFiles(bundle: Bundle): SupportBundle["files"] {
   ];
 }
 
-const nameFile = ({ metadata }: KubeObject): string =>
+const formatFileName = ({ metadata }: KubeObject): string =>
   metadata.namespace === undefined ? metadata.name : `${metadata.namespace}/${metadata.name}`;
 
-function writeContents({ madeAt, ownVersion, collected, logs, troubles }: Bundle): string {
+function formatContents({ createdAt, ownVersion, collected, logs, errors }: Bundle): string {
   const counts = collected.map(({ plural, objects, missing }) =>
     missing === undefined ? `  ${plural}: ${objects.length}` : `  ${plural}: unavailable (${redactText(missing)})`,
   );
   const lines = [
     "Support bundle of Twinrun",
-    `created ${madeAt} by Twinrun ${ownVersion}`,
+    `created ${createdAt} by Twinrun ${ownVersion}`,
     "",
     "Secrets were not read. Passwords, tokens, keys, cloud-init, and the environment of containers were removed, as far as",
     "they can be recognized by name or format. Review the bundle before you share it.",
@@ -80,9 +80,9 @@ function writeContents({ madeAt, ownVersion, collected, logs, troubles }: Bundle
     "",
     "objects:",
     ...counts,
-    ...(troubles.length === 0
+    ...(errors.length === 0
       ? []
-      : ["", "could not be collected:", ...troubles.map((trouble) => `  ${redactText(trouble)}`)]),
+      : ["", "could not be collected:", ...errors.map((error) => `  ${redactText(error)}`)]),
   ];
   return `${lines.join("\n")}\n`;
 }

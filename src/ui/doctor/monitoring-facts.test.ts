@@ -1,13 +1,13 @@
 /** Doctor and the support bundle for a guest with probes. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { PlayedApiServer, type PlayedObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
-import { buildCondition, buildShownVm, calmConditions } from "../../../test/fixtures/ui/vm-views.ts";
+import { FakeApiServer, type FakeObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildCondition, buildVmView, healthyConditions } from "../../../test/fixtures/ui/vm-views.ts";
 import { monitoring } from "../../api/monitoring.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { known } from "../../lib/known.ts";
-import { examine } from "./examine.ts";
-import { type Inquiry } from "./inquiry.ts";
+import { runDoctorChecks } from "./run-checks.ts";
+import { type DoctorContext } from "./doctor-context.ts";
 import { readClusterFacts } from "./read-facts.ts";
 import { collectBundle } from "./support-bundle.ts";
 
@@ -19,20 +19,20 @@ const spec = monitoring.parse({
   ],
   dependsOn: [{ protectedVm: "db" }, { service: "payments" }],
 });
-const web = buildShownVm({
+const web = buildVmView({
   spec: { virtualMachineRef: { name: "web" }, monitoring: spec },
   annotations: { "twinrun.dev/change": JSON.stringify(spec) },
-  conditions: [...calmConditions, buildCondition("ObjectiveMet", "False", "Slow", "web is slow")],
+  conditions: [...healthyConditions, buildCondition("ObjectiveMet", "False", "Slow", "web is slow")],
 });
 
-const build = (kind: string, name: string, rest: object = {}, metadata: object = {}): PlayedObject => ({
+const build = (kind: string, name: string, rest: object = {}, metadata: object = {}): FakeObject => ({
   apiVersion: "v1",
   kind,
   metadata: { name, namespace: "shop", ...metadata },
   ...rest,
 });
 
-const buildProber = (nodeName: string, isReady: boolean, namespace = "shop"): PlayedObject =>
+const buildProber = (nodeName: string, isReady: boolean, namespace = "shop"): FakeObject =>
   build(
     "Pod",
     `twinrun-prober-${nodeName}`,
@@ -46,16 +46,16 @@ const buildProber = (nodeName: string, isReady: boolean, namespace = "shop"): Pl
     { namespace, labels: { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "prober" } },
   );
 
-let api: PlayedApiServer;
-let inquiry: Inquiry;
+let api: FakeApiServer;
+let context: DoctorContext;
 beforeAll(async () => {
-  api = await PlayedApiServer.open({ token: "anna" });
+  api = await FakeApiServer.open({ token: "anna" });
   const access = { server: api.url, tls: {}, headers: { authorization: "Bearer token" } };
-  const cluster = new Cluster({ read: () => Promise.resolve(access), forget: () => undefined });
-  inquiry = { cluster, call: {}, systemNamespace: "twinrun", ownVersion: "0.1.0" };
+  const cluster = new Cluster({ read: () => Promise.resolve(access), invalidate: () => undefined });
+  context = { cluster, call: {}, systemNamespace: "twinrun", ownVersion: "0.1.0" };
 });
 afterAll(async () => {
-  inquiry.cluster.close();
+  context.cluster.close();
   await api.close();
 });
 beforeEach(() => {
@@ -64,24 +64,24 @@ beforeEach(() => {
 });
 
 async function listFindings(): Promise<readonly string[]> {
-  const groups = await examine(inquiry, await readClusterFacts(inquiry, { readsSecrets: true }), known([web]));
+  const groups = await runDoctorChecks(context, await readClusterFacts(context, { readsSecrets: true }), known([web]));
   return (groups.at(-1)?.findings ?? [])
     .filter(({ check }) => ["ObjectiveMet", "ProbeCredentials", "DependsOn", "Prober"].includes(check))
     .map(({ level, message }) => `${level}: ${message}`);
 }
 
-function putAllThatIsNamed(): void {
+function createReferencedObjects(): void {
   api.put(
     build("Secret", "probe", { data: { username: "dQ==", password: "hidden-6" } }),
     build("Service", "payments"),
-    buildShownVm({ name: "db", spec: { monitoring: spec } }),
+    buildVmView({ name: "db", spec: { monitoring: spec } }),
     buildProber("node-a", true),
     buildProber("node-b", true),
   );
 }
 
 test("doctor names what is missing, and a slow guest is no failure", async () => {
-  api.put(buildShownVm({ name: "db" }), buildProber("node-b", false));
+  api.put(buildVmView({ name: "db" }), buildProber("node-b", false));
   expect(await listFindings()).toEqual([
     "warning: Slow: web is slow",
     textWith("warning", "Secret probe", "shop"),
@@ -93,7 +93,7 @@ test("doctor names what is missing, and a slow guest is no failure", async () =>
 });
 
 test("doctor finds nothing if all objects exist, and does not report unreadable ones as missing", async () => {
-  putAllThatIsNamed();
+  createReferencedObjects();
   const listLevels = async (): Promise<unknown> => (await listFindings()).slice(1).map((each) => each.split(":")[0]);
   expect(await listLevels()).toEqual(["ok", "ok", "ok", "ok", "ok"]);
   api.forbidden.add("secrets").add("services").add("pods");
@@ -101,9 +101,9 @@ test("doctor finds nothing if all objects exist, and does not report unreadable 
 });
 
 test("a bundle has the logs of the guest's probers and nothing that its probes send, and no Secret is read for it", async () => {
-  putAllThatIsNamed();
+  createReferencedObjects();
   api.put(buildProber("node-a", true, "bank"));
-  const { files } = await collectBundle(inquiry, { vms: [web], tailLines: 7 });
+  const { files } = await collectBundle(context, { vms: [web], tailLines: 7 });
   expect(files.flatMap(({ path }) => /\/logs\/(.*)/.exec(path)?.[1] ?? [])).toEqual([
     "shop/twinrun-prober-node-a/prober.log",
     "shop/twinrun-prober-node-b/prober.log",

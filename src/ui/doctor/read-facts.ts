@@ -18,33 +18,33 @@ import {
   type KubeVirt,
   type Node,
   type ServiceAccount,
-  type ShownPolicy,
-  type ShownVirtualMachine,
-  type ShownVmi,
+  type DrPolicyView,
+  type VirtualMachineView,
+  type VmiView,
 } from "../../cluster/core/objects/object-views.ts";
 import { type Claim, type Volume } from "../../cluster/core/objects/cluster-objects.ts";
-import { type ShownPod, type Workload } from "../../cluster/core/objects/pod-views.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
-import { ask, findObject, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
-import { askPair } from "../../cluster/informers/guest-reading.ts";
-import { type Inquiry } from "./inquiry.ts";
+import { type PodView, type Workload } from "../../cluster/core/objects/pod-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
+import { tryReadPair } from "../../cluster/informers/guest-reading.ts";
+import { type DoctorContext } from "./doctor-context.ts";
 import { readMonitoringFacts } from "./monitoring-facts.ts";
 import { readIncidents } from "./watchdog-pod.ts";
 
 /** The label of everything that belongs to the chart. */
-export const OURS = "app.kubernetes.io/name=twinrun";
+export const TWINRUN_SELECTOR = "app.kubernetes.io/name=twinrun";
 
 /** Without `readsSecrets` the facts say nothing about certificates. */
 export async function readClusterFacts(
-  inquiry: Inquiry,
+  context: DoctorContext,
   { readsSecrets }: { readonly readsSecrets: boolean },
 ): Promise<ClusterFacts> {
-  const { cluster, call, systemNamespace: namespace, ownVersion } = inquiry;
-  const scope = { namespace, labelSelector: OURS };
+  const { cluster, call, systemNamespace: namespace, ownVersion } = context;
+  const scope = { namespace, labelSelector: TWINRUN_SELECTOR };
   const list = <T extends KubeObject>(
     kind: (typeof kinds)[keyof typeof kinds],
     where = {},
-  ): Promise<Known<readonly T[]>> => ask(listObjects<T>(inquiry, kind, where));
+  ): Promise<Known<readonly T[]>> => tryLookup(listObjects<T>(context, kind, where));
   const [
     version,
     resources,
@@ -59,27 +59,27 @@ export async function readClusterFacts(
     certificates,
     hasMacPool,
   ] = await Promise.all([
-    ask(cluster.readServerVersion(call)),
+    tryLookup(cluster.readServerVersion(call)),
     list(kinds.resource),
     list<KubeVirt>(kinds.kubevirt),
     list<Workload>(kinds.deployment, scope),
     list<Workload>(kinds.daemonSet, scope),
     list<Workload>(kinds.statefulSet, scope),
-    list<ShownPod>(kinds.pod, scope),
+    list<PodView>(kinds.pod, scope),
     list<Node>(kinds.node),
     list(kinds.storageClass),
-    list<ShownPolicy>(kinds.drPolicy),
-    readsSecrets ? readCertificates(inquiry) : ({ tag: "unknown", why: "not checked" } as const),
-    ask(readHasMacPool(inquiry)),
+    list<DrPolicyView>(kinds.drPolicy),
+    readsSecrets ? readCertificates(context) : ({ tag: "unknown", why: "not checked" } as const),
+    tryLookup(readHasMacPool(context)),
   ]);
-  const workloads = join([deployments, daemonSets, statefulSets]);
-  const watchdog = readsSecrets ? await readWatchdog(inquiry, valueOr(workloads, [])) : undefined;
+  const workloads = joinKnown([deployments, daemonSets, statefulSets]);
+  const watchdog = readsSecrets ? await readWatchdog(context, valueOr(workloads, [])) : undefined;
   return {
     nowMs: Date.now(),
     ownVersion,
     systemNamespace: namespace,
-    kubernetesVersion: change(version, ({ gitVersion }) => gitVersion),
-    resources: change(resources, (items) => new Set(items.map(({ metadata }) => metadata.name))),
+    kubernetesVersion: mapKnown(version, ({ gitVersion }) => gitVersion),
+    resources: mapKnown(resources, (items) => new Set(items.map(({ metadata }) => metadata.name))),
     kubevirts,
     workloads,
     pods,
@@ -94,30 +94,30 @@ export async function readClusterFacts(
 }
 
 async function readWatchdog(
-  inquiry: Inquiry,
+  context: DoctorContext,
   workloads: readonly Workload[],
 ): Promise<Known<IncidentReport> | undefined> {
   const isInstalled = workloads.some((workload) => componentOf(workload) === "watchdog");
-  return isInstalled ? ask(readIncidents(inquiry)) : undefined;
+  return isInstalled ? tryLookup(readIncidents(context)) : undefined;
 }
 
-function change<From, To>(fact: Known<From>, make: (value: From) => To): Known<To> {
-  return fact.tag === "known" ? known(make(fact.value)) : fact;
+function mapKnown<From, To>(fact: Known<From>, map: (value: From) => To): Known<To> {
+  return fact.tag === "known" ? known(map(fact.value)) : fact;
 }
 
 /** All lists together, or the reason why one of them is unknown. */
-function join<T>(facts: readonly Known<readonly T[]>[]): Known<readonly T[]> {
+function joinKnown<T>(facts: readonly Known<readonly T[]>[]): Known<readonly T[]> {
   return facts.find(({ tag }) => tag === "unknown") === undefined
     ? known(facts.flatMap((fact) => valueOr(fact, [])))
     : (facts.find(({ tag }) => tag === "unknown") as Known<readonly T[]>);
 }
 
 /** Reads the service account under which the pods of guests run. */
-const readAccount = (inquiry: Inquiry, namespace: string): Promise<Known<ServiceAccount>> =>
-  ask(findObject<ServiceAccount>(inquiry, { kind: kinds.serviceAccount, namespace, name: "default" }));
+const readAccount = (context: DoctorContext, namespace: string): Promise<Known<ServiceAccount>> =>
+  tryLookup(findObject<ServiceAccount>(context, { kind: kinds.serviceAccount, namespace, name: "default" }));
 
 /** kubemacpool's own webhook, by the beginning of its name. */
-async function readHasMacPool({ cluster, call }: Inquiry): Promise<boolean> {
+async function readHasMacPool({ cluster, call }: DoctorContext): Promise<boolean> {
   const path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
   const { items } = await cluster.readPath<{ readonly items: readonly KubeObject[] }>(path, undefined, call);
   return items.some(({ metadata }) => metadata.name.startsWith("kubemacpool"));
@@ -126,13 +126,13 @@ async function readHasMacPool({ cluster, call }: Inquiry): Promise<boolean> {
 const CERTIFICATE_SECRETS = /^twinrun-.*/;
 
 /** Reads the certificates in Secrets; private keys are not looked at. */
-async function readCertificates(inquiry: Inquiry): Promise<Known<readonly CertificateFact[]>> {
-  const secrets = await ask(
-    listObjects<KubeObject & { readonly data?: Readonly<Record<string, string>> }>(inquiry, kinds.secret, {
-      namespace: inquiry.systemNamespace,
+async function readCertificates(context: DoctorContext): Promise<Known<readonly CertificateFact[]>> {
+  const secrets = await tryLookup(
+    listObjects<KubeObject & { readonly data?: Readonly<Record<string, string>> }>(context, kinds.secret, {
+      namespace: context.systemNamespace,
     }),
   );
-  return change(secrets, (items) =>
+  return mapKnown(secrets, (items) =>
     items
       .filter(({ metadata }) => CERTIFICATE_SECRETS.test(metadata.name))
       .flatMap(({ metadata, data }) =>
@@ -153,21 +153,21 @@ function parseCertificate(name: string, base64: string | undefined): readonly Ce
   }
 }
 
-export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: ShownVm): Promise<GuestFacts> {
+export async function readGuestFacts(context: DoctorContext, facts: ClusterFacts, vm: ProtectedVmView): Promise<GuestFacts> {
   const namespace = vm.metadata.namespace ?? "";
   const vmName = machineNameOf(vm);
   const [virtualMachine, vmis, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
     vmName === undefined
       ? ({ tag: "absent" } as const)
-      : ask(findObject<ShownVirtualMachine>(inquiry, { kind: kinds.virtualMachine, namespace, name: vmName })),
-    readVmis(inquiry, vm),
-    readAccount(inquiry, namespace),
-    askPair(inquiry, vm),
-    ask(listObjects(inquiry, kinds.claim, { namespace })),
-    ask(listObjects(inquiry, kinds.dataVolume, { namespace })),
-    readMonitoringFacts(inquiry, vm, facts),
+      : tryLookup(findObject<VirtualMachineView>(context, { kind: kinds.virtualMachine, namespace, name: vmName })),
+    readVmis(context, vm),
+    readAccount(context, namespace),
+    tryReadPair(context, vm),
+    tryLookup(listObjects(context, kinds.claim, { namespace })),
+    tryLookup(listObjects(context, kinds.dataVolume, { namespace })),
+    readMonitoringFacts(context, vm, facts),
   ]);
-  const volumes = change(
+  const volumes = mapKnown(
     claims,
     (items) => new Set([...items, ...valueOr(dataVolumes, [])].map(({ metadata }) => metadata.name)),
   );
@@ -175,26 +175,26 @@ export async function readGuestFacts(inquiry: Inquiry, facts: ClusterFacts, vm: 
   const guest: GuestFacts = { vm, virtualMachine, vmis, account, pair, volumes, networks, monitoring };
   return {
     ...guest,
-    namespace: await readNamespace(inquiry, namespace, claims),
-    networks: await readNetworks(inquiry, guest),
-    boundVolumes: await readBoundVolumes(inquiry, guest),
+    namespace: await readNamespace(context, namespace, claims),
+    networks: await readNetworks(context, guest),
+    boundVolumes: await readBoundVolumes(context, guest),
   };
 }
 
 async function readNamespace(
-  inquiry: Inquiry,
+  context: DoctorContext,
   namespace: string,
   claims: VmNamespaceFacts["claims"],
 ): Promise<VmNamespaceFacts> {
   const [object, quotas, limitRanges] = await Promise.all([
-    ask(findObject<KubeObject>(inquiry, { kind: kinds.namespace, name: namespace })),
-    ask(listObjects(inquiry, kindOf("v1", "ResourceQuota"), { namespace })),
-    ask(listObjects(inquiry, kindOf("v1", "LimitRange"), { namespace })),
+    tryLookup(findObject<KubeObject>(context, { kind: kinds.namespace, name: namespace })),
+    tryLookup(listObjects(context, kindOf("v1", "ResourceQuota"), { namespace })),
+    tryLookup(listObjects(context, kindOf("v1", "LimitRange"), { namespace })),
   ]);
   return { object, quotas, limitRanges, claims };
 }
 
-async function readBoundVolumes(inquiry: Inquiry, guest: GuestFacts): Promise<NonNullable<GuestFacts["boundVolumes"]>> {
+async function readBoundVolumes(context: DoctorContext, guest: GuestFacts): Promise<NonNullable<GuestFacts["boundVolumes"]>> {
   const users = [{ metadata: guest.vm.metadata, spec: findGuestSpec(guest) }, ...valueOr(guest.vmis, [])];
   const claims = new Map(
     users.flatMap(({ metadata: { namespace = "" }, spec = {} }) =>
@@ -203,21 +203,21 @@ async function readBoundVolumes(inquiry: Inquiry, guest: GuestFacts): Promise<No
   );
   const volumes = await Promise.all(
     [...claims].map(async ([claim, ref]) => {
-      const found = await ask(findObject<Claim>(inquiry, ref));
+      const found = await tryLookup(findObject<Claim>(context, ref));
       if (found.tag === "unknown") {
         return [{ claim, volume: found }];
       }
       const name = valueOr(found, undefined)?.spec?.volumeName ?? "";
       return name === ""
         ? []
-        : [{ claim, volume: await ask(findObject<Volume>(inquiry, { kind: kinds.volume, name })) }];
+        : [{ claim, volume: await tryLookup(findObject<Volume>(context, { kind: kinds.volume, name })) }];
     }),
   );
   return volumes.flat();
 }
 
 /** The instances of both sides, or that of the VM that is to be protected. */
-async function readVmis(inquiry: Inquiry, vm: ShownVm): Promise<Known<readonly ShownVmi[]>> {
+async function readVmis(context: DoctorContext, vm: ProtectedVmView): Promise<Known<readonly VmiView[]>> {
   const { metadata, status } = vm;
   const namespace = metadata.namespace ?? "";
   const name = machineNameOf(vm);
@@ -225,20 +225,20 @@ async function readVmis(inquiry: Inquiry, vm: ShownVm): Promise<Known<readonly S
   const sides = [status?.primary?.vmi, status?.standby?.vmi].filter((vmi) => vmi !== undefined);
   const refs = new Map([...adopted, ...sides].map((ref) => [`${ref.namespace}/${ref.name}`, ref]));
   const found = await Promise.all(
-    [...refs.values()].map((ref) => ask(findObject<ShownVmi>(inquiry, { kind: kinds.vmi, ...ref }))),
+    [...refs.values()].map((ref) => tryLookup(findObject<VmiView>(context, { kind: kinds.vmi, ...ref }))),
   );
-  return join(found.map((fact) => change(fact, (vmi) => [vmi])));
+  return joinKnown(found.map((fact) => mapKnown(fact, (vmi) => [vmi])));
 }
 
-async function readNetworks(inquiry: Inquiry, guest: GuestFacts): Promise<GuestFacts["networks"]> {
+async function readNetworks(context: DoctorContext, guest: GuestFacts): Promise<GuestFacts["networks"]> {
   const namespaces = new Set(listNetworkNames(guest).map((name) => name.split("/")[0] ?? ""));
   const lists = await Promise.all(
     [...namespaces].map((namespace) =>
-      ask(listObjects<KubeObject & { readonly spec?: Json }>(inquiry, kinds.network, { namespace })),
+      tryLookup(listObjects<KubeObject & { readonly spec?: Json }>(context, kinds.network, { namespace })),
     ),
   );
-  return change(
-    join(lists),
+  return mapKnown(
+    joinKnown(lists),
     (items) => new Map(items.map((item) => [`${item.metadata.namespace ?? ""}/${item.metadata.name}`, item])),
   );
 }

@@ -104,7 +104,7 @@ type TextRule = { readonly pattern: RegExp; readonly with: string };
 
 /** `db_password=...`, `"token": "..."`: a name with such a suffix, and its value. */
 const SECRET_NAME = String.raw`[\w.-]*(?:password|passwd|secret|token|api[-_]?key|private[-_]?key)`;
-const GIVEN = String.raw`"[^"\n]*"|'[^'\n]*'|[^\s,;}"'[\]]+`;
+const SECRET_VALUE = String.raw`"[^"\n]*"|'[^'\n]*'|[^\s,;}"'[\]]+`;
 
 const TEXT_RULES: readonly TextRule[] = [
   // A private key, complete or cut off.
@@ -125,7 +125,7 @@ const TEXT_RULES: readonly TextRule[] = [
   // https://user:password@host
   { pattern: /\b([a-z][a-z0-9+.-]*:\/\/[^\s/:@"']*):[^\s/@"']+@/gi, with: `$1:${REDACTED}@` },
   {
-    pattern: new RegExp(String.raw`\b(${SECRET_NAME}["']?\s*[:=]\s*)(${GIVEN})`, "gi"),
+    pattern: new RegExp(String.raw`\b(${SECRET_NAME}["']?\s*[:=]\s*)(${SECRET_VALUE})`, "gi"),
     with: `$1${REDACTED}`,
   },
 ];

@@ -1,26 +1,26 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildPod } from "../../../test/fixtures/ui/doctor-facts.ts";
-import { PlayedApiServer, type PlayedObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
-import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
+import { FakeApiServer, type FakeObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { collectBundle } from "./support-bundle.ts";
 
 test("a bundle names the logs that do not fit into it, and has none of a guest's pod", async () => {
-  const api = await PlayedApiServer.open({ token: "anna" });
+  const api = await FakeApiServer.open({ token: "anna" });
   const access = { server: api.url, tls: {}, headers: { authorization: "Bearer token" } };
-  const cluster = new Cluster({ read: async () => access, forget: () => undefined });
+  const cluster = new Cluster({ read: async () => access, invalidate: () => undefined });
   const pods = ["node-a", "node-b"].map((node) => buildPod("agent", node));
   const labels = { "app.kubernetes.io/name": "twinrun" };
   const spec = { containers: [{ name: "agent" }] };
   api.put(...pods.map((pod) => ({ ...pod, metadata: { ...pod.metadata, labels }, spec })));
   const launcher = { name: "virt-launcher", namespace: "shop", labels: { [GUEST_LABEL]: "web-1" } };
-  api.put({ ...buildPod("guest", "node-a"), metadata: launcher, spec } as PlayedObject);
-  const vms = [{ ...buildShownVm(), status: { guest: "web-1" } }];
+  api.put({ ...buildPod("guest", "node-a"), metadata: launcher, spec } as FakeObject);
+  const vms = [{ ...buildVmView(), status: { guest: "web-1" } }];
   try {
-    const inquiry = { cluster, call: {}, systemNamespace: "twinrun", ownVersion: "0.1.0" };
-    const { files } = await collectBundle(inquiry, { vms, tailLines: 7, sinceMs: 60_000, logsBytesMax: 1 });
+    const context = { cluster, call: {}, systemNamespace: "twinrun", ownVersion: "0.1.0" };
+    const { files } = await collectBundle(context, { vms, tailLines: 7, sinceMs: 60_000, logsBytesMax: 1 });
     const [first = "", second = ""] = pods.map(({ metadata }) => metadata.name);
     expect(files.map(({ path }) => path).filter((path) => path.endsWith(".log"))).toEqual([
       expect.stringContaining(`/logs/twinrun/${first}/agent.log`),

@@ -2,26 +2,26 @@
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type SupportBundle } from "../api/support-bundle.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { encodeReport, writeFindings } from "./core/findings.ts";
-import { listFaultColumns, listShownFaults } from "../core/fault-table.ts";
+import { encodeReport, formatFindings } from "./core/findings.ts";
+import { listFaultColumns, listFaultViews } from "../core/fault-table.ts";
 import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
-import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type PodView } from "../../cluster/core/objects/pod-views.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { isProbed } from "../core/service-summary.ts";
-import { ask, isBearable, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
+import { tryLookup, isTolerableKubeError, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
 import { valueOr } from "../../lib/known.ts";
-import { plainPaint } from "../../lib/colors.ts";
-import { writeTable } from "../../lib/table.ts";
+import { plainPalette } from "../../lib/colors.ts";
+import { formatTable } from "../../lib/table.ts";
 import { type Collected, type CollectedLog, listBundleFiles } from "./bundle-files.ts";
-import { examine } from "./examine.ts";
+import { runDoctorChecks } from "./run-checks.ts";
 import { isForGuest, listEvents } from "./guest-events.ts";
-import { type Inquiry } from "./inquiry.ts";
-import { PROBERS } from "./monitoring-facts.ts";
-import { OURS, readClusterFacts } from "./read-facts.ts";
+import { type DoctorContext } from "./doctor-context.ts";
+import { PROBER_POD_SELECTOR } from "./monitoring-facts.ts";
+import { TWINRUN_SELECTOR, readClusterFacts } from "./read-facts.ts";
 
 export type BundleOptions = {
-  readonly vms: readonly ShownVm[];
+  readonly vms: readonly ProtectedVmView[];
   /** Maximum age of log lines. Default: unlimited. */
   readonly sinceMs?: number | undefined;
   /** Maximum number of lines per container. */
@@ -31,44 +31,44 @@ export type BundleOptions = {
   readonly onProgress?: (line: string) => void;
 };
 
-type Plan = {
+type ListQuery = {
   readonly kind: ResourceKind;
   readonly scope?: { readonly namespace?: string; readonly labelSelector?: string };
-  readonly isWanted?: (object: KubeObject) => boolean;
+  readonly filter?: (object: KubeObject) => boolean;
 };
 
 /** Reads no Secret, and redacts the rest. Throws a KubeFailure when it is aborted. */
-export async function collectBundle(inquiry: Inquiry, wish: BundleOptions): Promise<SupportBundle> {
-  const { vms, onProgress } = wish;
+export async function collectBundle(context: DoctorContext, options: BundleOptions): Promise<SupportBundle> {
+  const { vms, onProgress } = options;
   const now = new Date();
   onProgress?.("reading objects");
-  const collected = await Promise.all(listPlans(inquiry, vms).map((plan) => collect(inquiry, plan)));
-  const probers = await collectProbers(inquiry, vms);
-  const kindsCollected = mergeKinds([...collected, ...probers, await collectEvents(inquiry, vms)]);
+  const collected = await Promise.all(listQueries(context, vms).map((query) => collect(context, query)));
+  const probers = await collectProbers(context, vms);
+  const kindsCollected = mergeKinds([...collected, ...probers, await collectEvents(context, vms)]);
   // The first list of pods is Twinrun's own. Those of guests are left out, because their logs have the serial console.
   const pods = collected.find(({ plural }) => plural === kinds.pod.plural)?.objects ?? [];
-  const { logs, troubles } = await readLogs(inquiry, [...pods, ...probers.flatMap(({ objects }) => objects)], wish);
+  const { logs, errors } = await readLogs(context, [...pods, ...probers.flatMap(({ objects }) => objects)], options);
   onProgress?.("running doctor");
-  const facts = await readClusterFacts(inquiry, { readsSecrets: false });
-  const groups = await examine(inquiry, facts, { tag: "known", value: vms });
+  const facts = await readClusterFacts(context, { readsSecrets: false });
+  const groups = await runDoctorChecks(context, facts, { tag: "known", value: vms });
   const name = `twinrun-support-${now.toISOString().replaceAll(/[-:]|\..*/g, "")}`;
   const columns = listFaultColumns({ withNamespace: true, withName: true, isWide: true, nowMs: now.getTime() });
   const files = listBundleFiles({
     root: name,
-    faults: `${writeTable(columns, listShownFaults(vms)).join("\n")}\n`,
-    madeAt: now.toISOString(),
-    ownVersion: inquiry.ownVersion,
+    faults: `${formatTable(columns, listFaultViews(vms)).join("\n")}\n`,
+    createdAt: now.toISOString(),
+    ownVersion: context.ownVersion,
     logs,
-    doctor: { text: `${writeFindings(groups, plainPaint, true).join("\n")}\n`, report: encodeReport(groups) },
-    troubles,
+    doctor: { text: `${formatFindings(groups, plainPalette, true).join("\n")}\n`, report: encodeReport(groups) },
+    errors,
     collected: kindsCollected,
   });
   return { name, madeAtMs: now.getTime(), files };
 }
 
 /** Secret is not among the kinds, and never will be. */
-function listPlans({ systemNamespace: namespace }: Inquiry, vms: readonly ShownVm[]): readonly Plan[] {
-  const ours = { namespace, labelSelector: OURS };
+function listQueries({ systemNamespace: namespace }: DoctorContext, vms: readonly ProtectedVmView[]): readonly ListQuery[] {
+  const ours = { namespace, labelSelector: TWINRUN_SELECTOR };
   const guests = new Set(vms.flatMap(({ status }) => status?.guest ?? []));
   const keys = new Set(vms.map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`));
   const machines = new Set(vms.map((vm) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
@@ -81,15 +81,15 @@ function listPlans({ systemNamespace: namespace }: Inquiry, vms: readonly ShownV
     { kind: kinds.kubevirt },
     { kind: kinds.storageClass },
     { kind: kinds.drPolicy },
-    { kind: kinds.protectedVm, isWanted: ({ metadata }) => keys.has(`${metadata.namespace ?? ""}/${metadata.name}`) },
-    { kind: kinds.guestPair, scope: { namespace }, isWanted: ({ metadata }) => guests.has(metadata.name) },
+    { kind: kinds.protectedVm, filter: ({ metadata }) => keys.has(`${metadata.namespace ?? ""}/${metadata.name}`) },
+    { kind: kinds.guestPair, scope: { namespace }, filter: ({ metadata }) => guests.has(metadata.name) },
     {
       kind: kinds.virtualMachine,
-      isWanted: ({ metadata }) => machines.has(`${metadata.namespace ?? ""}/${metadata.name}`),
+      filter: ({ metadata }) => machines.has(`${metadata.namespace ?? ""}/${metadata.name}`),
     },
-    { kind: kinds.vmi, scope: ofGuests, isWanted: isOfGuest },
-    { kind: kinds.claim, scope: ofGuests, isWanted: isOfGuest },
-    { kind: kinds.dataVolume, scope: ofGuests, isWanted: isOfGuest },
+    { kind: kinds.vmi, scope: ofGuests, filter: isOfGuest },
+    { kind: kinds.claim, scope: ofGuests, filter: isOfGuest },
+    { kind: kinds.dataVolume, scope: ofGuests, filter: isOfGuest },
     { kind: kinds.deployment, scope: ours },
     { kind: kinds.daemonSet, scope: ours },
     { kind: kinds.statefulSet, scope: ours },
@@ -97,14 +97,14 @@ function listPlans({ systemNamespace: namespace }: Inquiry, vms: readonly ShownV
     { kind: kinds.service, scope: ours },
     { kind: kinds.endpointSlice, scope: { namespace } },
     { kind: kinds.lease, scope: { namespace } },
-    { kind: kinds.pod, scope: ofGuests, isWanted: isOfGuest },
+    { kind: kinds.pod, scope: ofGuests, filter: isOfGuest },
   ];
 }
 
-async function collect(inquiry: Inquiry, { kind, scope, isWanted = () => true }: Plan): Promise<Collected> {
-  const found = await ask(listObjects(inquiry, kind, scope));
+async function collect(context: DoctorContext, { kind, scope, filter = () => true }: ListQuery): Promise<Collected> {
+  const found = await tryLookup(listObjects(context, kind, scope));
   if (found.tag === "known") {
-    return { plural: kind.plural, objects: found.value.filter(isWanted) };
+    return { plural: kind.plural, objects: found.value.filter(filter) };
   }
   return {
     plural: kind.plural,
@@ -114,21 +114,21 @@ async function collect(inquiry: Inquiry, { kind, scope, isWanted = () => true }:
 }
 
 /** The probers of the system namespace are among Twinrun's own pods already. */
-async function collectProbers(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<readonly Collected[]> {
+async function collectProbers(context: DoctorContext, vms: readonly ProtectedVmView[]): Promise<readonly Collected[]> {
   const namespaces = new Set(vms.filter(isProbed).map(({ metadata }) => metadata.namespace ?? "default"));
-  namespaces.delete(inquiry.systemNamespace);
+  namespaces.delete(context.systemNamespace);
   const collected: Collected[] = [];
   for (const namespace of namespaces) {
-    collected.push(await collect(inquiry, { kind: kinds.pod, scope: { namespace, labelSelector: PROBERS } }));
+    collected.push(await collect(context, { kind: kinds.pod, scope: { namespace, labelSelector: PROBER_POD_SELECTOR } }));
   }
   return collected;
 }
 
 /** Events of the guests, and all events of the system namespace. */
-async function collectEvents(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<Collected> {
+async function collectEvents(context: DoctorContext, vms: readonly ProtectedVmView[]): Promise<Collected> {
   const [ofGuests, ofSystem] = await Promise.all([
-    ask(listEvents(inquiry, vms)),
-    ask(listObjects<KubeEvent>(inquiry, kinds.event, { namespace: inquiry.systemNamespace })),
+    tryLookup(listEvents(context, vms)),
+    tryLookup(listObjects<KubeEvent>(context, kinds.event, { namespace: context.systemNamespace })),
   ]);
   const all = [...valueOr(ofGuests, []), ...valueOr(ofSystem, [])];
   const objects = [...new Map(all.map((event) => [event.metadata.uid, event])).values()];
@@ -153,17 +153,17 @@ function mergeKinds(collected: readonly Collected[]): readonly Collected[] {
 
 /** Reads one container after the other: a bundle may take its time, and the kubelets have other work. */
 async function readLogs(
-  { cluster, call }: Inquiry,
-  pods: readonly ShownPod[],
+  { cluster, call }: DoctorContext,
+  pods: readonly PodView[],
   { sinceMs, tailLines, logsBytesMax = Infinity, onProgress }: BundleOptions,
-): Promise<{ readonly logs: readonly CollectedLog[]; readonly troubles: readonly string[] }> {
+): Promise<{ readonly logs: readonly CollectedLog[]; readonly errors: readonly string[] }> {
   const sinceSeconds = sinceMs === undefined ? undefined : Math.max(1, Math.ceil(sinceMs / 1_000));
   const logs: CollectedLog[] = [];
-  const troubles: string[] = [];
+  const errors: string[] = [];
   let bytes = 0;
   for (const { namespace, pod, container, previous } of pods.flatMap(listLogs)) {
     if (bytes >= logsBytesMax) {
-      troubles.push(`log of ${pod}/${container}: the bundle is full; kubectl twinrun support-bundle has no limit`);
+      errors.push(`log of ${pod}/${container}: the bundle is full; kubectl twinrun support-bundle has no limit`);
       continue;
     }
     onProgress?.(`reading the log of ${pod}/${container}`);
@@ -174,20 +174,20 @@ async function readLogs(
       bytes += Buffer.byteLength(text);
       logs.push({ namespace, pod, container, previous, text });
       if (bytes >= logsBytesMax) {
-        troubles.push(`log of ${pod}/${container}: its newest lines are cut off, because the bundle is full`);
+        errors.push(`log of ${pod}/${container}: its newest lines are cut off, because the bundle is full`);
       }
     } catch (error) {
-      if (!isBearable(error)) {
+      if (!isTolerableKubeError(error)) {
         throw error;
       }
-      troubles.push(`log of ${pod}/${container}: ${error.message}`);
+      errors.push(`log of ${pod}/${container}: ${error.message}`);
     }
   }
-  return { logs, troubles };
+  return { logs, errors };
 }
 
 /** The log of a container's previous run is asked for only if it was restarted. */
-function listLogs({ metadata, spec, status }: ShownPod): readonly Omit<CollectedLog, "text">[] {
+function listLogs({ metadata, spec, status }: PodView): readonly Omit<CollectedLog, "text">[] {
   const names = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])].map(({ name }) => name);
   return names.flatMap((container) => {
     const restarts = status?.containerStatuses?.find(({ name }) => name === container)?.restartCount ?? 0;

@@ -1,28 +1,28 @@
 /** Runs a watchdog command in its pod, which has its state file and configuration. */
 import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
-import { kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
-import { type Inquiry } from "./inquiry.ts";
+import { type PodView } from "../../cluster/core/objects/pod-views.ts";
+import { kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
+import { type DoctorContext } from "./doctor-context.ts";
 
-const PODS = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=watchdog";
+const POD_SELECTOR = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=watchdog";
 const PROGRAM = ["node", "src/main/watchdog.ts"];
 const CONFIG = "--config=/etc/twinrun/watchdog/watchdog.yaml";
 
-export const readIncidents = async (inquiry: Inquiry): Promise<IncidentReport> =>
-  JSON.parse(await askWatchdog(inquiry, ["incidents", "--output=json"])) as IncidentReport;
+export const readIncidents = async (context: DoctorContext): Promise<IncidentReport> =>
+  JSON.parse(await execWatchdogCommand(context, ["incidents", "--output=json"])) as IncidentReport;
 
 /** Resolves with the command's output. */
-export async function askWatchdog(inquiry: Inquiry, words: readonly string[]): Promise<string> {
-  const { cluster, systemNamespace: namespace, call } = inquiry;
-  const pods = await listObjects<ShownPod>(inquiry, kinds.pod, { namespace, labelSelector: PODS });
+export async function execWatchdogCommand(context: DoctorContext, words: readonly string[]): Promise<string> {
+  const { cluster, systemNamespace: namespace, call } = context;
+  const pods = await listObjects<PodView>(context, kinds.pod, { namespace, labelSelector: POD_SELECTOR });
   const pod = pods.find(({ status }) => status?.phase === "Running");
   if (pod === undefined) {
-    const says =
+    const message =
       pods.length === 0
         ? `there is no watchdog in namespace ${namespace}: install one with the chart's value watchdog.enabled, or query an external one on its host (twinrun watchdog incidents)`
         : `the watchdog's pod does not run: kubectl describe pod -n ${namespace} -l app.kubernetes.io/component=watchdog`;
-    throw new CliFailure("Failed", says);
+    throw new CliFailure("Failed", message);
   }
   const command = [...PROGRAM, ...words, CONFIG];
   const where = { namespace, pod: pod.metadata.name, container: "watchdog", command };

@@ -7,7 +7,7 @@ import {
   type ConsoleError,
   KEY_PROTOCOL_PREFIX,
   SIGNED_IN_PATH,
-  type SignInAnswer,
+  type SignInResponse,
   type SignInRequest,
   TRANSFER_STORE,
 } from "../api/console-protocol.ts";
@@ -34,11 +34,11 @@ export function openSocket(path: string, protocol: string): WebSocket {
 }
 
 /** Longer than the server waits for an API server. */
-const ANSWER_MS = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 /** The timeout of each early attempt of a read-only request: a replica whose node has just failed never responds. */
-const EARLY_ATTEMPTS_MS = [2_000, 2_000, 4_000, 4_000];
+const EARLY_ATTEMPT_TIMEOUTS_MS = [2_000, 2_000, 4_000, 4_000];
 
-async function post<T>(path: string, body: object, timeoutMs = ANSWER_MS, signal?: AbortSignal): Promise<T> {
+async function post<T>(path: string, body: object, timeoutMs = REQUEST_TIMEOUT_MS, signal?: AbortSignal): Promise<T> {
   const key = readSessionKey();
   const response = await fetch(path, {
     method: "POST",
@@ -52,15 +52,15 @@ async function post<T>(path: string, body: object, timeoutMs = ANSWER_MS, signal
   }).catch(() => {
     throw new ServerRefusal({ code: "Away", says: "the console server is not responding" });
   });
-  const answer = (await response.json().catch(() => ({}))) as T & Partial<ConsoleError>;
+  const result = (await response.json().catch(() => ({}))) as T & Partial<ConsoleError>;
   if (!response.ok) {
-    throw new ServerRefusal({ code: answer.code ?? "Failed", says: answer.says ?? `status ${response.status}` });
+    throw new ServerRefusal({ code: result.code ?? "Failed", says: result.says ?? `status ${response.status}` });
   }
-  return answer;
+  return result;
 }
 
-async function ask<T>(path: string, body: object): Promise<T> {
-  for (const timeoutMs of EARLY_ATTEMPTS_MS) {
+async function postWithRetry<T>(path: string, body: object): Promise<T> {
+  for (const timeoutMs of EARLY_ATTEMPT_TIMEOUTS_MS) {
     try {
       return await post<T>(path, body, timeoutMs);
     } catch (error) {
@@ -73,46 +73,46 @@ async function ask<T>(path: string, body: object): Promise<T> {
 }
 
 /** Doctor makes several API requests per VM, and a support bundle runs doctor, too. */
-const EXAMINATION_MS = 600_000;
+const DIAGNOSTICS_TIMEOUT_MS = 600_000;
 
 export const call = <T = unknown>(request: CallRequest, signal?: AbortSignal): Promise<T> =>
   post(
     "/api/call",
     request,
-    request.verb === "examine" || request.verb === "bundle" ? EXAMINATION_MS : ANSWER_MS,
+    request.verb === "examine" || request.verb === "bundle" ? DIAGNOSTICS_TIMEOUT_MS : REQUEST_TIMEOUT_MS,
     signal,
   );
 
 type Renewal = Pick<ConsoleClusters, "renewInMs">;
-const RENEW_LOOK_MS = 10_000;
+const RENEW_CHECK_MS = 10_000;
 let renewAtMs = Infinity;
 let renewal: Promise<unknown> = Promise.resolve();
-setInterval(() => void renewSession(), RENEW_LOOK_MS);
+setInterval(() => void renewSession(), RENEW_CHECK_MS);
 
-function noteRenewal<T extends Renewal>(answer: T): T {
-  renewAtMs = Date.now() + (answer.renewInMs ?? Infinity);
-  return answer;
+function scheduleRenewal<T extends Renewal>(result: T): T {
+  renewAtMs = Date.now() + (result.renewInMs ?? Infinity);
+  return result;
 }
 
 /** Renews the identity provider's token if that is due. Never throws: a failed renewal is retried at the next check. */
 export async function renewSession(): Promise<void> {
   if (Date.now() >= renewAtMs) {
-    renewAtMs = Date.now() + RENEW_LOOK_MS;
+    renewAtMs = Date.now() + RENEW_CHECK_MS;
     renewal = navigator.locks
       // Tabs share the cookie and take turns, because many providers end a session whose refresh token is used twice.
-      .request("twinrun-renewal", async () => void noteRenewal(await post<Renewal>("/api/renew", {})))
+      .request("twinrun-renewal", async () => void scheduleRenewal(await post<Renewal>("/api/renew", {})))
       .catch(() => undefined);
   }
   await renewal;
 }
 
 export async function readClusters(): Promise<ConsoleClusters> {
-  const clusters = noteRenewal(await ask<ConsoleClusters>("/api/clusters", {}));
+  const clusters = scheduleRenewal(await postWithRetry<ConsoleClusters>("/api/clusters", {}));
   if (clusters.renewInMs !== 0) {
     return clusters;
   }
   await renewSession();
-  return ask("/api/clusters", {});
+  return postWithRetry("/api/clusters", {});
 }
 
 /** The other tabs may be connected to another replica, which does not learn that the user has signed out. */
@@ -127,19 +127,19 @@ export async function signOut(cluster: string): Promise<void> {
   signOuts.postMessage(cluster);
 }
 
-export async function signIn(request: SignInRequest): Promise<SignInAnswer> {
-  const answer = await post<SignInAnswer>("/api/sign-in", request);
-  if (answer.key !== undefined) {
-    sessionStorage.setItem(KEY_ITEM, answer.key);
+export async function signIn(request: SignInRequest): Promise<SignInResponse> {
+  const result = await post<SignInResponse>("/api/sign-in", request);
+  if (result.key !== undefined) {
+    sessionStorage.setItem(KEY_ITEM, result.key);
   }
-  return answer;
+  return result;
 }
 
 /**
  * Signs in with the credential in the URL: the ticket of `kubectl twinrun console`, or the identity provider's
  * response. It is removed from the URL first, to keep it out of the browser history.
  */
-export async function takeTicket(): Promise<void> {
+export async function signInFromUrl(): Promise<void> {
   const { pathname, search, hash } = location;
   const [, ticket] = /^#ticket=([\w-]+)$/.exec(hash) ?? [];
   if (ticket !== undefined) {

@@ -1,11 +1,11 @@
 import { lazy, type ReactNode, Suspense, useCallback, useEffect, useMemo, useState } from "react";
 import { type ConsoleClusters } from "../api/console-protocol.ts";
-import { goTo, ConsoleProvider, useAddress } from "./live.tsx";
+import { navigate, ConsoleProvider, useLocation } from "./live.tsx";
 import { LiveStore } from "./live-store.ts";
 import { MachinesPage } from "./pages/machines-page.tsx";
 import { SignInPage } from "./pages/sign-in-page.tsx";
-import { parsePath, type Place, type Route, writePath } from "./route.ts";
-import { readClusters, takeTicket } from "./api-client.ts";
+import { parsePath, type PageRef, type Route, formatRoutePath } from "./route.ts";
+import { readClusters, signInFromUrl } from "./api-client.ts";
 import { PageShell } from "./page-shell.tsx";
 
 /** Pages that most visits do not need are loaded on first use. */
@@ -25,7 +25,7 @@ const SitesPage = lazy(async () => ({ default: (await import("./pages/sites-page
 const ProtectPage = lazy(async () => ({ default: (await import("./pages/protect-page.tsx")).ProtectPage }));
 const ImportPage = lazy(async () => ({ default: (await import("./transfer/import-page.tsx")).ImportPage }));
 const ExportPage = lazy(async () => ({ default: (await import("./transfer/export-page.tsx")).ExportPage }));
-const ScreenPage = lazy(async () => ({ default: (await import("./pages/screen-page.tsx")).ScreenPage }));
+const VncPage = lazy(async () => ({ default: (await import("./pages/vnc-page.tsx")).VncPage }));
 const SerialPage = lazy(async () => ({ default: (await import("./pages/serial-page.tsx")).SerialPage }));
 const YamlPage = lazy(async () => ({ default: (await import("./pages/yaml-page.tsx")).YamlPage }));
 
@@ -48,7 +48,7 @@ const PAGES = {
 const MACHINE_PAGES = {
   machine: MachinePage,
   yaml: YamlPage,
-  screen: ScreenPage,
+  screen: VncPage,
   serial: SerialPage,
   export: ExportPage,
   points: PointsPage,
@@ -56,7 +56,7 @@ const MACHINE_PAGES = {
   check: DoctorPage,
 } as const;
 
-function choosePage(place: Place): ReactNode {
+function choosePage(place: PageRef): ReactNode {
   if (!("name" in place)) {
     return PAGES[place.tag]();
   }
@@ -65,39 +65,39 @@ function choosePage(place: Place): ReactNode {
   return <Page key={`${namespace}/${name}`} namespace={namespace} name={name} />;
 }
 
-type Start = { readonly clusters?: ConsoleClusters; readonly trouble: string };
+type StartupState = { readonly clusters?: ConsoleClusters; readonly problem: string };
 
 export function App(): ReactNode {
-  const [{ clusters, trouble }, setStart] = useState<Start>({ trouble: "" });
-  const [path = ""] = useAddress().split("?");
-  const begin = async (): Promise<void> => {
-    const refusal = await takeTicket().then(
+  const [{ clusters, problem }, setStartup] = useState<StartupState>({ problem: "" });
+  const [path = ""] = useLocation().split("?");
+  const initialize = async (): Promise<void> => {
+    const refusal = await signInFromUrl().then(
       () => "",
       (error: unknown) => (error as Error).message,
     );
-    setStart({ clusters: await readClusters(), trouble: refusal });
+    setStartup({ clusters: await readClusters(), problem: refusal });
   };
   useEffect(() => {
-    begin().catch((error: unknown) => {
-      setStart({ trouble: (error as Error).message });
+    initialize().catch((error: unknown) => {
+      setStartup({ problem: (error as Error).message });
     });
   }, []);
   if (clusters === undefined) {
-    return <p className="tw-starting">{trouble === "" ? "Loading" : trouble}</p>;
+    return <p className="tw-starting">{problem === "" ? "Loading" : problem}</p>;
   }
   const route = parsePath(path);
-  const { known, isSignedIn } = findCluster(clusters, route?.cluster);
+  const { clusterName, isSignedIn } = findCluster(clusters, route?.cluster);
   return isSignedIn ? (
     <SignedInApp
       clusters={clusters}
-      route={route ?? { cluster: known, place: { tag: "machines" } }}
-      isNamed={route !== undefined}
+      route={route ?? { cluster: clusterName, page: { tag: "machines" } }}
+      hasClusterInUrl={route !== undefined}
     />
   ) : (
     <SignInPage
       clusters={clusters}
-      cluster={known}
-      trouble={trouble}
+      cluster={clusterName}
+      problem={problem}
       onSignedIn={() => {
         location.reload();
       }}
@@ -108,16 +108,16 @@ export function App(): ReactNode {
 /** Returns the cluster in the URL, or the default one if the URL names no known cluster. */
 function findCluster(
   { clusters, current = "" }: ConsoleClusters,
-  asked: string | undefined,
-): { readonly known: string; readonly isSignedIn: boolean } {
-  const found = clusters.find(({ name }) => name === (asked ?? current));
-  return { known: found?.name ?? current, isSignedIn: found?.isSignedIn === true };
+  requested: string | undefined,
+): { readonly clusterName: string; readonly isSignedIn: boolean } {
+  const found = clusters.find(({ name }) => name === (requested ?? current));
+  return { clusterName: found?.name ?? current, isSignedIn: found?.isSignedIn === true };
 }
 
-type SignedInAppProps = { readonly clusters: ConsoleClusters; readonly route: Route; readonly isNamed: boolean };
+type SignedInAppProps = { readonly clusters: ConsoleClusters; readonly route: Route; readonly hasClusterInUrl: boolean };
 
-function SignedInApp({ clusters, route, isNamed }: SignedInAppProps): ReactNode {
-  const { cluster, place } = route;
+function SignedInApp({ clusters, route, hasClusterInUrl }: SignedInAppProps): ReactNode {
+  const { cluster, page } = route;
   const store = useMemo(() => new LiveStore(), []);
   const [namespace, setNamespace] = useNamespace(cluster);
   const state = useMemo(
@@ -125,15 +125,15 @@ function SignedInApp({ clusters, route, isNamed }: SignedInAppProps): ReactNode 
     [store, cluster, clusters, namespace, setNamespace],
   );
   useEffect(() => {
-    if (!isNamed) {
-      goTo(writePath({ cluster, place: { tag: "machines" } }), true);
+    if (!hasClusterInUrl) {
+      navigate(formatRoutePath({ cluster, page: { tag: "machines" } }), true);
     }
-  }, [isNamed, cluster]);
+  }, [hasClusterInUrl, cluster]);
   return (
     <ConsoleProvider value={state}>
-      <PageShell place={place}>
+      <PageShell place={page}>
         <Suspense key={cluster} fallback={<p>Loading</p>}>
-          {choosePage(place)}
+          {choosePage(page)}
         </Suspense>
       </PageShell>
     </ConsoleProvider>

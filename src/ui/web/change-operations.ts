@@ -2,46 +2,46 @@
 import { findChangeTask, type ChangeTask } from "../api/change-task.ts";
 import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
-import { encodeChangeTask, encodeProtectionAgain } from "../core/change-steps.ts";
+import { encodeChangeTask, encodeReprotection } from "../core/change-steps.ts";
 import { type HardwareChange, planHardwareChange } from "../core/hardware-change.ts";
 import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
 import { type Known, valueOr } from "../../lib/known.ts";
-import { asProtectedVm, makeObject } from "./new-objects.ts";
+import { asProtectedVm, createFormObject } from "./new-objects.ts";
 import { call, ServerRefusal } from "./api-client.ts";
-import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../api/network-obstacles.ts";
-import { sayRefusal } from "../../cluster/core/objects/template-obstacles.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../api/network-blockers.ts";
+import { formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
 
 /** A VirtualMachine, and the cluster that it is in. */
 export type MachineInCluster = { readonly cluster: string; readonly machine: ClusterObject };
 
-const placeOf = ({ cluster, machine }: MachineInCluster) => ({ cluster, namespace: machine.metadata.namespace ?? "" });
+const scopeOf = ({ cluster, machine }: MachineInCluster) => ({ cluster, namespace: machine.metadata.namespace ?? "" });
 
-const patchMachine = (where: MachineInCluster, patch: Json, isDry = false): Promise<ClusterObject> =>
-  call({ verb: "patch", ...placeOf(where), kind: "VirtualMachine", name: where.machine.metadata.name, patch, isDry });
+const patchMachine = (target: MachineInCluster, patch: Json, isDry = false): Promise<ClusterObject> =>
+  call({ verb: "patch", ...scopeOf(target), kind: "VirtualMachine", name: target.machine.metadata.name, patch, isDry });
 
-async function enlargeClaims(where: MachineInCluster, { enlarged }: HardwareChange, isDry: boolean): Promise<void> {
+async function enlargeClaims(target: MachineInCluster, { enlarged }: HardwareChange, isDry: boolean): Promise<void> {
   for (const { claim, size } of enlarged) {
     const patch = { spec: { resources: { requests: { storage: size } } } };
-    await call({ verb: "patch", ...placeOf(where), kind: "PersistentVolumeClaim", name: claim, patch, isDry });
+    await call({ verb: "patch", ...scopeOf(target), kind: "PersistentVolumeClaim", name: claim, patch, isDry });
   }
 }
 
 /** Writes the task to the VirtualMachine, or removes it if `task` is undefined. */
-export const keepChangeTask = (where: MachineInCluster, task: ChangeTask | undefined): Promise<unknown> =>
-  patchMachine(where, encodeChangeTask(task));
+export const saveChangeTask = (target: MachineInCluster, task: ChangeTask | undefined): Promise<unknown> =>
+  patchMachine(target, encodeChangeTask(task));
 
 /** Throws if a network in the spec of a VirtualMachine cannot fail over with it. */
-export async function assertNetworksFollow(
-  place: { readonly cluster: string; readonly namespace: string },
+export async function assertNetworksCanFailOver(
+  scope: { readonly cluster: string; readonly namespace: string },
   machineSpec: Json,
 ): Promise<void> {
   const spec = readObject(machineSpec, "template", "spec");
   const attachments = new Map<string, ClusterObject | undefined>();
-  for (const key of listAttachmentKeys(spec, place.namespace)) {
+  for (const key of listAttachmentKeys(spec, scope.namespace)) {
     const [namespace = "", name] = key.split("/");
     const listed = await call<Known<readonly ClusterObject[]>>({
       verb: "list",
-      cluster: place.cluster,
+      cluster: scope.cluster,
       namespace,
       kind: "NetworkAttachmentDefinition",
     });
@@ -50,21 +50,21 @@ export async function assertNetworksFollow(
       valueOr(listed, []).find(({ metadata }) => metadata.name === name),
     );
   }
-  const refusal = sayRefusal(listNetworkObstacles(spec, place.namespace, (key) => attachments.get(key)));
+  const refusal = formatBlockers(listNetworkBlockers(spec, scope.namespace, (key) => attachments.get(key)));
   if (refusal !== undefined) {
     throw new Error(`The changed VM could not be protected: ${refusal}.`);
   }
 }
 
 /** Checks first for volumes that cannot grow and unsupported networks, so that protection is not removed needlessly. */
-export async function endForChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
+export async function unprotectForChange(target: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
   const { name, uid } = task.protection;
   if (!allowsNetworkLoss({ metadata: task.protection })) {
-    await assertNetworksFollow(placeOf(where), mergeJson(readOriginalSpec(where.machine), change.patch));
+    await assertNetworksCanFailOver(scopeOf(target), mergeJson(readOriginalSpec(target.machine), change.patch));
   }
-  await enlargeClaims(where, change, true);
-  await keepChangeTask(where, task);
-  await call({ verb: "remove", ...placeOf(where), kind: "ProtectedVM", name, uid });
+  await enlargeClaims(target, change, true);
+  await saveChangeTask(target, task);
+  await call({ verb: "remove", ...scopeOf(target), kind: "ProtectedVM", name, uid });
 }
 
 const ATTEMPTS_MAX = 5;
@@ -73,14 +73,14 @@ const ATTEMPTS_MAX = 5;
  * The patch replaces entire lists, so it carries the resource version that it was computed from. KubeVirt also updates
  * the VM right after its protection is removed, so the patch is recomputed after a conflict.
  */
-export async function applyChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
+export async function applyChange(target: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
   const { metadata } = encodeChangeTask({ ...task, isChanged: true });
-  let { machine } = where;
+  let { machine } = target;
   let spec = change.patch;
-  await enlargeClaims(where, change, false);
+  await enlargeClaims(target, change, false);
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     try {
-      await patchMachine(where, { metadata: { ...metadata, resourceVersion: machine.metadata.resourceVersion }, spec });
+      await patchMachine(target, { metadata: { ...metadata, resourceVersion: machine.metadata.resourceVersion }, spec });
       return;
     } catch (error) {
       if (!(error instanceof ServerRefusal) || error.code !== "Conflict") {
@@ -88,27 +88,27 @@ export async function applyChange(where: MachineInCluster, task: ChangeTask, cha
       }
     }
     // An empty dry-run patch returns the current VM, which the page's watch may not have yet.
-    machine = await patchMachine(where, {}, true);
-    spec = await planAgain(where, machine, task);
+    machine = await patchMachine(target, {}, true);
+    spec = await replan(target, machine, task);
   }
   throw new Error(`Something else keeps changing ${machine.metadata.name}. Try again in a moment.`);
 }
 
 /** Recomputes the patch for the current VM. Throws unless it is still the change that the user confirmed. */
-async function planAgain(where: MachineInCluster, now: ClusterObject, task: ChangeTask): Promise<Json> {
-  const { name } = now.metadata;
-  const listed = await call<Known<readonly Json[]>>({ verb: "list", ...placeOf(where), kind: "PersistentVolumeClaim" });
+async function replan(target: MachineInCluster, current: ClusterObject, task: ChangeTask): Promise<Json> {
+  const { name } = current.metadata;
+  const listed = await call<Known<readonly Json[]>>({ verb: "list", ...scopeOf(target), kind: "PersistentVolumeClaim" });
   const claims = listed.tag === "known" ? listed.value : [];
   const plan = (machine: ClusterObject): HardwareChange =>
     planHardwareChange({ name, spec: readOriginalSpec(machine), claims }, task.fields);
-  const describe = (machine: ClusterObject): string => JSON.stringify([findChangeTask(machine), plan(machine).says]);
-  if (describe(now) !== describe(where.machine)) {
+  const describe = (machine: ClusterObject): string => JSON.stringify([findChangeTask(machine), plan(machine).summary]);
+  if (describe(current) !== describe(target.machine)) {
     throw new Error(`Someone else has changed ${name} in the meantime. Review the change and try again.`);
   }
-  return plan(now).patch;
+  return plan(current).patch;
 }
 
-export async function protectAgain(where: MachineInCluster, task: ChangeTask): Promise<void> {
-  await makeObject(where.cluster, asProtectedVm(encodeProtectionAgain(task, where.machine)), false);
-  await keepChangeTask(where, undefined);
+export async function protectAgain(target: MachineInCluster, task: ChangeTask): Promise<void> {
+  await createFormObject(target.cluster, asProtectedVm(encodeReprotection(task, target.machine)), false);
+  await saveChangeTask(target, undefined);
 }

@@ -1,18 +1,18 @@
 /** A connection to a VM's VNC or serial console. It reconnects automatically unless the error is permanent. */
 import { useCallback, useEffect, useRef, useState } from "react";
 import { STREAM_REFUSED } from "../api/console-protocol.ts";
-import { decideReturn, STREAM_CLOSES, STREAM_PROTOCOL } from "../../api/guest-streams.ts";
+import { reconnectPolicyOf, STREAM_CLOSES, STREAM_PROTOCOL } from "../../api/guest-streams.ts";
 import { useConsole } from "./live.tsx";
 import { openSocket } from "./api-client.ts";
-import { watchSilence } from "./stream-keepalive.ts";
+import { watchSocketLiveness } from "./stream-keepalive.ts";
 
 export type StreamState = {
   readonly phase: "connecting" | "open" | "ended";
   /** The status text for the user. */
-  readonly says: string;
+  readonly message: string;
   /** Another user has the stream, and it can be taken over. */
   readonly isTaken: boolean;
-  readonly isAgain?: boolean;
+  readonly isReconnected?: boolean;
   /** A message with the VM's new node, if the previous connection ended because of a failover or switchover. */
   readonly move?: string | undefined;
 };
@@ -24,23 +24,23 @@ type Target = { readonly stream: "screen" | "serial"; readonly namespace: string
 
 /** For some time after a node fails, every other attempt may be routed to it, so the first retries do not back off. */
 const QUICK_ATTEMPTS = 8;
-const PAUSE_MIN_MS = 500;
-const PAUSE_MAX_MS = 30_000;
+const BACKOFF_MIN_MS = 500;
+const BACKOFF_MAX_MS = 30_000;
 
 /** Refusals that a retry would not fix. */
-const FINAL = new Set([400, 401, 403, 404, 409].map((status) => STREAM_REFUSED + status));
+const PERMANENT_CLOSE_CODES = new Set([400, 401, 403, 404, 409].map((status) => STREAM_REFUSED + status));
 const isTaken = (code: number): boolean => code === STREAM_CLOSES.takenOver || code === STREAM_REFUSED + 409;
 /** The operator's advice is for people whose viewer does not reconnect automatically. */
 const dropAdvice = (reason: string): string => reason.replace(/: connect again$/, "");
-const findPauseMs = (failedCount: number): number =>
-  Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** Math.max(0, failedCount - QUICK_ATTEMPTS));
+const findBackoffMs = (failedCount: number): number =>
+  Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.max(0, failedCount - QUICK_ATTEMPTS));
 
 export function useGuestStream(
   { stream, namespace, name }: Target,
   attach: AttachStream,
 ): readonly [StreamState, (takesOver: boolean) => void] {
   const { cluster } = useConsole();
-  const [state, setState] = useState<StreamState>({ phase: "connecting", says: "Connecting", isTaken: false });
+  const [state, setState] = useState<StreamState>({ phase: "connecting", message: "Connecting", isTaken: false });
   const [attempt, setAttempt] = useState({ takesOver: false });
   const session = useRef(crypto.randomUUID());
   const connect = useCallback((takesOver: boolean) => {
@@ -48,7 +48,7 @@ export function useGuestStream(
   }, []);
   useEffect(() => {
     let timer: number | undefined;
-    let letGo = (): void => undefined;
+    let release = (): void => undefined;
     let failedCount = 0;
     let wasOpen = false;
     let move: string | undefined;
@@ -63,33 +63,33 @@ export function useGuestStream(
       socket.binaryType = "arraybuffer";
       const listening = new AbortController();
       const { signal } = listening;
-      const flow = (): void => {
+      const onConnected = (): void => {
         failedCount = 0;
-        setState({ phase: "open", says: "Connected", isTaken: false, isAgain: wasOpen, move });
+        setState({ phase: "open", message: "Connected", isTaken: false, isReconnected: wasOpen, move });
         wasOpen = true;
         move = undefined;
       };
-      const end = ({ code, reason }: Pick<CloseEvent, "code" | "reason">): void => {
-        letGo();
-        letGo = () => undefined;
-        const returns = FINAL.has(code) ? "never" : decideReturn(code);
-        if (returns === "never") {
-          setState({ phase: "ended", says: reason, isTaken: isTaken(code) });
+      const onClosed = ({ code, reason }: Pick<CloseEvent, "code" | "reason">): void => {
+        release();
+        release = () => undefined;
+        const retry = PERMANENT_CLOSE_CODES.has(code) ? "never" : reconnectPolicyOf(code);
+        if (retry === "never") {
+          setState({ phase: "ended", message: reason, isTaken: isTaken(code) });
           return;
         }
-        const says = reason === "" ? "Connection lost" : dropAdvice(reason);
-        move = code === STREAM_CLOSES.moved ? says : move;
-        setState({ phase: "connecting", says: `${says}. Reconnecting`, isTaken: false });
-        timer = setTimeout(open, returns === "atOnce" ? 0 : findPauseMs(failedCount));
+        const message = reason === "" ? "Connection lost" : dropAdvice(reason);
+        move = code === STREAM_CLOSES.moved ? message : move;
+        setState({ phase: "connecting", message: `${message}. Reconnecting`, isTaken: false });
+        timer = setTimeout(open, retry === "atOnce" ? 0 : findBackoffMs(failedCount));
         failedCount += 1;
       };
-      socket.addEventListener("message", flow, { once: true, signal });
-      socket.addEventListener("close", end, { signal });
-      const unwatch = watchSilence(socket, failedCount, () => {
-        end({ code: STREAM_CLOSES.broken, reason: "" });
+      socket.addEventListener("message", onConnected, { once: true, signal });
+      socket.addEventListener("close", onClosed, { signal });
+      const unwatch = watchSocketLiveness(socket, failedCount, () => {
+        onClosed({ code: STREAM_CLOSES.broken, reason: "" });
       });
       const detach = attach(socket);
-      letGo = () => {
+      release = () => {
         listening.abort();
         unwatch();
         detach();
@@ -99,7 +99,7 @@ export function useGuestStream(
     open();
     return () => {
       clearTimeout(timer);
-      letGo();
+      release();
       timer = undefined;
     };
   }, [attempt, attach, cluster, name, namespace, stream]);

@@ -2,16 +2,16 @@
  * Client-side cache of all objects that the pages show, updated over one WebSocket. It reconnects automatically, and
  * each feed reports whether its data is current.
  */
-import { type ConsoleError, type FeedMessage, type ShownObject, type WatchRequest } from "../api/console-protocol.ts";
+import { type ConsoleError, type FeedMessage, type ConsoleObject, type WatchRequest } from "../api/console-protocol.ts";
 import { WatchConnection } from "./watch-connection.ts";
 
 export type FeedName = Readonly<Omit<Extract<WatchRequest, { tag: "watch" }>, "tag" | "id">>;
 
-export type Feed<T = ShownObject> = {
+export type Feed<T = ConsoleObject> = {
   readonly objects: readonly T[];
   /** `away`: the objects are as they were at `liveAtMs`. `refused`: the user may not read them, or has to sign in. */
   readonly phase: "loading" | "live" | "away" | "refused";
-  readonly says: string;
+  readonly message: string;
   readonly code: string;
   readonly liveAtMs: number;
 };
@@ -24,52 +24,52 @@ type Entry = {
   readonly name: FeedName;
   readonly id: number;
   readonly listeners: Set<() => void>;
-  objects: Map<string, ShownObject>;
+  objects: Map<string, ConsoleObject>;
   /** A partially received list. */
-  arriving: Map<string, ShownObject> | undefined;
+  pendingList: Map<string, ConsoleObject> | undefined;
   feed: Feed;
   timer: number | undefined;
 };
 
 /** Changes come in bursts, which are batched into one render. */
-const GATHER_MS = 100;
+const BATCH_MS = 100;
 /** Enough for all kinds of two clusters. */
-const KEPT_MAX = 16;
+const CACHED_WATCHES_MAX = 16;
 
-const keyOf = ({ metadata }: ShownObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
+const keyOf = ({ metadata }: ConsoleObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
 const nameOf = ({ cluster, kind, namespace, name, regarding }: FeedName): string =>
   JSON.stringify([cluster, kind, namespace, name, regarding?.kind, regarding?.name]);
 
 export class LiveStore {
   readonly #entries = new Map<string, Entry>();
   readonly #byId = new Map<number, Entry>();
-  #heardAtMs = 0;
+  #lastSeenAtMs = 0;
   #nextId = 1;
-  readonly #line = new WatchConnection({
+  readonly #connection = new WatchConnection({
     onOpen: () => {
       for (const entry of this.#entries.values()) {
-        entry.arriving = undefined;
-        this.#ask(entry);
+        entry.pendingList = undefined;
+        this.#requestWatch(entry);
       }
     },
     onMessage: (text) => {
-      this.#heardAtMs = Date.now();
-      this.#take(JSON.parse(text) as FeedMessage);
+      this.#lastSeenAtMs = Date.now();
+      this.#onMessage(JSON.parse(text) as FeedMessage);
     },
-    onAway: () => {
+    onUnreachable: () => {
       for (const entry of this.#entries.values()) {
-        this.#tellAway(entry, "The console server is not responding.");
+        this.#markUnreachable(entry, "The console server is not responding.");
       }
     },
   });
 
   /** The time of the next reconnection attempt; 0 while connected. */
   get nextAttemptAtMs(): number {
-    return this.#line.nextAttemptAtMs;
+    return this.#connection.nextAttemptAtMs;
   }
 
   connectNow(): void {
-    this.#line.connectNow();
+    this.#connection.connectNow();
   }
 
   /**
@@ -80,7 +80,7 @@ export class LiveStore {
     listeners.add(listener);
     // The page's other feeds subscribe in the same tick, and must not be evicted as unused.
     queueMicrotask(() => {
-      this.#makeRoom();
+      this.#evictUnused();
     });
     return () => {
       listeners.delete(listener);
@@ -99,10 +99,10 @@ export class LiveStore {
     let last: readonly Feed[] = [];
     return {
       subscribe: (listener) => {
-        const ends = names.map((name) => this.subscribe(name, listener));
+        const unsubscribers = names.map((name) => this.subscribe(name, listener));
         return () => {
-          for (const end of ends) {
-            end();
+          for (const unsubscribe of unsubscribers) {
+            unsubscribe();
           }
         };
       },
@@ -115,10 +115,10 @@ export class LiveStore {
   }
 
   /** Restarts a watch after a refusal. */
-  watchAgain(name: FeedName): void {
+  retryWatch(name: FeedName): void {
     const entry = this.#findEntry(name);
-    this.#tell(entry, { phase: "loading" });
-    this.#ask(entry);
+    this.#publish(entry, { phase: "loading" });
+    this.#requestWatch(entry);
   }
 
   #findEntry(name: FeedName): Entry {
@@ -126,7 +126,7 @@ export class LiveStore {
     if (found !== undefined) {
       return found;
     }
-    const feed: Feed = { objects: [], phase: "loading", says: "", code: "", liveAtMs: 0 };
+    const feed: Feed = { objects: [], phase: "loading", message: "", code: "", liveAtMs: 0 };
     const id = this.#nextId++;
     const entry: Entry = {
       name,
@@ -134,95 +134,95 @@ export class LiveStore {
       feed,
       listeners: new Set(),
       objects: new Map(),
-      arriving: undefined,
+      pendingList: undefined,
       timer: undefined,
     };
     this.#entries.set(nameOf(name), entry);
     this.#byId.set(id, entry);
-    this.#ask(entry);
+    this.#requestWatch(entry);
     return entry;
   }
 
   /** The server limits the watches per tab, so unused ones are evicted, oldest first. */
-  #makeRoom(): void {
-    const left = [...this.#entries.values()].filter(({ listeners }) => listeners.size === 0);
-    for (const { id, name, timer } of left.slice(0, Math.max(0, this.#entries.size - KEPT_MAX))) {
+  #evictUnused(): void {
+    const unused = [...this.#entries.values()].filter(({ listeners }) => listeners.size === 0);
+    for (const { id, name, timer } of unused.slice(0, Math.max(0, this.#entries.size - CACHED_WATCHES_MAX))) {
       const request: WatchRequest = { tag: "stop", id };
       clearTimeout(timer);
       this.#entries.delete(nameOf(name));
       this.#byId.delete(id);
-      this.#line.send(JSON.stringify(request));
+      this.#connection.send(JSON.stringify(request));
     }
   }
 
-  #ask({ id, name }: Entry): void {
+  #requestWatch({ id, name }: Entry): void {
     const request: WatchRequest = { tag: "watch", id, ...name };
-    this.#line.send(JSON.stringify(request));
+    this.#connection.send(JSON.stringify(request));
   }
 
-  #take(message: FeedMessage): void {
+  #onMessage(message: FeedMessage): void {
     const entry = message.tag === "beat" ? undefined : this.#byId.get(message.id);
     if (message.tag === "beat" || entry === undefined) {
       return;
     }
     switch (message.tag) {
       case "listed":
-        this.#takeList(entry, message.objects, message.isLast);
+        this.#onList(entry, message.objects, message.isLast);
         break;
       case "changed":
         entry.objects.set(keyOf(message.object), message.object);
-        this.#gather(entry);
+        this.#schedulePublish(entry);
         break;
       case "deleted":
         entry.objects.delete(keyOf(message.object));
-        this.#gather(entry);
+        this.#schedulePublish(entry);
         break;
       case "away":
-        this.#tellAway(entry, "The API server is not responding.");
+        this.#markUnreachable(entry, "The API server is not responding.");
         break;
       case "refused":
-        this.#tellRefused(entry, message);
+        this.#markRefused(entry, message);
         break;
     }
   }
 
-  #takeList(entry: Entry, objects: readonly ShownObject[], isLast: boolean): void {
-    entry.arriving ??= new Map();
+  #onList(entry: Entry, objects: readonly ConsoleObject[], isLast: boolean): void {
+    entry.pendingList ??= new Map();
     for (const object of objects) {
-      entry.arriving.set(keyOf(object), object);
+      entry.pendingList.set(keyOf(object), object);
     }
     if (isLast) {
-      entry.objects = entry.arriving;
-      entry.arriving = undefined;
-      this.#tell(entry, { phase: "live", liveAtMs: Date.now() });
+      entry.objects = entry.pendingList;
+      entry.pendingList = undefined;
+      this.#publish(entry, { phase: "live", liveAtMs: Date.now() });
     }
   }
 
-  #tellAway(entry: Entry, says: string): void {
-    entry.arriving = undefined;
+  #markUnreachable(entry: Entry, message: string): void {
+    entry.pendingList = undefined;
     if (entry.feed.phase === "live") {
-      this.#tell(entry, { phase: "away", says, liveAtMs: this.#heardAtMs });
+      this.#publish(entry, { phase: "away", message, liveAtMs: this.#lastSeenAtMs });
     } else if (entry.feed.phase === "loading") {
-      this.#tell(entry, { phase: "away", says });
+      this.#publish(entry, { phase: "away", message });
     }
   }
 
-  #tellRefused(entry: Entry, { code, says }: ConsoleError): void {
+  #markRefused(entry: Entry, { code, says: message }: ConsoleError): void {
     const { phase, liveAtMs } = entry.feed;
-    entry.arriving = undefined;
-    this.#tell(entry, { phase: "refused", code, says, liveAtMs: phase === "live" ? this.#heardAtMs : liveAtMs });
+    entry.pendingList = undefined;
+    this.#publish(entry, { phase: "refused", code, message, liveAtMs: phase === "live" ? this.#lastSeenAtMs : liveAtMs });
   }
 
-  #gather(entry: Entry): void {
+  #schedulePublish(entry: Entry): void {
     entry.timer ??= setTimeout(() => {
-      this.#tell(entry, {});
-    }, GATHER_MS);
+      this.#publish(entry, {});
+    }, BATCH_MS);
   }
 
-  #tell(entry: Entry, news: Partial<Feed>): void {
+  #publish(entry: Entry, update: Partial<Feed>): void {
     clearTimeout(entry.timer);
     entry.timer = undefined;
-    entry.feed = { ...entry.feed, ...news, objects: [...entry.objects.values()] };
+    entry.feed = { ...entry.feed, ...update, objects: [...entry.objects.values()] };
     for (const listener of entry.listeners) {
       listener();
     }

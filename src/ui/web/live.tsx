@@ -11,12 +11,12 @@ import {
   useSyncExternalStore,
 } from "react";
 import { type ConsoleClusters, type WatchedKind } from "../api/console-protocol.ts";
-import { type ShownMachine, summarizeProtection } from "../core/protection-summary.ts";
-import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
+import { type MachineView, summarizeProtection } from "../core/protection-summary.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { present } from "../../lib/assert.ts";
 import { type Feed, type FeedName, type LiveStore } from "./live-store.ts";
-import { noteOpenedCluster } from "./opened-clusters.ts";
-import { type MachineAddress, type Place, writePath } from "./route.ts";
+import { recordOpenedCluster } from "./opened-clusters.ts";
+import { type MachineAddress, type PageRef, formatRoutePath } from "./route.ts";
 import { call } from "./api-client.ts";
 import {
   findOperatorNamespace,
@@ -26,7 +26,7 @@ import {
   type OperatorHealth,
   type OperatorOutage,
 } from "../../cluster/core/objects/operator-outage.ts";
-import { type ShownPolicy, type ShownSites } from "../../cluster/core/objects/object-views.ts";
+import { type DrPolicyView, type SplitSitePairView } from "../../cluster/core/objects/object-views.ts";
 
 export type ConsoleState = {
   readonly store: LiveStore;
@@ -51,7 +51,7 @@ export function useConsole(): ConsoleState {
 const PATH_EVENT = "twinrun-path";
 
 /** The path and query of the page. */
-export const useAddress = (): string =>
+export const useLocation = (): string =>
   useSyncExternalStore(
     (listener) => {
       addEventListener("popstate", listener);
@@ -64,7 +64,7 @@ export const useAddress = (): string =>
     () => location.pathname + location.search,
   );
 
-export function goTo(path: string, isReplacing = false): void {
+export function navigate(path: string, isReplacing = false): void {
   history[isReplacing ? "replaceState" : "pushState"](null, "", path);
   dispatchEvent(new Event(PATH_EVENT));
   if (!isReplacing) {
@@ -73,7 +73,7 @@ export function goTo(path: string, isReplacing = false): void {
 }
 
 type PageLinkProps = AnchorHTMLAttributes<HTMLAnchorElement> & {
-  readonly to: Place;
+  readonly to: PageRef;
   /** Defaults to the current cluster. */
   readonly cluster?: string;
   readonly query?: Readonly<Record<string, string>>;
@@ -81,17 +81,17 @@ type PageLinkProps = AnchorHTMLAttributes<HTMLAnchorElement> & {
 };
 
 export function PageLink({ to, cluster, query, children, ...rest }: PageLinkProps): ReactNode {
-  const shown = useConsole().cluster;
+  const currentCluster = useConsole().cluster;
   const path =
-    writePath({ cluster: cluster ?? shown, place: to }) + (query === undefined ? "" : `?${new URLSearchParams(query)}`);
-  const follow = (event: MouseEvent): void => {
+    formatRoutePath({ cluster: cluster ?? currentCluster, page: to }) + (query === undefined ? "" : `?${new URLSearchParams(query)}`);
+  const onClick = (event: MouseEvent): void => {
     if (!event.ctrlKey && !event.metaKey && !event.shiftKey && event.button === 0) {
       event.preventDefault();
-      goTo(path);
+      navigate(path);
     }
   };
   return (
-    <a href={path} onClick={follow} {...rest}>
+    <a href={path} onClick={onClick} {...rest}>
       {children}
     </a>
   );
@@ -112,19 +112,19 @@ export function useFeeds<T>(names: readonly FeedName[]): readonly Feed<T>[] {
   return useSyncExternalStore(subscribe, read) as unknown as readonly Feed<T>[];
 }
 
-export const isOfCluster = (kind: WatchedKind): boolean => ["Node", "SplitSitePair", "DRPolicy"].includes(kind);
+export const isClusterScoped = (kind: WatchedKind): boolean => ["Node", "SplitSitePair", "DRPolicy"].includes(kind);
 
 export function useFeedName(kind: WatchedKind): FeedName {
   const { cluster, clusters, namespace } = useConsole();
-  const ofKind = kind === "GuestPair" || kind === "AgentPod" ? clusters.systemNamespace : namespace;
-  return { cluster, kind, namespace: isOfCluster(kind) ? undefined : ofKind };
+  const kindNamespace = kind === "GuestPair" || kind === "AgentPod" ? clusters.systemNamespace : namespace;
+  return { cluster, kind, namespace: isClusterScoped(kind) ? undefined : kindNamespace };
 }
 
 type OperatorCheck = { readonly isPending: boolean; readonly outage: OperatorOutage | undefined };
 
 function useOperatorCheck(vmFeed: FeedName): OperatorCheck {
   const { systemNamespace } = useConsole().clusters;
-  const { objects: vms, phase } = useNamedFeed<ShownVm>(vmFeed);
+  const { objects: vms, phase } = useNamedFeed<ProtectedVmView>(vmFeed);
   const namespace = findOperatorNamespace(vms) ?? systemNamespace;
   const feed = useNamedFeed<{ readonly health: OperatorHealth }>({
     cluster: vmFeed.cluster,
@@ -132,7 +132,7 @@ function useOperatorCheck(vmFeed: FeedName): OperatorCheck {
     namespace,
   });
   return useMemo(() => {
-    const health: OperatorHealth = feed.objects[0]?.health ?? { tag: "unreadable", why: feed.says };
+    const health: OperatorHealth = feed.objects[0]?.health ?? { tag: "unreadable", why: feed.message };
     // A page that has lost the API server reports that separately, and shows the last state with its age.
     const isDisconnected = phase !== "live" && health.tag === "unreadable";
     return {
@@ -157,36 +157,36 @@ function useMaskedFeed<T>(
 }
 
 /** ProtectedVMs, whose status is Unknown while no operator runs. */
-export const useVmFeed = (name: FeedName): Feed<ShownVm> =>
-  useMaskedFeed(useNamedFeed<ShownVm>(name), useOperatorCheck(name), maskVm);
+export const useVmFeed = (name: FeedName): Feed<ProtectedVmView> =>
+  useMaskedFeed(useNamedFeed<ProtectedVmView>(name), useOperatorCheck(name), maskVm);
 
 /** The other objects whose status the operator writes. */
-export function useStatusFeed<T extends ShownPolicy | ShownSites>(kind: "DRPolicy" | "SplitSitePair"): Feed<T> {
+export function useStatusFeed<T extends DrPolicyView | SplitSitePairView>(kind: "DRPolicy" | "SplitSitePair"): Feed<T> {
   return useMaskedFeed<T>(useFeed<T>(kind), useOperatorCheck(useFeedName("ProtectedVM")), maskConditions);
 }
 
 /** Cached by identity: objects are immutable, so a change produces a new object. */
-const summaries = new WeakMap<ShownVm, ShownMachine>();
+const summaries = new WeakMap<ProtectedVmView, MachineView>();
 
-export function toShownMachine(vm: ShownVm): ShownMachine {
-  const known = summaries.get(vm) ?? { vm, summary: summarizeProtection(vm) };
-  summaries.set(vm, known);
-  return known;
+export function toMachineView(vm: ProtectedVmView): MachineView {
+  const view = summaries.get(vm) ?? { vm, summary: summarizeProtection(vm) };
+  summaries.set(vm, view);
+  return view;
 }
 
-export function useMachines(): { readonly machines: readonly ShownMachine[]; readonly feed: Feed<ShownVm> } {
+export function useMachines(): { readonly machines: readonly MachineView[]; readonly feed: Feed<ProtectedVmView> } {
   const { cluster, namespace } = useConsole();
   useEffect(() => {
-    noteOpenedCluster({ cluster, namespace });
+    recordOpenedCluster({ cluster, namespace });
   }, [cluster, namespace]);
   const feed = useVmFeed(useFeedName("ProtectedVM"));
-  const machines = useMemo(() => feed.objects.map(toShownMachine), [feed.objects]);
+  const machines = useMemo(() => feed.objects.map(toMachineView), [feed.objects]);
   return { machines, feed };
 }
 
 export function useMachine({ namespace, name }: MachineAddress): {
-  readonly machine: ShownMachine | undefined;
-  readonly feed: Feed<ShownVm>;
+  readonly machine: MachineView | undefined;
+  readonly feed: Feed<ProtectedVmView>;
 } {
   const { machines, feed } = useMachines();
   return {
@@ -196,21 +196,21 @@ export function useMachine({ namespace, name }: MachineAddress): {
 }
 
 /** The current time, for ages. Updates every few seconds. */
-export function useNow(everyMs = 5_000): number {
+export function useNow(intervalMs = 5_000): number {
   const [nowMs, setNow] = useState(() => Date.now());
   useEffect(() => {
     const timer = setInterval(() => {
       setNow(Date.now());
-    }, everyMs);
+    }, intervalMs);
     return () => {
       clearInterval(timer);
     };
-  }, [everyMs]);
+  }, [intervalMs]);
   return nowMs;
 }
 
 /** A permission, as the resource attributes of a SelfSubjectAccessReview. */
-export type Right = {
+export type ResourcePermission = {
   readonly group: string;
   readonly resource: string;
   readonly subresource?: string;
@@ -219,19 +219,19 @@ export type Right = {
 };
 
 type Review = { readonly status?: { readonly allowed?: boolean } };
-const answers = new Map<string, Promise<boolean>>();
+const accessReviews = new Map<string, Promise<boolean>>();
 
 /**
  * Returns a message if the user lacks the permission; undefined if granted or not known yet. The API server enforces it.
  */
-export function useMissingRight({ group, resource, subresource, verb, namespace }: Right): string | undefined {
+export function useMissingPermission({ group, resource, subresource, verb, namespace }: ResourcePermission): string | undefined {
   const { cluster } = useConsole();
   const [isAllowed, setAllowed] = useState(true);
   useEffect(() => {
     const attributes = { group, resource, subresource, verb, namespace };
-    const question = JSON.stringify([cluster, attributes]);
-    const answer =
-      answers.get(question) ??
+    const cacheKey = JSON.stringify([cluster, attributes]);
+    const review =
+      accessReviews.get(cacheKey) ??
       call<Review>({
         verb: "create",
         cluster,
@@ -240,19 +240,19 @@ export function useMissingRight({ group, resource, subresource, verb, namespace 
       }).then(
         ({ status }) => status?.allowed !== false,
         () => {
-          answers.delete(question);
+          accessReviews.delete(cacheKey);
           return true;
         },
       );
-    answers.set(question, answer);
-    let isShown = true;
-    void answer.then((allowed) => {
-      if (isShown) {
+    accessReviews.set(cacheKey, review);
+    let isMounted = true;
+    void review.then((allowed) => {
+      if (isMounted) {
         setAllowed(allowed);
       }
     });
     return () => {
-      isShown = false;
+      isMounted = false;
     };
   }, [cluster, group, resource, subresource, verb, namespace]);
   const where = namespace === undefined ? "" : ` in ${namespace}`;

@@ -9,7 +9,7 @@ const ITEM = "twinrun-opened-clusters";
 export const listOpenedClusters = (): readonly OpenedCluster[] =>
   JSON.parse(sessionStorage.getItem(ITEM) ?? "[]") as readonly OpenedCluster[];
 
-export function noteOpenedCluster(opened: OpenedCluster): void {
+export function recordOpenedCluster(opened: OpenedCluster): void {
   const others = listOpenedClusters().filter(({ cluster }) => cluster !== opened.cluster);
   sessionStorage.setItem(ITEM, JSON.stringify([opened, ...others]));
 }

@@ -1,17 +1,17 @@
 /** The layout around every page: navigation, cluster selector, current user, theme switch and version. */
 import { type ReactNode, useEffect, useState } from "react";
 import { version } from "../../../package.json";
-import { goTo, PageLink, useConsole } from "./live.tsx";
-import { readOwnUser } from "./own-user.ts";
-import { NAVIGATION, PageKeys } from "./page-keys.tsx";
-import { type Place, writePath } from "./route.ts";
+import { navigate, PageLink, useConsole } from "./live.tsx";
+import { fetchCurrentUser } from "./current-user.ts";
+import { NAVIGATION, KeyboardShortcuts } from "./keyboard-shortcuts.tsx";
+import { type PageRef, formatRoutePath } from "./route.ts";
 import { signOut } from "./api-client.ts";
 
 /** The entry of the navigation that a page belongs to. */
-const findEntry = ({ tag }: Place): string =>
+const findEntry = ({ tag }: PageRef): string =>
   tag === "recover" ? "recovery" : NAVIGATION.some((each) => each.tag === tag) ? tag : "machines";
 
-export function PageShell({ place, children }: { readonly place: Place; readonly children: ReactNode }): ReactNode {
+export function PageShell({ place, children }: { readonly place: PageRef; readonly children: ReactNode }): ReactNode {
   return (
     <div className="tw-page">
       <a href="#content" className="tw-skip">
@@ -22,7 +22,7 @@ export function PageShell({ place, children }: { readonly place: Place; readonly
           <img src="/icon.svg" alt="" width="26" height="26" />
           Twinrun
         </PageLink>
-        <ClusterChoice />
+        <ClusterSelect />
         <NamespaceNote />
         <UserName />
         <ThemeButton />
@@ -30,20 +30,20 @@ export function PageShell({ place, children }: { readonly place: Place; readonly
       </header>
       <nav className="tw-nav" aria-label="Pages">
         <ul>
-          {NAVIGATION.map(({ tag, says, key }) => (
+          {NAVIGATION.map(({ tag, label, key }) => (
             <li key={tag}>
               <PageLink
                 to={{ tag }}
                 aria-current={tag === findEntry(place) ? "page" : undefined}
                 aria-keyshortcuts={`g ${key}`}
               >
-                {says}
+                {label}
               </PageLink>
             </li>
           ))}
         </ul>
         <div className="tw-nav__foot">
-          <PageKeys />
+          <KeyboardShortcuts />
           <small>Console {version}</small>
         </div>
       </nav>
@@ -54,7 +54,7 @@ export function PageShell({ place, children }: { readonly place: Place; readonly
   );
 }
 
-function ClusterChoice(): ReactNode {
+function ClusterSelect(): ReactNode {
   const { clusters, cluster } = useConsole();
   if (clusters.clusters.length < 2) {
     return <span className="tw-masthead__cluster">{cluster}</span>;
@@ -65,7 +65,7 @@ function ClusterChoice(): ReactNode {
       aria-label="Cluster"
       value={cluster}
       onChange={({ target }) => {
-        goTo(writePath({ cluster: target.value, place: { tag: "machines" } }));
+        navigate(formatRoutePath({ cluster: target.value, page: { tag: "machines" } }));
       }}
     >
       {clusters.clusters.map(({ name }) => (
@@ -98,18 +98,18 @@ function UserName(): ReactNode {
   const { cluster } = useConsole();
   const [user, setUser] = useState("");
   useEffect(() => {
-    let isWanted = true;
+    let isCurrent = true;
     setUser("");
-    readOwnUser(cluster).then(
+    fetchCurrentUser(cluster).then(
       (name) => {
-        if (isWanted) {
+        if (isCurrent) {
           setUser(name);
         }
       },
       () => undefined,
     );
     return () => {
-      isWanted = false;
+      isCurrent = false;
     };
   }, [cluster]);
   return user === "" ? null : (
@@ -121,7 +121,7 @@ function UserName(): ReactNode {
 
 function ThemeButton(): ReactNode {
   const [isDark, setDark] = useState(() => document.documentElement.classList.contains("pf-v6-theme-dark"));
-  const turn = (): void => {
+  const toggle = (): void => {
     document.documentElement.classList.toggle("pf-v6-theme-dark", !isDark);
     localStorage.setItem("twinrun-theme", isDark ? "light" : "dark");
     setDark(!isDark);
@@ -131,7 +131,7 @@ function ThemeButton(): ReactNode {
       type="button"
       className="tw-theme"
       aria-label={isDark ? "Use light colours" : "Use dark colours"}
-      onClick={turn}
+      onClick={toggle}
     >
       <svg width="18" height="18" viewBox="0 0 18 18" aria-hidden="true">
         <circle cx="9" cy="9" r="7" />

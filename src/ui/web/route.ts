@@ -1,6 +1,6 @@
 /** Client-side routes, such as `/CLUSTER/machines/NAMESPACE/NAME`. Every page has a URL that can be shared. */
 
-const PLAIN = [
+const CLUSTER_PAGES = [
   "machines",
   "services",
   "nodes",
@@ -15,19 +15,19 @@ const PLAIN = [
   "import",
   "recover",
 ] as const;
-const OF_A_MACHINE = ["yaml", "screen", "serial", "points", "change", "check", "export"] as const;
+const VM_PAGES = ["yaml", "screen", "serial", "points", "change", "check", "export"] as const;
 
 export type MachineAddress = { readonly namespace: string; readonly name: string };
-export type Place =
-  | { readonly tag: (typeof PLAIN)[number] }
-  | ({ readonly tag: "machine" | (typeof OF_A_MACHINE)[number] } & MachineAddress);
-export type Route = { readonly cluster: string; readonly place: Place };
+export type PageRef =
+  | { readonly tag: (typeof CLUSTER_PAGES)[number] }
+  | ({ readonly tag: "machine" | (typeof VM_PAGES)[number] } & MachineAddress);
+export type Route = { readonly cluster: string; readonly page: PageRef };
 
-export function writePath({ cluster, place }: Route): string {
+export function formatRoutePath({ cluster, page }: Route): string {
   const parts =
-    "name" in place
-      ? ["machines", place.namespace, place.name, ...(place.tag === "machine" ? [] : [place.tag])]
-      : [place.tag];
+    "name" in page
+      ? ["machines", page.namespace, page.name, ...(page.tag === "machine" ? [] : [page.tag])]
+      : [page.tag];
   return `/${[cluster, ...parts].map(encodeURIComponent).join("/")}`;
 }
 
@@ -38,9 +38,9 @@ export function parsePath(path: string): Route | undefined {
     return undefined;
   }
   if (first === "machines" && namespace !== undefined && name !== undefined) {
-    return { cluster, place: { tag: OF_A_MACHINE.find((each) => each === last) ?? "machine", namespace, name } };
+    return { cluster, page: { tag: VM_PAGES.find((each) => each === last) ?? "machine", namespace, name } };
   }
-  return { cluster, place: { tag: PLAIN.find((each) => each === first) ?? "machines" } };
+  return { cluster, page: { tag: CLUSTER_PAGES.find((each) => each === first) ?? "machines" } };
 }
 
 function decodePart(part: string): string {

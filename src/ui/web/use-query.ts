@@ -10,63 +10,63 @@ import { call } from "./api-client.ts";
 export type QueryResult<T> = {
   /** The last response. It is retained while the same query is refetched, and if that fails. */
   readonly value: T | undefined;
-  readonly answeredAtMs: number;
-  readonly trouble: string;
-  readonly isAsking: boolean;
-  readonly askAgain: () => void;
+  readonly receivedAtMs: number;
+  readonly problem: string;
+  readonly isFetching: boolean;
+  readonly refetch: () => void;
 };
 
-type Heard<T> = {
-  readonly question: string;
+type QueryState<T> = {
+  readonly queryKey: string;
   readonly attempt: number;
-  readonly trouble: string;
+  readonly problem: string;
   readonly value?: T;
   readonly atMs?: number;
 };
 
 /** Nothing is fetched while `request` is undefined. */
 export function useQuery<T>(request: CallRequest | undefined): QueryResult<T> {
-  const question = JSON.stringify(request ?? null);
+  const queryKey = JSON.stringify(request ?? null);
   const [attempt, setAttempt] = useState(0);
-  const [heard, setHeard] = useState<Heard<T>>({ question: "", attempt, trouble: "" });
+  const [state, setState] = useState<QueryState<T>>({ queryKey: "", attempt, problem: "" });
   useEffect(() => {
-    const asked = JSON.parse(question) as CallRequest | null;
-    let isWanted = true;
-    const take = (news: Partial<Heard<T>>): void => {
-      if (isWanted) {
-        setHeard((before) => ({
-          ...(before.question === question ? before : {}),
-          question,
+    const parsed = JSON.parse(queryKey) as CallRequest | null;
+    let isCurrent = true;
+    const applyUpdate = (update: Partial<QueryState<T>>): void => {
+      if (isCurrent) {
+        setState((before) => ({
+          ...(before.queryKey === queryKey ? before : {}),
+          queryKey,
           attempt,
-          trouble: "",
-          ...news,
+          problem: "",
+          ...update,
         }));
       }
     };
-    if (asked !== null) {
-      call<T>(asked).then(
+    if (parsed !== null) {
+      call<T>(parsed).then(
         (value) => {
-          take({ value, atMs: Date.now() });
+          applyUpdate({ value, atMs: Date.now() });
         },
         (error: unknown) => {
-          take({ trouble: messageOf(error) });
+          applyUpdate({ problem: messageOf(error) });
         },
       );
     }
     return () => {
-      isWanted = false;
+      isCurrent = false;
     };
-  }, [question, attempt]);
-  const askAgain = useCallback(() => {
+  }, [queryKey, attempt]);
+  const refetch = useCallback(() => {
     setAttempt((count) => count + 1);
   }, []);
-  const own = heard.question === question ? heard : undefined;
+  const current = state.queryKey === queryKey ? state : undefined;
   return {
-    value: own?.value,
-    answeredAtMs: own?.atMs ?? 0,
-    trouble: own?.trouble ?? "",
-    isAsking: request !== undefined && own?.attempt !== attempt,
-    askAgain,
+    value: current?.value,
+    receivedAtMs: current?.atMs ?? 0,
+    problem: current?.problem ?? "",
+    isFetching: request !== undefined && current?.attempt !== attempt,
+    refetch,
   };
 }
 
@@ -85,12 +85,12 @@ export type Listing = {
 export function useListing(kind: ListedKind, namespace: string | undefined): Listing {
   const { cluster } = useConsole();
   const scope = namespace === undefined ? {} : { namespace };
-  const { value, isAsking } = useQuery<Known<readonly ClusterObject[]>>(
+  const { value, isFetching } = useQuery<Known<readonly ClusterObject[]>>(
     namespace === "" ? undefined : { verb: "list", cluster, kind, ...scope },
   );
   return useMemo(() => {
     const objects = value?.tag === "known" ? value.value : [];
     const names = objects.map(({ metadata }) => metadata.name).toSorted();
-    return { objects, names, isLoading: isAsking, isAbsent: value?.tag === "absent" };
-  }, [value, isAsking]);
+    return { objects, names, isLoading: isFetching, isAbsent: value?.tag === "absent" };
+  }, [value, isFetching]);
 }

@@ -6,28 +6,28 @@
  * seconds, and the first retries are short and frequent. A silent socket is kept until another is open, because its
  * server may only be busy.
  */
-import { BEAT_MS, WATCH_PROTOCOL } from "../api/console-protocol.ts";
+import { CONSOLE_HEARTBEAT_MS, WATCH_PROTOCOL } from "../api/console-protocol.ts";
 import { openSocket, renewSession } from "./api-client.ts";
 
-export type WatchLineListener = {
+export type WatchConnectionListener = {
   /** A new socket is open, and its server has no watches yet. */
   readonly onOpen: () => void;
   readonly onMessage: (text: string) => void;
   /** The server cannot be reached. Called again after each failed attempt. */
-  readonly onAway: () => void;
+  readonly onUnreachable: () => void;
 };
 
 /** Silence is counted in ticks, not wall time, so that a busy page is not mistaken for a dead server. */
-const TICK_MS = BEAT_MS / 2;
-const DOUBT_TICKS = 5;
-const AWAY_TICKS = 14;
+const TICK_MS = CONSOLE_HEARTBEAT_MS / 2;
+const SUSPECT_TICKS = 5;
+const UNREACHABLE_TICKS = 14;
 const QUICK_ATTEMPTS = 8;
-const QUICK_PAUSE_MS = 100;
+const QUICK_RETRY_MS = 100;
 const ATTEMPT_MIN_MS = 750;
 const WAIT_MAX_MS = 30_000;
 
 export class WatchConnection {
-  readonly #listener: WatchLineListener;
+  readonly #listener: WatchConnectionListener;
   #socket: WebSocket | undefined;
   #candidate: WebSocket | undefined;
   /** Ends the candidate's attempt, or the pause before the next one. */
@@ -38,7 +38,7 @@ export class WatchConnection {
   #openedInMs = 1_000;
   #nextAttemptAtMs = 0;
 
-  constructor(listener: WatchLineListener) {
+  constructor(listener: WatchConnectionListener) {
     this.#listener = listener;
     this.#attempt();
     setInterval(() => {
@@ -69,13 +69,13 @@ export class WatchConnection {
 
   #tick(): void {
     this.#silentTicks += 1;
-    if (this.#silentTicks === DOUBT_TICKS && this.#timer === undefined) {
+    if (this.#silentTicks === SUSPECT_TICKS && this.#timer === undefined) {
       this.#attempt();
     }
-    if (this.#silentTicks === AWAY_TICKS) {
+    if (this.#silentTicks === UNREACHABLE_TICKS) {
       this.#socket?.close();
       this.#socket = undefined;
-      this.#listener.onAway();
+      this.#listener.onUnreachable();
     }
   }
 
@@ -96,20 +96,20 @@ export class WatchConnection {
     const startedAtMs = performance.now();
     const socket = openSocket("/api/watch", WATCH_PROTOCOL);
     this.#candidate = socket;
-    const limitMs = Math.max(ATTEMPT_MIN_MS, 3 * this.#openedInMs) * this.#findSlowdown();
+    const limitMs = Math.max(ATTEMPT_MIN_MS, 3 * this.#openedInMs) * this.#backoffFactor();
     this.#timer = setTimeout(this.#fail.bind(this), Math.min(WAIT_MAX_MS, limitMs));
     socket.addEventListener("open", () => {
       this.#openedInMs = performance.now() - startedAtMs;
       this.#socket?.close();
       this.#socket = socket;
       this.#candidate = undefined;
-      this.#hear();
+      this.#markAlive();
       this.#listener.onOpen();
     });
     socket.addEventListener("message", ({ data }) => {
       if (socket === this.#socket) {
         this.#failedCount = 0;
-        this.#hear();
+        this.#markAlive();
         this.#listener.onMessage(String(data));
       }
     });
@@ -121,7 +121,7 @@ export class WatchConnection {
     });
   }
 
-  #hear(): void {
+  #markAlive(): void {
     this.#silentTicks = 0;
     this.#endAttempt();
   }
@@ -130,16 +130,16 @@ export class WatchConnection {
     this.#endAttempt();
     this.#failedCount += 1;
     const isQuick = this.#failedCount < QUICK_ATTEMPTS;
-    const pauseMs = isQuick ? QUICK_PAUSE_MS : Math.min(WAIT_MAX_MS, 1_000 * this.#findSlowdown());
-    this.#nextAttemptAtMs = Date.now() + pauseMs;
-    this.#timer = setTimeout(this.#attempt.bind(this), pauseMs);
+    const delayMs = isQuick ? QUICK_RETRY_MS : Math.min(WAIT_MAX_MS, 1_000 * this.#backoffFactor());
+    this.#nextAttemptAtMs = Date.now() + delayMs;
+    this.#timer = setTimeout(this.#attempt.bind(this), delayMs);
     if (!isQuick && this.#socket === undefined) {
-      this.#listener.onAway();
+      this.#listener.onUnreachable();
     }
   }
 
   /** Doubles with each failure after the quick attempts. */
-  #findSlowdown(): number {
+  #backoffFactor(): number {
     return 2 ** Math.max(0, this.#failedCount - QUICK_ATTEMPTS);
   }
 

@@ -14,24 +14,24 @@ import {
   WATCH_PROTOCOL,
 } from "../../../src/ui/api/console-protocol.ts";
 import { summarizeProtection } from "../../../src/ui/core/protection-summary.ts";
-import { type ShownVm } from "../../../src/cluster/core/objects/vm-views.ts";
-import { buildMachine, buildProtectedGuest, type ManifestWish } from "../../e2e/guest-manifests.ts";
+import { type ProtectedVmView } from "../../../src/cluster/core/objects/vm-views.ts";
+import { buildMachine, buildProtectedGuest, type ManifestOptions } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { WEB_IMAGES } from "../../lab/kubernetes/kubevirt/data-volumes.ts";
-import { askLab, webImageName } from "../../lab/kubernetes/lab-socket.ts";
+import { sendLabCommand, webImageName } from "../../lab/kubernetes/lab-socket.ts";
 import { type Check } from "../checks.ts";
-import { type ClusterDemo, inLab, tellChapter } from "../cluster-demo.ts";
-import { checkSignIn, entrance, newcomerObjects, type Welcome, welcomeNewcomer } from "../newcomer.ts";
+import { type ClusterDemo, inLab, runChapter } from "../cluster-demo.ts";
+import { checkSignIn, consoleNode, demoUserObjects, type ConsoleAccess, prepareConsoleAccess } from "../demo-user.ts";
 import { PowerPage } from "../power-page.ts";
 
 const FILE = "console.yaml";
 const readyMsMax = 300_000;
 const plugin = join(import.meta.dirname, "../../../src/main/kubectl-twinrun.sh");
-const inShop = `--namespace ${tenantNamespace}`;
+const namespaceFlag = `--namespace ${tenantNamespace}`;
 
 /** The browser competes with the guests for CPU, which must not trigger a failover. */
 const common = { kind: "busybox", detectionTimeoutMs: 2_000 } as const;
-const machines: readonly (ManifestWish & { readonly word: string })[] = [
+const machines: readonly (ManifestOptions & { readonly word: string })[] = [
   { ...common, word: "Protected", name: "web", address: "10.77.0.62", placement: { nodes: ["node-a", "node-b"] } },
   {
     ...common,
@@ -44,28 +44,28 @@ const machines: readonly (ManifestWish & { readonly word: string })[] = [
   { ...common, word: "Unprotected", name: "ledger", address: "10.77.0.64", placement: { nodeSelector: { rack: "2" } } },
 ];
 
-async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
+async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell, cluster } = demo;
   narrator.announce("Create four VMs: fault tolerant, highly available, unschedulable, and one without Twinrun");
   const plain = buildMachine({ name: "billing", kind: "busybox", address: "10.77.0.65" });
-  await demo.apply(FILE, ...machines.map(buildProtectedGuest), plain, ...newcomerObjects);
+  await demo.apply(FILE, ...machines.map(buildProtectedGuest), plain, ...demoUserObjects);
   await cluster.waitUntilReady("web", readyMsMax);
   narrator.announce("Switch over the VM web, so that its page has a history");
-  await shell.show(`kubectl twinrun switchover web ${inShop}`);
+  await shell.show(`kubectl twinrun switchover web ${namespaceFlag}`);
   await cluster.waitUntilReady("web", readyMsMax);
   await cluster.waitUntilReady("mail", readyMsMax);
-  await shell.show(`kubectl twinrun status ${inShop}`);
+  await shell.show(`kubectl twinrun status ${namespaceFlag}`);
   narrator.announce("Start the console, in the cluster and locally");
-  const welcome = await welcomeNewcomer(demo);
-  const power = await PowerPage.open(["node-a", "node-b"], (command, node) => askLab([command, node]));
-  narrator.say("$ kubectl twinrun console --no-browser");
+  const access = await prepareConsoleAccess(demo);
+  const power = await PowerPage.open(["node-a", "node-b"], (command, node) => sendLabCommand([command, node]));
+  narrator.log("$ kubectl twinrun console --no-browser");
   const env = { ...process.env, KUBECONFIG: cluster.kubeconfigPath };
   const command = ["--pdeathsig", "TERM", plugin, "console", "--no-browser"];
   const server = spawn("setpriv", command, { env, stdio: ["ignore", "pipe", "inherit"] });
   try {
     const address = await readFirstLine(server.stdout);
-    const checks = [...judge(await listMachines(new URL(address))), await checkSignIn(welcome, "web")];
-    tellWay(demo, welcome, { laptop: address, power: power.address });
+    const checks = [...checkStates(await listMachines(new URL(address))), await checkSignIn(access, "web")];
+    printWalkthrough(demo, access, { laptop: address, power: power.address });
     await waitForKey(demo);
     return checks;
   } finally {
@@ -74,17 +74,17 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   }
 }
 
-function tellWay(
+function printWalkthrough(
   { narrator }: ClusterDemo,
-  welcome: Welcome,
+  access: ConsoleAccess,
   addresses: Readonly<Record<"laptop" | "power", string>>,
 ): void {
   const form = `namespace ${tenantNamespace}, memory 128Mi, network lan, on node-a and node-b`;
-  narrator.say(`A token for the console:\n\n${welcome.token}\n`);
+  narrator.log(`A token for the console:\n\n${access.token}\n`);
   narrator.table("Console walkthrough (use a browser on this host)", [
-    ["1 sign in", `${welcome.address} (${entrance}); accept the lab's certificate, and paste the token`],
+    ["1 sign in", `${access.address} (${consoleNode}); accept the lab's certificate, and paste the token`],
     ["  or, without a token", addresses.laptop],
-    ["2 import", `"Import a VM": ${welcome.diskPath}`],
+    ["2 import", `"Import a VM": ${access.diskPath}`],
     ["", form],
     ["3 protect", '"Protect wiki", once its disk is imported'],
     ["4 cut the power", `of node-a, at ${addresses.power}`],
@@ -102,15 +102,15 @@ async function readFirstLine(input: NodeJS.ReadableStream): Promise<string> {
 }
 
 /** Lists the VMs that the console at this URL sends to a browser. */
-async function listMachines({ origin, hash }: URL): Promise<readonly ShownVm[]> {
-  const ask = async <T>(name: string, body: object, key = ""): Promise<T> => {
+async function listMachines({ origin, hash }: URL): Promise<readonly ProtectedVmView[]> {
+  const post = async <T>(name: string, body: object, key = ""): Promise<T> => {
     const headers = { "x-twinrun": "1", "x-twinrun-key": key };
     return (await (
       await fetch(`${origin}/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) })
     ).json()) as T;
   };
-  const { key } = await ask<{ readonly key: string }>("sign-in", { ticket: hash.replace("#ticket=", "") });
-  const { current: cluster } = await ask<ConsoleClusters>("clusters", {}, key);
+  const { key } = await post<{ readonly key: string }>("sign-in", { ticket: hash.replace("#ticket=", "") });
+  const { current: cluster } = await post<ConsoleClusters>("clusters", {}, key);
   const socket = new WebSocket(
     `${origin.replace("http", "ws")}/api/watch`,
     [WATCH_PROTOCOL, KEY_PROTOCOL_PREFIX + key],
@@ -118,7 +118,7 @@ async function listMachines({ origin, hash }: URL): Promise<readonly ShownVm[]> 
   );
   await once(socket, "open");
   socket.send(JSON.stringify({ tag: "watch", id: 1, cluster, kind: "ProtectedVM" }));
-  const vms: ShownVm[] = [];
+  const vms: ProtectedVmView[] = [];
   socket.on("message", (data: Buffer) => {
     const message = JSON.parse(data.toString()) as FeedMessage;
     vms.push(...(message.tag === "listed" ? message.objects : []));
@@ -130,23 +130,23 @@ async function listMachines({ origin, hash }: URL): Promise<readonly ShownVm[]> 
   return vms;
 }
 
-function judge(vms: readonly ShownVm[]): readonly Check[] {
+function checkStates(vms: readonly ProtectedVmView[]): readonly Check[] {
   return machines.map(({ name, word }) => {
     const vm = vms.find(({ metadata }) => metadata.name === name);
-    const seen = vm === undefined ? "nothing" : summarizeProtection(vm).word;
-    return { what: `the console shows ${name} as ${word}`, isMet: seen === word, seen };
+    const observed = vm === undefined ? "nothing" : summarizeProtection(vm).word;
+    return { description: `the console shows ${name} as ${word}`, isMet: observed === word, observed };
   });
 }
 
 async function waitForKey({ narrator }: ClusterDemo): Promise<void> {
   const { stdin } = process;
   if (!stdin.isTTY) {
-    narrator.say("stdin is not a terminal, so the demo ends now");
+    narrator.log("stdin is not a terminal, so the demo ends now");
     return;
   }
-  narrator.say("press any key to end the demo");
+  narrator.log("press any key to end the demo");
   await once(stdin.setRawMode(true).resume(), "data");
   stdin.setRawMode(false).pause();
 }
 
-await tellChapter(tell, `kubectl delete --filename ${inLab(FILE)} --ignore-not-found`);
+await runChapter(run, `kubectl delete --filename ${inLab(FILE)} --ignore-not-found`);

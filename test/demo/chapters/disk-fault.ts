@@ -4,9 +4,9 @@
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
-import { type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";
+import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
-async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
+async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
   narrator.announce("Enable disk fault injection: each volume is a file system on a device that fails on demand");
   await shell.show("make lab-disk-faults");
@@ -14,29 +14,29 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   await demo.startClients(90);
   const first = await demo.findPrimary();
   narrator.announce(`Fail every write to the primary's disk on ${first}`);
-  demo.note(`write errors on ${first} (primary)`);
+  demo.recordIncident(`write errors on ${first} (primary)`);
   await shell.show(`make lab-fail-disk NODE=${first} FAULT=write`);
   await demo.waitForMove(first);
-  await tellFaults(demo, first, "DiskFailed");
-  await mend(demo, first);
+  await showFaults(demo, first, "DiskFailed");
+  await repairDisk(demo, first);
   const second = await demo.findPrimary();
   narrator.announce(`Hang the new primary's disk on ${second}`);
-  demo.note(`hung disk on ${second} (primary)`);
+  demo.recordIncident(`hung disk on ${second} (primary)`);
   await shell.show(`make lab-fail-disk NODE=${second} FAULT=hang`);
   await demo.waitForMove(second);
-  await mend(demo, second);
+  await repairDisk(demo, second);
   const standby = (await demo.readReady()).status?.standby?.node ?? "";
   narrator.announce(`Fail every write to the standby's disk on ${standby}`);
-  demo.note(`write errors on ${standby} (standby)`);
+  demo.recordIncident(`write errors on ${standby} (standby)`);
   await shell.show(`make lab-fail-disk NODE=${standby} FAULT=write`);
-  await tellFaults(demo, standby, "DiskFailed");
+  await showFaults(demo, standby, "DiskFailed");
   await shell.show(`kubectl get protectedvms --namespace ${tenantNamespace}`);
-  await mend(demo, standby);
+  await repairDisk(demo, standby);
   await shell.show(`kubectl twinrun events ${guest} --namespace ${tenantNamespace}`);
-  return demo.judge();
+  return demo.evaluate();
 }
 
-async function tellFaults({ cluster, shell }: ClusterDemo, node: string, code: string): Promise<void> {
+async function showFaults({ cluster, shell }: ClusterDemo, node: string, code: string): Promise<void> {
   await cluster.waitForProtectedVm(
     guest,
     ({ status }) =>
@@ -47,10 +47,10 @@ async function tellFaults({ cluster, shell }: ClusterDemo, node: string, code: s
 }
 
 /** Resolves when the guest is protected again. */
-async function mend(demo: ClusterDemo, node: string): Promise<void> {
+async function repairDisk(demo: ClusterDemo, node: string): Promise<void> {
   await demo.shell.show(`make lab-repair-disk NODE=${node}`);
   await demo.readReady();
-  demo.narrator.say("protected again");
+  demo.narrator.log("protected again");
 }
 
-await tellChapter(tell);
+await runChapter(run);

@@ -23,7 +23,7 @@ import { parseAllDocuments } from "yaml";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
-import { type Check, checkOfStop, concludeDemo, concludeOnSignal } from "../checks.ts";
+import { type Check, createAbortedCheck, concludeDemo, concludeOnSignal } from "../checks.ts";
 import { Narrator } from "../narrator.ts";
 import { Shell } from "../shell.ts";
 
@@ -35,7 +35,7 @@ const manifest = orElse(GUEST, "config/samples/existing-cluster.yaml");
 const registry = orElse(IMAGE_REGISTRY, "docker.io/twinrun");
 const { values: flags } = parseArgs({ options: { faults: { type: "string", default: "some" } } });
 const readyMsMax = 600_000;
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 const narrator = new Narrator();
 const shell = new Shell(narrator);
 
@@ -49,7 +49,7 @@ const { name, namespace = "default" } = present(
     .find((object) => object?.kind === "ProtectedVM"),
   `a ProtectedVM in ${manifest}`,
 ).metadata;
-const place = `--namespace ${namespace}`;
+const namespaceFlag = `--namespace ${namespace}`;
 
 /** The client's results so far. */
 type CountingReport = {
@@ -63,13 +63,13 @@ type CountingReport = {
 
 type Side = "primary" | "standby";
 const address = orElse(ADDRESS, "10.77.0.60:7000");
-const clientPrefix = orElse(CLIENT, `kubectl exec --stdin ${place} client --`);
+const clientPrefix = orElse(CLIENT, `kubectl exec --stdin ${namespaceFlag} client --`);
 
 type Fault = {
-  readonly what: string;
+  readonly description: string;
   readonly command: (vm: ProtectedVm) => string;
-  readonly moves: boolean;
-  readonly shown?: true;
+  readonly changesPrimary: boolean;
+  readonly isInDemo?: true;
 };
 
 const vmiOf = (vm: ProtectedVm, side: Side): { readonly namespace: string; readonly name: string } =>
@@ -78,15 +78,15 @@ const component = (of: string): string => `--namespace twinrun --selector app.ku
 
 const faults: readonly Fault[] = [
   {
-    what: "Request a switchover",
-    moves: true,
-    shown: true,
-    command: () => `kubectl twinrun switchover ${name} ${place} --wait`,
+    description: "Request a switchover",
+    changesPrimary: true,
+    isInDemo: true,
+    command: () => `kubectl twinrun switchover ${name} ${namespaceFlag} --wait`,
   },
   {
-    what: "Force-delete the primary's pod",
-    moves: true,
-    shown: true,
+    description: "Force-delete the primary's pod",
+    changesPrimary: true,
+    isInDemo: true,
     command: (vm) => {
       const vmi = vmiOf(vm, "primary");
       const { metadata } = readJson("get", "vmi", vmi.name, "--namespace", vmi.namespace) as KubeObject;
@@ -95,28 +95,28 @@ const faults: readonly Fault[] = [
     },
   },
   {
-    what: "Delete the standby's VMI",
-    moves: false,
+    description: "Delete the standby's VMI",
+    changesPrimary: false,
     command: (vm) => `kubectl delete vmi --namespace ${vmiOf(vm, "standby").namespace} ${vmiOf(vm, "standby").name}`,
   },
   {
-    what: "Delete the primary's VMI",
-    moves: true,
+    description: "Delete the primary's VMI",
+    changesPrimary: true,
     command: (vm) => `kubectl delete vmi --namespace ${vmiOf(vm, "primary").namespace} ${vmiOf(vm, "primary").name}`,
   },
   {
-    what: "Request a failover",
-    moves: true,
-    command: () => `kubectl twinrun failover ${name} ${place} --yes --wait`,
+    description: "Request a failover",
+    changesPrimary: true,
+    command: () => `kubectl twinrun failover ${name} ${namespaceFlag} --yes --wait`,
   },
   {
-    what: "Delete both operator pods",
-    moves: false,
+    description: "Delete both operator pods",
+    changesPrimary: false,
     command: () => `kubectl delete pod ${component("operator")} --grace-period 0 --force`,
   },
   {
-    what: "Delete all quorum pods",
-    moves: false,
+    description: "Delete all quorum pods",
+    changesPrimary: false,
     command: () => `kubectl delete pod ${component("quorum")} --grace-period 0 --force`,
   },
 ];
@@ -124,7 +124,7 @@ const faults: readonly Fault[] = [
 /** Puts the plugin on the PATH for kubectl. */
 async function linkPlugin(): Promise<void> {
   await shell.show('mkdir -p build/bin && ln -sf "$PWD/src/main/kubectl-twinrun.sh" build/bin/kubectl-twinrun');
-  narrator.say("$ export PATH=$PWD/build/bin:$PATH");
+  narrator.log("$ export PATH=$PWD/build/bin:$PATH");
   process.env["PATH"] = `${join(root, "build/bin")}:${process.env["PATH"] ?? ""}`;
 }
 
@@ -134,7 +134,7 @@ async function installTwinrun(): Promise<void> {
   await shell.show("kubectl get kubevirts --all-namespaces");
   const releases = execFileSync("helm", ["list", "--all-namespaces", "--short", "--filter", "^twinrun$"]).toString();
   if (releases.trim() !== "") {
-    narrator.say("Twinrun is already installed");
+    narrator.log("Twinrun is already installed");
     return;
   }
   const images = `image.repository=${registry}/twinrun,hook.image.repository=${registry}/twinrun-hook`;
@@ -180,10 +180,10 @@ class CountingClient {
 
   /** Waits for `count` more replies, or throws the client's error. */
   async waitForReplies(count: number): Promise<void> {
-    const wanted = this.#latest.repliesCount + count;
-    while (this.#latest.repliesCount < wanted) {
+    const targetCount = this.#latest.repliesCount + count;
+    while (this.#latest.repliesCount < targetCount) {
       const { fault, waitsMs } = this.#latest;
-      if (fault !== null || waitsMs > patienceMs) {
+      if (fault !== null || waitsMs > timeoutMs) {
         throw new Error(`the client: ${fault ?? `no reply for ${waitsMs} ms`}`);
       }
       await sleep(100);
@@ -208,7 +208,7 @@ async function waitUntilReady(term = 0): Promise<ProtectedVm> {
       return vm;
     }
     if (Date.now() > deadlineMs) {
-      throw new Error(`not protected after ${readyMsMax / 1000} s: kubectl twinrun describe ${name} ${place}`);
+      throw new Error(`not protected after ${readyMsMax / 1000} s: kubectl twinrun describe ${name} ${namespaceFlag}`);
     }
     await sleep(500);
   }
@@ -217,7 +217,7 @@ async function waitUntilReady(term = 0): Promise<ProtectedVm> {
 /** Retries, because a guest's first boot is slow. */
 async function connectClient(): Promise<CountingClient> {
   const deadlineMs = Date.now() + readyMsMax;
-  narrator.say(`starting a client of ${address}: ${clientPrefix} node ...`);
+  narrator.log(`starting a client of ${address}: ${clientPrefix} node ...`);
   for (;;) {
     const client = new CountingClient();
     try {
@@ -233,25 +233,25 @@ async function connectClient(): Promise<CountingClient> {
   }
 }
 
-async function tell(): Promise<readonly Check[]> {
+async function run(): Promise<readonly Check[]> {
   await installTwinrun();
   narrator.announce("Create a protected VM");
   const startedAtMs = Date.now();
   await shell.show(`sed s,docker.io/twinrun/,${registry}/, ${manifest} | kubectl apply --filename -`);
   await waitUntilReady();
   const readyMs = Date.now() - startedAtMs;
-  await shell.show(`kubectl twinrun status ${place}`);
+  await shell.show(`kubectl twinrun status ${namespaceFlag}`);
   const client = await connectClient();
-  const done = faults.filter(({ shown }) => flags.faults === "all" || shown === true);
+  const selected = faults.filter(({ isInDemo }) => flags.faults === "all" || isInDemo === true);
   try {
-    for (const { what, command, moves } of done) {
+    for (const { description, command, changesPrimary } of selected) {
       const before = await waitUntilReady();
-      narrator.announce(what);
+      narrator.announce(description);
       await shell.show(command(before));
       // The status is stale right after a fault.
       await sleep(3_000);
-      await waitUntilReady((before.status?.term ?? 0) + Number(moves));
-      await shell.show(`kubectl twinrun status ${place}`);
+      await waitUntilReady((before.status?.term ?? 0) + Number(changesPrimary));
+      await shell.show(`kubectl twinrun status ${namespaceFlag}`);
       await client.waitForReplies(50);
     }
   } finally {
@@ -259,24 +259,24 @@ async function tell(): Promise<readonly Check[]> {
     const { repliesCount, fault, longestWaitMs } = client.report;
     narrator.table("What the client saw", [
       ["replies over one connection, each checked", String(repliesCount)],
-      ["faults injected", String(done.length)],
+      ["faults injected", String(selected.length)],
       ["errors", fault ?? "none"],
       ["longest wait for a reply", `${longestWaitMs} ms`],
       ["apply to protected", `${(readyMs / 1000).toFixed(1)} s`],
     ]);
   }
   const { fault } = client.report;
-  const what = "the client's connection stays open and gets every reply once, in order";
-  return [{ what, isMet: fault === null, seen: fault ?? "" }];
+  const description = "the client's connection stays open and gets every reply once, in order";
+  return [{ description, isMet: fault === null, observed: fault ?? "" }];
 }
 
-const forget = (): Promise<void> => shell.show(`kubectl delete protectedvm ${name} ${place} --ignore-not-found`);
-concludeOnSignal(narrator, forget);
+const cleanUp = (): Promise<void> => shell.show(`kubectl delete protectedvm ${name} ${namespaceFlag} --ignore-not-found`);
+concludeOnSignal(narrator, cleanUp);
 let checks: readonly Check[];
 try {
-  checks = await tell();
+  checks = await run();
 } catch (cause) {
-  checks = [checkOfStop(narrator.act, cause)];
+  checks = [createAbortedCheck(narrator.step, cause)];
 }
-await forget();
+await cleanUp();
 process.exitCode = concludeDemo(narrator, checks);

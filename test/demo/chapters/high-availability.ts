@@ -5,10 +5,10 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { tenantNamespace } from "../../e2e/platform.ts";
-import { SerialLine } from "../../e2e/side-files.ts";
-import { type ClientFault } from "../../lab/clients/conversation.ts";
+import { SerialLog } from "../../e2e/side-files.ts";
+import { type ClientFault } from "../../lab/clients/client-session.ts";
 import { type Check } from "../checks.ts";
-import { type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";
+import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
 /** Measured from the power loss. */
 const KERNEL_MS_MAX = 20_000;
@@ -16,30 +16,30 @@ const BOOT_MS_MAX = 300_000;
 /** Reply timeout of the client whose guest reboots. */
 const STALL_MS = 20_000;
 
-async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
+async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
   await demo.protect(undefined, { mode: "HighAvailability", isVerbose: true });
   const reboot = await loseNode(demo);
   await demo.startClients(60);
   const { status } = await demo.readReady();
   narrator.announce("Switch over the running VM, including its memory");
-  demo.note("live switchover");
+  demo.recordIncident("live switchover");
   await shell.show(
     `kubectl twinrun switchover ${guest} --to ${status?.standby?.node ?? ""} --namespace ${tenantNamespace}`,
   );
   await demo.findPrimary();
   narrator.announce("Change the running VM to FaultTolerant");
-  demo.note("mode change");
+  demo.recordIncident("mode change");
   const patch = JSON.stringify({ spec: { mode: "FaultTolerant" } });
   await shell.show(`kubectl patch protectedvm/${guest} --namespace ${tenantNamespace} --type merge --patch '${patch}'`);
-  const raised = await demo.findPrimary();
-  narrator.announce(`Power off ${raised}; this time clients stay connected`);
-  demo.note("power off, FaultTolerant");
-  await shell.show(`make lab-power-off NODE=${raised}`);
-  await demo.waitForMove(raised);
+  const primaryNode = await demo.findPrimary();
+  narrator.announce(`Power off ${primaryNode}; this time clients stay connected`);
+  demo.recordIncident("power off, FaultTolerant");
+  await shell.show(`make lab-power-off NODE=${primaryNode}`);
+  await demo.waitForMove(primaryNode);
   await shell.show(`kubectl twinrun events ${guest} --namespace ${tenantNamespace}`);
-  await shell.show(`make lab-power-on NODE=${raised}`);
-  return [...reboot, ...(await demo.judge())];
+  await shell.show(`make lab-power-on NODE=${primaryNode}`);
+  return [...reboot, ...(await demo.evaluate())];
 }
 
 /** Checks that the guest boots on the other node in time, with every acknowledged transaction. */
@@ -50,16 +50,16 @@ async function loseNode(demo: ClusterDemo): Promise<readonly Check[]> {
   narrator.announce("Start a client that commits continuously");
   const ledger = demo.startLedger(STALL_MS);
   await sleep(10_000);
-  const serial = new SerialLine(status?.guest ?? "", other);
+  const serial = new SerialLog(status?.guest ?? "", other);
   narrator.announce(`Power off the primary node, ${lost}; the VM reboots on ${other}`);
-  const struckAtMs = Date.now();
+  const faultAtMs = Date.now();
   await shell.show(`make lab-power-off NODE=${lost}`);
   await serial.waitForKernel(BOOT_MS_MAX);
-  const kernelMs = Date.now() - struckAtMs;
-  narrator.say(`the guest kernel starts ${(kernelMs / 1000).toFixed(1)} s after the command`);
+  const kernelMs = Date.now() - faultAtMs;
+  narrator.log(`the guest kernel starts ${(kernelMs / 1000).toFixed(1)} s after the command`);
   await demo.waitForDatabase();
-  const databaseMs = Date.now() - struckAtMs;
-  narrator.say(`PostgreSQL responds ${(databaseMs / 1000).toFixed(1)} s after the command`);
+  const databaseMs = Date.now() - faultAtMs;
+  narrator.log(`PostgreSQL responds ${(databaseMs / 1000).toFixed(1)} s after the command`);
   const { repliesCount, faults } = await ledger.stop();
   const missing = faults.filter((fault) => !isEndOfConnection(fault));
   demo.addRow("HighAvailability, power off to kernel start", `${(kernelMs / 1000).toFixed(1)} s`);
@@ -72,14 +72,14 @@ async function loseNode(demo: ClusterDemo): Promise<readonly Check[]> {
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);
   return [
     {
-      what: `the guest's kernel starts on the other node within ${KERNEL_MS_MAX / 1000} s of the loss of power`,
+      description: `the guest's kernel starts on the other node within ${KERNEL_MS_MAX / 1000} s of the loss of power`,
       isMet: kernelMs <= KERNEL_MS_MAX,
-      seen: `${(kernelMs / 1000).toFixed(1)} s`,
+      observed: `${(kernelMs / 1000).toFixed(1)} s`,
     },
     {
-      what: "no acknowledged transaction is missing after the reboot",
+      description: "no acknowledged transaction is missing after the reboot",
       isMet: repliesCount > 0 && missing.length === 0,
-      seen: `${missing.length} of ${repliesCount} are missing`,
+      observed: `${missing.length} of ${repliesCount} are missing`,
     },
   ];
 }
@@ -88,4 +88,4 @@ async function loseNode(demo: ClusterDemo): Promise<readonly Check[]> {
 const isEndOfConnection = ({ kind, detail }: ClientFault): boolean =>
   (kind === "lost" && detail.startsWith("no reply")) || (kind === "broken" && !detail.startsWith("the rows"));
 
-await tellChapter(tell);
+await runChapter(run);

@@ -12,15 +12,15 @@ import { withLab, type Lab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { sumVerdicts } from "../../lab/load.ts";
 import { placeGuest } from "../../lab/placement.ts";
-import { type Check, checkClients, checkOfStop, checkPgbench, concludeDemo, concludeOnSignal } from "../checks.ts";
+import { type Check, checkClients, createAbortedCheck, checkPgbench, concludeDemo, concludeOnSignal } from "../checks.ts";
 import { Narrator } from "../narrator.ts";
-import { DemoStory, type StoryResult } from "../story.ts";
+import { HostsScenario, type ScenarioResult } from "../hosts-scenario.ts";
 
 /** Read by `make traces`. */
-const tracesOfDemo = join(import.meta.dirname, "../../../build/demo");
+const defaultTraceDirectory = join(import.meta.dirname, "../../../build/demo");
 const narrator = new Narrator();
-const say = (line: string): void => {
-  narrator.say(line);
+const log = (line: string): void => {
+  narrator.log(line);
 };
 const { values: flags } = parseArgs({
   options: {
@@ -32,10 +32,10 @@ const { values: flags } = parseArgs({
 });
 
 async function runDemo(lab: Lab): Promise<readonly Check[]> {
-  const [busybox, debian] = [await provideImage("busybox", say), await provideImage("debian", say)];
+  const [busybox, debian] = [await provideImage("busybox", log), await provideImage("debian", log)];
   const shop = placeGuest(lab, { name: "shop", kind: "debian", image: debian, index: 0 }, "a");
   const counter = placeGuest(lab, { name: "counter", kind: "busybox", image: busybox, index: 1 }, "a");
-  const traceDirectory = resolve(flags.traces ?? tracesOfDemo);
+  const traceDirectory = resolve(flags.traces ?? defaultTraceDirectory);
   if (flags.traces === undefined) {
     rmSync(traceDirectory, { recursive: true, force: true });
   }
@@ -45,9 +45,9 @@ async function runDemo(lab: Lab): Promise<readonly Check[]> {
     failover: quickFailover,
     traceDirectory,
   });
-  const story = new DemoStory({ cluster, shop, counter, narrator, measureMs: 1000 * Number(flags.measure) });
+  const scenario = new HostsScenario({ cluster, shop, counter, narrator, measureMs: 1000 * Number(flags.measure) });
   try {
-    const result = await story.tell();
+    const result = await scenario.run();
     await cluster.stop();
     const traces = await checkTraces(traceDirectory);
     printResult(result, traces);
@@ -56,39 +56,39 @@ async function runDemo(lab: Lab): Promise<readonly Check[]> {
     }
     return listChecks(result, traces);
   } catch (cause) {
-    return [checkOfStop(narrator.act, cause)];
+    return [createAbortedCheck(narrator.step, cause)];
   } finally {
     if (flags["keep-logs"] !== undefined) {
       cluster.saveLogs(flags["keep-logs"]);
-      narrator.say(`logs are in ${flags["keep-logs"]}`);
+      narrator.log(`logs are in ${flags["keep-logs"]}`);
     }
   }
 }
 
-function listChecks(result: StoryResult, traces: TraceVerdict): readonly Check[] {
-  const { witnesses, underFire, alone, protected: guarded, differingBlocks } = result;
+function listChecks(result: ScenarioResult, traces: TraceVerdict): readonly Check[] {
+  const { witnesses, underFire, alone, protected: withProtection, differingBlocks } = result;
   const differing = differingBlocks.filter(({ count }) => count > 0);
   return [
     checkClients(sumVerdicts(witnesses)),
     checkPgbench("on an unprotected VM", alone.pgbench),
-    checkPgbench("on a protected VM", guarded.pgbench),
+    checkPgbench("on a protected VM", withProtection.pgbench),
     checkPgbench("while its QEMU is killed", underFire),
     {
-      what: "the disks of both hosts are identical at the end",
+      description: "the disks of both hosts are identical at the end",
       isMet: differing.length === 0,
-      seen: differing.map(({ disk, count }) => `${count} blocks of ${disk} differ`).join(", "),
+      observed: differing.map(({ disk, count }) => `${count} blocks of ${disk} differ`).join(", "),
     },
     {
-      what: "the protocol's model accepts every step of the engines",
+      description: "the protocol's model accepts every step of the engines",
       isMet: traces.accepted,
-      seen: traces.lines[0] ?? "",
+      observed: traces.lines[0] ?? "",
     },
   ];
 }
 
-function printResult(result: StoryResult, traces: TraceVerdict): void {
+function printResult(result: ScenarioResult, traces: TraceVerdict): void {
   const verdicts = sumVerdicts(result.witnesses);
-  const { alone, protected: guarded, underFire } = result;
+  const { alone, protected: withProtection, underFire } = result;
   narrator.table("What the clients saw", [
     ["connections opened / survived", `${verdicts.connections} / ${verdicts.survived}`],
     ["replies, each checked", String(verdicts.replies)],
@@ -112,10 +112,10 @@ function printResult(result: StoryResult, traces: TraceVerdict): void {
     ]),
   );
   narrator.table("Protection overhead", [
-    compare("synced request, 1 client (per s)", alone.synced.perSecond, guarded.synced.perSecond),
-    ["  p50 latency", `${alone.synced.latency.p50Ms} ms unprotected, ${guarded.synced.latency.p50Ms} ms protected`],
-    compare("redis SET, 50 clients (per s)", alone.redis.perSecond, guarded.redis.perSecond),
-    compare("pgbench, 2 clients (tps)", alone.pgbench.tps, guarded.pgbench.tps),
+    compare("synced request, 1 client (per s)", alone.synced.perSecond, withProtection.synced.perSecond),
+    ["  p50 latency", `${alone.synced.latency.p50Ms} ms unprotected, ${withProtection.synced.latency.p50Ms} ms protected`],
+    compare("redis SET, 50 clients (per s)", alone.redis.perSecond, withProtection.redis.perSecond),
+    compare("pgbench, 2 clients (tps)", alone.pgbench.tps, withProtection.pgbench.tps),
     ...result.added.map(
       ({ guest, p50Ms, p99Ms }) =>
         [
@@ -134,10 +134,10 @@ function printResult(result: StoryResult, traces: TraceVerdict): void {
   }
 }
 
-function compare(name: string, alone: number, guarded: number): readonly [string, string] {
-  const share = alone === 0 ? "-" : `${((100 * guarded) / alone).toFixed(0)} %`;
-  return [name, `${alone.toFixed(1)} unprotected, ${guarded.toFixed(1)} protected (${share})`];
+function compare(name: string, alone: number, withProtection: number): readonly [string, string] {
+  const share = alone === 0 ? "-" : `${((100 * withProtection) / alone).toFixed(0)} %`;
+  return [name, `${alone.toFixed(1)} unprotected, ${withProtection.toFixed(1)} protected (${share})`];
 }
 
 concludeOnSignal(narrator);
-process.exitCode = concludeDemo(narrator, await withLab({ say }, runDemo));
+process.exitCode = concludeDemo(narrator, await withLab({ log }, runDemo));

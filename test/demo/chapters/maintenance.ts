@@ -4,30 +4,30 @@
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
-import { type ClusterDemo, tellChapter } from "../cluster-demo.ts";
+import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
 
-async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
+async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
   // Allow any two of the three nodes, so that one can be drained.
   await demo.protect({ nodeSelector: { "kubernetes.io/os": "linux" } });
   await demo.startClients(90);
   const node = await demo.findPrimary();
   narrator.announce(`Begin maintenance on the primary node, ${node}: all replicas move off it`);
-  demo.note("node drain");
+  demo.recordIncident("node drain");
   await shell.show(`kubectl twinrun maintenance ${node} begin --reason "new memory" --yes`);
   await shell.show(`kubectl twinrun maintenance ${node} status`);
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);
   narrator.announce("Power the node off and on");
-  demo.note("node off");
+  demo.recordIncident("node off");
   await shell.show(`make lab-power-off NODE=${node}`);
   await shell.show(`kubectl get protectedvms --namespace ${tenantNamespace}`);
   await shell.show(`make lab-power-on NODE=${node}`);
   narrator.announce(`Return ${node} to service`);
-  demo.note("node back in service");
+  demo.recordIncident("node back in service");
   await shell.show(`kubectl twinrun maintenance ${node} end`);
   await demo.findPrimary();
   await shell.show(`kubectl twinrun events --namespace ${tenantNamespace}`);
-  return demo.judge();
+  return demo.evaluate();
 }
 
-await tellChapter(tell);
+await runChapter(run);

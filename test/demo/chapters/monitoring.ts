@@ -13,53 +13,53 @@ import {
 } from "../../e2e/monitored-shop.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
-import { type ClusterDemo, tellChapter } from "../cluster-demo.ts";
+import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
 
-const inNamespace = `--namespace ${tenantNamespace}`;
+const namespaceFlag = `--namespace ${tenantNamespace}`;
 
-async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
+async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
   const monitored = new MonitoredShop(demo.cluster, demo.client);
   const measure = async (): Promise<number> => {
     const ms = await monitored.measureOrders();
-    narrator.say(`an external client waits ${ms} ms for an order`);
+    narrator.log(`an external client waits ${ms} ms for an order`);
     return ms;
   };
   narrator.announce("Create a database VM with a write probe and disk fault injection");
   await shell.show("make lab-disk-faults");
   await demo.apply("database.yaml", buildDatabase());
-  const place = await monitored.findDatabase();
+  const location = await monitored.findDatabase();
   narrator.announce("Create a web shop that depends on the database, with a probe that places orders");
-  await demo.apply("shop.yaml", buildShop(place.node));
-  await monitored.waitUntilWell();
+  await demo.apply("shop.yaml", buildShop(location.node));
+  await monitored.waitUntilHealthy();
   const beforeMs = await measure();
-  await shell.show(`kubectl twinrun slow ${inNamespace}`);
+  await shell.show(`kubectl twinrun slow ${namespaceFlag}`);
 
-  narrator.announce(`Saturate the disk of the database's node, ${place.node}, with another workload`);
-  await shell.show(`make lab-fail-disk NODE=${place.node} FAULT=crowded`);
+  narrator.announce(`Saturate the disk of the database's node, ${location.node}, with another workload`);
+  await shell.show(`make lab-fail-disk NODE=${location.node} FAULT=crowded`);
   await monitored.waitUntilSlow();
   const duringMs = await measure();
   const found = await monitored.waitUntilSlow();
-  await shell.show(`kubectl twinrun slow ${inNamespace}`);
-  await shell.show(`kubectl twinrun slow ${database} ${inNamespace}`);
+  await shell.show(`kubectl twinrun slow ${namespaceFlag}`);
+  await shell.show(`kubectl twinrun slow ${database} ${namespaceFlag}`);
   const command = found.shop.remedy?.command;
   if (command === undefined) {
-    await shell.show(`make lab-repair-disk NODE=${place.node}`);
-    return checkFindings(found, place);
+    await shell.show(`make lab-repair-disk NODE=${location.node}`);
+    return checkFindings(found, location);
   }
 
   narrator.announce("Run the command suggested in the shop's status. The disk stays slow");
   await shell.show(command);
   const afterMs = await measure();
-  await monitored.waitUntilInTime();
-  await shell.show(`kubectl twinrun slow ${inNamespace}`);
-  await shell.show(`make lab-repair-disk NODE=${place.node}`);
+  await monitored.waitUntilSloMet();
+  await shell.show(`kubectl twinrun slow ${namespaceFlag}`);
+  await shell.show(`make lab-repair-disk NODE=${location.node}`);
   narrator.table("Order latency (median)", [
     ["before", `${beforeMs} ms`],
     ["with the slow disk", `${duringMs} ms`],
     ["after the remedy", `${afterMs} ms`],
   ]);
-  return [...checkFindings(found, place), ...checkOrders({ beforeMs, duringMs, afterMs })];
+  return [...checkFindings(found, location), ...checkOrders({ beforeMs, duringMs, afterMs })];
 }
 
-await tellChapter(tell, `kubectl delete protectedvm ${shop} ${database} ${inNamespace} --ignore-not-found`);
+await runChapter(run, `kubectl delete protectedvm ${shop} ${database} ${namespaceFlag} --ignore-not-found`);

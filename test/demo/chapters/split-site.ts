@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { isReady, tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
-import { type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";
+import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
 const zone = "topology.kubernetes.io/zone";
 /** Replication can use either network. */
@@ -20,7 +20,7 @@ const campus = {
   spec: { sites: Object.keys(sites).map((name) => ({ name, nodeSelector: { [zone]: name } })), maxRoundTripMs: 10 },
 } as KubeObject;
 
-async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
+async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
   narrator.announce("Define two sites, north and south, with one node each");
   for (const [site, node] of Object.entries(sites)) {
@@ -31,9 +31,9 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   await shell.show("kubectl get splitsitepairs");
   await demo.startClients(90);
   await loseSite(demo);
-  await cutLine(demo);
+  await partitionSites(demo);
   await shell.show(`kubectl twinrun events ${guest} --namespace ${tenantNamespace}`);
-  const checks = await demo.judge();
+  const checks = await demo.evaluate();
   await shell.show(`kubectl delete protectedvm/${guest} --namespace ${tenantNamespace}`);
   await shell.show("kubectl delete splitsitepair/campus");
   return checks;
@@ -43,13 +43,13 @@ async function loseSite(demo: ClusterDemo): Promise<void> {
   const { narrator, shell } = demo;
   const lost = await demo.findPrimary();
   narrator.announce(`Power off the primary's site (${lost})`);
-  demo.note("site failure");
+  demo.recordIncident("site failure");
   await shell.show(`make lab-power-off NODE=${lost}`);
   const { status } = await demo.waitForMove(lost);
-  narrator.say(`${status?.primary?.node ?? ""} took over: ${status?.lastFailover?.cause ?? ""}`);
+  narrator.log(`${status?.primary?.node ?? ""} took over: ${status?.lastFailover?.cause ?? ""}`);
   await sleep(3_000);
   narrator.announce(`Power on ${lost} to restore the standby at its site`);
-  demo.note("site rejoins");
+  demo.recordIncident("site rejoins");
   await shell.show(`make lab-power-on NODE=${lost}`);
   await sleep(2_000);
   await demo.findPrimary();
@@ -57,24 +57,24 @@ async function loseSite(demo: ClusterDemo): Promise<void> {
 }
 
 /** Both sites are up and reach the quorum, which lets exactly one continue. */
-async function cutLine(demo: ClusterDemo): Promise<void> {
+async function partitionSites(demo: ClusterDemo): Promise<void> {
   const { narrator, shell } = demo;
-  const line = (network: string): string => `NODE=${sites.north} NETWORK=${network} PEER=${sites.south}`;
+  const linkArgs = (network: string): string => `NODE=${sites.north} NETWORK=${network} PEER=${sites.south}`;
   narrator.announce("Cut both links between the sites while both sites are up");
-  demo.note("site links cut");
+  demo.recordIncident("site links cut");
   for (const network of networks) {
-    await shell.show(`make lab-cut-link ${line(network)}`);
+    await shell.show(`make lab-cut-link ${linkArgs(network)}`);
   }
   const { status } = await demo.cluster.waitForProtectedVm(guest, (vm) => !isReady(vm));
-  narrator.say(`${status?.primary?.node ?? ""} runs the VM, and the other node does not`);
+  narrator.log(`${status?.primary?.node ?? ""} runs the VM, and the other node does not`);
   await sleep(5_000);
   narrator.announce("Restore the links");
-  demo.note("site links restored");
+  demo.recordIncident("site links restored");
   for (const network of networks) {
-    await shell.show(`make lab-restore-link ${line(network)}`);
+    await shell.show(`make lab-restore-link ${linkArgs(network)}`);
   }
   await demo.findPrimary();
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);
 }
 
-await tellChapter(tell);
+await runChapter(run);

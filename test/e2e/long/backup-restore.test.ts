@@ -13,8 +13,8 @@ import { buildMachine, buildProtectedGuest, buildProtection } from "../guest-man
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { diskOf, qemuOf } from "../side-files.ts";
-import { vmis } from "../strikes.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { vmis } from "../cluster-faults.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const TIMEOUT_MS = 120_000;
 const TIMEOUT_FLAG = "--timeout=120s";
@@ -83,7 +83,7 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -101,10 +101,10 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
       const guests = await Promise.all(vms.map(({ name }) => runAloneOnB(name)));
       const backup = await backUp();
       await patchVolumes(backup, { persistentVolumeReclaimPolicy: "Retain" });
-      say("backed up; deleting the VMs");
+      log("backed up; deleting the VMs");
       await deleteVms();
 
-      say("restoring");
+      log("restoring");
       await patchVolumes(backup, { claimRef: { uid: null, resourceVersion: null } });
       for (const object of backup) {
         await platform.cluster.create(asRestored(object), { fieldManager: "velero" });
@@ -116,7 +116,7 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
       expect((await platform.cluster.list(vmis)).items).toEqual([]);
 
       for (const [index, vm] of vms.entries()) {
-        say(`confirming ${vm.name}`);
+        log(`confirming ${vm.name}`);
         const flags = ["--force-owner", "node-b", "--reason", "restore", "--i-know-the-other-side-is-down", "--yes"];
         await twinrun(platform, "failover", vm.name, "-n", tenantNamespace, ...flags);
         const { status } = await platform.waitUntilReady(vm.name, TIMEOUT_MS);

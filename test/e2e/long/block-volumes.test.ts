@@ -10,7 +10,7 @@ import { compareDisks } from "../../lab/disk-comparison.ts";
 import { devicePathOf } from "../../lab/kubernetes/kubevirt/vmi.ts";
 import { type Platform, sharePlatform } from "../platform.ts";
 import { rootOf } from "../side-files.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const guest = "raw";
 const address = "10.77.0.74";
@@ -21,9 +21,9 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
-    const wish = { name: guest, kind: "busybox", address, placement: { nodes }, volumeMode: "Block" } as const;
-    witness = await ClusterWitness.start(platform, wish);
+    platform = await sharePlatform({ store: "etcd", log });
+    const options = { name: guest, kind: "busybox", address, placement: { nodes }, volumeMode: "Block" } as const;
+    witness = await ClusterWitness.start(platform, options);
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -39,7 +39,7 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
       present(globSync(platform.lab.node(node).diskPath("/var/lib/lab-volumes/*.image"))[0], `a device of ${node}`),
     );
     expect((await compareDisks(one ?? "", other ?? "", 30_000)).differingOffsets).toEqual([]);
-    say("both disks are equal");
+    log("both disks are equal");
   }
 
   test(
@@ -53,15 +53,15 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
   test.each(["primary", "standby"] as const)(
     "the node of the %s loses power: the guest keeps running, and is protected again with identical devices",
     async (role) => {
-      const scene = await witness.readScene();
-      await platform.lab.powerOff(scene[role]);
-      say(`${scene[role]}, node of the ${role}, is off`);
-      await witness.hear();
-      await platform.lab.powerOn(scene[role]);
+      const context = await witness.readContext();
+      await platform.lab.powerOff(context[role]);
+      log(`${context[role]}, node of the ${role}, is off`);
+      await witness.waitForReplies();
+      await platform.lab.powerOn(context[role]);
       const after = await platform.waitUntilReady(guest, faultMsMax / 2);
-      expect(after.status?.primary?.node).toBe(role === "primary" ? scene.standby : scene.primary);
+      expect(after.status?.primary?.node).toBe(role === "primary" ? context.standby : context.primary);
       await expectEqualDisks(after);
-      await witness.hear();
+      await witness.waitForReplies();
     },
     faultMsMax,
   );

@@ -18,8 +18,8 @@ import { buildContainerfile } from "../../lab/kubernetes/containerfile.ts";
 import { hookImage, twinrunImage, vaultImage } from "../../lab/kubernetes/images.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { encodeRecovery, findFreshness, guest, listDisks, patienceMs, writeFrom } from "../recovered-guest.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { encodeRecovery, findFreshness, guest, listDisks, waitTimeoutMs, writeFrom } from "../recovered-guest.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const vault = {
   enabled: true,
@@ -39,8 +39,8 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       store: "lease",
       kinds: ["busybox"],
       images: await buildContainerfile(directory, { twinrun: twinrunImage, hook: hookImage, vault: vaultImage }),
-      installChart: (made) => made.installChart({ ...chartValues("lease"), vault }, say),
-      say,
+      installChart: (made) => made.installChart({ ...chartValues("lease"), vault }, log),
+      log,
     });
   }, setUpMsMax);
 
@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
 
   const inSystem = (...words: readonly string[]): Promise<string> =>
     kubectl(platform, "--namespace", systemNamespace, ...words);
-  const askVault = (...words: readonly string[]): Promise<string> =>
+  const runVaultCli = (...words: readonly string[]): Promise<string> =>
     inSystem(
       "exec",
       "twinrun-vault-0",
@@ -77,16 +77,16 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       } as KubeObject);
       const policy = { spec: { disasterRecovery: { policyRef: { name: "far-away" } } } };
       await platform.apply(mergeJson(guest, policy) as unknown as KubeObject);
-      await platform.waitForProtectedVm("web", isFresh, patienceMs);
+      await platform.waitForProtectedVm("web", isFresh, waitTimeoutMs);
 
       const listNumbers = async (): Promise<readonly number[]> => {
-        const [listed] = JSON.parse(await askVault("points", "-o", "json")) as ControlResults["points"];
+        const [listed] = JSON.parse(await runVaultCli("points", "-o", "json")) as ControlResults["points"];
         return (listed?.points ?? []).map(({ number }) => number);
       };
       const before = await listNumbers();
       expect(before.length).toBeGreaterThan(0);
       await inSystem("delete", "pod/twinrun-vault-0");
-      await inSystem("rollout", "status", "statefulset/twinrun-vault", `--timeout=${patienceMs}ms`);
+      await inSystem("rollout", "status", "statefulset/twinrun-vault", `--timeout=${waitTimeoutMs}ms`);
       expect(await listNumbers()).toEqual(expect.arrayContaining([...before]));
     },
     faultMsMax,
@@ -98,19 +98,19 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       const homeCount = await writeFrom(platform.lab, 0);
       await kubectl(platform, "annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=hamburg:shop");
       await platform.apply(encodeRecovery("moved", { use: "Takeover", source: "Running", reason: "new switches" }));
-      for (const disk of listDisks(await platform.waitUntilReady("moved", patienceMs))) {
+      for (const disk of listDisks(await platform.waitUntilReady("moved", waitTimeoutMs))) {
         expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();
       }
       const awayCount = await writeFrom(platform.lab, 1);
-      const flags = ["--namespace", tenantNamespace, "--yes", `--timeout=${Math.round(patienceMs / 1_000)}s`];
+      const flags = ["--namespace", tenantNamespace, "--yes", `--timeout=${Math.round(waitTimeoutMs / 1_000)}s`];
       expect(await twinrun(platform, "recovery", "return", "moved", ...flags)).toContain("hamburg");
       expect((await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase).toBe("Returned");
-      for (const disk of listDisks(await platform.waitForProtectedVm("web", isFresh, patienceMs))) {
+      for (const disk of listDisks(await platform.waitForProtectedVm("web", isFresh, waitTimeoutMs))) {
         expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();
         expect(findMissingInImage([disk], 1, awayCount)).toBeUndefined();
       }
-      const [row] = JSON.parse(await askVault("report", "-o", "json")) as ControlResults["report"];
-      say(JSON.stringify(row?.moves));
+      const [row] = JSON.parse(await runVaultCli("report", "-o", "json")) as ControlResults["report"];
+      log(JSON.stringify(row?.moves));
       expect(row?.moves.map(({ tag }) => tag)).toEqual(["moved", "returned"]);
     },
     faultMsMax,

@@ -28,7 +28,7 @@ import {
   waitForRollout,
   watchReadiness,
 } from "../rollout.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const guest = "counter";
 const address = "10.77.0.61";
@@ -60,7 +60,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   const values = chartValues("etcd");
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -73,21 +73,21 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   }
 
   /** Replaces all Twinrun pods. The client must not notice, and the pair must end up in sync. */
-  async function rollUnderLoad(what: string, change: () => Promise<unknown>, isWanted: (pod: TwinrunPod) => boolean) {
-    say(`${what}: ${(await listVmis()).join(", ")}`);
+  async function rollUnderLoad(what: string, change: () => Promise<unknown>, matches: (pod: TwinrunPod) => boolean) {
+    log(`${what}: ${(await listVmis()).join(", ")}`);
     const watch = watchReadiness(platform);
     try {
       await change();
-      say(`${what}: Helm is done`);
-      await waitForRollout(platform, isWanted);
+      log(`${what}: Helm is done`);
+      await waitForRollout(platform, matches);
     } finally {
       await watch.stop();
     }
     const least = await watch.stop();
-    say(`${what}: every pod is new; the fewest ready ones were ${JSON.stringify(least)}`);
+    log(`${what}: every pod is new; the fewest ready ones were ${JSON.stringify(least)}`);
     await platform.waitUntilReady(guest, faultMsMax / 2);
-    say(`${what}: protected; ${(await listVmis()).join(", ")}`);
-    await witness.hear();
+    log(`${what}: protected; ${(await listVmis()).join(", ")}`);
+    await witness.waitForReplies();
     for (const name of componentNames) {
       expect({ name, enough: (least[name] ?? 0) >= components[name].readyMin, least }).toMatchObject({ enough: true });
     }
@@ -113,11 +113,11 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   test(
     "helm uninstall is refused, says why and what to do, and changes nothing",
     async () => {
-      const says = /shop\/counter[^]*kubectl delete protectedvms[^]*helm (rollback twinrun 1) /;
-      const said = await platform.helm(["uninstall", "twinrun"]).catch(String);
-      expect(said).toMatch(says);
+      const message = /shop\/counter[^]*kubectl delete protectedvms[^]*helm (rollback twinrun 1) /;
+      const output = await platform.helm(["uninstall", "twinrun"]).catch(String);
+      expect(output).toMatch(message);
       const before = await listPodUids(platform);
-      await platform.helm((says.exec(said)?.[1] ?? "").split(" "));
+      await platform.helm((message.exec(output)?.[1] ?? "").split(" "));
       expect(await platform.helm(["status", "twinrun"])).toContain("STATUS: deployed");
       expect(await listPodUids(platform)).toEqual(before);
     },
@@ -128,11 +128,11 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
     "a pod of a tenant gets nothing from any port of Twinrun, with no certificate, its own or a stolen one",
     async () => {
       const targets = await listPorts(platform, guest);
-      const said = await knock(platform, targets);
-      say(said);
-      const answers = said.split("\n").map((line) => /^(\S+) ([^:]+): (.*)$/.exec(line)?.slice(1) ?? []);
-      expect(answers.length).toBe(targets.length * 4);
-      expect(answers.filter(([, , what]) => what !== "0 bytes")).toEqual([]);
+      const output = await checkPortAccess(platform, targets);
+      log(output);
+      const responses = output.split("\n").map((line) => /^(\S+) ([^:]+): (.*)$/.exec(line)?.slice(1) ?? []);
+      expect(responses.length).toBe(targets.length * 4);
+      expect(responses.filter(([, , what]) => what !== "0 bytes")).toEqual([]);
     },
     faultMsMax,
   );
@@ -182,8 +182,8 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
     async () => {
       const before = await listPodUids(platform);
       const agent = { resources: { requests: { memory: "4Ti" } } };
-      const said = await platform.helm(["upgrade", "twinrun", chart], { ...values, agent }).catch(String);
-      expect(said).toMatch(/node-a \(memory\).*node-b .*--set agent.surge=false/);
+      const output = await platform.helm(["upgrade", "twinrun", chart], { ...values, agent }).catch(String);
+      expect(output).toMatch(/node-a \(memory\).*node-b .*--set agent.surge=false/);
       expect(await listPodUids(platform)).toEqual(before);
     },
     faultMsMax,
@@ -201,10 +201,10 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
       await platform.helm(["upgrade", "twinrun", chart, "--reuse-values"], { crds: { keep: false } });
       await platform.helm(["uninstall", "twinrun", "--wait"]);
       // Pods have a grace period, and their volumes are deleted after it.
-      while ((await listLeft(platform)).some((left) => /^(pods|persistentvolumeclaims) /.test(left))) {
+      while ((await listLeftovers(platform)).some((left) => /^(pods|persistentvolumeclaims) /.test(left))) {
         await sleep(500);
       }
-      expect(await listLeft(platform)).toEqual([]);
+      expect(await listLeftovers(platform)).toEqual([]);
     },
     faultMsMax,
   );
@@ -212,7 +212,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   test(
     "a second installation works as the first one did",
     async () => {
-      await platform.install({ store: "etcd", kinds: [], say });
+      await platform.install({ store: "etcd", kinds: [], log });
       const placement = { nodes: ["node-b", "node-a"] };
       await platform.apply(buildProtectedGuest({ name: "second", kind: "busybox", address, placement }));
       const vm = await platform.waitUntilReady("second");
@@ -223,7 +223,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   );
 });
 
-type Place = KubeObject & {
+type Addressable = KubeObject & {
   readonly spec?: { readonly clusterIP?: string; readonly port?: number };
   readonly status?: {
     readonly podIP?: string;
@@ -232,17 +232,17 @@ type Place = KubeObject & {
 };
 
 /** The IP address of a node, pod or Service. */
-function addressOf(place: Place | undefined): string {
-  const { addresses, podIP } = place?.status ?? {};
+function addressOf(object: Addressable | undefined): string {
+  const { addresses, podIP } = object?.status ?? {};
   const onNode = addresses?.find(({ type }) => type === "InternalIP")?.address;
-  return onNode ?? podIP ?? place?.spec?.clusterIP ?? "";
+  return onNode ?? podIP ?? object?.spec?.clusterIP ?? "";
 }
 
 /** Lists `NAME=HOST:PORT` for all of Twinrun's internal listeners. */
 async function listPorts(platform: Platform, name: string): Promise<string[]> {
-  const find = async (kind: ResourceKind, isMeant: (place: Place) => boolean): Promise<Place | undefined> => {
+  const find = async (kind: ResourceKind, isMeant: (object: Addressable) => boolean): Promise<Addressable | undefined> => {
     const scope = kind.namespaced ? { namespace: systemNamespace } : {};
-    return (await platform.cluster.list<Place>(kind, scope)).items.find(isMeant);
+    return (await platform.cluster.list<Addressable>(kind, scope)).items.find(isMeant);
   };
   const { guest: of, standby } = (await platform.readProtectedVm(name))?.status ?? {};
   const pair = await find(kindOf("twinrun.dev/v1alpha1", "GuestPair"), ({ metadata }) => metadata.name === of);
@@ -260,7 +260,7 @@ async function listPorts(platform: Platform, name: string): Promise<string[]> {
 }
 
 /** Runs in a tenant's pod, with the certificate of node-c, which hosts no side of the guest. */
-async function knock(platform: Platform, targets: readonly string[]): Promise<string> {
+async function checkPortAccess(platform: Platform, targets: readonly string[]): Promise<string> {
   const script = readFileSync(join(import.meta.dirname, "../knock.ts"), "utf8");
   const stolen = async (file: string): Promise<string> =>
     await platform.lab.nodeExec("node-c", ["sh", "-c", `cat /var/lib/twinrun/pki/current/${file}`]);
@@ -302,7 +302,7 @@ const clusterPlurals: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Lists Twinrun's objects in the cluster, except its namespaces and their default objects. */
-async function listLeft(platform: Platform): Promise<string[]> {
+async function listLeftovers(platform: Platform): Promise<string[]> {
   const kindsOf = (plurals: typeof clusterPlurals, namespaced: boolean): ResourceKind[] =>
     Object.entries(plurals).flatMap(([apiVersion, names]) =>
       names.map((plural) => ({ apiVersion, kind: plural, plural, namespaced })),

@@ -3,9 +3,9 @@ import { expect, test } from "@jest/globals";
 import { STREAM_CLOSES } from "../../../src/api/guest-streams.ts";
 import { listDefects } from "../../console/console-browser.ts";
 import { pageStates, type StateName } from "../../console/page-states.ts";
-import { describePages, expectRight, see, testStates } from "../../console/page-suite.ts";
-import { buildHarmfulCluster, HARMFUL, LONG_NAME } from "../../console/sample-clusters.ts";
-import { playWatchdog } from "../../console/sample-installation.ts";
+import { describePages, expectNoDefects, see, testStates } from "../../console/page-suite.ts";
+import { buildXssCluster, XSS_PAYLOAD, LONG_NAME } from "../../console/sample-clusters.ts";
+import { fakeWatchdog } from "../../console/sample-installation.ts";
 
 describePages("every state of the console's pages", (browser) => {
   testStates(browser, Object.keys(pageStates) as StateName[]);
@@ -17,35 +17,35 @@ describePages("every state of the console's pages", (browser) => {
     ),
     ["machine", machine],
     ...["yaml", "points", "check", "screen", "serial", "export"].map((last) => [last, `${machine}/${last}`]),
-    ["recover", `recover?guest=${encodeURIComponent(HARMFUL)}`],
+    ["recover", `recover?guest=${encodeURIComponent(XSS_PAYLOAD)}`],
     ["change", `${machine}/change`],
     ["protect", "protect"],
     ["create", "create"],
   ])("on %s hostile and very long names stay text, and fit on a phone", async (name, path) => {
     const { api } = browser();
     api.clear();
-    api.put(...buildHarmfulCluster({ nowMs: Date.now() }));
+    api.put(...buildXssCluster({ nowMs: Date.now() }));
     api.onStream = (kind, query) => (socket) => {
       if (kind === "screen" || kind === "serial") {
-        socket.close(STREAM_CLOSES.takenOver, `${HARMFUL} has taken it over`);
+        socket.close(STREAM_CLOSES.takenOver, `${XSS_PAYLOAD} has taken it over`);
       } else {
-        playWatchdog(socket, query.getAll("command"), { nowMs: Date.now() }, HARMFUL);
+        fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() }, XSS_PAYLOAD);
       }
     };
-    const { page, said } = await browser().openPage(path, { width: 390 });
+    const { page, errors: output } = await browser().openPage(path, { width: 390 });
     if (name === "recover") {
-      expect(await page.getByLabel("Source VM", { exact: true }).inputValue()).toBe(HARMFUL);
+      expect(await page.getByLabel("Source VM", { exact: true }).inputValue()).toBe(XSS_PAYLOAD);
     } else if (name === "protect" || name === "create") {
-      await page.locator("option", { hasText: HARMFUL }).first().waitFor({ state: "attached" });
+      await page.locator("option", { hasText: XSS_PAYLOAD }).first().waitFor({ state: "attached" });
     } else if (name === "export") {
       await see(page, `Export ${LONG_NAME}`);
       await page.locator(".tw-notice--info").waitFor({ state: "detached" });
     } else {
       // On a phone the list has no column for nodes, which have the hostile names.
-      await see(page, name === "machines" ? LONG_NAME : HARMFUL);
+      await see(page, name === "machines" ? LONG_NAME : XSS_PAYLOAD);
     }
     expect(await page.locator("main img").count()).toBe(0);
-    expect([...said, ...(await listDefects(page))]).toEqual([]);
+    expect([...output, ...(await listDefects(page))]).toEqual([]);
   });
 
   test("a page that is open when the API server goes away says how old it is, and loses its colour", async () => {
@@ -63,7 +63,7 @@ describePages("every state of the console's pages", (browser) => {
         .first()
         .waitFor();
       expect(await page.locator(".tw-old").count()).toBe(1);
-      await expectRight(page, []);
+      await expectNoDefects(page, []);
     }
   });
 });

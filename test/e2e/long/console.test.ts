@@ -17,7 +17,7 @@ import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { locateProtected, locateRunningAlone } from "../machine-page.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const guest = "web";
 const consoleLabel = "lab.twinrun.dev/console";
@@ -37,9 +37,9 @@ type Pod = KubeObject & {
   readonly status?: { readonly conditions?: readonly { readonly type: string; readonly status: string }[] };
 };
 
-async function waitUntil(what: string, holds: () => Promise<boolean>): Promise<void> {
+async function waitUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
   const deadlineMs = Date.now() + faultMsMax / 3;
-  while (!(await holds())) {
+  while (!(await condition())) {
     if (Date.now() > deadlineMs) {
       throw new Error(`timed out waiting until ${what}`);
     }
@@ -58,7 +58,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   let nodes: { readonly leader: string; readonly follower: string; readonly third: string };
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], say });
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], log });
     const leader = await findLeader();
     const follower = present(
       (await listNodesOf("operator")).find((node) => node !== leader),
@@ -69,8 +69,8 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
       "a third node",
     );
     nodes = { leader, follower, third };
-    const wish = { name: guest, kind: "busybox", address: "10.77.0.61", detectionTimeoutMs } as const;
-    await platform.apply(buildProtectedGuest({ ...wish, placement: { nodes: [third, leader] } }));
+    const options = { name: guest, kind: "busybox", address: "10.77.0.61", detectionTimeoutMs } as const;
+    await platform.apply(buildProtectedGuest({ ...options, placement: { nodes: [third, leader] } }));
     await openConsole();
     await signIn();
   }, setUpMsMax);
@@ -110,7 +110,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   async function openConsole(): Promise<void> {
     await kubectl(platform, "label", "node", nodes.follower, `${consoleLabel}=yes`);
     const values = { replicas: 1, nodeSelector: { [consoleLabel]: "yes" } };
-    const installed = await installConsole(platform, { store: "lease", entrance: nodes.follower, values, say });
+    const installed = await installConsole(platform, { store: "lease", ingressNode: nodes.follower, values, log });
     address = installed.address;
     browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
   }
@@ -136,10 +136,10 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
 
   async function openPage(path: string): Promise<Page> {
     const page = await context.newPage();
-    const wanted = `${address}/local/machines/${tenantNamespace}/${guest}${path}`;
+    const expected = `${address}/local/machines/${tenantNamespace}/${guest}${path}`;
     // kube-proxy learns of a pod a moment after the pod is ready.
     await waitUntil("the console answers", () =>
-      page.goto(wanted).then(
+      page.goto(expected).then(
         () => true,
         () => false,
       ),
@@ -148,25 +148,25 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   }
 
   /** The console gets one pod on each of these nodes. Pods that are on them already stay. */
-  async function placeConsole(wanted: readonly string[]): Promise<void> {
+  async function placeConsole(expected: readonly string[]): Promise<void> {
     await kubectl(platform, "label", "nodes", "--all", `${consoleLabel}-`);
-    await kubectl(platform, "label", "node", present(wanted.at(-1), "a node"), `${consoleLabel}=yes`);
+    await kubectl(platform, "label", "node", present(expected.at(-1), "a node"), `${consoleLabel}=yes`);
     await kubectl(
       platform,
       "scale",
       "deployment/twinrun-console",
       "-n",
       systemNamespace,
-      `--replicas=${wanted.length}`,
+      `--replicas=${expected.length}`,
     );
     for (const { metadata, spec } of await listPods("console")) {
-      if (spec.nodeName !== undefined && !wanted.includes(spec.nodeName)) {
+      if (spec.nodeName !== undefined && !expected.includes(spec.nodeName)) {
         await kubectl(platform, "delete", "pod", metadata.name, "-n", systemNamespace);
       }
     }
     const isPlaced = async (): Promise<boolean> =>
-      String((await listNodesOf("console")).toSorted()) === String(wanted.toSorted());
-    await waitUntil(`the console runs on ${wanted.join(" and ")}`, isPlaced);
+      String((await listNodesOf("console")).toSorted()) === String(expected.toSorted());
+    await waitUntil(`the console runs on ${expected.join(" and ")}`, isPlaced);
   }
 
   async function runOn(node: string): Promise<void> {
@@ -177,7 +177,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   }
 
   /** `prepare` runs while both pages are open. */
-  async function losePower(lost: string, heir: string, prepare?: () => Promise<void>): Promise<void> {
+  async function losePower(lost: string, newPrimary: string, prepare?: () => Promise<void>): Promise<void> {
     const [machine, screen] = [await openPage(""), await openPage("/screen")];
     const showsScreen = (): Promise<void> =>
       waitUntil("the screen is shown", () => screen.evaluate<boolean>(SHOWS_NEW_SCREEN));
@@ -186,24 +186,24 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     await locateProtected(machine).waitFor();
     await showsScreen();
     await screen.evaluate(`document.querySelector(".tw-screen canvas").isOld = true`);
-    say(
+    log(
       `${lost} loses power; the console runs on ${String(await listNodesOf("console"))}, the leader on ${await findLeader()}`,
     );
     const atMs = Date.now();
-    const isTold = (): Promise<boolean> => locateRunningAlone(machine, heir).first().isVisible();
+    const isReported = (): Promise<boolean> => locateRunningAlone(machine, newPrimary).first().isVisible();
     const isWritten = async (): Promise<boolean> =>
-      (await platform.readProtectedVm(guest))?.status?.primary?.node === heir;
+      (await platform.readProtectedVm(guest))?.status?.primary?.node === newPrimary;
     const steps = [
       platform.lab.powerOff(lost),
       waitUntil("the status says it", isWritten),
-      waitUntil("the page says it", isTold),
+      waitUntil("the page says it", isReported),
       showsScreen(),
     ];
-    const [, writtenMs, toldMs, screenMs] = await Promise.all(steps.map((step) => step.then(() => Date.now() - atMs)));
-    say(
-      `the status says it after ${String(writtenMs)} ms, the page after ${String(toldMs)} ms; the screen goes on after ${String(screenMs)} ms`,
+    const [, writtenMs, reportedMs, screenMs] = await Promise.all(steps.map((step) => step.then(() => Date.now() - atMs)));
+    log(
+      `the status says it after ${String(writtenMs)} ms, the page after ${String(reportedMs)} ms; the screen goes on after ${String(screenMs)} ms`,
     );
-    await screen.locator(".tw-head__sentence", { hasText: heir }).waitFor();
+    await screen.locator(".tw-head__sentence", { hasText: newPrimary }).waitFor();
     await Promise.all([machine.close(), screen.close()]);
   }
 

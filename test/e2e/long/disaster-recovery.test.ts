@@ -12,7 +12,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killMarked } from "../../../src/platform/linux/linux-process.ts";
 import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
-import { RETURN_SECRET } from "../../../src/api/recovery-return.ts";
+import { FAILBACK_SECRET } from "../../../src/api/failback.ts";
 import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Json, mergeJson, readText } from "../../../src/lib/json-merge.ts";
@@ -36,12 +36,12 @@ import {
   kernelBoot,
   listDisks,
   nodes,
-  patienceMs,
-  wish,
+  waitTimeoutMs,
+  guestOptions,
   writeFrom,
 } from "../recovered-guest.ts";
 import { qemuOf } from "../side-files.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
 /** Incompressible data after the area that clients write. A failback by full copy would have to send it. */
@@ -66,7 +66,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, say });
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -77,23 +77,23 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   }, faultMsMax);
 
   async function installChart(made: Platform): Promise<void> {
-    const { namespace, address } = made.lab.network.addComputer("third-1");
+    const { namespace, address } = made.lab.network.addExternalHost("third-1");
     far = new LabClient(namespace);
     endpoint = `${address}:${VAULT_PORT}`;
     await far.execute("c", ["ip", "tuntap", "add", farTap, "mode", "tap"]);
     await far.execute("c", ["ip", "address", "add", "10.77.0.200/24", "dev", farTap]);
     await far.execute("c", ["ip", "link", "set", farTap, "up"]);
     await startVault(address);
-    await made.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, say);
+    await made.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
     await made.apply(encodeSecret("reader", await issueShared("admin", "operator")));
     await made.apply(encodeSecret("far-away", await issueShared("here", "site")));
-    await made.apply(encodeSecret(RETURN_SECRET, await issueShared("returns", "site")));
+    await made.apply(encodeSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
   }
 
   async function startVault(host: string): Promise<void> {
-    const { kernel, initrd } = await provideImage("busybox", say);
+    const { kernel, initrd } = await provideImage("busybox", log);
     const boot = { kernel, initrd, append: readText(kernelBoot, "kernelArgs") };
-    const proof = { port: guestPorts.echo, address: wish.address };
+    const proof = { port: guestPorts.echo, address: guestOptions.address };
     const config = {
       listen: { host, port: VAULT_PORT },
       directory: join(directory, "points"),
@@ -107,12 +107,12 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     };
     mkdirSync(config.runDirectory);
     writeFileSync(join(directory, "vault.json"), JSON.stringify(config));
-    const log = openSync(join(directory, "vault.log"), "a");
+    const logFd = openSync(join(directory, "vault.log"), "a");
     vault = far.spawn("c", encodeCommand(), {
-      stdio: ["ignore", log, log],
+      stdio: ["ignore", logFd, logFd],
       environment: { [VAULT_MARKER]: directory },
     });
-    closeSync(log);
+    closeSync(logFd);
   }
 
   const encodeCommand = (...words: readonly string[]): readonly string[] => [
@@ -120,17 +120,17 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     ...["--config", join(directory, "vault.json")],
   ];
 
-  async function askVault(...words: readonly string[]): Promise<string> {
-    const said = await far.execute("c", ["timeout", String(patienceMs / 1_000), ...encodeCommand(...words)]);
-    say(`twinrun vault ${words.join(" ")}: ${said.trim().slice(0, 500)}`);
-    return said;
+  async function runVaultCli(...words: readonly string[]): Promise<string> {
+    const output = await far.execute("c", ["timeout", String(waitTimeoutMs / 1_000), ...encodeCommand(...words)]);
+    log(`twinrun vault ${words.join(" ")}: ${output.trim().slice(0, 500)}`);
+    return output;
   }
 
   const waitForPolicy = (condition: string): Promise<string> =>
-    kubectl(platform, "wait", "drpolicy/far-away", `--for=condition=${condition}`, `--timeout=${patienceMs}ms`);
+    kubectl(platform, "wait", "drpolicy/far-away", `--for=condition=${condition}`, `--timeout=${waitTimeoutMs}ms`);
 
   const waitForFreshness = (reason: string): Promise<ProtectedVm> =>
-    platform.waitForProtectedVm("web", (vm) => findFreshness(vm)?.reason === reason, patienceMs);
+    platform.waitForProtectedVm("web", (vm) => findFreshness(vm)?.reason === reason, waitTimeoutMs);
 
   /** Reapplies the manifests, as a GitOps tool does on each sync. */
   async function applyFromGit(...items: readonly Json[]): Promise<void> {
@@ -158,23 +158,23 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   }
 
   async function expectReturn(connection: number, writtenCount: number): Promise<void> {
-    await askVault("return", "shop/web", "--yes", "--force");
+    await runVaultCli("return", "shop/web", "--yes", "--force");
     await expectHome(connection, writtenCount);
   }
 
   /** Both sides must have the vault's latest point, with little traffic on the WAN link. */
   async function expectHome(connection: number, writtenCount: number): Promise<void> {
     const exported = join(directory, `returned-${connection}.raw`);
-    await askVault("export", "shop/web", "--to", exported);
+    await runVaultCli("export", "shop/web", "--to", exported);
     const point = readFileSync(exported);
     const isHome = (vm: ProtectedVm): boolean => isReady(vm) && findFreshness(vm)?.reason === "Fresh";
-    for (const disk of listDisks(await platform.waitForProtectedVm("web", isHome, patienceMs))) {
+    for (const disk of listDisks(await platform.waitForProtectedVm("web", isHome, waitTimeoutMs))) {
       expect(findMissingInImage([disk], connection, writtenCount)).toBeUndefined();
       expect(readFileSync(disk).subarray(0, point.length).equals(point)).toBe(true);
     }
-    const [row] = JSON.parse(await askVault("report", "-o", "json")) as ControlResults["report"];
+    const [row] = JSON.parse(await runVaultCli("report", "-o", "json")) as ControlResults["report"];
     const returns = (row?.moves ?? []).filter(({ tag }) => tag === "returned");
-    say(`bytes over the line: ${returns.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
+    log(`bytes over the line: ${returns.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
     expect(returns.length).toBeGreaterThan(0);
     expect(Math.max(...returns.map(({ bytes }) => bytes))).toBeLessThan(ballast.bytes / 16);
   }
@@ -184,13 +184,13 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     async () => {
       await applyFromGit(guest);
       const data = randomBytes(ballast.bytes);
-      for (const disk of listDisks(await platform.waitUntilReady("web", patienceMs))) {
+      for (const disk of listDisks(await platform.waitUntilReady("web", waitTimeoutMs))) {
         const file = openSync(disk, "r+");
         writeSync(file, data, 0, data.length, ballast.offset);
         closeSync(file);
       }
       const first = await applyPolicy();
-      say(first);
+      log(first);
       expect(first).toMatch(/^DRPolicy +\S+ +1$/m);
       expect(await applyPolicy()).toBe(first);
       expect(await twinrun(platform, "recovery", "points", "web", "--namespace", tenantNamespace)).toMatch(/Crash/);
@@ -201,10 +201,10 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "a recovery test at the vault appears in the source site's report",
     async () => {
-      expect(await askVault("test", "shop/web")).toMatch(/^passed/m);
+      expect(await runVaultCli("test", "shop/web")).toMatch(/^passed/m);
       await waitForPolicy("RecoveryTested");
       const report = await twinrun(platform, "recovery", "report", "-o", "csv", "--namespace", tenantNamespace);
-      say(report);
+      log(report);
       expect(report).toMatch(/^shop,web,far-away,30,.*Z,true/m);
     },
     faultMsMax,
@@ -213,13 +213,13 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "after a site loss the guest runs at the vault, and stays paused at the site when that recovers",
     async () => {
-      const { status } = await platform.waitUntilReady("web", patienceMs);
+      const { status } = await platform.waitUntilReady("web", waitTimeoutMs);
       await writeFrom(platform.lab, 0); // The vault may never get these writes; then the failback has to undo them.
       await Promise.all(nodes.map((node) => platform.lab.powerOff(node)));
-      await askVault("start", "shop/web", "--reason", "power loss", "--yes", "--force-owner");
+      await runVaultCli("start", "shop/web", "--reason", "power loss", "--yes", "--force-owner");
       await Promise.all(nodes.map((node) => platform.lab.powerOn(node)));
       const vm = await waitForFreshness("Superseded");
-      say(JSON.stringify(vm.status?.conditions));
+      log(JSON.stringify(vm.status?.conditions));
       expect(findFreshness(vm)?.message).toContain("power loss");
       expect(vm.status?.disasterRecovery?.points?.length).toBeGreaterThan(0);
       await sleep(10_000);
@@ -241,10 +241,10 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     "a guest that was moved to the vault is paused in its pod, and also fails back",
     async () => {
       const homeCount = await writeFrom(platform.lab, 3);
-      await askVault("move", "shop/web", "--reason", "new switches", "--yes");
+      await runVaultCli("move", "shop/web", "--reason", "new switches", "--yes");
       await waitForFreshness("Superseded");
       await expectReturn(4, await writeFrom(far, 4));
-      const [disk = ""] = listDisks(await platform.waitUntilReady("web", patienceMs));
+      const [disk = ""] = listDisks(await platform.waitUntilReady("web", waitTimeoutMs));
       expect(findMissingInImage([disk], 3, homeCount)).toBeUndefined();
     },
     faultMsMax,
@@ -256,14 +256,14 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       await writeFrom(platform.lab, 9); // After its failback the guest is protected before it has booted.
       const connection = 5;
       // It writes until the guest is paused for the move.
-      const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, thinkMs: 200 };
+      const options = { host: guestOptions.address, connectionsCount: 1, firstConnection: connection, thinkMs: 200 };
       const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
       await kubectl(platform, "annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=here:shop");
       await platform.apply(encodeRecovery("moved", { use: "Takeover", source: "Running", reason: "new switches" }));
-      const moved = await platform.waitUntilReady("moved", patienceMs);
+      const moved = await platform.waitUntilReady("moved", waitTimeoutMs);
       await waitForFreshness("Superseded");
       const [count = 0] = (await client.stop()).acknowledged;
-      say(`${count} writes were acknowledged; ${JSON.stringify(moved.status?.recovery)}`);
+      log(`${count} writes were acknowledged; ${JSON.stringify(moved.status?.recovery)}`);
       expect(count).toBeGreaterThan(0);
       for (const disk of listDisks(moved)) {
         expect(findMissingInImage([disk], connection, count)).toBeUndefined();
@@ -277,33 +277,33 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     async () => {
       const sendBack = (...flags: readonly string[]): Promise<string> =>
         twinrun(platform, "recovery", "return", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
-      const timeout = `--timeout=${Math.round(patienceMs / 1_000)}s`;
+      const timeout = `--timeout=${Math.round(waitTimeoutMs / 1_000)}s`;
       const readPhase = async (): Promise<string | undefined> =>
         (await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase;
       const earlyCount = await writeFrom(platform.lab, 6);
       await sendBack("--no-wait");
       const isCopying = ({ status }: ProtectedVm): boolean => status?.recovery?.return?.phase === "Copying";
-      await platform.waitForProtectedVm("moved", isCopying, patienceMs);
+      await platform.waitForProtectedVm("moved", isCopying, waitTimeoutMs);
       await sendBack("--call-off", timeout);
       expect([undefined, "CalledOff"]).toContain(await readPhase());
 
       // It writes until the guest is paused for its last point.
-      const options = { host: wish.address, connectionsCount: 1, firstConnection: 7, thinkMs: 200 };
+      const options = { host: guestOptions.address, connectionsCount: 1, firstConnection: 7, thinkMs: 200 };
       const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
-      const said = await sendBack(timeout);
+      const output = await sendBack(timeout);
       const [count = 0] = (await client.stop()).acknowledged;
-      say(`${count} writes were acknowledged; ${said}`);
+      log(`${count} writes were acknowledged; ${output}`);
       expect(await readPhase()).toBe("Returned");
       expect(count).toBeGreaterThan(0);
       await expectHome(7, count);
-      const [disk = ""] = listDisks(await platform.waitUntilReady("web", patienceMs));
+      const [disk = ""] = listDisks(await platform.waitUntilReady("web", waitTimeoutMs));
       expect(findMissingInImage([disk], 6, earlyCount)).toBeUndefined();
 
       // Both have the same address, and only the one at the source site accepts new writes.
       const homeCount = await writeFrom(platform.lab, 8);
       expect(findMissingInImage([disk], 8, homeCount)).toBeUndefined();
       const described = await twinrun(platform, "describe", "moved", "--namespace", tenantNamespace);
-      say(described);
+      log(described);
       expect(described).toMatch(/Step: +Returned/);
     },
     faultMsMax,

@@ -21,8 +21,8 @@ import { diskOf } from "../side-files.ts";
 import {
   describeOnCluster,
   faultMsMax,
-  say,
-  type Scene,
+  log,
+  type FaultContext,
   setUpMsMax,
   testNothingLost,
   ClusterWitness,
@@ -40,14 +40,14 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
     volumes = platform.lab.provideFaultyVolumes();
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement: { nodes } });
   }, setUpMsMax);
 
   afterEach(async () => {
     for (const node of nodes) {
-      await volumes.mend(node);
+      await volumes.repair(node);
       platform.lab.plugCable(node, "lan");
     }
   });
@@ -64,22 +64,22 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     const isIt = (fault: FaultStatus): boolean =>
       fault.component === component && fault.code === code && fault.state === "OutOfService";
     await platform.waitForProtectedVm(guest, (vm) => listFaults(vm, node).some(isIt));
-    const told = await twinrun(platform, "faults", guest, "-n", tenantNamespace, "-o", "wide");
-    say(`\n${told}`);
-    expect(told).toMatch(new RegExp(`^${guest} +${node} +${component} +\\S+ +${code} `, "m"));
+    const output = await twinrun(platform, "faults", guest, "-n", tenantNamespace, "-o", "wide");
+    log(`\n${output}`);
+    expect(output).toMatch(new RegExp(`^${guest} +${node} +${component} +\\S+ +${code} `, "m"));
   }
 
   async function waitForReason(type: string, reason: string): Promise<void> {
     const { status } = await platform.waitForProtectedVm(guest, (vm) =>
       (vm.status?.conditions ?? []).some((each) => each.type === type && each.reason === reason),
     );
-    say(`${type}: ${status?.conditions?.find((each) => each.type === type)?.message ?? ""}`);
+    log(`${type}: ${status?.conditions?.find((each) => each.type === type)?.message ?? ""}`);
   }
 
-  async function waitForMove({ primary, standby }: Scene): Promise<void> {
+  async function waitForMove({ primary, standby }: FaultContext): Promise<void> {
     await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby);
-    say(`${standby} runs the guest, ${primary} does not any more`);
-    await witness.hear();
+    log(`${standby} runs the guest, ${primary} does not any more`);
+    await witness.waitForReplies();
   }
 
   /** The guest is protected, all of the node's components are in service, and both devices are identical. */
@@ -94,8 +94,8 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     }
     const [one = "", other = ""] = paths;
     expect((await compareDisks(one, other, 30_000)).differingOffsets).toEqual([]);
-    say("protected again, both disks are equal");
-    await witness.hear();
+    log("protected again, both disks are equal");
+    await witness.waitForReplies();
   }
 
   /** Makes the guest read uncached sectors that its client had written. */
@@ -112,15 +112,15 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     ] as const)(
       "$what: the guest fails over without seeing an error, and the record has the fix",
       async ({ trouble, what, code }) => {
-        const scene = await witness.readScene();
-        await volumes.begin(scene.primary, trouble);
-        say(`${what} on ${scene.primary}`);
+        const context = await witness.readContext();
+        await volumes.inject(context.primary, trouble);
+        log(`${what} on ${context.primary}`);
         const reading = trouble === "read" ? readDisk() : Promise.resolve(4096);
-        await waitForMove(scene);
+        await waitForMove(context);
         expect(await reading).toBe(4096);
-        await waitForFault(scene.primary, "disk/disk", code);
-        await volumes.mend(scene.primary);
-        await expectWhole(scene.primary);
+        await waitForFault(context.primary, "disk/disk", code);
+        await volumes.repair(context.primary);
+        await expectWhole(context.primary);
       },
       faultMsMax,
     );
@@ -128,13 +128,13 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     test(
       "slow requests are reported without isolating the disk, until it recovers",
       async () => {
-        const scene = await witness.readScene();
-        await volumes.begin(scene.primary, "slow");
-        say(`few requests a second on ${scene.primary}`);
-        await waitForFault(scene.primary, "disk/disk", "DiskSlow");
-        expect((await witness.readScene()).primary).toBe(scene.primary);
-        await volumes.mend(scene.primary);
-        await expectWhole(scene.primary);
+        const context = await witness.readContext();
+        await volumes.inject(context.primary, "slow");
+        log(`few requests a second on ${context.primary}`);
+        await waitForFault(context.primary, "disk/disk", "DiskSlow");
+        expect((await witness.readContext()).primary).toBe(context.primary);
+        await volumes.repair(context.primary);
+        await expectWhole(context.primary);
       },
       faultMsMax,
     );
@@ -142,13 +142,13 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     test(
       "the disk hangs: the guest fails over instead of waiting",
       async () => {
-        const scene = await witness.readScene();
-        await volumes.begin(scene.primary, "hang");
-        say(`the disk of ${scene.primary} hangs`);
-        await waitForMove(scene);
-        await waitForFault(scene.primary, "disk/disk", "DiskFailed");
-        await volumes.mend(scene.primary);
-        await expectWhole(scene.primary);
+        const context = await witness.readContext();
+        await volumes.inject(context.primary, "hang");
+        log(`the disk of ${context.primary} hangs`);
+        await waitForMove(context);
+        await waitForFault(context.primary, "disk/disk", "DiskFailed");
+        await volumes.repair(context.primary);
+        await expectWhole(context.primary);
       },
       faultMsMax,
     );
@@ -160,15 +160,15 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   ] as const)(
     "under the standby $what: the guest continues without it, and is protected again when it works",
     async ({ trouble, what, reason, code }) => {
-      const { primary, standby } = await witness.readScene();
-      await volumes.begin(standby, trouble);
-      say(`${what} on ${standby}`);
+      const { primary, standby } = await witness.readContext();
+      await volumes.inject(standby, trouble);
+      log(`${what} on ${standby}`);
       await waitForReason("DisksHealthy", reason);
       await waitForFault(standby, "disk/disk", code);
-      await witness.hear();
-      await volumes.mend(standby);
+      await witness.waitForReplies();
+      await volumes.repair(standby);
       await expectWhole(standby);
-      expect((await witness.readScene()).primary).toBe(primary);
+      expect((await witness.readContext()).primary).toBe(primary);
     },
     faultMsMax,
   );
@@ -180,13 +180,13 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
         const annotations = { [UPLINKS_ANNOTATION]: uplink };
         await platform.cluster.patch({ kind: kindOf("v1", "Node"), name }, { metadata: { annotations } });
       }
-      const scene = await witness.readScene();
-      platform.lab.pullCable(scene.primary, "lan");
-      say(`no cable in ${scene.primary}`);
-      await waitForMove(scene);
-      await waitForFault(scene.primary, `uplink/${uplink}`, "UplinkDown");
-      platform.lab.plugCable(scene.primary, "lan");
-      await expectWhole(scene.primary);
+      const context = await witness.readContext();
+      platform.lab.pullCable(context.primary, "lan");
+      log(`no cable in ${context.primary}`);
+      await waitForMove(context);
+      await waitForFault(context.primary, `uplink/${uplink}`, "UplinkDown");
+      platform.lab.plugCable(context.primary, "lan");
+      await expectWhole(context.primary);
     },
     faultMsMax,
   );
@@ -205,14 +205,14 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   test(
     "the only disk left lacks acknowledged writes: the guest stays down until a user forces it to boot from that disk",
     async () => {
-      const { primary, standby } = await witness.readScene();
+      const { primary, standby } = await witness.readContext();
       const writer = await ClusterWitness.watch(platform, { name: guest, address });
-      await volumes.begin(standby, "write");
+      await volumes.inject(standby, "write");
       await waitForFault(standby, "disk/disk", "DiskFailed");
       await writer.expectNothingLost();
       await platform.lab.powerOff(primary);
-      await volumes.mend(standby);
-      say(`${primary} has no power, and ${standby} lacks what was written last`);
+      await volumes.repair(standby);
+      log(`${primary} has no power, and ${standby} lacks what was written last`);
       await waitForReason("Ready", "NotRunning");
       await override(standby);
       await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby);

@@ -18,7 +18,7 @@ import { mountToken, writeTokenKubeconfig } from "../../lab/kubernetes/service-a
 import { kubectl } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { components } from "../rollout.ts";
-import { describeOnCluster, say, setUpMsMax, ClusterWitness } from "../witness.ts";
+import { describeOnCluster, log, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const pool = { "twinrun.test/pool": "x" };
@@ -48,14 +48,14 @@ class DyingOperator {
   }
 
   async start(): Promise<void> {
-    const wish = { namespace: systemNamespace, account: "twinrun-operator" };
-    const mounted = await mountToken(this.#platform.lab.plane, wish, join(this.#directory, "account"));
+    const options = { namespace: systemNamespace, account: "twinrun-operator" };
+    const mounted = await mountToken(this.#platform.lab.plane, options, join(this.#directory, "account"));
     this.#lives = this.#live(writeTokenKubeconfig(this.#platform.lab.plane, mounted));
   }
 
-  /** `said` is the last action that it logged, if it got that far. It writes the status before its first action. */
-  #noteDeath(said: RegExpExecArray | undefined): void {
-    const [line = "", action = "writeStatus"] = said ?? [];
+  /** `lastAction` is the last action that it logged, if it got that far. It writes the status before its first action. */
+  #noteDeath(lastAction: RegExpExecArray | undefined): void {
+    const [line = "", action = "writeStatus"] = lastAction ?? [];
     this.#deaths.set(action, (this.#deaths.get(action) ?? 0) + 1);
     // Each process repeats this first action, so the next one must get a step further.
     this.#unharmed = line !== "" && this.#known.has(line) ? this.#unharmed + 1 : 0;
@@ -91,18 +91,18 @@ class DyingOperator {
         stdio: ["ignore", "pipe", "inherit"],
       });
       this.#child = child;
-      let said = "";
-      child.stdout.on("data", (text: Buffer) => (said += text.toString()));
+      let lastAction = "";
+      child.stdout.on("data", (text: Buffer) => (lastAction += text.toString()));
       const [, signal] = (await once(child, "close")) as [number | null, string | null];
       if (signal === "SIGKILL") {
-        this.#noteDeath([...said.matchAll(/"action":"(\w+)"(,"object":"[^"]*")?/g)].at(-1));
+        this.#noteDeath([...lastAction.matchAll(/"action":"(\w+)"(,"object":"[^"]*")?/g)].at(-1));
       }
     }
   }
 }
 
 /** Lists the kinds and namespaces of all objects created for guests. Names are omitted because they contain uids. */
-async function listMade({ cluster }: Platform): Promise<readonly string[]> {
+async function listCreated({ cluster }: Platform): Promise<readonly string[]> {
   const kinds = [
     ["twinrun.dev/v1alpha1", "GuestPair"],
     ["kubevirt.io/v1", "VirtualMachineInstance"],
@@ -120,14 +120,14 @@ async function listMade({ cluster }: Platform): Promise<readonly string[]> {
   return found.flat().sort();
 }
 
-async function waitForMade(platform: Platform, made: readonly string[]): Promise<void> {
-  while (JSON.stringify(await listMade(platform)) !== JSON.stringify(made)) {
+async function waitForCreated(platform: Platform, created: readonly string[]): Promise<void> {
+  while (JSON.stringify(await listCreated(platform)) !== JSON.stringify(created)) {
     await sleep(1_000);
   }
 }
 
 /** Waits for its pods to go, because a terminating operator still reconciles. */
-async function endCalmOperator(platform: Platform): Promise<void> {
+async function stopInstalledOperator(platform: Platform): Promise<void> {
   const labels = "app.kubernetes.io/component=operator";
   await kubectl(platform, "--namespace", systemNamespace, "scale", "deployment/twinrun-operator", "--replicas=0");
   const pods = ["pods", "--selector", labels, "--timeout=120s"];
@@ -152,7 +152,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   let dying: DyingOperator | undefined;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
     for (const name of platform.lab.nodeNames) {
       await platform.cluster.patch({ kind: kindOf("v1", "Node"), name }, { metadata: { labels: pool } });
     }
@@ -180,27 +180,27 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
       address,
       placement: { nodeSelector: pool },
     });
-    const created = await listMade(platform);
+    const created = await listCreated(platform);
     const ready = await waitForEnd(name);
-    const { primary, standby } = await witness.readScene();
+    const { primary, standby } = await witness.readContext();
     await platform.lab.powerOff(primary);
     const moved = await platform.waitForProtectedVm(
       name,
       (vm) => isReady(vm) && vm.status?.primary?.node === standby,
       lifeMsMax / 2,
     );
-    say(`${name}: whole again on ${standby} and ${moved.status?.standby?.node ?? "no node"}, ${primary} is off`);
+    log(`${name}: whole again on ${standby} and ${moved.status?.standby?.node ?? "no node"}, ${primary} is off`);
     expect([primary, standby]).not.toContain(moved.status?.standby?.node);
     await platform.lab.powerOn(primary);
-    await waitForMade(platform, created);
-    say(`${name}: ${primary} is back, and nothing of the guest is left there`);
+    await waitForCreated(platform, created);
+    log(`${name}: ${primary} is back, and nothing of the guest is left there`);
     const reprotected = await waitForEnd(name);
-    await witness.hear();
+    await witness.waitForReplies();
     const result = await witness.stop();
     expect(result).toMatchObject({ faults: [], connectionsSurvived: 4 });
     const ref = { kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), namespace: tenantNamespace, name };
     await platform.cluster.remove(ref);
-    await waitForMade(platform, []);
+    await waitForCreated(platform, []);
     while ((await platform.readProtectedVm(name)) !== undefined) {
       await sleep(200);
     }
@@ -218,14 +218,14 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   test(
     "that dies after every action reaches the same state, without duplicates",
     async () => {
-      await endCalmOperator(platform);
+      await stopInstalledOperator(platform);
       dying = new DyingOperator(platform);
       await dying.start();
       const life = await live("dying", "10.77.0.64");
       while (!dying.deaths.has("removeFinalizer")) {
         await sleep(100); // The ProtectedVM is gone a moment before the operator crashes.
       }
-      say(`the operator died: ${[...dying.deaths].map(([action, times]) => `${action} ${times}`).join(", ")}`);
+      log(`the operator died: ${[...dying.deaths].map(([action, times]) => `${action} ${times}`).join(", ")}`);
       expect(life).toEqual(calm);
       for (const action of ["applyFinalizer", "apply", "create", "delete"]) {
         expect([...dying.deaths.keys()]).toContain(action);

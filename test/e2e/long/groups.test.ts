@@ -8,18 +8,18 @@ import { present } from "../../../src/lib/assert.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { isReady, type Platform, sharePlatform, systemNamespace } from "../platform.ts";
 import { qemuOf } from "../side-files.ts";
-import { cyclePower, vmis } from "../strikes.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
+import { cyclePower, vmis } from "../cluster-faults.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const group = "shop";
 const placement = { nodes: ["node-a", "node-b"] };
 /** Only injected faults may move them, however busy the host is. */
 const detectionTimeoutMs = 5_000;
-const wishes = [
+const guestOptions = [
   { name: "web", kind: "busybox", address: "10.77.0.71", placement, group, order: 1, detectionTimeoutMs },
   { name: "db", kind: "busybox", address: "10.77.0.70", placement, group, detectionTimeoutMs },
 ] as const;
-const names = wishes.map(({ name }) => name);
+const names = guestOptions.map(({ name }) => name);
 
 type Pair = KubeObject & { readonly spec: { readonly sides: readonly { readonly node: string }[] } };
 
@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
   let witnesses: readonly ClusterWitness[];
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -44,25 +44,25 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
         faultMsMax / 2,
       );
     }
-    say(`both run on ${node}, protected`);
+    log(`both run on ${node}, protected`);
   }
 
-  async function hear(): Promise<void> {
-    await Promise.all(witnesses.map((witness) => witness.hear()));
+  async function expectReplies(): Promise<void> {
+    await Promise.all(witnesses.map((witness) => witness.waitForReplies()));
   }
 
   /** Affects only this guest on this node. */
   async function killQemu(name: string, node: string): Promise<void> {
     const guest = present((await platform.readProtectedVm(name))?.status?.guest, "the guest's name");
     process.kill(qemuOf(guest, node), "SIGKILL");
-    say(`QEMU of ${name} on ${node} is killed`);
+    log(`QEMU of ${name} on ${node} is killed`);
   }
 
   test(
     "they are placed together, and the second one starts when the first one runs",
     async () => {
-      for (const wish of wishes) {
-        await platform.apply(buildProtectedGuest(wish)); // The dependent guest is applied first.
+      for (const options of guestOptions) {
+        await platform.apply(buildProtectedGuest(options)); // The dependent guest is applied first.
       }
       await waitUntilTogether("node-a");
       const { items } = await platform.cluster.list(vmis);
@@ -82,7 +82,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
         ["node-a", "node-b"],
         ["node-a", "node-b"],
       ]);
-      witnesses = await Promise.all(wishes.map((wish) => ClusterWitness.watch(platform, wish)));
+      witnesses = await Promise.all(guestOptions.map((options) => ClusterWitness.watch(platform, options)));
     },
     faultMsMax,
   );
@@ -92,7 +92,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
     async () => {
       await killQemu("db", "node-a");
       await waitUntilTogether("node-b");
-      await hear();
+      await expectReplies();
       const [web, db] = await Promise.all(names.map((name) => platform.readProtectedVm(name)));
       expect(db?.status?.lastFailover).toBeDefined();
       expect(web?.status?.lastFailover).toBeUndefined(); // It was handed over.
@@ -105,7 +105,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
     async () => {
       await cyclePower(platform, "node-b");
       await waitUntilTogether("node-a");
-      await hear();
+      await expectReplies();
     },
     faultMsMax,
   );

@@ -13,13 +13,13 @@ import { assert } from "../../../src/lib/assert.ts";
 import { type Client, startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
-import { buildMachine, buildProtection, type ManifestWish } from "../guest-manifests.ts";
+import { buildMachine, buildProtection, type ManifestOptions } from "../guest-manifests.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
-import { diskOf, qemuOf, SerialLine } from "../side-files.ts";
-import { vmis } from "../strikes.ts";
-import { describeOnCluster, faultMsMax, say, type Scene, setUpMsMax, ClusterWitness } from "../witness.ts";
+import { diskOf, qemuOf, SerialLog } from "../side-files.ts";
+import { vmis } from "../cluster-faults.ts";
+import { describeOnCluster, faultMsMax, log, type FaultContext, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const guest = "mailbox";
 const address = "10.77.0.71";
@@ -29,7 +29,7 @@ const SERVICES_MS_MAX = 120_000;
 const STALL_MS = 15_000;
 
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
-const wish: ManifestWish = {
+const options: ManifestOptions = {
   name: guest,
   kind: "busybox",
   address,
@@ -42,8 +42,8 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
-    await platform.apply(buildProtectedGuest(wish));
+    platform = await sharePlatform({ store: "etcd", log });
+    await platform.apply(buildProtectedGuest(options));
     await platform.waitUntilReady(guest, faultMsMax / 2);
   }, setUpMsMax);
 
@@ -51,13 +51,13 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     await platform.stop();
   }, faultMsMax);
 
-  async function readScene(): Promise<Scene & { readonly id: string }> {
+  async function readScene(): Promise<FaultContext & { readonly id: string }> {
     const { status } = await platform.waitUntilReady(guest, faultMsMax / 2);
     const [primary, standby] = [status?.primary?.node ?? "", status?.standby?.node ?? ""];
     return { platform, guest, primary, standby, id: status?.guest ?? "" };
   }
 
-  async function hear(client: Client, count: number): Promise<void> {
+  async function expectReplies(client: Client, count: number): Promise<void> {
     const { repliesCount } = client.progress;
     while (client.progress.repliesCount < repliesCount + count) {
       assert(client.progress.faultsCount === 0, "the client has seen no fault");
@@ -66,19 +66,19 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   }
 
   /** Injects a fault at the primary. Every acknowledged write must be on the disk of the side that boots. */
-  async function expectBoot(what: string, strike: (scene: Scene & { readonly id: string }) => unknown): Promise<void> {
-    const scene = await readScene();
-    const { id, standby } = scene;
+  async function expectBoot(what: string, inject: (context: FaultContext & { readonly id: string }) => unknown): Promise<void> {
+    const context = await readScene();
+    const { id, standby } = context;
     const options = { host: address, connectionsCount, thinkMs: 20, stallMs: STALL_MS };
     const client = startClient(platform.lab, "counted", { ...options, connectTimeoutMs: faultMsMax / 4 });
-    await hear(client, 100);
-    const serial = new SerialLine(id, standby);
+    await expectReplies(client, 100);
+    const serial = new SerialLog(id, standby);
     const struckAtMs = performance.now();
-    await strike(scene);
+    await inject(context);
     await serial.waitForKernel(SERVICES_MS_MAX);
     const kernelMs = performance.now() - struckAtMs;
     await serial.waitForServices(SERVICES_MS_MAX);
-    say(
+    log(
       `${what}: kernel after ${kernelMs.toFixed(0)} ms, services after ${(performance.now() - struckAtMs).toFixed(0)}`,
     );
     const { acknowledged, faultsCount } = await client.stop();
@@ -99,7 +99,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
         "primary",
         "standby",
       ]);
-      const witness = await ClusterWitness.watch(platform, wish);
+      const witness = await ClusterWitness.watch(platform, options);
       await platform.waitForProtectedVm(guest, ({ status }) =>
         (status?.conditions ?? []).some(
           ({ type, status: value, message }) =>
@@ -117,7 +117,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     "%s: it boots on the other node",
     async (what) => {
       const { primary } = await readScene();
-      await expectBoot(what, (scene) => platform.lab.powerOff(scene.primary));
+      await expectBoot(what, (context) => platform.lab.powerOff(context.primary));
       await platform.lab.powerOn(primary);
       await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === primary);
       const { id, standby } = await readScene();
@@ -131,7 +131,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     "its QEMU is killed: it boots on the other node",
     async () => {
       const { primary, standby } = await readScene();
-      await expectBoot("QEMU killed", (scene) => process.kill(qemuOf(scene.id, scene.primary), "SIGKILL"));
+      await expectBoot("QEMU killed", (context) => process.kill(qemuOf(context.id, context.primary), "SIGKILL"));
       await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === primary);
       expect((await readScene()).primary).toBe(standby);
     },
@@ -142,9 +142,9 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     "the standby's node loses power: it is paused until the quorum responds, and no connection breaks",
     async () => {
       const { primary, standby } = await readScene();
-      const witness = await ClusterWitness.watch(platform, wish);
+      const witness = await ClusterWitness.watch(platform, options);
       await platform.lab.powerOff(standby);
-      await witness.hear();
+      await witness.waitForReplies();
       const { faults } = await witness.stop();
       expect(faults).toEqual([]);
       await platform.lab.powerOn(standby);
@@ -157,19 +157,19 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   test(
     "clients notice no switchover, drain or mode change",
     async () => {
-      const witness = await ClusterWitness.watch(platform, wish);
+      const witness = await ClusterWitness.watch(platform, options);
       const first = await readScene();
       const ref = { kind: protectedVms, namespace: tenantNamespace, name: guest };
       const annotations = { [requestAnnotations.switchoverTo]: first.standby };
       await platform.cluster.patch(ref, { metadata: { annotations } });
       await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === first.standby);
-      say(`switched over to ${first.standby}`);
+      log(`switched over to ${first.standby}`);
       for (const mode of ["FaultTolerant", "HighAvailability"]) {
         await readScene();
         await platform.cluster.patch(ref, { spec: { mode } });
         await readScene();
-        await witness.hear();
-        say(`it is ${mode} now`);
+        await witness.waitForReplies();
+        log(`it is ${mode} now`);
       }
       await kubectl(
         platform,
@@ -179,8 +179,8 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
         "--delete-emptydir-data",
         "--timeout=180s",
       );
-      say(`${first.standby} is drained`);
-      await witness.hear();
+      log(`${first.standby} is drained`);
+      await witness.waitForReplies();
       await kubectl(platform, "uncordon", first.standby);
       expect(await readScene()).toMatchObject({ primary: first.primary });
       await witness.expectNothingLost();
@@ -196,9 +196,9 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
         { spec: { mode: "FaultTolerant" } },
       );
       const { primary } = await readScene();
-      const witness = await ClusterWitness.watch(platform, wish);
+      const witness = await ClusterWitness.watch(platform, options);
       await platform.lab.powerOff(primary);
-      await witness.hear();
+      await witness.waitForReplies();
       await platform.lab.powerOn(primary);
       await witness.expectNothingLost();
     },
@@ -219,7 +219,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
       while ((await platform.readProtectedVm(machine.name)) !== undefined) {
         await sleep(200);
       }
-      await witness.hear();
+      await witness.waitForReplies();
       await witness.expectNothingLost();
     },
     faultMsMax,

@@ -7,8 +7,8 @@ import { present } from "../../../src/lib/assert.ts";
 import { readObjects, readText } from "../../../src/lib/json-merge.ts";
 import { hookImage } from "../../lab/kubernetes/images.ts";
 import { chartValues, kubevirtNamespace, type Platform, startPlatform, systemNamespace } from "../platform.ts";
-import { component, coreFaults } from "../strikes.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "../witness.ts";
+import { component, coreFaults } from "../cluster-faults.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
 const pods = kindOf("v1", "Pod");
 
@@ -18,12 +18,12 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
 
   async function endure(id: string): Promise<void> {
     const fault = coreFaults.find(({ what }) => what.startsWith(`[${id}]`));
-    await witness.endure(present(fault, id));
+    await witness.injectAndRecover(present(fault, id));
   }
 
   /** Resolves when no operator of the earlier mode is left. */
   async function changeMode(mode: string): Promise<void> {
-    await platform.installChart({ ...chartValues("lease"), hook: { mode } }, say);
+    await platform.installChart({ ...chartValues("lease"), hook: { mode } }, log);
     const scope = { namespace: systemNamespace, labelSelector: component("operator") };
     const hasMode = (pod: object): boolean => JSON.stringify(pod).includes(`--hook-mode=${mode}`);
     while (!(await platform.cluster.list(pods, scope)).items.every(hasMode)) {
@@ -43,7 +43,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
   }
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], hasPlugins: true, say });
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], hasPlugins: true, log });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: "web", kind: "busybox", address: "10.77.0.61", placement });
   }, setUpMsMax);

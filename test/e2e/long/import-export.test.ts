@@ -17,7 +17,7 @@ import { startClient } from "../../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
-import { describeOnCluster, faultMsMax as testMsMax, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, faultMsMax as testMsMax, log, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
 const diskBytes = 192 * MIB;
@@ -35,7 +35,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-images-"));
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
     writeFileSync(file("source.raw"), randomBytes(contentBytes));
     execFileSync("truncate", ["--size", String(diskBytes), file("source.raw")]);
     qemuImg("convert", "-f", "raw", "-O", "qcow2", file("source.raw"), file("source.qcow2"));
@@ -56,29 +56,29 @@ describeOnCluster(import.meta.filename)("disk images", () => {
     rmSync(directory, { recursive: true });
   }, testMsMax);
 
-  type Ran = { readonly status: number | null; readonly said: string };
+  type CommandResult = { readonly status: number | null; readonly said: string };
 
-  function start(args: readonly string[]): { readonly child: ChildProcess; readonly ended: Promise<Ran> } {
+  function start(args: readonly string[]): { readonly child: ChildProcess; readonly ended: Promise<CommandResult> } {
     const child = spawnTwinrun(platform, [...args, "--namespace", tenantNamespace], { TMPDIR: directory });
-    let said = "";
+    let output = "";
     for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding("utf8").on("data", (text: string) => (said += text));
+      stream.setEncoding("utf8").on("data", (text: string) => (output += text));
     }
-    const ended = new Promise<Ran>((resolve) => {
+    const ended = new Promise<CommandResult>((resolve) => {
       child.once("close", (status) => {
-        say(
-          `kubectl twinrun ${args.slice(0, 2).join(" ")}: ${status ?? "ended"}, ${said.trim().split("\n").slice(-4).join(" / ")}`,
+        log(
+          `kubectl twinrun ${args.slice(0, 2).join(" ")}: ${status ?? "ended"}, ${output.trim().split("\n").slice(-4).join(" / ")}`,
         );
-        resolve({ status, said });
+        resolve({ status, said: output });
       });
     });
     return { child, ended };
   }
 
   async function twinrun(...args: readonly string[]): Promise<string> {
-    const { status, said } = await start(args).ended;
-    expect({ status, said: status === 0 ? "" : said }).toEqual({ status: 0, said: "" });
-    return said;
+    const { status, said: output } = await start(args).ended;
+    expect({ status, said: status === 0 ? "" : output }).toEqual({ status: 0, said: "" });
+    return output;
   }
 
   /** On the two nodes that the template names. */
@@ -96,12 +96,12 @@ describeOnCluster(import.meta.filename)("disk images", () => {
     "an interrupted import retains the received data and resumes from there",
     async () => {
       const first = start(importAs("imported", "source.qcow2", "booting.json"));
-      await untilSaid(first.child, /MiB, [0-9.]+ MiB/);
+      await waitForOutput(first.child, /MiB, [0-9.]+ MiB/);
       first.child.kill("SIGKILL");
       await first.ended;
       expect(await listPods()).toHaveLength(1);
-      const said = await twinrun(...importAs("imported", "source.qcow2", "booting.json"), "--wait");
-      const [, sent = "0"] = [...said.matchAll(/192 MiB\D+(\d+) MiB/g)].at(-1) ?? [];
+      const output = await twinrun(...importAs("imported", "source.qcow2", "booting.json"), "--wait");
+      const [, sent = "0"] = [...output.matchAll(/192 MiB\D+(\d+) MiB/g)].at(-1) ?? [];
       expect(Number(sent)).toBeGreaterThan(0);
       expect(Number(sent)).toBeLessThan(contentBytes / MIB);
       expect(isReady(present(await platform.readProtectedVm("imported"), "the ProtectedVM"))).toBe(true);
@@ -125,9 +125,9 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   test(
     "an import does not overwrite existing data",
     async () => {
-      const { status, said } = await start(importAs("imported", "source.qcow2", "booting.json")).ended;
+      const { status, said: output } = await start(importAs("imported", "source.qcow2", "booting.json")).ended;
       expect(status).toBe(3);
-      expect(said).toContain("ProtectedVM imported");
+      expect(output).toContain("ProtectedVM imported");
     },
     testMsMax,
   );
@@ -138,8 +138,8 @@ describeOnCluster(import.meta.filename)("disk images", () => {
       const refused = await start(["export", "imported", "-f", file("live.qcow2")]).ended;
       expect(refused.status).toBe(3);
       expect(refused.said).toContain("--live");
-      const said = await twinrun("export", "imported", "-f", file("live.qcow2"), "--live", "--yes");
-      expect(said).toMatch(/\d[.]\d s\b/); // How long the VM was paused.
+      const output = await twinrun("export", "imported", "-f", file("live.qcow2"), "--live", "--yes");
+      expect(output).toMatch(/\d[.]\d s\b/); // How long the VM was paused.
       expect(qemuImg("check", "-f", "qcow2", file("live.qcow2"))).toContain("No errors");
       expect(statSync(file("live.qcow2")).mode & 0o777).toBe(0o600);
       await platform.waitUntilReady("imported");
@@ -198,17 +198,17 @@ function qemuImg(...args: readonly string[]): string {
   return execFileSync("qemu-img", args, { encoding: "utf8" });
 }
 
-function untilSaid(child: ChildProcess, wanted: RegExp): Promise<void> {
-  let said = "";
+function waitForOutput(child: ChildProcess, expected: RegExp): Promise<void> {
+  let output = "";
   return new Promise((resolve, reject) => {
     child.stderr?.on("data", (text: string) => {
-      said += text;
-      if (wanted.test(said)) {
+      output += text;
+      if (expected.test(output)) {
         resolve();
       }
     });
     child.once("close", () => {
-      reject(new Error(`it ended before it said what was waited for: ${said}`));
+      reject(new Error(`it ended before it said what was waited for: ${output}`));
     });
   });
 }

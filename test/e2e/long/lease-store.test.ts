@@ -7,8 +7,8 @@ import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { coreFaults } from "../strikes.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
+import { coreFaults } from "../cluster-faults.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const address = "10.77.0.61";
@@ -18,7 +18,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: "leased", kind: "busybox", address, placement });
   }, setUpMsMax);
@@ -30,7 +30,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   test.each(coreFaults)(
     "$what",
     async (fault) => {
-      await witness.endure(fault);
+      await witness.injectAndRecover(fault);
     },
     faultMsMax,
   );
@@ -38,17 +38,17 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   test(
     "without the API server a failover waits: the guest is silent until it is back, and then resumes",
     async () => {
-      const { primary, standby } = await witness.readScene();
+      const { primary, standby } = await witness.readContext();
       await platform.lab.stopApiServer();
-      await witness.hear();
+      await witness.waitForReplies();
       await platform.lab.powerOff(primary);
-      await witness.hearNothing(15_000);
+      await witness.waitForSilence(15_000);
       await platform.lab.startApiServer();
-      await witness.hear();
-      say(`the API server is back: ${standby} runs the guest`);
+      await witness.waitForReplies();
+      log(`the API server is back: ${standby} runs the guest`);
       await platform.lab.powerOn(primary);
       await platform.waitForProtectedVm("leased", ({ status }) => status?.primary?.node === standby);
-      expect((await witness.readScene()).primary).toBe(standby);
+      expect((await witness.readContext()).primary).toBe(standby);
     },
     faultMsMax,
   );
@@ -66,24 +66,24 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
     const scope = { namespace: systemNamespace, labelSelector: "twinrun.dev/guest" };
     const [record] = (await platform.cluster.list(leases, scope)).items;
     const name = record?.metadata.name ?? "";
-    const said = await kubectl(platform, "--namespace", systemNamespace, "delete", "lease", name).catch(String);
-    expect(said).toContain("twinrun-guest-records");
+    const output = await kubectl(platform, "--namespace", systemNamespace, "delete", "lease", name).catch(String);
+    expect(output).toContain("twinrun-guest-records");
   });
 
   test(
     "the steps of docs/guides/backup-restore.md replace the records under a running VM, which fails over again afterwards",
     async () => {
-      const { primary } = await witness.readScene();
+      const { primary } = await witness.readContext();
       const operator = `system:serviceaccount:${systemNamespace}:twinrun-operator`;
       await kubectl(platform, "-n", systemNamespace, "delete", "leases", "-l", "twinrun.dev/guest", "--as", operator);
       await platform.waitForProtectedVm(
         "leased",
         ({ status }) => status?.conditions?.some(({ reason }) => reason === "GenerationConflict") === true,
       );
-      await witness.hear();
+      await witness.waitForReplies();
       const flags = ["--force-owner", primary, "--reason", "quorum lost", "--i-know-the-other-side-is-down", "--yes"];
       await twinrun(platform, "failover", "leased", "-n", tenantNamespace, ...flags);
-      await witness.endure(present(coreFaults[0], "a fault"));
+      await witness.injectAndRecover(present(coreFaults[0], "a fault"));
     },
     faultMsMax,
   );

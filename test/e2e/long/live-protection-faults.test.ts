@@ -6,28 +6,28 @@
  */
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { type Json } from "../../../src/lib/json-merge.ts";
-import { hasOutcome } from "../../../src/replication/core/migration-order.ts";
+import { hasOutcome } from "../../../src/replication/core/migration-spec.ts";
 import { allowFailPoints, type HaltPoint, MigrationHalt } from "../fail-points.ts";
 import {
   expectSilence,
-  faultsThatKeep,
-  faultsThatMove,
+  faultsEndingAtSource,
+  faultsEndingAtTarget,
   listAgents,
   listQuorumReplicas,
-  type MigrationScene,
+  type MigrationContext,
   withoutPower,
   withoutQuorum,
 } from "../migration-faults.ts";
 import { MigrationWatch } from "../migration-watch.ts";
 import { OrdinaryMachine } from "../ordinary-machine.ts";
 import { type Platform, sharePlatform } from "../platform.ts";
-import { keepPodLogs } from "../pod-logs.ts";
+import { savePodLogs } from "../pod-logs.ts";
 import { SenderWatch } from "../sender-watch.ts";
 import { waitUntil } from "../wait-until.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
-type Scene = MigrationScene & { readonly senders: SenderWatch; readonly original: Json };
-type ClientWish = Parameters<typeof ClusterWitness.watch>[2];
+type Context = MigrationContext & { readonly senders: SenderWatch; readonly original: Json };
+type ClientOptions = Parameters<typeof ClusterWitness.watch>[2];
 
 const quorumReplicasCount = 2;
 /** QEMU keeps copying while the migrator is halted, and must not finish the memory before the fault is injected. */
@@ -41,10 +41,10 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   let platform: Platform;
   let machinesCount = 0;
   let last: { readonly machine: OrdinaryMachine; isAsNew: boolean } | undefined;
-  let current: Scene | undefined;
+  let current: Context | undefined;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
     await allowFailPoints(platform); // Later files keep these agents, which differ only while a fail point is armed.
   }, setUpMsMax);
 
@@ -56,7 +56,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
 
   afterAll(async () => {
     try {
-      say(`the logs of the pods are in ${keepPodLogs(platform, "live-protection-faults")}`);
+      log(`the logs of the pods are in ${savePodLogs(platform, "live-protection-faults")}`);
     } finally {
       await platform.stop();
     }
@@ -74,21 +74,21 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
     const used = last?.machine;
     last = undefined;
     machinesCount += 1;
-    const wish = { name: `till${machinesCount}`, address: `10.77.0.${70 + machinesCount}` };
-    const [machine] = await Promise.all([OrdinaryMachine.start(platform, wish), used?.remove()]);
+    const options = { name: `till${machinesCount}`, address: `10.77.0.${70 + machinesCount}` };
+    const [machine] = await Promise.all([OrdinaryMachine.start(platform, options), used?.remove()]);
     last = { machine, isAsNew: false };
     return machine;
   }
 
   /** A machine that runs unprotected and answers its client. */
-  async function prepare(client?: ClientWish): Promise<Scene> {
+  async function prepare(client?: ClientOptions): Promise<Context> {
     const machine = await provideMachine();
     current = {
       platform,
       machine,
       original: await machine.readSpec(),
       witness: await ClusterWitness.watch(platform, machine, client),
-      watch: new MigrationWatch(platform, machine, say),
+      watch: new MigrationWatch(platform, machine, log),
       senders: new SenderWatch(machine),
       release: () => {
         new MigrationHalt(platform, machine.source).release();
@@ -98,26 +98,26 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
     return current;
   }
 
-  function arm({ machine }: Scene, point: HaltPoint): MigrationHalt {
+  function arm({ machine }: Context, point: HaltPoint): MigrationHalt {
     const halt = new MigrationHalt(platform, point === "granted" ? machine.target : machine.source);
     halt.arm(point);
     return halt;
   }
 
-  async function protectUpTo(scene: Scene, point: HaltPoint): Promise<void> {
-    const halt = arm(scene, point);
-    await scene.machine.protect(point === "memory" ? slowLink : {});
+  async function protectUpTo(context: Context, point: HaltPoint): Promise<void> {
+    const halt = arm(context, point);
+    await context.machine.protect(point === "memory" ? slowLink : {});
     await waitUntil(`the migrator stands at ${point}`, () => halt.isReached);
-    say(`${scene.machine.name} stands at ${point}`);
+    log(`${context.machine.name} stands at ${point}`);
   }
 
   /** Deletes the ProtectedVM. The caller has armed the first point, so that no further attempt moves the guest before that. */
-  async function expectLeftAsItWas({ machine, watch, witness, senders, original, release }: Scene): Promise<void> {
+  async function expectLeftAsItWas({ machine, watch, witness, senders, original, release }: Context): Promise<void> {
     const isCalledOff = (): boolean =>
       watch.pair?.spec.liveProtection?.calledOff ?? watch.pair?.spec.liveProtection === undefined;
-    await Promise.all([machine.giveBack(), waitUntil("the migration is called off", isCalledOff).then(release)]);
+    await Promise.all([machine.unprotect(), waitUntil("the migration is called off", isCalledOff).then(release)]);
     await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
-    await witness.hear();
+    await witness.waitForReplies();
     await witness.expectNothingLost();
     expect(senders.stop().hasTargetSent).toBe(false);
     expect(machine.qemu.state).toBe("alive");
@@ -129,56 +129,56 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   test(
     "[live-quorum-start] the quorum is down from the start: nothing starts until it responds",
     async () => {
-      const scene = await prepare();
-      const { machine, watch, witness } = scene;
-      const halt = arm(scene, "disks");
+      const context = await prepare();
+      const { machine, watch, witness } = context;
+      const halt = arm(context, "disks");
       await withoutQuorum(platform, async () => {
         await machine.protect();
         await watch.waitForReport("that it waits for the quorum", ({ message = "" }) => message.includes("quorum"));
-        await witness.hear();
+        await witness.waitForReplies();
         expect(new Set(watch.reports.map(({ phase }) => phase))).toEqual(new Set(["Waiting"]));
         expect(halt.isReached).toBe(false);
         expect(await machine.listLeftovers()).toEqual([]);
       });
       await waitUntil("the copy begins", () => halt.isReached);
-      await expectLeftAsItWas(scene);
+      await expectLeftAsItWas(context);
     },
     faultMsMax,
   );
 
-  test.each(faultsThatKeep.map((fault) => [fault.what, fault] as const))(
+  test.each(faultsEndingAtSource.map((fault) => [fault.what, fault] as const))(
     "%s: the guest continues at the source",
-    async (_, { at, strike, reason }) => {
-      const scene = await prepare(at === "memory" ? slowClient : {});
-      await protectUpTo(scene, at);
+    async (_, { at, inject, reason }) => {
+      const context = await prepare(at === "memory" ? slowClient : {});
+      await protectUpTo(context, at);
       const released = Promise.withResolvers<undefined>();
       const release = (): void => {
-        scene.release();
+        context.release();
         released.resolve(undefined);
       };
       // The next attempt may begin while the fault is still being repaired, and must not move the guest.
       const ending = released.promise.then(async () => {
-        const report = await scene.watch.waitForReport("an outcome", hasOutcome);
-        arm(scene, "disks");
+        const report = await context.watch.waitForReport("an outcome", hasOutcome);
+        arm(context, "disks");
         return report;
       });
-      const [outcome] = await Promise.all([ending, strike({ ...scene, release })]);
+      const [outcome] = await Promise.all([ending, inject({ ...context, release })]);
       expect(outcome).toMatchObject({ phase: "Stayed", ...(reason === undefined ? {} : { reason }) });
-      await expectLeftAsItWas(scene);
+      await expectLeftAsItWas(context);
     },
     faultMsMax,
   );
 
-  test.each(faultsThatMove.map((fault) => [fault.what, fault] as const))(
+  test.each(faultsEndingAtTarget.map((fault) => [fault.what, fault] as const))(
     "%s: the guest continues at the target",
-    async (_, { at, strike }) => {
-      const scene = await prepare(freshSectors);
-      const { machine, witness, senders } = scene;
-      await protectUpTo(scene, at);
-      await strike(scene);
+    async (_, { at, inject }) => {
+      const context = await prepare(freshSectors);
+      const { machine, witness, senders } = context;
+      await protectUpTo(context, at);
+      await inject(context);
       const { status } = await machine.waitUntilProtected();
       expect(status).toMatchObject({ primary: { node: machine.target }, standby: { node: machine.source } });
-      await witness.hear();
+      await witness.waitForReplies();
       await witness.expectNothingLost();
       expect(senders.stop()).toEqual({ hasTargetSent: true, lateCount: 0 });
       expect(machine.qemu.state).toBe("ended");
@@ -189,10 +189,10 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   test(
     "[live-source-power-early] the source's node loses power before the target was declared in sync: the guest boots there from its disk",
     async () => {
-      const scene = await prepare({ ...freshSectors, stallMs: 90_000 });
-      const { machine, witness, senders } = scene;
-      await protectUpTo(scene, "frozen");
-      await withoutPower(scene, machine.source, () => expectSilence(scene));
+      const context = await prepare({ ...freshSectors, stallMs: 90_000 });
+      const { machine, witness, senders } = context;
+      await protectUpTo(context, "frozen");
+      await withoutPower(context, machine.source, () => expectSilence(context));
       expect((await machine.waitUntilProtected()).status?.primary?.node).toBe(machine.source);
       expect(senders.stop().hasTargetSent).toBe(false);
       // Each connection ends with the guest's memory. An acknowledged write that the disk lacks would be a further fault.

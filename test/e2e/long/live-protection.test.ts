@@ -6,12 +6,12 @@ import { present } from "../../../src/lib/assert.ts";
 import { isSameJson, type Json } from "../../../src/lib/json-merge.ts";
 import { twinrun } from "../kubectl.ts";
 import { MigrationWatch } from "../migration-watch.ts";
-import { askGuestAgent, OrdinaryMachine, PATIENT_DETECTION_MS } from "../ordinary-machine.ts";
+import { queryGuestAgent, OrdinaryMachine, LONG_DETECTION_MS } from "../ordinary-machine.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
-import { keepPodLogs } from "../pod-logs.ts";
+import { savePodLogs } from "../pod-logs.ts";
 import { SenderWatch } from "../sender-watch.ts";
 import { waitUntil } from "../wait-until.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 /** Even an emulated guest on a busy host dirties memory faster than this rate, and the switch may take only 0.3 s. */
 const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
@@ -25,12 +25,12 @@ describeOnCluster(import.meta.filename)("live protection", () => {
   let watch: MigrationWatch;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
   }, setUpMsMax);
 
   afterAll(async () => {
     try {
-      say(`the logs of the pods are in ${keepPodLogs(platform, "live-protection")}`);
+      log(`the logs of the pods are in ${savePodLogs(platform, "live-protection")}`);
     } finally {
       await platform.stop();
     }
@@ -38,31 +38,31 @@ describeOnCluster(import.meta.filename)("live protection", () => {
 
   async function beginWatching(disksCount: number): Promise<void> {
     original = await machine.readSpec();
-    watch = new MigrationWatch(platform, machine, say);
+    watch = new MigrationWatch(platform, machine, log);
     witness = await ClusterWitness.watch(platform, machine, { disksCount });
   }
 
   /** Protects the VM as a user does; afterwards the guest runs on the other node, in the same boot. */
   async function expectProtectedLive(): Promise<void> {
     const { name, source, target } = machine;
-    const remembered = await machine.ask("remember");
+    const remembered = await machine.runInGuest("remember");
     expect(remembered).toMatch(/^[0-9a-f]{40} /);
     const senders = new SenderWatch(machine);
-    const flags = ["--nodes", `${source},${target}`, "--detection-timeout", `${PATIENT_DETECTION_MS}ms`];
-    say(await twinrun(platform, "protect", name, "-n", tenantNamespace, ...flags, "--wait", "--timeout", "5m"));
+    const flags = ["--nodes", `${source},${target}`, "--detection-timeout", `${LONG_DETECTION_MS}ms`];
+    log(await twinrun(platform, "protect", name, "-n", tenantNamespace, ...flags, "--wait", "--timeout", "5m"));
     const { status } = await machine.waitUntilProtected();
     expect(status).toMatchObject({ primary: { node: target }, standby: { node: source } });
     expect(status?.liveProtection).toMatchObject({ phase: "Moved", sourceNode: source, targetNode: target });
-    await witness.hear();
+    await witness.waitForReplies();
     expect(senders.stop()).toEqual({ hasTargetSent: true, lateCount: 0 });
     expect(machine.qemu.state).toBe("ended");
-    expect(await machine.ask("recall")).toBe(remembered);
+    expect(await machine.runInGuest("recall")).toBe(remembered);
   }
 
-  async function expectGivenBack(): Promise<void> {
+  async function expectReleased(): Promise<void> {
     await machine.waitUntilProtected();
-    await machine.giveBack();
-    await witness.hear();
+    await machine.unprotect();
+    await witness.waitForReplies();
     expect(await machine.readSpec()).toEqual(original);
     expect((await machine.readInstance())?.status).toMatchObject({ phase: "Running", nodeName: machine.source });
     await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
@@ -81,7 +81,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     test(
       "a guest that changes its memory too fast is left as it was, and the reason is reported",
       async () => {
-        expect(await machine.ask(`churn ${churnedMiB}`)).toBe("done");
+        expect(await machine.runInGuest(`churn ${churnedMiB}`)).toBe("done");
         const senders = new SenderWatch(machine);
         await machine.protect(slowLink);
         const { status } = await platform.waitForProtectedVm(
@@ -89,7 +89,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
           (vm) => ["Refused", "Moved"].includes(vm.status?.liveProtection?.phase ?? ""),
           faultMsMax / 2,
         );
-        expect(await machine.ask("rest")).toBe("done");
+        expect(await machine.runInGuest("rest")).toBe("done");
         expect(status?.liveProtection).toMatchObject({ phase: "Refused", reason: "MemoryTooBusy" });
         expect(status?.liveProtection?.neededPauseMs).toBeGreaterThan(MAX_PAUSE_MS_DEFAULT);
         const stalled = status?.conditions?.find(({ type }) => type === "Stalled");
@@ -100,8 +100,8 @@ describeOnCluster(import.meta.filename)("live protection", () => {
         await waitUntil("the VirtualMachine is as before", async () => isSameJson(await machine.readSpec(), original));
         await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
         expect(await machine.listLeftovers()).toEqual([]);
-        await machine.giveBack();
-        await witness.hear();
+        await machine.unprotect();
+        await witness.waitForReplies();
         expect(senders.stop().hasTargetSent).toBe(false);
         expect((await machine.readInstance())?.metadata.uid).toBe(machine.instance.metadata.uid);
       },
@@ -115,22 +115,22 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       async () => {
         const { name, source, target } = machine;
         await platform.lab.powerOff(target);
-        await witness.hear();
+        await witness.waitForReplies();
         await platform.waitForProtectedVm(name, ({ status }) => status?.primary?.node === source);
         await platform.lab.powerOn(target);
       },
       faultMsMax,
     );
 
-    test("it is released without a restart, and no reply was ever lost", expectGivenBack, faultMsMax);
+    test("it is released without a restart, and no reply was ever lost", expectReleased, faultMsMax);
   });
 
   describe("of a machine with UEFI, a guest agent and a hot-plugged disk", () => {
     const thawed = { return: "thawed" };
 
     beforeAll(async () => {
-      const wish = { name: "desk", address: "10.77.0.71", memoryMiB: 256, firmware: "UEFI" } as const;
-      machine = await OrdinaryMachine.start(platform, wish);
+      const options = { name: "desk", address: "10.77.0.71", memoryMiB: 256, firmware: "UEFI" } as const;
+      machine = await OrdinaryMachine.start(platform, options);
       await machine.plugDisk("extra");
       // Half of the connections write to the new disk, and every acknowledged number is read from there in the end.
       await beginWatching(2);
@@ -143,14 +143,14 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       async () => {
         expect(machine.qemu.read("cmdline")).toContain("pflash0=");
         const { metadata } = machine.instance;
-        expect(await waitUntil("the guest agent answers", () => askGuestAgent(platform, metadata))).toEqual(thawed);
+        expect(await waitUntil("the guest agent answers", () => queryGuestAgent(platform, metadata))).toEqual(thawed);
         await expectProtectedLive();
         const { vmi } = present((await machine.waitUntilProtected()).status?.primary, "a primary");
-        expect(await waitUntil("the guest agent answers", () => askGuestAgent(platform, vmi))).toEqual(thawed);
+        expect(await waitUntil("the guest agent answers", () => queryGuestAgent(platform, vmi))).toEqual(thawed);
       },
       faultMsMax,
     );
 
-    test("it is released without a restart, with all that it wrote to both disks", expectGivenBack, faultMsMax);
+    test("it is released without a restart, with all that it wrote to both disks", expectReleased, faultMsMax);
   });
 });

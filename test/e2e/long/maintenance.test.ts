@@ -9,25 +9,25 @@ import { OUTDATED_LABEL } from "../../../src/api/vmi-contract.ts";
 import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform } from "../platform.ts";
-import { rollAgents, vmis } from "../strikes.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
+import { rollAgents, vmis } from "../cluster-faults.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const guest = "counter";
 const address = "10.77.0.66";
 
-type Ran = { readonly status: number | null; readonly out: string; readonly said: string };
+type CommandResult = { readonly status: number | null; readonly out: string; readonly stderr: string };
 
 /** Runs `kubectl twinrun maintenance NODE STEP` without a confirmation prompt. */
-function maintenance(platform: Platform, node: string, step: string): Promise<Ran> {
+function maintenance(platform: Platform, node: string, step: string): Promise<CommandResult> {
   const args = ["maintenance", node, step, ...(step === "begin" ? ["--yes", "--reason", "a test"] : [])];
   const child = spawnTwinrun(platform, args);
-  let [out, said] = ["", ""];
+  let [out, stderr] = ["", ""];
   child.stdout.setEncoding("utf8").on("data", (text: string) => (out += text));
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text));
   return new Promise((resolve) => {
     child.once("close", (status) => {
-      say(`maintenance ${node} ${step}: ${status ?? "killed"}\n${said}${out}`);
-      resolve({ status, out, said });
+      log(`maintenance ${node} ${step}: ${status ?? "killed"}\n${stderr}${out}`);
+      resolve({ status, out, stderr });
     });
   });
 }
@@ -37,7 +37,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
   }, setUpMsMax);
@@ -53,22 +53,22 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   test.each(["the node that runs the guest", "then the other one, where it runs now"])(
     "%s is drained, powered off, and returned to service",
     async () => {
-      const { primary, standby } = await witness.readScene();
+      const { primary, standby } = await witness.readContext();
       expect(await maintenance(platform, primary, "begin")).toMatchObject({
         status: 0,
         out: expect.stringContaining(`shop/${guest}`),
       });
       expect((await platform.readProtectedVm(guest))?.status?.primary?.node).toBe(standby);
       const refused = await maintenance(platform, standby, "begin");
-      expect(refused).toMatchObject({ status: 3, said: expect.stringContaining(`maintenance ${primary} end`) });
+      expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining(`maintenance ${primary} end`) });
       await platform.lab.powerOff(primary);
-      await witness.hear();
-      const told = await maintenance(platform, primary, "status");
-      expect(told.out).toMatch(new RegExp(`^shop/${guest} +standby +${standby} +${standby} +no +nothing$`, "m"));
+      await witness.waitForReplies();
+      const statusResult = await maintenance(platform, primary, "status");
+      expect(statusResult.out).toMatch(new RegExp(`^shop/${guest} +standby +${standby} +${standby} +no +nothing$`, "m"));
       await platform.lab.powerOn(primary);
       expect(await maintenance(platform, primary, "end")).toMatchObject({ status: 0 });
       await platform.waitUntilReady(guest);
-      await witness.hear();
+      await witness.waitForReplies();
     },
     faultMsMax,
   );
@@ -76,7 +76,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   test(
     "both its launchers are outdated: its VMIs are recreated, with a switchover",
     async () => {
-      const { primary } = await witness.readScene();
+      const { primary } = await witness.readContext();
       const before = await listOwnVmis();
       // As KubeVirt's controller does when it is of another version.
       for (const { metadata } of before) {
@@ -90,7 +90,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
       const { status } = await platform.waitUntilReady(guest, faultMsMax / 2);
       expect(status?.primary?.node).not.toBe(primary);
       expect(await listOwnVmis()).toHaveLength(2);
-      await witness.hear();
+      await witness.waitForReplies();
     },
     faultMsMax,
   );
@@ -104,7 +104,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
       });
       expect(wasProtected).toEqual([true, true, true]);
       await platform.waitUntilReady(guest, faultMsMax / 2);
-      await witness.hear();
+      await witness.waitForReplies();
     },
     faultMsMax,
   );

@@ -14,17 +14,17 @@ import {
   buildShop,
   checkFindings,
   database,
-  type DatabasePlace,
+  type DatabaseLocation,
   type Findings,
   MonitoredShop,
-  OBJECTIVE_MS,
-  objectiveOf,
+  SLO_MS,
+  sloReasonOf,
   shop,
 } from "../monitored-shop.ts";
 import { findLeader, scrapeLeader } from "../operator-metrics.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { component } from "../strikes.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { component } from "../cluster-faults.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const pods = kindOf("v1", "Pod");
 const inNamespace = ["--namespace", tenantNamespace];
@@ -35,18 +35,18 @@ type Event = KubeObject & { readonly count?: number; readonly series?: { readonl
 
 let platform: Platform;
 let monitored: MonitoredShop;
-let place: DatabasePlace;
+let place: DatabaseLocation;
 let slow: { readonly found: Findings; readonly beforeMs: number; readonly duringMs: number; readonly events: number[] };
 
 /** The time limit of the test ends the wait. */
-async function waitUntil(holds: () => Promise<boolean>): Promise<void> {
-  while (!(await holds())) {
+async function waitUntil(condition: () => Promise<boolean>): Promise<void> {
+  while (!(await condition())) {
     await sleep(1_000);
   }
 }
 
 function expectAll(checks: readonly Check[]): void {
-  new Set(checks.map(({ seen }) => seen)).forEach(say);
+  new Set(checks.map(({ observed }) => observed)).forEach(log);
   expect(checks.filter(({ isMet }) => !isMet)).toEqual([]);
 }
 
@@ -73,11 +73,11 @@ function findSeries(text: string, name: string, labels: Readonly<Record<string, 
   return line === undefined ? undefined : Number(line.split(" ").at(-1));
 }
 
-/** Waits until a leader has counted `moreCount` more successful probes of the database. Calls `look` once a second. */
-async function waitForAnswers(moreCount: number, look?: () => Promise<void>): Promise<void> {
+/** Waits until a leader has counted `moreCount` more successful probes of the database. Calls `check` once a second. */
+async function waitForResponses(moreCount: number, check?: () => Promise<void>): Promise<void> {
   let leastCount = Infinity;
   await waitUntil(async () => {
-    await look?.();
+    await check?.();
     // There is no leader for a while after one has gone, and the next one counts from zero.
     const text = await scrapeLeader(platform).catch(() => "");
     const count = findSeries(text, "twinrun_probe_duration_seconds_count", { name: database, phase: "total" });
@@ -94,7 +94,7 @@ async function expectDeletedProbersBack(): Promise<void> {
   const reasons = new Set<string | undefined>();
   const noteReasons = async (): Promise<void> => {
     for (const name of guests) {
-      reasons.add(objectiveOf(present(await platform.readProtectedVm(name), name)));
+      reasons.add(sloReasonOf(present(await platform.readProtectedVm(name), name)));
     }
   };
   await kubectl(platform, "delete", "pods", "--selector", component("prober"), "--wait=false", ...inNamespace);
@@ -103,19 +103,19 @@ async function expectDeletedProbersBack(): Promise<void> {
     return (await listProbers()).filter(isNew).length === old.length;
   });
   // A new prober's first requests have to connect, so they are the likeliest to be taken for slow ones.
-  await waitForAnswers(10, noteReasons);
-  await monitored.waitUntilInTime();
-  say(`while the probers were made anew, ObjectiveMet had the reasons ${[...reasons].join(", ")}`);
+  await waitForResponses(10, noteReasons);
+  await monitored.waitUntilSloMet();
+  log(`while the probers were made anew, ObjectiveMet had the reasons ${[...reasons].join(", ")}`);
   expect([...reasons].filter((reason) => reason !== "Met" && reason !== "NotMeasured")).toEqual([]);
 }
 
-const story = (name: string, body: () => Promise<void>): void => {
+const scenario = (name: string, body: () => Promise<void>): void => {
   test(name, body, faultMsMax);
 };
 
 describeOnCluster(import.meta.filename)("a shop and its database with probes", () => {
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
     monitored = new MonitoredShop(platform, platform.lab);
     platform.lab.provideFaultyVolumes();
     await platform.apply(buildDatabase());
@@ -127,14 +127,14 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     await platform.stop();
   }, faultMsMax);
 
-  story("both meet their objectives, probed from a pod on each of their nodes", async () => {
-    await monitored.waitUntilWell();
+  scenario("both meet their objectives, probed from a pod on each of their nodes", async () => {
+    await monitored.waitUntilHealthy();
     await kubectl(platform, "wait", "protectedvms", ...guests, "--for", "condition=ObjectiveMet", ...inNamespace);
     expect(await listProbers()).toHaveLength(3);
     expect(await twinrun(platform, "slow", ...inNamespace)).toMatch(/^ +shop .*\n +└─ database /m);
   });
 
-  story("deleted probers come back under Pod Security restricted, and no guest is called slow meanwhile", async () => {
+  scenario("deleted probers come back under Pod Security restricted, and no guest is called slow meanwhile", async () => {
     const label = "pod-security.kubernetes.io/enforce";
     await kubectl(platform, "label", "namespace", tenantNamespace, `${label}=restricted`);
     try {
@@ -147,11 +147,11 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     }
   });
 
-  story("a slow disk is named in the condition and in a metric, and each guest has one event", async () => {
+  scenario("a slow disk is named in the condition and in a metric, and each guest has one event", async () => {
     const beforeMs = await monitored.measureOrders();
-    await monitored.waitUntilWell();
+    await monitored.waitUntilHealthy();
     const before = await countSlowEvents();
-    await platform.lab.provideFaultyVolumes().begin(place.node, "crowded");
+    await platform.lab.provideFaultyVolumes().inject(place.node, "crowded");
     await monitored.waitUntilSlow();
     const duringMs = await monitored.measureOrders();
     slow = { found: await monitored.waitUntilSlow(), beforeMs, duringMs, events: await countSlowEvents() };
@@ -170,48 +170,48 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expect(findSeries(text, "twinrun_slowdown_cause", { name: shop, layer: "Dependency" })).toBe(1);
   });
 
-  story("the next leader goes on with the same slowdown and its cause, without a second event", async () => {
+  scenario("the next leader goes on with the same slowdown and its cause, without a second event", async () => {
     const { metadata } = await findLeader(platform);
     await kubectl(platform, "delete", "pod", metadata.name, "--namespace", systemNamespace);
-    await waitForAnswers(15);
+    await waitForResponses(15);
     const found = await monitored.waitUntilSlow();
     expect([found.database.since, found.shop.since]).toEqual([slow.found.database.since, slow.found.shop.since]);
     expect(await countSlowEvents()).toEqual(slow.events);
     expectAll(checkFindings(found, place));
   });
 
-  story("the offered command helps, although the disk stays slow", async () => {
+  scenario("the offered command helps, although the disk stays slow", async () => {
     const command = present(slow.found.shop.remedy?.command, "a command");
     await twinrun(platform, ...command.split(" ").slice(2));
     const { beforeMs, duringMs } = slow;
-    expect(duringMs).toBeGreaterThan(Math.max(OBJECTIVE_MS, 2 * beforeMs));
+    expect(duringMs).toBeGreaterThan(Math.max(SLO_MS, 2 * beforeMs));
     await waitUntil(async () => (await monitored.measureOrders()) < beforeMs + (duringMs - beforeMs) / 3);
-    await monitored.waitUntilInTime();
-    await platform.lab.provideFaultyVolumes().mend(place.node);
+    await monitored.waitUntilSloMet();
+    await platform.lab.provideFaultyVolumes().repair(place.node);
   });
 
-  story("probing goes on when the database's node loses its power", async () => {
-    await platform.lab.provideFaultyVolumes().mend(place.node);
+  scenario("probing goes on when the database's node loses its power", async () => {
+    await platform.lab.provideFaultyVolumes().repair(place.node);
     const { node } = await monitored.findDatabase();
     await platform.lab.powerOff(node);
     await platform.waitForProtectedVm(database, ({ status }) => (status?.primary?.node ?? node) !== node);
     const movedAtMs = Date.now();
-    await waitForAnswers(10);
+    await waitForResponses(10);
     await platform.waitForProtectedVm(
       database,
-      (vm) => objectiveOf(vm) === "Met" && Date.parse(vm.status?.monitoring?.at ?? "") > movedAtMs,
+      (vm) => sloReasonOf(vm) === "Met" && Date.parse(vm.status?.monitoring?.at ?? "") > movedAtMs,
     );
     await platform.lab.powerOn(node);
   });
 
-  story("advise says that it knows the guests for too short a time", async () => {
-    say(await twinrun(platform, "advise", ...inNamespace));
+  scenario("advise says that it knows the guests for too short a time", async () => {
+    log(await twinrun(platform, "advise", ...inNamespace));
     expect(JSON.parse(await twinrun(platform, "advise", "--output", "json", ...inNamespace))).toMatchObject({
       advice: guests.map((protectedVm) => ({ protectedVm, verdict: "tooEarly" })),
     });
   });
 
-  story("without spec.monitoring the pods, their Secret, the status and the condition go", async () => {
+  scenario("without spec.monitoring the pods, their Secret, the status and the condition go", async () => {
     const secret = { kind: kindOf("v1", "Secret"), namespace: tenantNamespace, name: "twinrun-prober-tls" };
     expect(await platform.cluster.read(secret)).toBeDefined();
     const removal = JSON.stringify([{ op: "remove", path: "/spec/monitoring" }]);
@@ -219,7 +219,7 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
       await kubectl(platform, "patch", "protectedvm", name, "--type", "json", "--patch", removal, ...inNamespace);
       await platform.waitForProtectedVm(
         name,
-        (vm) => vm.status?.monitoring === undefined && objectiveOf(vm) === undefined,
+        (vm) => vm.status?.monitoring === undefined && sloReasonOf(vm) === undefined,
       );
     }
     await waitUntil(async () => (await listProbers()).length === 0);

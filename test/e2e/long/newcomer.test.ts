@@ -22,7 +22,7 @@ import { installConsole } from "../chart-console.ts";
 import { kubectl } from "../kubectl.ts";
 import { locateProtected, locateRunningAlone } from "../machine-page.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
 const guest = "billing";
@@ -59,17 +59,17 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
         cause,
       });
     });
-    say(`the page says: ${await found.innerText()}`);
+    log(`the page says: ${await found.innerText()}`);
   }
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-newcomer-"));
-    await writeBootDisk(file("source.raw"), guestAddress, say);
+    await writeBootDisk(file("source.raw"), guestAddress, log);
     appendFileSync(file("source.raw"), randomBytes(120 * MIB - bootDiskBytes));
     truncateSync(file("source.raw"), 192 * MIB);
     qemuImg("convert", "-f", "raw", "-O", "qcow2", "source.raw", "billing.qcow2");
-    platform = await startPlatform({ store: "lease", kinds: [], say });
-    const installed = await installConsole(platform, { store: "lease", entrance: "node-c", say });
+    platform = await startPlatform({ store: "lease", kinds: [], log });
+    const installed = await installConsole(platform, { store: "lease", ingressNode: "node-c", log });
     address = installed.address;
     browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
     page = await browser.newPage({ reducedMotion: "reduce" });
@@ -126,7 +126,7 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
       ...limits,
     });
     await awaitReplies(client);
-    say("node-a loses power");
+    log("node-a loses power");
     await platform.lab.powerOff("node-a");
     await locateRunningAlone(page, "node-b").waitFor();
     await awaitReplies(client);

@@ -13,31 +13,31 @@ import { provideContainerDisk } from "../../lab/kubernetes/kubevirt/launcher-ima
 import { emptyDiskPathOf, overlayPathOf } from "../../lab/kubernetes/kubevirt/vmi.ts";
 import { type Platform, sharePlatform } from "../platform.ts";
 import { rootOf } from "../side-files.ts";
-import { describeOnCluster, say, setUpMsMax, ClusterWitness } from "../witness.ts";
+import { describeOnCluster, log, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const guest = "picture";
 const address = "10.77.0.70";
-const patienceMs = 400_000;
+const waitTimeoutMs = 400_000;
 
 const diskPaths = [overlayPathOf("disk"), emptyDiskPathOf("scratch")].map((path) => `${path}.twinrun`);
 const settingsPath = (root: string): string => {
-  const folder = `${root}/var/run/kubevirt-ephemeral-disks/cloud-init-data`;
-  const file = readdirSync(folder, { recursive: true, encoding: "utf8" }).find((name) => name.endsWith("noCloud.iso"));
-  return `${folder}/${present(file, "an ISO of cloud-init")}`;
+  const directory = `${root}/var/run/kubevirt-ephemeral-disks/cloud-init-data`;
+  const file = readdirSync(directory, { recursive: true, encoding: "utf8" }).find((name) => name.endsWith("noCloud.iso"));
+  return `${directory}/${present(file, "an ISO of cloud-init")}`;
 };
 
 describeOnCluster(import.meta.filename)("a guest without a volume", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
     const archive = await provideContainerDisk("busybox");
     await Promise.all(platform.lab.nodeNames.map((node) => platform.lab.importImage(node, archive)));
   }, setUpMsMax);
 
   afterAll(async () => {
     await platform.stop();
-  }, patienceMs);
+  }, waitTimeoutMs);
 
   /** Both sides have identical, non-empty disks. */
   async function expectEqualDisks({ status }: ProtectedVm): Promise<void> {
@@ -61,17 +61,17 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
         placement,
         disks: "pod",
       });
-      const first = await platform.waitUntilReady(guest, patienceMs / 2);
+      const first = await platform.waitUntilReady(guest, waitTimeoutMs / 2);
       await expectEqualDisks(first);
       const settings = readFileSync(settingsPath(rootOf(first.status?.guest ?? "", "node-a")));
       await platform.lab.powerOff("node-a");
-      say("node-a is off");
-      await witness.hear();
+      log("node-a is off");
+      await witness.waitForReplies();
       await platform.lab.powerOn("node-a");
       await sleep(2_000);
       const after = await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === "node-b");
-      await platform.waitUntilReady(guest, patienceMs / 2);
-      say("protected again");
+      await platform.waitUntilReady(guest, waitTimeoutMs / 2);
+      log("protected again");
       await witness.expectNothingLost();
       await expectEqualDisks((await platform.readProtectedVm(guest)) ?? after);
       expect(readFileSync(settingsPath(rootOf(after.status?.guest ?? "", "node-b"))).equals(settings)).toBe(true);
@@ -79,6 +79,6 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
       const disk = readFileSync(`${rootOf(after.status?.guest ?? "", "node-b")}${diskPaths[0]}`);
       expect(disk.includes("container disk ")).toBe(true);
     },
-    2 * patienceMs,
+    2 * waitTimeoutMs,
   );
 });

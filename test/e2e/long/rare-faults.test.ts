@@ -11,14 +11,14 @@ import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.
 import { startClient } from "../../lab/clients/client-process.ts";
 import { kubectl } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { component, cyclePower, deletePods, rollAgents } from "../strikes.ts";
+import { component, cyclePower, deletePods, rollAgents } from "../cluster-faults.ts";
 import { waitUntil } from "../wait-until.ts";
 import {
   describeOnCluster,
   type ClusterFault,
   faultMsMax,
-  say,
-  type Scene,
+  log,
+  type FaultContext,
   setUpMsMax,
   testNothingLost,
   ClusterWitness,
@@ -30,7 +30,7 @@ const address = "10.77.0.62";
 const agentsRolled: ClusterFault = {
   what: "all agents are replaced, one node after the other, as an upgrade does it",
   ends: "anywhere",
-  strike: async ({ platform }) => {
+  inject: async ({ platform }) => {
     await rollAgents(platform, () => Promise.resolve(true));
   },
 };
@@ -38,12 +38,12 @@ const agentsRolled: ClusterFault = {
 const standbyLostAgain: ClusterFault = {
   what: "the standby's node loses power again while it receives the copy",
   ends: "there",
-  strike: async (scene) => {
-    const { platform, primary, standby } = scene;
+  inject: async (context) => {
+    const { platform, primary, standby } = context;
     await platform.lab.powerOff(standby);
     await sleep(5_000);
     await platform.lab.powerOn(standby);
-    await waitForState(scene, primary, "syncing");
+    await waitForState(context, primary, "syncing");
     await cyclePower(platform, standby);
   },
 };
@@ -51,14 +51,14 @@ const standbyLostAgain: ClusterFault = {
 const agentLostAgain: ClusterFault = {
   what: "the agent that runs the guest is killed while the standby receives the copy of an earlier fault",
   ends: "anywhere", // The copy may be complete by the time the agent is dead, and then the standby takes over.
-  strike: async (scene) => {
-    await cyclePower(scene.platform, scene.standby);
-    await waitForState(scene, scene.primary, "syncing");
-    await deletePods(scene.platform, component("agent"), scene.primary);
+  inject: async (context) => {
+    await cyclePower(context.platform, context.standby);
+    await waitForState(context, context.primary, "syncing");
+    await deletePods(context.platform, component("agent"), context.primary);
   },
 };
 
-async function waitForState({ platform, guest: name }: Scene, node: string, state: string): Promise<void> {
+async function waitForState({ platform, guest: name }: FaultContext, node: string, state: string): Promise<void> {
   const uidGuest = present((await platform.readProtectedVm(name))?.status?.guest, "the guest's name");
   const ref = { kind: kindOf("twinrun.dev/v1alpha1", "GuestPair"), namespace: systemNamespace, name: uidGuest };
   for (;;) {
@@ -81,7 +81,7 @@ async function replaceEtcdMember(platform: Platform, index: number): Promise<voi
   await inSystem("wait", "--for=delete", `pod/${name}-0`, "--timeout=90s");
   await inSystem("delete", "pvc", `data-${name}-0`);
   const directory = mkdtempSync(join(tmpdir(), "twinrun-etcd-"));
-  const ask = async (call: string, body: object): Promise<{ readonly members: readonly Member[] }> => {
+  const callEtcd = async (call: string, body: object): Promise<{ readonly members: readonly Member[] }> => {
     const other = await inSystem(
       "get",
       "service",
@@ -92,8 +92,8 @@ async function replaceEtcdMember(platform: Platform, index: number): Promise<voi
       each.startsWith("--") ? each : join(directory, each),
     );
     const url = `https://${other}:2379/v3/cluster/member/${call}`;
-    const said = await platform.lab.nodeExec("node-a", ["curl", "-sS", ...files, "-d", JSON.stringify(body), url]);
-    return JSON.parse(said) as { readonly members: readonly Member[] };
+    const output = await platform.lab.nodeExec("node-a", ["curl", "-sS", ...files, "-d", JSON.stringify(body), url]);
+    return JSON.parse(output) as { readonly members: readonly Member[] };
   };
   try {
     const { data } = JSON.parse(await inSystem("get", "secret", "twinrun-etcd-tls", "--output=json")) as {
@@ -102,10 +102,10 @@ async function replaceEtcdMember(platform: Platform, index: number): Promise<voi
     for (const [file, content] of Object.entries(data)) {
       writeFileSync(join(directory, file), Buffer.from(content, "base64"), { mode: 0o600 });
     }
-    const lost = (await ask("list", {})).members.find((member) => member.name === name);
-    await ask("remove", { ID: present(lost, "the lost member is a member").ID });
+    const lost = (await callEtcd("list", {})).members.find((member) => member.name === name);
+    await callEtcd("remove", { ID: present(lost, "the lost member is a member").ID });
     const own = await inSystem("get", "service", name, "--output=jsonpath={.spec.clusterIP}");
-    await ask("add", { peerURLs: [`https://${own}:2380`] });
+    await callEtcd("add", { peerURLs: [`https://${own}:2380`] });
   } finally {
     rmSync(directory, { recursive: true });
   }
@@ -136,7 +136,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", say });
+    platform = await sharePlatform({ store: "etcd", log });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
   }, setUpMsMax);
@@ -148,7 +148,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   test(
     "all agents are replaced, one node after the other, and no node counts as lost for it",
     async () => {
-      await witness.endure(agentsRolled);
+      await witness.injectAndRecover(agentsRolled);
       expect((await listEvents(platform)).filter((line) => /^(Stalled|NotRunning|Reprotecting):/.test(line))).toEqual(
         [],
       );
@@ -163,10 +163,10 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
       await platform.lab.stopApiServer();
       const endMs = performance.now() + 60_000;
       while (performance.now() < endMs) {
-        await witness.hear();
+        await witness.waitForReplies();
       }
       await platform.lab.startApiServer();
-      say("the API server is back after a minute");
+      log("the API server is back after a minute");
       // Somewhat longer than Kubernetes considers its nodes NotReady.
       const calmMs = performance.now() + 75_000;
       while (performance.now() < calmMs) {
@@ -177,7 +177,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
         expect(now.status).toMatchObject({ primary, standby: { node: standby?.node, vmi: standby?.vmi } });
         await sleep(500);
       }
-      await witness.hear();
+      await witness.waitForReplies();
     },
     faultMsMax,
   );
@@ -185,7 +185,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   test.each([standbyLostAgain, agentLostAgain])(
     "$what",
     async (fault) => {
-      await witness.endure(fault);
+      await witness.injectAndRecover(fault);
     },
     faultMsMax,
   );
@@ -194,13 +194,13 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
     "a member of the quorum's etcd is lost with its volume and replaced: it counts like the others",
     async () => {
       await replaceEtcdMember(platform, 1);
-      say("the member was replaced");
-      const scene = await witness.readScene();
+      log("the member was replaced");
+      const context = await witness.readContext();
       // One of the two old members is away with it, wherever they are: the new one has to make up the majority.
-      await witness.endure({
+      await witness.injectAndRecover({
         what: "a node of the pair loses power after a member of etcd was replaced",
         ends: "elsewhere",
-        strike: () => cyclePower(platform, scene.primary),
+        inject: () => cyclePower(platform, context.primary),
       });
     },
     faultMsMax,
@@ -211,14 +211,14 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   test(
     "both nodes of a pair lose power: the guest reboots on one side only, and that is reported",
     async () => {
-      const { primary, standby } = await witness.readScene();
+      const { primary, standby } = await witness.readContext();
       const earlier = await listEvents(platform);
       await Promise.all([platform.lab.powerOff(primary), platform.lab.powerOff(standby)]);
       await sleep(5_000);
       await Promise.all([platform.lab.powerOn(primary), platform.lab.powerOn(standby)]);
       const isRestart = (line: string): boolean =>
         !earlier.includes(line) && line.startsWith("NotRunning:") && line.includes(primary) && !line.includes(standby);
-      say(
+      log(
         await waitUntil("an event names the node that boots the VM", async () =>
           (await listEvents(platform)).find(isRestart),
         ),

@@ -5,7 +5,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kubectl, spawnTwinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
-import { describeOnCluster, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, log, setUpMsMax } from "../witness.ts";
 
 const timeoutMs = 600_000;
 const command = ["doctor", "--smoke-test", "--namespace", tenantNamespace, "--timeout", "4m"];
@@ -17,7 +17,7 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
   const listLeftovers = (): Promise<string> => list("protectedvms,guestpairs,virtualmachineinstances");
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -30,7 +30,7 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
       const child = spawnTwinrun(platform, [...command, "--output", "wide"]);
       child.stderr.pipe(process.stderr);
       const [output] = await Promise.all([text(child.stdout), once(child, "exit")]);
-      say(output);
+      log(output);
       expect(child.exitCode).toBe(0);
       expect(output.match(/ok +Shim:/g)).toHaveLength(3);
       for (const check of [

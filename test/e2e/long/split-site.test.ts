@@ -13,17 +13,17 @@ import { type GuestPair, parseGuestPair } from "../../../src/api/guest-pair.ts";
 import { type SplitSitePairStatus } from "../../../src/api/split-site-pair.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { makeCertificate } from "../../../src/platform/net/pki.ts";
-import { type ComputerName } from "../../lab/kubernetes/network.ts";
+import { generateCertificate } from "../../../src/platform/net/pki.ts";
+import { type ExternalHostName } from "../../lab/kubernetes/network.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { forceOwner, kubectl } from "../kubectl.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { cyclePower, vmis } from "../strikes.ts";
+import { cyclePower, vmis } from "../cluster-faults.ts";
 import {
   describeOnCluster,
   faultMsMax,
-  say,
-  type Scene,
+  log,
+  type FaultContext,
   setUpMsMax,
   testNothingLost,
   ClusterWitness,
@@ -37,7 +37,7 @@ const root = join(import.meta.dirname, "../../..");
 const placement = { splitSitePairRef: { name: "campus" } };
 
 /** A file-backed quorum on its own host, which can be stopped and started. */
-class QuorumComputer {
+class QuorumHost {
   readonly #files: { readonly directory: string; readonly namespace: string; readonly address: string };
   #process: ChildProcess | undefined;
 
@@ -73,10 +73,10 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   let platform: Platform;
   let witness: ClusterWitness;
   const directory = mkdtempSync(join(tmpdir(), "twinrun-third-place-"));
-  const quorums: QuorumComputer[] = [];
+  const quorums: QuorumHost[] = [];
 
-  async function openQuorum(name: ComputerName): Promise<QuorumComputer> {
-    const place = platform.lab.network.addComputer(name);
+  async function openQuorum(name: ExternalHostName): Promise<QuorumHost> {
+    const place = platform.lab.network.addExternalHost(name);
     const own = mkdtempSync(join(directory, `${name}-`));
     const ref = { kind: kindOf("v1", "Secret"), namespace: systemNamespace, name: "twinrun-ca" };
     const { data = {} } = present(
@@ -85,12 +85,12 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     );
     const read = (key: string): string => Buffer.from(data[key] ?? "", "base64").toString("utf8");
     const authority = { certPem: read("tls.crt"), keyPem: read("tls.key") };
-    const wish = { identity: { service: "quorum", name } as const, seconds: 86_400, hosts: [place.address] };
-    const { certPem, keyPem } = await makeCertificate(authority, wish);
+    const options = { identity: { service: "quorum", name } as const, seconds: 86_400, hosts: [place.address] };
+    const { certPem, keyPem } = await generateCertificate(authority, options);
     writeFileSync(join(own, "ca.crt"), read("ca.crt"));
     writeFileSync(join(own, "tls.crt"), certPem);
     writeFileSync(join(own, "tls.key"), keyPem, { mode: 0o600 });
-    const quorum = new QuorumComputer({ directory: own, ...place });
+    const quorum = new QuorumHost({ directory: own, ...place });
     quorum.start();
     quorums.push(quorum);
     return quorum;
@@ -112,12 +112,12 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   async function until<Value>(
     what: string,
     read: () => Promise<Value>,
-    holds: (value: Value) => boolean,
+    condition: (value: Value) => boolean,
   ): Promise<Value> {
     const deadlineMs = Date.now() + faultMsMax / 2;
     for (;;) {
       const value = await read().catch(() => undefined);
-      if (value !== undefined && holds(value)) {
+      if (value !== undefined && condition(value)) {
         return value;
       }
       if (Date.now() > deadlineMs) {
@@ -127,31 +127,31 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     }
   }
 
-  const saysOf = (status: SplitSitePairStatus, type: string): string | undefined =>
+  const conditionOf = (status: SplitSitePairStatus, type: string): string | undefined =>
     status.conditions?.find((condition) => condition.type === type)?.status;
 
   /** The active quorum, according to both engines. */
-  const isInForce = (pair: GuestPair, seat: string): boolean => {
+  const isActiveQuorum = (pair: GuestPair, activeQuorum: string): boolean => {
     const sides = (pair.status?.sides ?? []).filter(
-      ({ quorums: seen }) => seen?.some((one) => one.inForce && one.seat === seat) === true,
+      ({ quorums: seen }) => seen?.some((one) => one.inForce && one.seat === activeQuorum) === true,
     );
     return sides.length === 2;
   };
 
-  async function cutSites({ primary, standby }: Scene): Promise<void> {
+  async function cutSites({ primary, standby }: FaultContext): Promise<void> {
     for (const network of ["management", "replication"] as const) {
       platform.lab.cutLink(primary, network, standby);
     }
     await sleep(5_000);
     for (const network of ["management", "replication"] as const) {
-      platform.lab.mendLink(primary, network, standby);
+      platform.lab.restoreLink(primary, network, standby);
     }
   }
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], say });
+    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
     const [preferred, alternate] = [await openQuorum("third-1"), await openQuorum("third-2")];
-    await platform.lab.network.setDistance("node-b", 5);
+    await platform.lab.network.setLatency("node-b", 5);
     for (const [node, site] of [
       ["node-a", "north"],
       ["node-b", "south"],
@@ -189,8 +189,8 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   test(
     "a guest has a side in each, and the preferred quorum decides",
     async () => {
-      expect(await witness.readScene()).toMatchObject({ primary: "node-a", standby: "node-b" });
-      await until("the preferred quorum", readPair, (pair) => isInForce(pair, "preferred"));
+      expect(await witness.readContext()).toMatchObject({ primary: "node-a", standby: "node-b" });
+      await until("the preferred quorum", readPair, (pair) => isActiveQuorum(pair, "preferred"));
       const { sites } = await until("both sites' sight", readSites, ({ sites: seen }) =>
         (seen ?? []).every(({ quorums: each }) => each?.length === 2 && each.every(({ reachable }) => reachable)),
       );
@@ -205,19 +205,19 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   test.each([5, 10, 20])(
     "%i ms apart: the WAN link is cut, and a site is lost",
     async (distanceMs) => {
-      await platform.lab.network.setDistance("node-b", distanceMs);
+      await platform.lab.network.setLatency("node-b", distanceMs);
       const { roundTripMs, links } = await until(
         `${distanceMs} ms`,
         readSites,
-        (status) => (status.roundTripMs ?? 0) >= distanceMs && saysOf(status, "LinksHealthy") === "True",
+        (status) => (status.roundTripMs ?? 0) >= distanceMs && conditionOf(status, "LinksHealthy") === "True",
       );
       note(`${distanceMs} ms: measured`, JSON.stringify({ roundTripMs, links }));
-      await witness.endure({ what: `${distanceMs} ms, the line is cut`, ends: "there", strike: cutSites });
+      await witness.injectAndRecover({ what: `${distanceMs} ms, the line is cut`, ends: "there", inject: cutSites });
       note(`${distanceMs} ms: the line is cut for 5 s`, "no reply lost");
-      await witness.endure({
+      await witness.injectAndRecover({
         what: `${distanceMs} ms, the primary's site loses power`,
         ends: "elsewhere",
-        strike: (scene) => cyclePower(platform, scene.primary),
+        inject: (context) => cyclePower(platform, context.primary),
       });
       note(`${distanceMs} ms: the primary's site is lost`, "the other one goes on");
     },
@@ -227,7 +227,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   test(
     "beyond maxRoundTripMs the pair is flagged and no further guest is placed; within it again, it is",
     async () => {
-      const far = await until("flagged", readSites, (status) => saysOf(status, "RoundTripWithinBound") === "False");
+      const far = await until("flagged", readSites, (status) => conditionOf(status, "RoundTripWithinBound") === "False");
       const late = { name: "late", kind: "busybox", address: "10.77.0.67", placement } as const;
       await platform.apply(buildProtectedGuest(late));
       const stalled = await until(
@@ -243,8 +243,8 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         namespace: tenantNamespace,
         name: "late",
       });
-      await platform.lab.network.setDistance("node-b", 5);
-      const near = await until("within", readSites, (status) => saysOf(status, "RoundTripWithinBound") === "True");
+      await platform.lab.network.setLatency("node-b", 5);
+      const near = await until("within", readSites, (status) => conditionOf(status, "RoundTripWithinBound") === "True");
       note(`within ${boundMs} ms again`, `${near.roundTripMs ?? 0} ms`);
     },
     faultMsMax,
@@ -255,18 +255,18 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     async () => {
       const [preferred] = quorums;
       platform.lab.cutLink("node-b", "management", "third-1");
-      await until("the alternate quorum", readPair, (pair) => isInForce(pair, "alternate"));
+      await until("the alternate quorum", readPair, (pair) => isActiveQuorum(pair, "alternate"));
       note("the south does not see the preferred quorum", "both sides are on the alternate one");
       preferred?.stop();
-      await witness.endure({
+      await witness.injectAndRecover({
         what: "the preferred quorum is gone, the primary's site loses power",
         ends: "elsewhere",
-        strike: (scene) => cyclePower(platform, scene.primary),
+        inject: (context) => cyclePower(platform, context.primary),
       });
       note("then it dies, then the primary's site", "the other one goes on");
       preferred?.start();
-      platform.lab.mendLink("node-b", "management", "third-1");
-      await until("the preferred quorum again", readPair, (pair) => isInForce(pair, "preferred"));
+      platform.lab.restoreLink("node-b", "management", "third-1");
+      await until("the preferred quorum again", readPair, (pair) => isActiveQuorum(pair, "preferred"));
       note("the preferred quorum is back", "both sides are on it again");
     },
     2 * faultMsMax,
@@ -278,13 +278,13 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       quorums.forEach((quorum) => {
         quorum.stop();
       });
-      await witness.hear();
+      await witness.waitForReplies();
       await sleep(5_000);
-      await witness.hear();
+      await witness.waitForReplies();
       quorums.forEach((quorum) => {
         quorum.start();
       });
-      await until("reached again", readSites, (status) => saysOf(status, "QuorumReachable") === "True");
+      await until("reached again", readSites, (status) => conditionOf(status, "QuorumReachable") === "True");
       note("both quorums are away for a while", "the healthy pair goes on");
     },
     faultMsMax,
@@ -295,7 +295,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   test(
     "both sites start from cold: the owner of the last term boots the guest",
     async () => {
-      const { primary, standby } = await witness.readScene();
+      const { primary, standby } = await witness.readContext();
       const before = await listInstances();
       await Promise.all([platform.lab.powerOff(primary), platform.lab.powerOff(standby)]);
       await sleep(3_000);
@@ -323,7 +323,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   test(
     "a site is lost for good with the only good copy: a user makes the other one the owner, and that is recorded",
     async () => {
-      const { primary, standby } = await witness.readScene();
+      const { primary, standby } = await witness.readContext();
       await platform.lab.powerOff(standby);
       await until(
         "alone",

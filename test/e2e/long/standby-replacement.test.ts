@@ -6,8 +6,8 @@ import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { tscFrequencyLabel } from "../../lab/kubernetes/kubevirt/topology-hints.ts";
 import { NodeProcess } from "../node-processes.ts";
 import { isReady, type Platform, sharePlatform } from "../platform.ts";
-import { vmis } from "../strikes.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost } from "../witness.ts";
+import { vmis } from "../cluster-faults.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
 const nodes = ["node-a", "node-b"];
 const FIRST_HZ = 2_099_998_000;
@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
     present(NodeProcess.list(platform.lab, node, /,tsc-frequency=/)[0], `a QEMU on ${node}`);
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
     await labelNodes(FIRST_HZ);
     const cpu = { features: [{ name: "invtsc", policy: "require" }] };
     witness = await ClusterWitness.start(platform, {
@@ -48,10 +48,10 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
     "is not Ready while its standby hangs, and gets a new standby with the first frequency",
     async () => {
       await labelNodes(LATER_HZ);
-      await witness.endure({
+      await witness.injectAndRecover({
         what: "the standby's QEMU hangs",
         ends: "there",
-        strike: async ({ guest, standby }) => {
+        inject: async ({ guest, standby }) => {
           await findQemu(standby).signal("STOP");
           await platform.waitForProtectedVm(guest, (vm) => !isReady(vm));
         },
@@ -59,7 +59,7 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
       const { items } = await platform.cluster.list(vmis, {});
       const hints = items.map((vmi) => readPath(vmi, "status", "topologyHints", "tscFrequency"));
       expect(new Set(hints)).toEqual(new Set([FIRST_HZ, LATER_HZ]));
-      expect(findQemu((await witness.readScene()).standby).read("cmdline")).toContain(`tsc-frequency=${FIRST_HZ}`);
+      expect(findQemu((await witness.readContext()).standby).read("cmdline")).toContain(`tsc-frequency=${FIRST_HZ}`);
     },
     faultMsMax,
   );
@@ -67,7 +67,7 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
   test(
     "has dropped what the new standby's pod sent from the VM's MAC address",
     async () => {
-      const { standby } = await witness.readScene();
+      const { standby } = await witness.readContext();
       const table = await platform.lab.nodeExec(standby, ["nft", "list", "table", "bridge", "twinrun"]);
       expect(table).toMatch(/counter dropped \{\s*packets [1-9]/);
     },
@@ -77,10 +77,10 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
   test(
     "fails over to that standby",
     async () => {
-      await witness.endure({
+      await witness.injectAndRecover({
         what: "the primary's QEMU dies",
         ends: "elsewhere",
-        strike: ({ primary }) => findQemu(primary).signal("KILL"),
+        inject: ({ primary }) => findQemu(primary).signal("KILL"),
       });
     },
     faultMsMax,

@@ -23,7 +23,7 @@ import {
   tenantNamespace as namespace,
 } from "../platform.ts";
 import { waitUntil } from "../wait-until.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const PORT = 7700;
 const HOSTNAME = "kubernetes.io/hostname";
@@ -144,8 +144,8 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
   }
 
   async function waitForEndpoints(node: string): Promise<void> {
-    const wanted = client.hosts.map(() => node).join();
-    await waitUntil(`each Service has one endpoint, on ${node}`, () => listEndpointNodes().join() === wanted);
+    const expected = client.hosts.map(() => node).join();
+    await waitUntil(`each Service has one endpoint, on ${node}`, () => listEndpointNodes().join() === expected);
     seenNodes.clear();
   }
 
@@ -153,9 +153,9 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     client.attempts.filter(({ startedAtMs }) => startedAtMs > sinceMs);
 
   async function waitForReplies(sinceMs = Date.now()): Promise<void> {
-    const answers = (host: string): boolean =>
+    const responses = (host: string): boolean =>
       listAttempts(sinceMs).some((each) => each.host === host && each.isAnswered);
-    await waitUntil("each Service answers", () => client.hosts.every(answers));
+    await waitUntil("each Service answers", () => client.hosts.every(responses));
   }
 
   async function waitForProtection(name: string): Promise<void> {
@@ -170,12 +170,12 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     restartClient();
     await waitForEndpoints(survivor);
     const routedAtMs = Date.now();
-    say(`${name}: ${lost} lost power; endpoints changed after ${routedAtMs - lostAtMs} ms`);
+    log(`${name}: ${lost} lost power; endpoints changed after ${routedAtMs - lostAtMs} ms`);
     const node = await platform.cluster.read({ kind: kindOf("v1", "Node"), name: lost });
     await waitUntil("a Service answers", () => listAttempts(routedAtMs).some(({ isAnswered }) => isAnswered));
-    say(`${name}: first reply after ${Date.now() - lostAtMs} ms`);
+    log(`${name}: first reply after ${Date.now() - lostAtMs} ms`);
     await waitForReplies(routedAtMs);
-    say(`${name}: replies on all Services after ${Date.now() - lostAtMs} ms`);
+    log(`${name}: replies on all Services after ${Date.now() - lostAtMs} ms`);
     await poweringOff;
     expect(readObjects(node, "status", "conditions").find(({ type }) => type === "Ready")?.["status"]).toBe("True");
     expect(await listPolicyNodes(name)).toContain(survivor);
@@ -207,8 +207,8 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     platform = await startPlatform({
       store: "lease",
       kinds: ["busybox"],
-      say,
-      installChart: (started) => started.installChart(values, say),
+      log,
+      installChart: (started) => started.installChart(values, log),
     });
     const archive = await provideContainerDisk("busybox");
     await Promise.all(protection.placement.nodes.map((node) => platform.lab.importImage(node, archive)));
@@ -263,7 +263,7 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
         await waitForReplies();
         expect([...seenNodes]).toEqual(["node-b"]);
         expect(listAttempts(sinceMs).filter(({ isAnswered }) => !isAnswered)).toEqual([]);
-        say(`${name}: ${listAttempts(sinceMs).length} requests were answered while the standby was replaced`);
+        log(`${name}: ${listAttempts(sinceMs).length} requests were answered while the standby was replaced`);
       },
       faultMsMax,
     );
@@ -278,7 +278,7 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
           }
           return spec.nodeName === "node-b";
         });
-        await platform.waitForPods(say);
+        await platform.waitForPods(log);
         await loseNode(name, "node-b", "node-a");
         await platform.lab.powerOn("node-b");
         await waitForProtection(name);

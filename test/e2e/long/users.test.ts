@@ -3,7 +3,7 @@
  * released. A guest is paused, resumed, shut down by KubeVirt on one side, reapplied and edited.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
-import { readSideMark } from "../../../src/api/guest-names.ts";
+import { parseSideSuffix } from "../../../src/api/guest-names.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../../src/api/requests.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/kube/kube-object.ts";
@@ -13,7 +13,7 @@ import { healthOf } from "../../fixtures/cluster/argocd-health.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax, ClusterWitness } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const graceSeconds = 30;
 /** Detection time is not tested here, and a busy host must not cause a false fault. */
@@ -35,7 +35,7 @@ describeOnCluster(import.meta.filename)("users", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", say });
+    platform = await sharePlatform({ store: "lease", log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -103,7 +103,7 @@ describeOnCluster(import.meta.filename)("users", () => {
   describe("adoption", () => {
     const machine = "till";
     const address = "10.77.0.61";
-    const wish = { name: machine, kind: "busybox", address, graceSeconds } as const;
+    const options = { name: machine, kind: "busybox", address, graceSeconds } as const;
     let original: Found;
     let client: ClusterWitness;
 
@@ -114,7 +114,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     test(
       "a VirtualMachine that runs is protected, with the one restart that its owner allows",
       async () => {
-        await platform.apply(buildMachine(wish));
+        await platform.apply(buildMachine(options));
         const before = await waitUntil("it runs", async () => {
           const instance = await readInstance();
           return readText(instance, "status", "phase") === "Running" && instance;
@@ -148,11 +148,11 @@ describeOnCluster(import.meta.filename)("users", () => {
       async () => {
         const { primary, standby } = await readSides(machine);
         await platform.lab.powerOff(primary.node);
-        say(`adopted: ${primary.node} is off`);
-        await client.hear();
+        log(`adopted: ${primary.node} is off`);
+        await client.waitForReplies();
         await platform.lab.powerOn(primary.node);
         await platform.waitForProtectedVm(machine, ({ status }) => status?.primary?.node === standby.node);
-        say(`adopted: on ${(await readSides(machine)).primary.node}`);
+        log(`adopted: on ${(await readSides(machine)).primary.node}`);
       },
       faultMsMax,
     );
@@ -164,8 +164,8 @@ describeOnCluster(import.meta.filename)("users", () => {
         const before = client.repliesCount;
         await platform.cluster.remove(refOf(kinds.protectedVm, machine));
         await waitUntil("the ProtectedVM is gone", async () => (await platform.readProtectedVm(machine)) === undefined);
-        say(`given back; ${client.repliesCount - before} replies meanwhile`);
-        await client.hear(200);
+        log(`given back; ${client.repliesCount - before} replies meanwhile`);
+        await client.waitForReplies(200);
         await waitUntil("the volumes of the second side are gone", async () => (await listTraces()).length === 0);
         const [now, instance] = [await readMachine(), await readInstance()];
         expect(now.spec).toEqual(original.spec);
@@ -175,7 +175,7 @@ describeOnCluster(import.meta.filename)("users", () => {
         expect(readText(instance, "status", "phase")).toBe("Running");
         await client.expectNothingLost();
         const claims = await platform.cluster.list(kinds.claim, { namespace: tenantNamespace });
-        expect(claims.items.filter(({ metadata }) => readSideMark(metadata.name) !== undefined)).toEqual([]);
+        expect(claims.items.filter(({ metadata }) => parseSideSuffix(metadata.name) !== undefined)).toEqual([]);
       },
       faultMsMax,
     );
@@ -193,7 +193,7 @@ describeOnCluster(import.meta.filename)("users", () => {
         });
         expect(instance.metadata.uid).not.toBe(metadata.uid);
         expect(instance.metadata.annotations?.["hooks.kubevirt.io/hookSidecars"]).toBeUndefined();
-        const again = await ClusterWitness.watch(platform, wish);
+        const again = await ClusterWitness.watch(platform, options);
         await again.stop();
         await platform.cluster.remove(refOf(kinds.vm, machine));
       },
@@ -278,7 +278,7 @@ describeOnCluster(import.meta.filename)("users", () => {
         });
         await waitUntil("all is as before", async () => isSameJson(await Promise.all(refs.map(readMarks)), before));
         await platform.waitUntilReady(guest);
-        await client.hear();
+        await client.waitForReplies();
       },
       faultMsMax,
     );
@@ -294,9 +294,9 @@ describeOnCluster(import.meta.filename)("users", () => {
         const before = await platform.waitUntilReady(guest);
         const primary = present(before.status?.primary, "a primary");
         await command(primary, "pause");
-        await client.hearNothing(4_000);
+        await client.waitForSilence(4_000);
         await command(primary, "unpause");
-        await client.hear();
+        await client.waitForReplies();
         const after = await platform.waitUntilReady(guest);
         expect([after.status?.term, after.status?.primary]).toEqual([before.status?.term, before.status?.primary]);
       },
@@ -309,7 +309,7 @@ describeOnCluster(import.meta.filename)("users", () => {
         const { standby } = await readSides(guest);
         await request(guest, requestAnnotations.switchoverTo, standby.node);
         await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby.node);
-        await client.hear();
+        await client.waitForReplies();
       },
       faultMsMax,
     );
@@ -320,12 +320,12 @@ describeOnCluster(import.meta.filename)("users", () => {
         const { primary, standby } = await readSides(guest);
         await command(standby, "unpause");
         await sleep(2_000);
-        await client.hear();
+        await client.waitForReplies();
         const { node, vmi } = standby;
         expect(await readSides(guest)).toMatchObject({ primary, standby: { node, vmi } });
         await request(guest, requestAnnotations.failoverFrom, primary.node);
         await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby.node);
-        await client.hear();
+        await client.waitForReplies();
       },
       faultMsMax,
     );
@@ -348,7 +348,7 @@ describeOnCluster(import.meta.filename)("users", () => {
         await expectAgent(primary);
         await platform.cluster.remove(refOf(kinds.vmi, primary.vmi.name, primary.vmi.namespace));
         await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby.node);
-        await client.hear();
+        await client.waitForReplies();
         await platform.waitUntilReady(guest, faultMsMax / 3);
       },
       faultMsMax,

@@ -10,17 +10,17 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type IncidentReport } from "../../../src/monitoring/watchdog/core/incident-report.ts";
 import {
-  parseNotice,
+  parseNotification,
   planAlertmanager,
-  type ReceivedNotice,
+  type ReceivedNotification,
   STRICT_ROUTE,
 } from "../../fixtures/monitoring/real-alertmanager.ts";
 import { type ServerProcess } from "../../fixtures/server-process.ts";
 import { waitToSee, WebReceiver } from "../../fixtures/monitoring/web-receiver.ts";
 import { twinrun } from "../kubectl.ts";
-import { buildDatabase, database, MonitoredShop, objectiveOf } from "../monitored-shop.ts";
+import { buildDatabase, database, MonitoredShop, sloReasonOf } from "../monitored-shop.ts";
 import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
-import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 /** Longer than the watchdog needs to detect and report a lost node. */
 const QUIET_MS = 40_000;
@@ -46,29 +46,29 @@ async function installChart(installed: Platform): Promise<void> {
     alertmanagers: [{ url: `http://${host}:${alertmanager.port}` }],
     nodeSelector: { "kubernetes.io/hostname": WATCHDOG_NODE },
   };
-  await installed.installChart({ ...chartValues("lease"), watchdog }, say);
+  await installed.installChart({ ...chartValues("lease"), watchdog }, log);
 }
 
 /** All received notifications except the test alert, which resolves by itself. */
-const listNotices = (): readonly ReceivedNotice[] =>
-  person.posts.map(parseNotice).filter(({ head }) => !head.includes("TwinrunTest"));
+const listNotices = (): readonly ReceivedNotification[] =>
+  person.posts.map(parseNotification).filter(({ head }) => !head.includes("TwinrunTest"));
 
 /** Resolves with the notifications received since `sinceMs`, once one of them has this heading. */
-async function waitForNotices(head: string, sinceMs: number): Promise<readonly ReceivedNotice[]> {
-  const listSince = (): readonly ReceivedNotice[] => listNotices().filter(({ atMs }) => atMs >= sinceMs);
+async function waitForNotifications(head: string, sinceMs: number): Promise<readonly ReceivedNotification[]> {
+  const listSince = (): readonly ReceivedNotification[] => listNotices().filter(({ atMs }) => atMs >= sinceMs);
   const found = await waitToSee(head, () => listSince().find((notice) => notice.head === head), faultMsMax / 2);
-  say(`after ${Math.round((found.atMs - sinceMs) / 1_000)} s: ${head}: ${found.summary} Done: ${found.done}`);
+  log(`after ${Math.round((found.atMs - sinceMs) / 1_000)} s: ${head}: ${found.summary} Done: ${found.done}`);
   return listSince();
 }
 
-const listHeads = (notices: readonly ReceivedNotice[]): readonly string[] => notices.map(({ head }) => head);
+const listHeads = (notices: readonly ReceivedNotification[]): readonly string[] => notices.map(({ head }) => head);
 
 async function listOpen(): Promise<readonly string[]> {
   const { open } = JSON.parse(await twinrun(platform, "incidents", "--output", "json")) as IncidentReport;
   return open.map(({ incident }) => incident);
 }
 
-const story = (name: string, body: () => Promise<void>): void => {
+const scenario = (name: string, body: () => Promise<void>): void => {
   test(name, body, faultMsMax);
 };
 
@@ -76,7 +76,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-alertmanager-"));
     person = await WebReceiver.open();
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, say });
+    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, log });
     monitored = new MonitoredShop(platform, platform.lab);
     platform.lab.provideFaultyVolumes();
     await platform.apply(buildDatabase(OBJECTIVE_MS));
@@ -89,7 +89,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     await platform.stop();
   }, faultMsMax);
 
-  story("the installation and a new guest are told to nobody, and a test message arrives", async () => {
+  scenario("the installation and a new guest are told to nobody, and a test message arrives", async () => {
     await monitored.findDatabase();
     await twinrun(platform, "notify", "test");
     await waitToSee("the test message", () => person.posts.find(({ body }) => body.includes("TwinrunTest")));
@@ -98,25 +98,25 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     expect(listNotices()).toEqual([]);
   });
 
-  story("a slow disk is one notice with the volume and a command, and one more when that has helped", async () => {
+  scenario("a slow disk is one notice with the volume and a command, and one more when that has helped", async () => {
     const { node, volume } = await monitored.findDatabase();
     await platform.waitForProtectedVm(
       database,
-      (vm) => objectiveOf(vm) === "Met" && vm.status?.monitoring?.probes[0]?.healthyMs !== undefined,
+      (vm) => sloReasonOf(vm) === "Met" && vm.status?.monitoring?.probes[0]?.healthyMs !== undefined,
     );
     const [sinceMs, incident] = [Date.now(), `TwinrunServiceSlow service/${tenantNamespace}/${database}`];
-    await platform.lab.provideFaultyVolumes().begin(node, "crowded");
-    const slow = (await waitForNotices(`firing ${incident}`, sinceMs)).at(-1);
+    await platform.lab.provideFaultyVolumes().inject(node, "crowded");
+    const slow = (await waitForNotifications(`firing ${incident}`, sinceMs)).at(-1);
     expect(slow?.summary).toMatch(new RegExp(`${volume}.*${node}`));
     const [, command = ""] = /kubectl twinrun (switchover .*)$/.exec(slow?.remedy ?? "") ?? [];
     await twinrun(platform, ...command.split(" "));
-    await platform.lab.provideFaultyVolumes().mend(node);
-    const heads = listHeads(await waitForNotices(`resolved ${incident}`, sinceMs));
+    await platform.lab.provideFaultyVolumes().repair(node);
+    const heads = listHeads(await waitForNotifications(`resolved ${incident}`, sinceMs));
     expect(heads.filter((head) => head.includes("Service"))).toEqual([`firing ${incident}`, `resolved ${incident}`]);
     await waitToSee("no incident is open", async () => (await listOpen()).length === 0 || undefined);
   });
 
-  story("a node that is switched off in its maintenance is told to nobody", async () => {
+  scenario("a node that is switched off in its maintenance is told to nobody", async () => {
     const { node } = await monitored.findDatabase();
     const before = listNotices();
     await twinrun(platform, "maintenance", node, "begin", "--yes", "--reason", "a test");
@@ -129,26 +129,26 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     expect(listNotices().slice(before.length)).toEqual([]);
   });
 
-  story(
+  scenario(
     "a node that loses its power is one notice with what became of its guest, and one when it is back",
     async () => {
       const { node } = await monitored.findDatabase();
       const [sinceMs, incident] = [Date.now(), `TwinrunNodeLost node/${node}`];
       await platform.lab.powerOff(node);
-      const [lost] = await waitForNotices(`firing ${incident}`, sinceMs);
+      const [lost] = await waitForNotifications(`firing ${incident}`, sinceMs);
       expect(lost?.summary).toContain(node);
       expect(await twinrun(platform, "incidents")).toMatch(new RegExp(`^node/${node} +critical `, "m"));
       await sleep(QUIET_MS);
       await platform.lab.powerOn(node);
       await monitored.findDatabase();
-      await waitForNotices(`resolved ${incident}`, sinceMs);
+      await waitForNotifications(`resolved ${incident}`, sinceMs);
       await sleep(QUIET_MS);
       const heads = listHeads(listNotices().filter(({ atMs }) => atMs >= sinceMs));
       expect(heads).toEqual([`firing ${incident}`, `resolved ${incident}`]);
     },
   );
 
-  story("an incident that is acknowledged is open, and told to nobody", async () => {
+  scenario("an incident that is acknowledged is open, and told to nobody", async () => {
     const { node } = await monitored.findDatabase();
     const [before, incident] = [listNotices(), `node/${node}`];
     expect(await twinrun(platform, "incidents", "ack", incident, "--for", "1h")).toContain(incident);

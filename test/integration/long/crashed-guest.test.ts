@@ -2,9 +2,9 @@
 import { test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { QmpClient } from "../../../src/platform/qemu/qmp-client.ts";
-import { tellGuest } from "../../lab/guest-acts.ts";
+import { sendGuestCommand } from "../../lab/guest-commands.ts";
 import { secondMonitorOf } from "../../lab/guests.ts";
-import { expectEnd, patienceMs, tellOfGuest } from "../guest-story.ts";
+import { expectEnd, waitTimeoutMs, runGuestScenario } from "../guest-scenario.ts";
 
 test.each([
   { what: "tells a panic device that its kernel panics", act: "panic", devices: ["panic"] },
@@ -12,28 +12,28 @@ test.each([
 ] as const)(
   "a guest that $what ends on both sides, and on none starts again",
   async ({ act, devices }) => {
-    await tellOfGuest({ options: { devices } }, async (story) => {
-      await tellGuest(story.lab, story.guest, act);
-      await expectEnd(story);
+    await runGuestScenario({ options: { devices } }, async (scenario) => {
+      await sendGuestCommand(scenario.lab, scenario.guest, act);
+      await expectEnd(scenario);
     });
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "a guest that is paused after a panic is not taken over when its QEMU is killed, as libvirt does",
   async () => {
-    await tellOfGuest({ options: { devices: ["panic-pauses"], secondMonitor: true } }, async (story) => {
-      const { lab, cluster, guest } = story;
-      await tellGuest(lab, guest, "panic");
+    await runGuestScenario({ options: { devices: ["panic-pauses"], secondMonitor: true } }, async (scenario) => {
+      const { lab, cluster, guest } = scenario;
+      await sendGuestCommand(lab, guest, "panic");
       const monitor = await QmpClient.connect(secondMonitorOf(guest.specs.a));
       while ((await monitor.execute("query-status", {})).status !== "guest-panicked") {
         await sleep(100);
       }
       monitor.close();
-      await cluster.endQemu("a", guest.name);
-      await expectEnd(story);
+      await cluster.terminateQemu("a", guest.name);
+      await expectEnd(scenario);
     });
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );

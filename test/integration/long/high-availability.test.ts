@@ -13,7 +13,7 @@ import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { sharePair } from "../shared-pair.ts";
 
-const patienceMs = 240_000;
+const waitTimeoutMs = 240_000;
 const networks = ["replication1", "replication2"] as const;
 
 let lab: Lab;
@@ -23,8 +23,8 @@ let guest: PlacedGuest;
 const withPair = sharePair({
   mode: "HighAvailability",
   failover: quickFailover,
-  prepare: (story) => {
-    ({ lab, cluster, guest } = story);
+  prepare: (scenario) => {
+    ({ lab, cluster, guest } = scenario);
   },
 });
 
@@ -37,7 +37,7 @@ function countBoots(host: PairHost): number {
 }
 
 async function waitForBoot(host: PairHost, before: number): Promise<void> {
-  const deadlineMs = Date.now() + patienceMs;
+  const deadlineMs = Date.now() + waitTimeoutMs;
   while (countBoots(host) <= before) {
     if (Date.now() > deadlineMs) {
       throw new Error(`no guest has booted on ${host}; ${(await cluster.readGuests()).map(({ name }) => name).join()}`);
@@ -46,24 +46,24 @@ async function waitForBoot(host: PairHost, before: number): Promise<void> {
   }
 }
 
-async function whoRuns(): Promise<PairHost> {
-  const [view] = await cluster.waitUntilProtected(patienceMs);
+async function findPrimary(): Promise<PairHost> {
+  const [view] = await cluster.waitUntilProtected(waitTimeoutMs);
   if (view?.primary === undefined) {
     throw new Error("nobody runs the guest");
   }
   return view.primary;
 }
 
-const hear = (clients: readonly Witness[], count = 20): Promise<void> => waitForReplies(clients, count, patienceMs);
+const expectReplies = (clients: readonly Witness[], count = 20): Promise<void> => waitForReplies(clients, count, waitTimeoutMs);
 const startClients = (): Witness[] => startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 5, stallMs: 15_000 });
 
 /** Injects a fault at the primary, and returns the host on which the guest has then booted. */
-async function strike(fault: (host: PairHost) => unknown): Promise<PairHost> {
-  const from = await whoRuns();
+async function inject(fault: (host: PairHost) => unknown): Promise<PairHost> {
+  const from = await findPrimary();
   const to = otherHost(from);
   const before = countBoots(to);
   const clients = startClients();
-  await hear(clients, 100);
+  await expectReplies(clients, 100);
   await fault(from);
   await waitForBoot(to, before);
   const results = await stopWitnesses(clients);
@@ -82,62 +82,62 @@ test(
   "a pair is in sync, its output passes, and writes are on both disks",
   () =>
     withPair(async () => {
-      const primary = await whoRuns();
+      const primary = await findPrimary();
       const [view] = await cluster.readGuests();
       expect(view?.report).toMatchObject({ outputMode: "leased" });
       const clients = startClients();
-      await hear(clients, 50);
+      await expectReplies(clients, 50);
       const verdict = sumVerdicts(await stopWitnesses(clients));
       expect(verdict).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
       const path = (host: PairHost): string => guest.specs[host].disks[0]?.path ?? "";
       expect((await compareDisks(path(primary), path(otherHost(primary)), 10_000)).differingOffsets).toEqual([]);
     }),
-  patienceMs,
+  waitTimeoutMs,
 );
 
 test(
   "its QEMU killed, it boots on the other host",
   () =>
     withPair(async () => {
-      await strike((host) => cluster.killQemu(host, guest.name));
-      await cluster.waitUntilProtected(patienceMs);
+      await inject((host) => cluster.killQemu(host, guest.name));
+      await cluster.waitUntilProtected(waitTimeoutMs);
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "its host without power, it boots on the other one",
   () =>
     withPair(async () => {
-      const from = await whoRuns();
-      await strike((host) => cluster.powerOff(host));
+      const from = await findPrimary();
+      await inject((host) => cluster.powerOff(host));
       cluster.powerOn(from);
-      await cluster.waitUntilProtected(patienceMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "the links cut and both hosts alive, the guest continues where it is, and nobody notices",
   () =>
     withPair(async () => {
-      const primary = await whoRuns();
+      const primary = await findPrimary();
       const boots = pairHosts.map(countBoots);
       const clients = startClients();
-      await hear(clients);
+      await expectReplies(clients);
       networks.forEach((network) => {
         lab.cutLink(network);
       });
-      await cluster.waitFor("the guest runs alone", ([view]) => view?.report?.state === "alone", patienceMs);
-      await hear(clients);
+      await cluster.waitFor("the guest runs alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
+      await expectReplies(clients);
       networks.forEach((network) => {
         lab.restoreLink(network);
       });
-      expect(await whoRuns()).toBe(primary);
+      expect(await findPrimary()).toBe(primary);
       expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
       expect(pairHosts.map(countBoots)).toEqual(boots);
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
@@ -145,8 +145,8 @@ test(
   () =>
     withPair(async () => {
       const cut = ["replication1", "replication2", "management"] as const;
-      const from = await whoRuns();
-      const to = await strike((host) => {
+      const from = await findPrimary();
+      const to = await inject((host) => {
         cut.forEach((network) => {
           lab.cutLink(network, host);
         });
@@ -157,50 +157,50 @@ test(
       cut.forEach((network) => {
         lab.restoreLink(network, from);
       });
-      expect(await whoRuns()).toBe(to);
+      expect(await findPrimary()).toBe(to);
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "killing the engine closes the output gate: the guest boots on the other host, without split brain",
   () =>
     withPair(async () => {
-      await strike((host) => cluster.killEngine(host, guest.name));
-      await cluster.waitUntilProtected(patienceMs);
+      await inject((host) => cluster.killEngine(host, guest.name));
+      await cluster.waitUntilProtected(waitTimeoutMs);
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "connections survive a switchover and a mode change",
   () =>
     withPair(async () => {
-      const from = await whoRuns();
+      const from = await findPrimary();
       const boots = pairHosts.map(countBoots);
       const clients = startClients();
-      await hear(clients);
+      await expectReplies(clients);
       expect((await cluster.switchOver(from, guest.name)).accepted).toBe(true);
-      await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), patienceMs);
-      await cluster.waitUntilProtected(patienceMs);
+      await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), waitTimeoutMs);
+      await cluster.waitUntilProtected(waitTimeoutMs);
       cluster.setMode("FaultTolerant", guest.name);
       await cluster.waitFor(
         "its output is held",
         ([view]) => view?.isProtected === true && view.report?.outputMode === "held",
-        patienceMs,
+        waitTimeoutMs,
       );
-      await hear(clients);
+      await expectReplies(clients);
       cluster.setMode("HighAvailability", guest.name);
       await cluster.waitFor(
         "its output passes",
         ([view]) => view?.isProtected === true && view.report?.outputMode === "leased",
-        patienceMs,
+        waitTimeoutMs,
       );
-      await hear(clients);
+      await expectReplies(clients);
       expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
       expect(pairHosts.map(countBoots)).toEqual(boots);
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
@@ -211,15 +211,15 @@ test(
       await cluster.waitFor(
         "its output is held",
         ([view]) => view?.isProtected === true && view.report?.outputMode === "held",
-        patienceMs,
+        waitTimeoutMs,
       );
-      const from = await whoRuns();
+      const from = await findPrimary();
       const clients = startClients();
-      await hear(clients);
+      await expectReplies(clients);
       await cluster.killQemu(from, guest.name);
-      await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), patienceMs);
-      await hear(clients);
+      await cluster.waitFor("it runs on the other host", ([view]) => view?.primary === otherHost(from), waitTimeoutMs);
+      await expectReplies(clients);
       expect(sumVerdicts(await stopWitnesses(clients))).toMatchObject({ survived: 2, lost: 0, broken: 0, wrong: 0 });
     }),
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );

@@ -1,16 +1,16 @@
 /** Hotplug and unplug that bypass the policies, in the cases that a takeover alone does not resolve. */
 import { expect, test } from "@jest/globals";
 import {
-  ask,
-  patienceMs,
+  runInGuest,
+  waitTimeoutMs,
   plugDisk,
-  readHuman,
-  type Story,
+  runHmp,
+  type Scenario,
   waitForFault,
   withMonitor,
   expectUnnoticed,
   waitUntilOn,
-} from "../guest-story.ts";
+} from "../guest-scenario.ts";
 import { type Pair, sharePair, type PairOptions } from "../shared-pair.ts";
 
 const withPair = sharePair({ disksCount: 3, options: { secondMonitor: true } });
@@ -19,11 +19,11 @@ const withClients = (body: (pair: Pair) => Promise<void>, options?: PairOptions)
 const refusal = { type: "InSync", reason: "Unprotected", names: ["virtio-blk-pci"] } as const;
 
 /** The guest learns of a change some time after its QEMU. */
-async function expectDevices(story: Story, expected: string): Promise<void> {
-  const deadlineMs = Date.now() + patienceMs;
-  let devices = await ask(story, "devices");
+async function expectDevices(scenario: Scenario, expected: string): Promise<void> {
+  const deadlineMs = Date.now() + waitTimeoutMs;
+  let devices = await runInGuest(scenario, "devices");
   while (devices !== expected && Date.now() < deadlineMs) {
-    devices = await ask(story, "devices");
+    devices = await runInGuest(scenario, "devices");
   }
   expect(devices).toBe(expected);
 }
@@ -31,57 +31,57 @@ async function expectDevices(story: Story, expected: string): Promise<void> {
 test(
   "a disk hotplugged into a guest without a standby stays, and the status explains why no standby is accepted",
   async () => {
-    await withClients(async (story) => {
-      const { cluster, guest, primary, standby } = story;
+    await withClients(async (scenario) => {
+      const { cluster, guest, primary, standby } = scenario;
       await cluster.powerOff(standby);
-      await cluster.waitFor("it is alone", ([view]) => view?.sides[primary]?.report?.state === "alone", patienceMs);
-      await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
+      await cluster.waitFor("it is alone", ([view]) => view?.sides[primary]?.report?.state === "alone", waitTimeoutMs);
+      await withMonitor(scenario, primary, (monitor) => plugDisk(scenario, monitor));
       cluster.powerOn(standby);
-      await cluster.waitForProblem(primary, guest.name, refusal, patienceMs);
-      await expectDevices(story, "vda vdb vdc vdd eth0 1");
+      await cluster.waitForProblem(primary, guest.name, refusal, waitTimeoutMs);
+      await expectDevices(scenario, "vda vdb vdc vdd eth0 1");
       // Unplugging needs the guest's cooperation: the disk goes once the guest releases it.
-      await readHuman(story, primary, "device_del plugged");
-      await cluster.waitUntilProtected(patienceMs);
-      await expectDevices(story, "vda vdb vdc eth0 1");
+      await runHmp(scenario, primary, "device_del plugged");
+      await cluster.waitUntilProtected(waitTimeoutMs);
+      await expectDevices(scenario, "vda vdb vdc eth0 1");
       await cluster.killQemu(primary, guest.name);
-      await waitUntilOn(story, standby);
+      await waitUntilOn(scenario, standby);
     });
   },
-  3 * patienceMs,
+  3 * waitTimeoutMs,
 );
 
 test(
   "in HighAvailability a hotplugged disk is reported, and the guest keeps running with it",
   async () => {
     await withClients(
-      async (story) => {
-        const { primary } = story;
-        await withMonitor(story, primary, (monitor) => plugDisk(story, monitor));
-        await waitForFault(story, primary);
-        const [view] = await story.cluster.waitUntilProtected(patienceMs);
+      async (scenario) => {
+        const { primary } = scenario;
+        await withMonitor(scenario, primary, (monitor) => plugDisk(scenario, monitor));
+        await waitForFault(scenario, primary);
+        const [view] = await scenario.cluster.waitUntilProtected(waitTimeoutMs);
         expect(view?.primary).toBe(primary);
-        await expectDevices(story, "vda vdb vdc vdd eth0 1");
+        await expectDevices(scenario, "vda vdb vdc vdd eth0 1");
       },
       { mode: "HighAvailability", consumes: true },
     );
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );
 
 test(
   "a disk that the guest releases is gone on either side; clients notice nothing, and the missing standby is explained",
   async () => {
     await withClients(
-      async (story) => {
-        const { cluster, guest, primary, standby } = story;
-        await readHuman(story, primary, "device_del disk2-device");
-        await waitForFault(story, primary);
+      async (scenario) => {
+        const { cluster, guest, primary, standby } = scenario;
+        await runHmp(scenario, primary, "device_del disk2-device");
+        await waitForFault(scenario, primary);
         // If QEMU's event comes first, the standby takes over and the disk goes there; if a checkpoint fails first, it stays.
-        await cluster.waitForProblem(standby, guest.name, refusal, patienceMs);
-        await expectDevices(story, "vda vdb eth0 1");
+        await cluster.waitForProblem(standby, guest.name, refusal, waitTimeoutMs);
+        await expectDevices(scenario, "vda vdb eth0 1");
       },
       { consumes: true },
     );
   },
-  2 * patienceMs,
+  2 * waitTimeoutMs,
 );

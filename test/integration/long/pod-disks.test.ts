@@ -14,9 +14,9 @@ import { findRemedy } from "../../lab/kubernetes/programs.ts";
 import { startWitnesses, waitForReplies } from "../../lab/load.ts";
 import { otherHost, type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
 import { createPodCluster, overlayPathOf, type PodCluster } from "../../lab/pod-cluster.ts";
-import { expectFlawless, tellOnPods } from "../pod-story.ts";
+import { expectNoClientErrors, runPodScenario } from "../pod-scenario.ts";
 
-const patienceMs = 900_000;
+const waitTimeoutMs = 900_000;
 const MIB = 1024 * 1024;
 
 const remedy = findRemedy(["etcd", "kube-apiserver"]);
@@ -79,8 +79,8 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
       withDevices(lab, async (devices) => {
         const plane = await startControlPlane();
         const image = await provideImage("busybox", () => undefined);
-        const wish = { name: "guest", kind: "busybox", image, index: 0, disksCount: 3 } as const;
-        const guest = placeGuest(lab, { ...wish, options: { directDisk: true } }, "a");
+        const options = { name: "guest", kind: "busybox", image, index: 0, disksCount: 3 } as const;
+        const guest = placeGuest(lab, { ...options, options: { directDisk: true } }, "a");
         // The other side's image and configuration differ, as with a moved tag or a longer name.
         writeFileSync(guest.specs.b.disks[0]?.path ?? "", Buffer.alloc(3 * MIB, "other"), { flag: "r+" });
         for (const [host, mebibytes] of [
@@ -92,36 +92,36 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
         const cluster = await createPodCluster(lab, plane, guest, {
           podDisks: { disk0: { tag: "overlay" }, disk1: { tag: "device", paths: devices }, disk2: { tag: "settings" } },
         });
-        const tell = async (): Promise<void> => {
+        const run = async (): Promise<void> => {
           const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
-          const hear = (): Promise<void> => waitForReplies(witnesses, 20, patienceMs / 4);
-          await hear();
+          const expectReplies = (): Promise<void> => waitForReplies(witnesses, 20, waitTimeoutMs / 4);
+          await expectReplies();
           await expectEqualDisks(cluster);
 
           let primary: PairHost = "a";
           for (const kill of ["the first time", "and back"]) {
             cluster.podOf(primary).process.kill("SIGKILL");
             primary = otherHost(primary);
-            const pair = await cluster.waitUntilProtected(primary, patienceMs / 4);
+            const pair = await cluster.waitUntilProtected(primary, waitTimeoutMs / 4);
             expect([kill, pair[primary]?.takeoversCount]).toEqual([kill, 1]);
-            await hear();
+            await expectReplies();
             await expectEqualDisks(cluster);
           }
 
           // The engine exits with the agent, and the other side takes over. Its disks are raw and stay so.
           cluster.agents[primary].kill();
           primary = otherHost(primary);
-          await cluster.waitUntilProtected(primary, patienceMs / 4);
-          await hear();
-          await expectFlawless(witnesses);
+          await cluster.waitUntilProtected(primary, waitTimeoutMs / 4);
+          await expectReplies();
+          await expectNoClientErrors(witnesses);
           await expectEqualDisks(cluster);
           const settings = readFileSync(pathsOf(cluster, primary)[1] ?? "");
           expect(settings.subarray(0, 13).toString()).toBe("settings of a");
           expect(settings.length).toBe(MIB);
         };
-        await tellOnPods({ cluster, patienceMs: patienceMs / 4, tell });
+        await runPodScenario({ cluster, waitTimeoutMs: waitTimeoutMs / 4, run });
       }),
     );
   },
-  patienceMs,
+  waitTimeoutMs,
 );

@@ -8,17 +8,17 @@ import { type Lab } from "../../lab/hosts.ts";
 import { waitForReplies, type Witness } from "../../lab/load.ts";
 import { type PairHost } from "../../lab/placement.ts";
 import { type LoggedResync, readResyncs, touchGranules } from "../../lab/resyncs.ts";
-import { expectUnnoticed } from "../guest-story.ts";
+import { expectUnnoticed } from "../guest-scenario.ts";
 import { type Pair, sharePair } from "../shared-pair.ts";
 
-const patienceMs = 120_000;
+const waitTimeoutMs = 120_000;
 
 const withPair = sharePair({ failover: quickFailover });
 
 /** Whatever `body` does, nobody notices, and the disks are equal to the last byte. */
 function withClients(body: (pair: Pair, witnesses: readonly Witness[]) => Promise<void>): Promise<void> {
   return withPair(async (pair) => {
-    await expectUnnoticed(pair, (witnesses) => body(pair, witnesses), { stallMs: patienceMs });
+    await expectUnnoticed(pair, (witnesses) => body(pair, witnesses), { stallMs: waitTimeoutMs });
     const path = (host: PairHost): string => present(pair.guest.specs[host].disks[0], "a disk").path;
     expect((await compareDisks(path("a"), path("b"), 10_000)).differingOffsets).toEqual([]);
   });
@@ -26,8 +26,8 @@ function withClients(body: (pair: Pair, witnesses: readonly Witness[]) => Promis
 
 /** Waits until the pair is in sync, and returns the resync after the first `count`. */
 async function waitForResync({ lab, cluster, primary }: Pair, count: number): Promise<LoggedResync> {
-  await cluster.waitFor("another copy is whole", () => readResyncs(lab, primary).length > count, patienceMs);
-  await cluster.waitUntilProtected(patienceMs);
+  await cluster.waitFor("another copy is whole", () => readResyncs(lab, primary).length > count, waitTimeoutMs);
+  await cluster.waitUntilProtected(waitTimeoutMs);
   return present(readResyncs(lab, primary).at(-1), "a copy");
 }
 
@@ -46,7 +46,7 @@ test(
       await cluster.waitFor(
         "the primary is alone",
         ([view]) => view?.sides[primary]?.report?.state === "alone",
-        patienceMs,
+        waitTimeoutMs,
       );
       await touchGranules(lab, guest, 128);
       setLinks(lab, "restoreLink");
@@ -54,7 +54,7 @@ test(
       expect(resync).toMatchObject({ ram: "delta", disks: "delta" });
       expect(resync.mib).toBeLessThan(60);
     }),
-  3 * patienceMs,
+  3 * waitTimeoutMs,
 );
 
 test(
@@ -66,7 +66,7 @@ test(
       await cluster.killEngine(pair.standby, guest.name);
       expect(await waitForResync(pair, before)).toMatchObject({ ram: "full", disks: "hashes" });
     }),
-  3 * patienceMs,
+  3 * waitTimeoutMs,
 );
 
 test(
@@ -82,16 +82,16 @@ test(
       const view = await cluster.waitFor(
         "a fifth is copied",
         ([now]) => isCopying(now?.sides[primary]?.report),
-        patienceMs,
+        waitTimeoutMs,
       );
       expect(view[0]?.sides[primary]?.report?.syncPercent).toBeLessThan(90);
-      await waitForReplies(witnesses, 10, patienceMs);
+      await waitForReplies(witnesses, 10, waitTimeoutMs);
 
       setLinks(lab, "cutLink");
       await cluster.waitFor(
         "the primary is alone",
         ([now]) => now?.sides[primary]?.report?.state === "alone",
-        patienceMs,
+        waitTimeoutMs,
       );
       setLinks(lab, "restoreLink");
       const resync = await waitForResync(pair, before);
@@ -99,5 +99,5 @@ test(
       expect(resync.mib / resync.seconds).toBeLessThan(9);
       cluster.reassign(guest.name, { checkpoint: {}, fullResync: "once" });
     }),
-  4 * patienceMs,
+  4 * waitTimeoutMs,
 );

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { buffer } from "node:stream/consumers";
-import { makeAuthority, makeCertificate } from "../../../src/platform/net/pki.ts";
+import { generateCa, generateCertificate } from "../../../src/platform/net/pki.ts";
 import { Throttle } from "../../../src/platform/telemetry/throttle.ts";
 import { type CopiesConfig, parseCopiesReaderConfig } from "../../../src/recovery/api/vault-config.ts";
 import { ObjectStore, type StoredObject } from "../../../src/recovery/vault/s3/object-store.ts";
@@ -30,7 +30,7 @@ let server: S3Server;
 
 beforeAll(async () => {
   server = await S3Server.start(directory);
-  await server.makeBucket("copies", true);
+  await server.createBucket("copies", true);
   writeFileSync(join(directory, "layer"), layer);
 });
 
@@ -89,7 +89,7 @@ async function upload(
   const file = { key, path: join(directory, "layer"), bytes: layer.length };
   return {
     key,
-    versionId: await objects.upload({ ...file, lockedUntilMs, uploadId, onBegun: async () => {} }, signal),
+    versionId: await objects.upload({ ...file, lockedUntilMs, uploadId, onStarted: async () => {} }, signal),
   };
 }
 
@@ -115,9 +115,9 @@ test.each([
   [400, "InvalidArgument"],
 ])("[s3-md5-only] a store that answers checksum headers with %i %s gets MD5 alone", async (status, code) => {
   const objects = await openWith(({ method, headers }) => {
-    const lacksMd5 = method === "PUT" && headers["content-md5"] === undefined;
+    const isMd5Missing = method === "PUT" && headers["content-md5"] === undefined;
     const isRefused = Object.keys(headers).some((name) => /^x-amz-(sdk-)?checksum-/.test(name));
-    return lacksMd5 || isRefused ? errorOf(status, code) : undefined;
+    return isMd5Missing || isRefused ? errorOf(status, code) : undefined;
   });
   await expectRoundTrip(objects, code);
 });
@@ -182,10 +182,10 @@ test("a list of parts that is never answered ends with the vault", async () => {
 });
 
 test("[s3-proxy] copies go through HTTPS_PROXY with its password, and the store's certificate is still verified", async () => {
-  const authority = await makeAuthority("S3", 3_600);
+  const authority = await generateCa("S3", 3_600);
   // A loopback name that, unlike localhost itself, is not exempt from the proxy.
   const host = "s3.localhost";
-  const leaf = await makeCertificate(authority, {
+  const leaf = await generateCertificate(authority, {
     identity: { service: "vault", name: "s3" },
     hosts: [host],
     seconds: 3_600,

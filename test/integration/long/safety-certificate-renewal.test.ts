@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { issueCertificate } from "../../../src/platform/net/pki.ts";
-import { patienceMs, tellToClients, waitForPrimary } from "../guest-story.ts";
+import { waitTimeoutMs, runWithClients, waitForPrimary } from "../guest-scenario.ts";
 
 const LIFE_MS = 30_000;
 const identities = [
@@ -16,15 +16,15 @@ const identities = [
 test(
   "a VM stays protected while certificates are renewed, and fails over after the old ones have expired",
   () =>
-    tellToClients({}, async (story) => {
-      const { cluster, guest } = story;
+    runWithClients({}, async (scenario) => {
+      const { cluster, guest } = scenario;
       const pki = dirname(cluster.tls.q.caPath);
-      const waitForWarning = (isWanted: boolean): Promise<unknown> =>
+      const waitForWarning = (matches: boolean): Promise<unknown> =>
         cluster.waitFor(
-          `both engines ${isWanted ? "warn" : "no longer warn"} of their certificates`,
+          `both engines ${matches ? "warn" : "no longer warn"} of their certificates`,
           ([view]) =>
-            [view?.sides.a, view?.sides.b].every((side) => JSON.stringify(side ?? {}).includes("--renew") === isWanted),
-          patienceMs,
+            [view?.sides.a, view?.sides.b].every((side) => JSON.stringify(side ?? {}).includes("--renew") === matches),
+          waitTimeoutMs,
         );
       for (const identity of identities) {
         await issueCertificate(pki, { identity, days: LIFE_MS / 86_400_000 });
@@ -43,7 +43,7 @@ test(
 
       cluster.killQuorum(); // It restarts, so the failover needs a new handshake.
       await cluster.powerOff("a");
-      await waitForPrimary(story, "b");
+      await waitForPrimary(scenario, "b");
     }),
-  3 * patienceMs,
+  3 * waitTimeoutMs,
 );

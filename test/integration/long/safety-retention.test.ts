@@ -7,7 +7,7 @@ import { GuestStore } from "../../../src/recovery/vault/store/guest-store.ts";
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
 import { helloOf, VaultPeer } from "../../fixtures/recovery/vault-peer.ts";
 import { retentionOf } from "../../fixtures/recovery/vault-retention.ts";
-import { storeOf } from "../../../src/recovery/vault/guests/guest-folder.ts";
+import { storeOf } from "../../../src/recovery/vault/guests/guest-directory.ts";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -47,7 +47,7 @@ async function writeHistory(directory: string): Promise<ReadonlyMap<number, Buff
       const [offset, data] = [(contents.size % BLOCKS_COUNT) * BLOCK_BYTES, Buffer.alloc(BLOCK_BYTES, `${ranMs} `)];
       data.copy(disk, offset);
       await store.write(0, offset, data);
-      const { number } = await store.keep({
+      const { number } = await store.commit({
         id: `p${ranMs}`,
         atMs: time.wallMs(),
         epoch: 1,
@@ -55,7 +55,7 @@ async function writeHistory(directory: string): Promise<ReadonlyMap<number, Buff
         bytes: BLOCK_BYTES,
       });
       contents.set(number, Buffer.from(disk));
-      await store.tidy();
+      await store.compact();
     }
   };
   try {

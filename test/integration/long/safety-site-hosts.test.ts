@@ -7,8 +7,8 @@ import { present } from "../../../src/lib/assert.ts";
 import { FINAL_POINT_FILE } from "../../../src/replication/core/journal/source-port.ts";
 import { requestStart } from "../../lab/agent-client.ts";
 import { type Cluster, createCluster } from "../../lab/cluster.ts";
-import { type FarVault, openSecondSite, orderPoints, waitForNewPoints } from "../../lab/far-vault.ts";
-import { tellGuest } from "../../lab/guest-acts.ts";
+import { type RemoteVault, openSecondSite, configureRecovery, waitForNewPoints } from "../../lab/remote-vault.ts";
+import { sendGuestCommand } from "../../lab/guest-commands.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { type Lab, withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
@@ -17,9 +17,9 @@ import { pairHosts, placeGuest, type PlacedGuest } from "../../lab/placement.ts"
 const timeoutMs = 150_000;
 const MIB = 1024 * 1024;
 
-type Site = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest; readonly vault: FarVault };
+type Site = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest; readonly vault: RemoteVault };
 
-const withSite = (story: (site: Site) => Promise<void>): Promise<void> =>
+const withSite = (scenario: (site: Site) => Promise<void>): Promise<void> =>
   withLab({}, async (lab) => {
     const image = await provideImage("busybox", () => undefined);
     const guest = placeGuest(lab, { name: "web", kind: "busybox", image, index: 0 }, "a");
@@ -32,9 +32,9 @@ const withSite = (story: (site: Site) => Promise<void>): Promise<void> =>
     cluster.start();
     await waitForGuest(guest, timeoutMs);
     await cluster.waitUntilProtected(timeoutMs);
-    orderPoints(lab, "web", { vault, objectiveSeconds: 10 });
+    configureRecovery(lab, "web", { vault, objectiveSeconds: 10 });
     await waitForNewPoints(cluster, "web", 2, timeoutMs);
-    await story({ lab, cluster, guest, vault });
+    await scenario({ lab, cluster, guest, vault });
   });
 
 /** Returns whether the VM confirms to a client that the number is on its disk. */
@@ -60,12 +60,12 @@ test(
       const { id, path } = present(guest.specs.a.disks[0], "a disk");
       const isNewestPointEqual = async (name: string): Promise<boolean> => {
         const copy = join(lab.diskDirectory("q"), name);
-        await vault.ask("export", "web", "--disk", id, "--to", copy);
+        await vault.runCommand("export", "web", "--disk", id, "--to", copy);
         return readFileSync(copy).equals(readFileSync(path));
       };
       await vault.process.stop();
       await write(site, 1001);
-      await tellGuest(lab, guest, "poweroff");
+      await sendGuestCommand(lab, guest, "poweroff");
       await cluster.waitFor(
         "the VM is off, and its agent reports that the vault is unreachable",
         ([view]) =>
@@ -104,20 +104,20 @@ test(
           ([view]) => pairHosts.every((host) => view?.sides[host]?.recovery?.trouble?.message.includes(text) === true),
           timeoutMs,
         );
-      await vault.ask("start", "web", "--reason", "flood", "--yes", "--force-owner");
-      await vault.ask("stop", "web", "--force", "--yes");
+      await vault.runCommand("start", "web", "--reason", "flood", "--yes", "--force-owner");
+      await vault.runCommand("stop", "web", "--force", "--yes");
       await awaitMessage("flood");
       await vault.process.stop();
-      const folder = join(lab.diskDirectory("q"), "points/here/web");
-      rmSync(folder, { recursive: true });
+      const directory = join(lab.diskDirectory("q"), "points/here/web");
+      rmSync(directory, { recursive: true });
       vault.process.start();
       await awaitMessage("spec.disasterRecovery");
-      expect([await tryWrite(site, 1001), existsSync(folder)]).toEqual([false, false]);
+      expect([await tryWrite(site, 1001), existsSync(directory)]).toEqual([false, false]);
 
-      orderPoints(lab, "web", undefined);
+      configureRecovery(lab, "web", undefined);
       await write(site, 1002);
       await cluster.waitUntilProtected(timeoutMs);
-      orderPoints(lab, "web", { vault, objectiveSeconds: 10 });
+      configureRecovery(lab, "web", { vault, objectiveSeconds: 10 });
       await waitForNewPoints(cluster, "web", 1, timeoutMs);
     }),
   4 * timeoutMs,

@@ -6,17 +6,17 @@ import { present } from "../../../src/lib/assert.ts";
 import { SOURCE_SOCKET } from "../../../src/replication/core/journal/source-port.ts";
 import { readFinalPoint } from "../../../src/replication/engine/journal/final-point-file.ts";
 import { CourierChild } from "../../fixtures/recovery/courier-child.ts";
-import { readWholePoint, VaultProcess } from "../../fixtures/recovery/vault-process.ts";
+import { readFullPoint, VaultProcess } from "../../fixtures/recovery/vault-process.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
 import { buildRecoveryOrder } from "../../fixtures/replication/guest-assignment.ts";
-import { tellGuest } from "../../lab/guest-acts.ts";
+import { sendGuestCommand } from "../../lab/guest-commands.ts";
 import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { startControlPlane } from "../../lab/kubernetes/control-plane.ts";
 import { startWitnesses, waitForReplies } from "../../lab/load.ts";
 import { placeGuest } from "../../lab/placement.ts";
 import { createPodCluster } from "../../lab/pod-cluster.ts";
-import { expectFlawless, tellOnPods } from "../pod-story.ts";
+import { expectNoClientErrors, runPodScenario } from "../pod-scenario.ts";
 
 const timeoutMs = 150_000;
 
@@ -41,11 +41,11 @@ test(
       };
       const isNewestPointEqual = (): Promise<boolean> =>
         vault.read(async (reader) => {
-          const kept = present((await reader.listGuests(order.guest.name))[0], "the VM");
-          const [disk] = await readWholePoint(reader, kept, kept.points[0]?.number ?? 0);
+          const storedGuest = present((await reader.listGuests(order.guest.name))[0], "the VM");
+          const [disk] = await readFullPoint(reader, storedGuest, storedGuest.points[0]?.number ?? 0);
           return present(disk, "a disk").equals(readFileSync(guest.specs.a.disks[0]?.path ?? ""));
         });
-      const tell = async (): Promise<void> => {
+      const run = async (): Promise<void> => {
         const machine = { ...order.guest.machine, disks: [{ id: "disk0", bus: "virtio" as const }], nics: [] };
         await cluster.patchPair({
           spec: {
@@ -62,11 +62,11 @@ test(
         await runCourier(({ report }) => (report?.points.length ?? 0) > 0);
         const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: timeoutMs });
         await waitForReplies(witnesses, 20, timeoutMs);
-        await expectFlawless(witnesses);
-        await tellGuest(lab, guest, "poweroff");
+        await expectNoClientErrors(witnesses);
+        await sendGuestCommand(lab, guest, "poweroff");
         await cluster.waitFor(
           "the pod has ended, and the pair reports that the final point is not sent",
-          ({ a }) => a?.role === "ended" && a.courier?.trouble !== undefined && cluster.podOf("a").isOver,
+          ({ a }) => a?.role === "ended" && a.courier?.trouble !== undefined && cluster.podOf("a").hasExited,
           timeoutMs,
         );
         expect(readFinalPoint(runDirectory)?.disks.map(({ path }) => existsSync(path))).toEqual([false]);
@@ -74,7 +74,7 @@ test(
         await runCourier(() => readFinalPoint(runDirectory) === undefined);
         expect(await isNewestPointEqual()).toBe(true);
       };
-      await tellOnPods({ cluster, patienceMs: timeoutMs, tell }).finally(() => vault.close());
+      await runPodScenario({ cluster, waitTimeoutMs: timeoutMs, run }).finally(() => vault.close());
     }),
   4 * timeoutMs,
 );

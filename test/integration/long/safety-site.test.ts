@@ -10,15 +10,15 @@ import { Random } from "../../../src/lib/random.ts";
 import {
   type CourierConfig,
   type CourierReport,
-  type RecoveryOrder,
-} from "../../../src/replication/core/journal/recovery-order.ts";
+  type RecoverySpec,
+} from "../../../src/replication/core/journal/recovery-spec.ts";
 import { CourierChild } from "../../fixtures/recovery/courier-child.ts";
-import { PlayedLine } from "../../fixtures/recovery/fake-wan.ts";
-import { readWholePoint, VaultProcess } from "../../fixtures/recovery/vault-process.ts";
+import { FakeWan } from "../../fixtures/recovery/fake-wan.ts";
+import { readFullPoint, VaultProcess } from "../../fixtures/recovery/vault-process.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
-import { PlayedPair, type PlayedPlace } from "../../fixtures/replication/fake-pair.ts";
+import { FakePair, type FakeSideOptions } from "../../fixtures/replication/fake-pair.ts";
 import { buildRecoveryOrder } from "../../fixtures/replication/guest-assignment.ts";
-import { PlayedEngine } from "../../fixtures/replication/scripted-engine.ts";
+import { ScriptedEngine } from "../../fixtures/replication/scripted-engine.ts";
 
 const TIMEOUT_MS = 120_000;
 jest.setTimeout(2 * TIMEOUT_MS);
@@ -26,9 +26,9 @@ jest.setTimeout(2 * TIMEOUT_MS);
 const MIB = 1024 * 1024;
 const directory = mkdtempSync(join(tmpdir(), "twinrun-site-"));
 let vault: VaultProcess;
-let line: PlayedLine;
-let pair: PlayedPair;
-let order: RecoveryOrder;
+let line: FakeWan;
+let pair: FakePair;
+let order: RecoverySpec;
 let courier: CourierChild;
 /** Since the first point. */
 let reports: CourierReport[] = [];
@@ -51,12 +51,12 @@ afterAll(async () => {
 async function start(bytes = MIB, config: Partial<CourierConfig> = {}): Promise<void> {
   guestsCount += 1;
   const guest = `vm${guestsCount}`;
-  const placeOn = (host: string): PlayedPlace => {
+  const placeOn = (host: string): FakeSideOptions => {
     const home = join(directory, guest, host);
     return { guest, directory: home, runDirectory: home, diskBytes: [bytes, MIB] };
   };
-  line = await PlayedLine.open(vault.port);
-  pair = await PlayedPair.start([placeOn("a"), placeOn("b")], new Random(1), (...all) => new PlayedEngine(...all));
+  line = await FakeWan.open(vault.port);
+  pair = await FakePair.start([placeOn("a"), placeOn("b")], new Random(1), (...all) => new ScriptedEngine(...all));
   order = buildRecoveryOrder({
     vault: { host: "127.0.0.1", port: line.port },
     tls: await issueShared("here", "site"),
@@ -95,12 +95,12 @@ const hasCompared = (): boolean => reports.some(({ state }) => state === "compar
 const writePage = (): Promise<void> => pair.writePage();
 const replicate = (): Promise<void> => pair.replicate();
 
-async function expectNewestPoint(wanted = pair.primary.read()): Promise<void> {
+async function expectNewestPoint(expected = pair.primary.read()): Promise<void> {
   const disks = await vault.read(async (reader) => {
-    const kept = present((await reader.listGuests(order.guest.name))[0], "the VM");
-    return readWholePoint(reader, kept, kept.points[0]?.number ?? 0);
+    const storedGuest = present((await reader.listGuests(order.guest.name))[0], "the VM");
+    return readFullPoint(reader, storedGuest, storedGuest.points[0]?.number ?? 0);
   });
-  expect(disks.map((disk, index) => wanted[index]?.equals(disk))).toEqual([true, true]);
+  expect(disks.map((disk, index) => expected[index]?.equals(disk))).toEqual([true, true]);
 }
 
 async function handOverToStandby(): Promise<void> {
@@ -215,12 +215,12 @@ test("scattered writes catch up after an outage, although the copy outlasts the 
     await pair.writePage();
   }
   line.setSilent(false);
-  const before = line.carriedBytes;
+  const before = line.transferredBytes;
   await awaitPoint(async () => {
     await pair.writePage();
     await sleep(5);
   });
-  expect(line.carriedBytes - before).toBeLessThan(2 * 16 * MIB);
+  expect(line.transferredBytes - before).toBeLessThan(2 * 16 * MIB);
   await awaitPoint();
   await expectNewestPoint();
 });

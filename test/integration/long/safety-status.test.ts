@@ -4,36 +4,36 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { maskVm } from "../../../src/cluster/core/objects/operator-outage.ts";
-import { type ShownVm } from "../../../src/cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { plainPaint } from "../../../src/lib/colors.ts";
+import { plainPalette } from "../../../src/lib/colors.ts";
 import { run } from "../../../src/ui/cli/run.ts";
 import { type Terminal } from "../../../src/ui/cli/shell/terminal.ts";
-import { listTurns, measureProtected } from "../../../src/ui/core/lanes.ts";
+import { listRoleHistory, measureProtected } from "../../../src/ui/core/lanes.ts";
 import { summarizeProtection } from "../../../src/ui/core/protection-summary.ts";
 import { summarizeVms } from "../../../src/ui/core/recovery-table.ts";
-import { PlayedApiServer } from "../../fixtures/cluster/fake-api-server.ts";
+import { FakeApiServer } from "../../fixtures/cluster/fake-api-server.ts";
 import { buildOperatorLease } from "../../fixtures/cluster/operator-lease.ts";
 import { waitToSee } from "../../fixtures/monitoring/web-receiver.ts";
-import { Story } from "../../scenario/story.ts";
+import { OperatorScenario } from "../../scenario/scenario.ts";
 
 jest.setTimeout(120_000);
 const HOUR_MS = 3_600_000;
 const BOTH_OFF = "power node-a off; power node-b off";
 const directory = mkdtempSync(join(tmpdir(), "twinrun-state-"));
 const kubeconfig = join(directory, "config");
-let api: PlayedApiServer;
+let api: FakeApiServer;
 /** The operator died together with both nodes, so the stored status still says Protected. */
-let abandoned: ShownVm;
+let abandoned: ProtectedVmView;
 
-async function simulate(commands: string): Promise<ShownVm> {
-  const story = new Story();
-  await story.run(`node node-a; node node-b; apply db nodes=node-a,node-b; wait 10; ${commands}`.replaceAll(";", "\n"));
-  return present(story.listProtectedVms()[0], "the ProtectedVM") as ShownVm;
+async function simulate(commands: string): Promise<ProtectedVmView> {
+  const scenario = new OperatorScenario();
+  await scenario.run(`node node-a; node node-b; apply db nodes=node-a,node-b; wait 10; ${commands}`.replaceAll(";", "\n"));
+  return present(scenario.listProtectedVms()[0], "the ProtectedVM") as ProtectedVmView;
 }
 
 beforeAll(async () => {
-  api = await PlayedApiServer.open({ "": "tenant" });
+  api = await FakeApiServer.open({ "": "tenant" });
   const config = {
     "current-context": "lab",
     contexts: [{ name: "lab", context: { cluster: "lab", user: "tenant", namespace: "shop" } }],
@@ -54,8 +54,8 @@ beforeEach(() => {
 
 async function twinrun(line: string, lines: string[] = [], signal = new AbortController().signal): Promise<string> {
   const print = (more: readonly string[]): void => void lines.push(...more);
-  const say = (text: string): void => void lines.push(text);
-  const terminal = { paint: plainPaint, saysPaint: plainPaint, print, say, showProgress: say } as Terminal;
+  const log = (text: string): void => void lines.push(text);
+  const terminal = { paint: plainPalette, stderrPaint: plainPalette, print, log, showProgress: log } as Terminal;
   await run(line.split(" "), { terminal, environment: { KUBECONFIG: kubeconfig }, ownVersion: "0.2.0", signal });
   return lines.join("\n");
 }
@@ -96,7 +96,7 @@ test("no command repeats the status of a dead operator", async () => {
 });
 
 test("a Lease that is renewed counts whatever the clocks say, in the namespace that the status names", async () => {
-  const vm: ShownVm = { ...abandoned, status: { ...abandoned.status, operatorNamespace: "elsewhere" } };
+  const vm: ProtectedVmView = { ...abandoned, status: { ...abandoned.status, operatorNamespace: "elsewhere" } };
   api.put(vm);
   api.admit = () => {
     api.put(buildOperatorLease(HOUR_MS, "elsewhere"));
@@ -109,7 +109,7 @@ test("a Lease that cannot be read means Unknown, except with an operator of vers
   api.put(abandoned);
   api.forbidden.add("leases");
   expect(await readState()).toBe("Unknown OperatorUnavailable Unknown");
-  const old: ShownVm = { ...abandoned, status: { ...abandoned.status, operatorNamespace: undefined } };
+  const old: ProtectedVmView = { ...abandoned, status: { ...abandoned.status, operatorNamespace: undefined } };
   api.put(old);
   expect(await readState()).toBe("True Protected Protected");
 });
@@ -133,6 +133,6 @@ test("the time without an operator counts neither as protected nor as within the
   const status = { history: [{ at, ready: true, says: "protected" }], disasterRecovery };
   const vm = maskVm({ ...abandoned, status }, { since, message: "no operator" });
   const nowMs = Date.parse(since) + HOUR_MS;
-  expect(measureProtected(listTurns(vm), { fromMs: Date.parse(at), toMs: nowMs })).toBe(50);
+  expect(measureProtected(listRoleHistory(vm), { fromMs: Date.parse(at), toMs: nowMs })).toBe(50);
   expect(summarizeVms([vm], { nowMs })[0]?.summary).toMatchObject({ keptMs: HOUR_MS, unknownMs: HOUR_MS });
 });

@@ -8,20 +8,20 @@ import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { present } from "../../../src/lib/assert.ts";
-import { plainPaint } from "../../../src/lib/colors.ts";
+import { plainPalette } from "../../../src/lib/colors.ts";
 import { messageOf } from "../../../src/lib/failure.ts";
 import { silentLog } from "../../../src/platform/telemetry/log.ts";
 import { choosePoint } from "../../../src/recovery/core/plan/point-choice.ts";
-import { isDamageNotice } from "../../../src/recovery/core/wire/damage-notice.ts";
+import { isDamageMarker } from "../../../src/recovery/core/wire/damage-marker.ts";
 import { encodeBlocks } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { runVaultVerb } from "../../../src/recovery/vault/cli/run-vault-verb.ts";
 import {
-  type AskingCommand,
+  type VaultClientCommand,
   parseVaultCommand,
   type VaultVerb,
 } from "../../../src/recovery/vault/cli/vault-command.ts";
 import { openControlServer } from "../../../src/recovery/vault/control-server.ts";
-import { judgeFreshness } from "../../../src/recovery/vault/guests/age-watch.ts";
+import { evaluatePointFreshness } from "../../../src/recovery/vault/guests/rpo-monitor.ts";
 import { type VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
 import { VaultControl } from "../../../src/recovery/vault/vault-control.ts";
 import { type Vault } from "../../../src/recovery/vault/vault.ts";
@@ -72,8 +72,8 @@ afterAll(() => bench.remove());
 async function cli(...args: string[]): Promise<Outcome> {
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
-  const terminal = { paint: plainPaint, canAsk: false, print, say: print, ask: async () => "" };
-  const command = parseVaultCommand(args, Date.now()) as AskingCommand<VaultVerb>;
+  const terminal = { paint: plainPalette, isInteractive: false, print, printStatus: print, prompt: async () => "" };
+  const command = parseVaultCommand(args, Date.now()) as VaultClientCommand<VaultVerb>;
   const status = await runVaultVerb({ command, terminal, runDirectory: vault.config.runDirectory }).catch(
     (error: unknown) => {
       print(messageOf(error));
@@ -192,7 +192,7 @@ async function prepareDamage(): Promise<{ readonly first: Buffer; readonly secon
 }
 
 /** Acts as the source site of a failback. */
-async function takeBack(uid: string, ...flags: string[]): Promise<void> {
+async function failBack(uid: string, ...flags: string[]): Promise<void> {
   const site = await bench.connect("site", "here");
   const returned = cli("return", uid, "--force", "--yes", ...flags);
   let point: number | undefined;
@@ -251,7 +251,7 @@ test.each([
   await startAndWork("db");
   const expected = Buffer.concat([data], 2 * MIB).fill(WORK, MIB, MIB + GRANULE);
   expect((await exportDisk("db")).equals(expected)).toBe(true);
-  await takeBack("db");
+  await failBack("db");
   expect((await exportDisk("db")).equals(expected)).toBe(true);
 });
 
@@ -272,7 +272,7 @@ test("an export finds damage; the points stay marked, are skipped, and new point
 
   const courier = await bench.connect("site", "here");
   const { newestPoint, points } = await courier.ask(hello("web"), "welcome");
-  expect([newestPoint, ...points.map((point) => isDamageNotice(point.test))]).toEqual([null, true, true, false]);
+  expect([newestPoint, ...points.map((point) => isDamageMarker(point.test))]).toEqual([null, true, true, false]);
   const fresh = await sendPoint(courier);
   expect((await exportDisk("web")).indexOf(fresh)).toBe(0);
 });
@@ -292,7 +292,7 @@ test("a start finds damage, and the next one runs and fails back from the intact
   expect(await start("web")).toEqual(failure("damaged"));
   expect(guestOf("web").record.start).toBeNull();
   await startAndWork("web");
-  await takeBack("web");
+  await failBack("web");
   const disk = await exportDisk("web");
   expect([disk.indexOf(first), disk[MIB]]).toEqual([0, WORK]);
 });
@@ -308,7 +308,7 @@ test("work on a point that is damaged later leaves the vault only with --allow-d
   expect(await cli("export", "web", "--to", newFile())).toEqual(failure("damaged"));
   expect((await exportDisk("web", "--allow-damaged"))[MIB]).toBe(WORK);
   expect(await cli("return", "web", "--yes")).toEqual(failure("--allow-damaged"));
-  await takeBack("web", "--allow-damaged");
+  await failBack("web", "--allow-damaged");
   await cli("verify");
   expect(guestOf("web").points.filter(({ damage }) => damage === undefined)).toMatchObject([{ number: 1 }]);
 });
@@ -320,15 +320,15 @@ test("a cluster gets no damaged data, and recoverFrom then skips the points", as
   const { guests } = await (
     await bench.connect("operator", "admin")
   ).ask({ tag: "guestsWanted", name: null }, "guests");
-  const kept = present(guests[0], "the guest");
-  expect(choosePoint(kept, "Latest")).toMatchObject({ value: { number: 1 } });
-  expect(choosePoint(kept, "3").tag).toBe("missing");
+  const storedGuest = present(guests[0], "the guest");
+  expect(choosePoint(storedGuest, "Latest")).toMatchObject({ value: { number: 1 } });
+  expect(choosePoint(storedGuest, "3").tag).toBe("missing");
 });
 
 test("a move finds damage before the guest stops at its site", async () => {
   await prepareDamage();
   expect(await cli("move", "web", "--reason", "repairs", "--yes")).toEqual(failure("damaged"));
-  expect(guestOf("web").findOtherSite()).toBeNull();
+  expect(guestOf("web").findLocation()).toBeNull();
 });
 
 test("a failback from a cluster offers the next intact point in place of a damaged one", async () => {
@@ -370,7 +370,7 @@ test("the run of a drill holds only its own point, can be started again, and is 
     courier = await connect(hello("web"));
     await sendPoint(courier);
     await sendPoint(courier);
-    await guestOf("web").store.use((store) => store.makeRoom());
+    await guestOf("web").store.use((store) => store.reclaimSpace());
     return guestOf("web").points.map(({ number }) => number);
   };
   expect((await expire()).at(-1)).toBe(2);
@@ -394,7 +394,7 @@ test.each([false, true])(
     await restart(config);
     const data = await sendPoint(await connect(hello("web")));
     succeed(await start("web"));
-    await vault.starts.cut(guestOf("web"));
+    await vault.starts.snapshotDisks(guestOf("web"));
     await stop("web");
     const run = isEncrypted ? basename(guestOf("web").record.start?.run?.directory ?? "") : work("web");
     succeed(await start("web", "--point", "1"));
@@ -447,7 +447,7 @@ test("escapes in a guest's name do not reach the terminal", async () => {
 test("status names a refusal until the next point arrives", async () => {
   const courier = await connect(hello("web"));
   await sendPoint(courier);
-  const quota = jest.spyOn(vault, "roomOf").mockReturnValue(0);
+  const quota = jest.spyOn(vault, "remainingQuotaOf").mockReturnValue(0);
   await courier.send(encodeBlocks(0, [{ offset: 0, bytes: 512 }], randomBytes(512)));
   await courier.expect("refused");
   expect(await cli("status")).toEqual(failure("sites.here.gibMax"));
@@ -493,7 +493,7 @@ test("a guest that was created again is not hidden by its predecessor", async ()
   expect(vault.metrics.write()).toContain('twinrun_vault_guest_points{site="here",guest="web@old"} 1');
   expect(vault.metrics.write()).toContain('twinrun_vault_guest_points{site="here",guest="web"} 0');
   const tomorrowMs = Date.now() + 86_400_000;
-  expect(["old", "new"].map((uid) => judgeFreshness(vault.config, guestOf(uid), tomorrowMs))).toEqual([
+  expect(["old", "new"].map((uid) => evaluatePointFreshness(vault.config, guestOf(uid), tomorrowMs))).toEqual([
     "NotWatched",
     "Late",
   ]);

@@ -4,27 +4,27 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../../lab/load.ts";
 import { type PairHost } from "../../lab/placement.ts";
-import { patienceMs, readHuman, type Story, tellOfGuest, waitUntilOnB } from "../guest-story.ts";
+import { waitTimeoutMs, runHmp, type Scenario, runGuestScenario, waitUntilOnB } from "../guest-scenario.ts";
 
 /** Queues of virtio-net come in pairs, of which the second sends. */
 const SENDING_QUEUES = [1, 3];
 
 /** Counts the packets that QEMU has taken from each sending queue, modulo 65,536. */
-async function countSent(story: Story, host: PairHost): Promise<readonly number[]> {
-  const card = present(/^(\S+) \[virtio-net\]/m.exec(await readHuman(story, host, "info virtio"))?.[1], "the card");
+async function countSent(scenario: Scenario, host: PairHost): Promise<readonly number[]> {
+  const card = present(/^(\S+) \[virtio-net\]/m.exec(await runHmp(scenario, host, "info virtio"))?.[1], "the card");
   const counts: number[] = [];
   for (const queue of SENDING_QUEUES) {
-    const status = await readHuman(story, host, `info virtio-queue-status ${card} ${queue}`);
+    const status = await runHmp(scenario, host, `info virtio-queue-status ${card} ${queue}`);
     counts.push(Number(present(/^\s*used_idx:\s+([0-9]+)/m.exec(status)?.[1], `a count in ${status}`)));
   }
   return counts;
 }
 
 /** The guest chooses the queue by the CPU that sends the reply. */
-async function waitForEveryQueue(story: Story, host: PairHost): Promise<void> {
-  const before = await countSent(story, host);
-  const deadlineMs = Date.now() + patienceMs;
-  while ((await countSent(story, host)).some((count, index) => count === before[index])) {
+async function waitForEveryQueue(scenario: Scenario, host: PairHost): Promise<void> {
+  const before = await countSent(scenario, host);
+  const deadlineMs = Date.now() + waitTimeoutMs;
+  while ((await countSent(scenario, host)).some((count, index) => count === before[index])) {
     expect(Date.now()).toBeLessThan(deadlineMs);
     await sleep(200);
   }
@@ -33,25 +33,25 @@ async function waitForEveryQueue(story: Story, host: PairHost): Promise<void> {
 test(
   "[multiqueue-failover] a guest that sends on several queues continues with all of them after a takeover, and back, and no reply is lost",
   async () => {
-    await tellOfGuest({ options: { vcpuCount: 2, nicQueuesCount: 2, secondMonitor: true } }, async (story) => {
-      const { lab, cluster, guest } = story;
+    await runGuestScenario({ options: { vcpuCount: 2, nicQueuesCount: 2, secondMonitor: true } }, async (scenario) => {
+      const { lab, cluster, guest } = scenario;
       const witnesses = startWitnesses(lab, guest, { connectionsCount: 8, thinkMs: 20, stallMs: 60_000 });
-      await waitForReplies(witnesses, 100, patienceMs);
-      await waitForEveryQueue(story, "a");
+      await waitForReplies(witnesses, 100, waitTimeoutMs);
+      await waitForEveryQueue(scenario, "a");
 
       await cluster.killQemu("a", guest.name);
-      await waitUntilOnB(story);
-      await waitForReplies(witnesses, 100, patienceMs);
-      await waitForEveryQueue(story, "b");
+      await waitUntilOnB(scenario);
+      await waitForReplies(witnesses, 100, waitTimeoutMs);
+      await waitForEveryQueue(scenario, "b");
 
       await cluster.powerOff("b");
-      await cluster.waitFor("the guest runs on A", ([view]) => view?.primary === "a", patienceMs);
-      await waitForReplies(witnesses, 100, patienceMs);
-      await waitForEveryQueue(story, "a");
+      await cluster.waitFor("the guest runs on A", ([view]) => view?.primary === "a", waitTimeoutMs);
+      await waitForReplies(witnesses, 100, waitTimeoutMs);
+      await waitForEveryQueue(scenario, "a");
 
       const verdict = sumVerdicts(await stopWitnesses(witnesses));
       expect(verdict).toMatchObject({ lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
     });
   },
-  4 * patienceMs,
+  4 * waitTimeoutMs,
 );

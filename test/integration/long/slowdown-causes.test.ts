@@ -2,7 +2,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "@jest/globals";
-import { type JudgedRun, judgeRecording, scoreRuns } from "../../monitoring/judge.ts";
+import { type EvaluatedRun, evaluateRecording, scoreRuns } from "../../monitoring/evaluation.ts";
 import { CAUSES } from "../../monitoring/lab/causes.ts";
 import { recordInjections } from "../../monitoring/lab/injections.ts";
 import { type Recording, readRecording } from "../../monitoring/lab/recording.ts";
@@ -11,21 +11,21 @@ import { type Recording, readRecording } from "../../monitoring/lab/recording.ts
 const RECALL_MIN = 0.6;
 
 let recording: Recording;
-let runs: readonly JudgedRun[];
+let runs: readonly EvaluatedRun[];
 
 beforeAll(async () => {
   // The file stays, so that `make scores` can show why a run has failed.
   const directory = new URL("../../../build/recordings", import.meta.url).pathname;
   const path = join(directory, "slowdown-causes.jsonl.gz");
   mkdirSync(directory, { recursive: true });
-  const say = (): void => undefined;
-  await recordInjections({ path, machine: "quiet", causes: CAUSES, strengths: ["strong"], runsCount: 1, say });
+  const log = (): void => undefined;
+  await recordInjections({ path, machine: "quiet", causes: CAUSES, strengths: ["strong"], runsCount: 1, log });
   recording = readRecording(path);
-  ({ runs } = judgeRecording(recording));
+  ({ runs } = evaluateRecording(recording));
 }, 30 * 60_000);
 
 test("every cause affects users, and the shop stays in sync", () => {
-  expect(runs.filter(({ isFelt }) => isFelt).map(({ cause }) => cause)).toEqual(CAUSES.map(({ name }) => name));
+  expect(runs.filter(({ isNoticeable }) => isNoticeable).map(({ cause }) => cause)).toEqual(CAUSES.map(({ name }) => name));
   const states = recording.entries.flatMap((entry) =>
     entry.kind === "round" ? entry.nodes.flatMap(({ guests }) => guests.filter(({ guest }) => guest === "shop")) : [],
   );
@@ -39,8 +39,8 @@ test("most causes are named, and none wrongly", () => {
 });
 
 test("without the responsible layer's metrics no other layer is blamed", () => {
-  const blamed = runs.flatMap(({ cause, blamedBlind }) =>
-    blamedBlind === undefined ? [] : [`${cause}: ${blamedBlind.says}`],
+  const blamed = runs.flatMap(({ cause, ablatedFinding }) =>
+    ablatedFinding === undefined ? [] : [`${cause}: ${ablatedFinding.says}`],
   );
   expect(blamed).toEqual([]);
 });

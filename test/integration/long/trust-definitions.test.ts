@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { GUEST_LABEL } from "../../../src/api/vmi-contract.ts";
 import { renderChart } from "../../chart/chart.ts";
 import { kubevirtCrds } from "../../chart/kubevirt-kinds.ts";
-import { type ApiAnswer } from "../../lab/kubernetes/api-client.ts";
+import { type ApiResponse } from "../../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../../lab/kubernetes/control-plane.ts";
 
 const ADMISSION = "/apis/admissionregistration.k8s.io/v1";
@@ -18,7 +18,7 @@ async function createAll(path: string, objects: readonly unknown[]): Promise<voi
   }
 }
 
-function tryCreate(object: { readonly apiVersion: string; readonly kind: string }, labels = {}): Promise<ApiAnswer> {
+function tryCreate(object: { readonly apiVersion: string; readonly kind: string }, labels = {}): Promise<ApiResponse> {
   const path = `/apis/${object.apiVersion}/namespaces/clinic/${object.kind.toLowerCase()}s?dryRun=All`;
   return plane.admin.send("POST", path, { body: { ...object, metadata: { name: "ordinary", labels } } });
 }
@@ -32,7 +32,7 @@ beforeAll(async () => {
     (one, other) =>
       Number(one.metadata.name === "twinrun-guest-marks") - Number(other.metadata.name === "twinrun-guest-marks"),
   );
-  const listKind = (wanted: string): readonly unknown[] => objects.filter(({ kind }) => kind === wanted);
+  const listKind = (expected: string): readonly unknown[] => objects.filter(({ kind }) => kind === expected);
   await createAll(`${ADMISSION}/validatingadmissionpolicies`, listKind("ValidatingAdmissionPolicy"));
   await createAll(`${ADMISSION}/validatingadmissionpolicybindings`, listKind("ValidatingAdmissionPolicyBinding"));
   while (!JSON.stringify(await tryCreate(INSTANCE, { [GUEST_LABEL]: "web" })).includes("twinrun-guest-marks")) {

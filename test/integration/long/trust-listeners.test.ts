@@ -13,9 +13,9 @@ import { openProberServer } from "../../../src/monitoring/prober/prober-server.t
 import { openWatchdogServer } from "../../../src/monitoring/watchdog/watchdog-server.ts";
 import { OperatorEndpoint } from "../../../src/operator/operator-endpoint.ts";
 import { StreamServer } from "../../../src/operator/streams/stream-server.ts";
-import { openFiguresEndpoint } from "../../../src/platform/net/metrics-endpoint.ts";
+import { openMetricsEndpoint } from "../../../src/platform/net/metrics-endpoint.ts";
 import { type PeerService } from "../../../src/platform/net/peer-identity.ts";
-import { createAuthority, filesOf, issueCertificate } from "../../../src/platform/net/pki.ts";
+import { ensureCaDirectory, filesOf, issueCertificate } from "../../../src/platform/net/pki.ts";
 import { connectSecurely } from "../../../src/platform/net/secure-connect.ts";
 import { TlsCredentials } from "../../../src/platform/net/tls.ts";
 import { silentLog as log } from "../../../src/platform/telemetry/log.ts";
@@ -32,7 +32,7 @@ const host = "127.0.0.1";
 const listen = { host, port: 0 };
 const links = [{ name: "direct", localHost: host, peerHost: host }];
 const unused = {} as never;
-const facts = { isReady: true, writeMetrics: () => "0" };
+const facts = { isReady: true, formatMetrics: () => "0" };
 const directory = mkdtempSync(join(tmpdir(), "twinrun-listeners-"));
 /** Has certificates of the same names that were issued an hour earlier. */
 const earlier = mkdtempSync(join(directory, "earlier-"));
@@ -43,7 +43,7 @@ let credentials: TlsCredentials;
 beforeAll(async () => {
   const issue = (into: string, ...services: PeerService[]) =>
     Promise.all(services.map((service) => issueCertificate(into, { identity: { service, name } })));
-  await createAuthority(directory);
+  await ensureCaDirectory(directory);
   await issue(directory, "node", "site", "operator", "prober");
   for (const file of ["ca.crt", "ca.key"]) {
     copyFileSync(join(directory, file), join(earlier, file));
@@ -153,7 +153,7 @@ const listeners: readonly Listener[] = [
     peer: "node",
     http: ["/metrics", 200],
     isRevocable: true,
-    open: () => portOf(openFiguresEndpoint(listen, credentials, facts.writeMetrics)),
+    open: () => portOf(openMetricsEndpoint(listen, credentials, facts.formatMetrics)),
   },
   {
     file: "operator/operator-endpoint.ts",
@@ -170,7 +170,7 @@ const listeners: readonly Listener[] = [
     open: () =>
       closeLater(new OperatorEndpoint(facts, log)).listenForMetrics(listen, credentials.material(), {
         isReader: () => true,
-        renewed: () => undefined,
+        onRenewed: () => undefined,
       }),
   },
   {
@@ -213,7 +213,7 @@ const listeners: readonly Listener[] = [
     limit: 1_000,
     peer: "none",
     http: ["/healthz", 200],
-    open: () => portOf(ConsoleServer.open({ ...listen, visitors: unused, files: unused, log })),
+    open: () => portOf(ConsoleServer.open({ ...listen, authenticator: unused, files: unused, log })),
   },
 ];
 
@@ -309,7 +309,7 @@ test.each(listeners.filter(({ isRevocable }) => isRevocable === true))(
 
 test("a client disconnects from a revoked node, and does not connect again", async () => {
   const own = closeLater(await TlsCredentials.open(filesOf(earlier, { service: "node", name })));
-  const port = await portOf(openFiguresEndpoint(listen, own, facts.writeMetrics));
+  const port = await portOf(openMetricsEndpoint(listen, own, facts.formatMetrics));
   const options = { target: { host, port }, credentials, expected: { service: "node" }, timeoutMs: 20_000 } as const;
   const { socket } = await connectSecurely(options);
   cleanups.push(() => socket.destroy());
@@ -331,7 +331,7 @@ test("the table has every listener", () => {
     "recovery/vault/machine/test-network.ts",
     "replication/engine/disks/mirror-target.ts",
     "replication/engine/journal/source-listener.ts",
-    "ui/cli/commands/run-screen.ts",
+    "ui/cli/commands/run-vnc.ts",
   ];
   const known = [
     ...listeners.map(({ file }) => file),

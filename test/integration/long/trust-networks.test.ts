@@ -19,7 +19,7 @@ test("[pod-sandbox-error] the operator sees attachments, and the latest sandbox 
   const admin = Cluster.fromKubeconfig(plane.kubeconfigPath);
   const subject = "/CN=system:serviceaccount:twinrun:twinrun-operator";
   const cluster = Cluster.fromKubeconfig(
-    plane.writeKubeconfig("operator", await plane.authority.issue({ name: "operator", subject })),
+    plane.writeKubeconfig("operator", await plane.ca.issue({ name: "operator", subject })),
   );
   const ignore = (): void => undefined;
   const caches = new ObjectCaches({

@@ -9,9 +9,9 @@ import { present } from "../../../src/lib/assert.ts";
 import { encodeBlocks } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { socketsOf } from "../../../src/recovery/vault/guests/guest-starts.ts";
 import { type VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
-import { beginChain } from "../../../src/recovery/vault/s3/copy-plan.ts";
+import { createCopyChain } from "../../../src/recovery/vault/s3/copy-plan.ts";
 import {
-  copiesFolder,
+  copiesDirectory,
   newCopyRecord,
   readCopyRecord,
   writeCopyRecord,
@@ -27,8 +27,8 @@ import { silentLog } from "../../../src/platform/telemetry/log.ts";
 import { planMachine, workDirectoryOf } from "../../../src/recovery/vault/guests/machine-plan.ts";
 import { listMachineArguments } from "../../../src/recovery/vault/machine/machine-arguments.ts";
 import { loadMemory } from "../../../src/recovery/vault/machine/memory-load.ts";
-import { endQemu, launchQemu, type QemuLaunch } from "../../../src/recovery/vault/machine/qemu-process.ts";
-import { storeOf } from "../../../src/recovery/vault/guests/guest-folder.ts";
+import { terminateRecoveryQemu, launchQemu, type QemuLaunch } from "../../../src/recovery/vault/machine/qemu-process.ts";
+import { storeOf } from "../../../src/recovery/vault/guests/guest-directory.ts";
 
 jest.setTimeout(200_000);
 
@@ -86,8 +86,8 @@ test.each([true, false])("with sandbox.enabled %s a VM is tested, started, and r
     while (!readFileSync(join(run.directory, "console.log"), "utf8").includes("@#")) {
       await sleep(50);
     }
-    const files = present(await vault.starts.cut(guest), "the overlays so far");
-    await expectSectors((await guest.keepRun({ base: 1, files })).number, 2);
+    const files = present(await vault.starts.snapshotDisks(guest), "the overlays so far");
+    await expectSectors((await guest.commitRun({ base: 1, files })).number, 2);
   } finally {
     await stop();
   }
@@ -99,12 +99,12 @@ test("a confined QEMU loads the saved state of a VM with UEFI", async () => {
   const { config } = await bench.start({ sites, encryptionKeyPath: createKey("key") });
   await sendPoint("one", 0, "UEFI");
   const guest = theGuest();
-  const [home, directory] = [join(guest.directory, "test"), socketsOf(config, guest)];
-  const disks = await guest.store.use((store) => store.makeOverlays(1, home));
-  const plan = await planMachine({ guest, config, point: 1, disks, home, directory });
+  const [overlayDirectory, directory] = [join(guest.directory, "test"), socketsOf(config, guest)];
+  const disks = await guest.store.use((store) => store.createOverlays(1, overlayDirectory));
+  const plan = await planMachine({ guest, config, point: 1, disks, overlayDirectory, directory });
   const launchIn = (sandbox: typeof plan.sandbox, ...more: readonly string[]): QemuLaunch => {
     const network = { tag: "real", networks: [] } as const;
-    const own = listMachineArguments({ ...plan, sandbox, network, consoleLog: join(home, "console.log") });
+    const own = listMachineArguments({ ...plan, sandbox, network, consoleLog: join(overlayDirectory, "console.log") });
     const args = [...own, "-global", "migration.send-configuration=off", ...more];
     return { binary: config.qemu, args, directory, workDirectory: workDirectoryOf(guest), isNiced: true };
   };
@@ -119,7 +119,7 @@ test("a confined QEMU loads the saved state of a VM with UEFI", async () => {
     memory.close();
     shim.close();
     await qmp.execute("xen-save-devices-state", { filename, live: false });
-    await endQemu(directory, qmp);
+    await terminateRecoveryQemu(directory, qmp);
     const unused = { type: "pc", processor: null, arguments: [], unknown: [], drives: [] };
     const loaded = await loadMemory({
       launch: launchIn(plan.sandbox),
@@ -132,10 +132,10 @@ test("a confined QEMU loads the saved state of a VM with UEFI", async () => {
       log: silentLog,
     });
     qmp = loaded.qmp;
-    await loaded.goOn();
+    await loaded.resume();
     expect(await qmp.execute("query-status", {})).toMatchObject({ status: "running" });
   } finally {
-    await endQemu(directory, qmp);
+    await terminateRecoveryQemu(directory, qmp);
   }
 });
 
@@ -145,11 +145,11 @@ test("after a change of the key only the new one opens points and runs, also if 
   await sendPoint("one", 0);
   await sendPoint("two", 512);
   const { directory } = theGuest();
-  const run = await theGuest().store.use((store) => store.makeOverlays(2, join(directory, "runs/drill")));
+  const run = await theGuest().store.use((store) => store.createOverlays(2, join(directory, "runs/drill")));
   await bench.stop();
-  const copies = copiesFolder(storeOf(directory));
+  const copies = copiesDirectory(storeOf(directory));
   mkdirSync(copies, { recursive: true });
-  const chains = [beginChain("old", Date.now(), { lockedForMs: 1, everyMs: 1, wholeEveryMs: 1 })];
+  const chains = [createCopyChain("old", Date.now(), { lockedForMs: 1, everyMs: 1, fullCopyIntervalMs: 1 })];
   await writeCopyRecord(copies, { ...newCopyRecord("bucket"), chains });
   const layer = present(globSync(join(directory, "store/layers/*")).sort()[0], "a layer");
   const unchanged = readFileSync(layer);
@@ -177,5 +177,5 @@ test("after a change of the key only the new one opens points and runs, also if 
   for (const point of [1, 2, 3, 4]) {
     await expectSectors(point, point);
   }
-  await expectSectors((await theGuest().keepRun({ base: 2, files: [run] })).number, 2);
+  await expectSectors((await theGuest().commitRun({ base: 2, files: [run] })).number, 2);
 });

@@ -55,7 +55,7 @@ async function waitFor<T>(find: () => Promise<T | undefined>): Promise<T> {
 
 async function writeKubeconfig(namespace: string, name: string, group = "system:serviceaccounts"): Promise<string> {
   const subject = `/O=${group}/CN=system:serviceaccount:${namespace}:${name}`;
-  return plane.writeKubeconfig(name, await plane.authority.issue({ name, subject }));
+  return plane.writeKubeconfig(name, await plane.ca.issue({ name, subject }));
 }
 
 /** Allows the default service account of `shop` to create one of CDI's resources in `namespace`. */

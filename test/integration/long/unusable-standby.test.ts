@@ -7,7 +7,7 @@ import { type Cluster } from "../../lab/cluster.ts";
 import { isReadyOn } from "../../lab/guest-health.ts";
 import { type Lab } from "../../lab/hosts.ts";
 import { otherHost, type PairHost, type PlacedGuest } from "../../lab/placement.ts";
-import { countBoots, expectUnnoticed } from "../guest-story.ts";
+import { countBoots, expectUnnoticed } from "../guest-scenario.ts";
 import { sharePair } from "../shared-pair.ts";
 
 const TIMEOUT_MS = 120_000;
@@ -18,8 +18,8 @@ let cluster: Cluster;
 let guest: PlacedGuest;
 
 const withPair = sharePair({
-  prepare: (story) => {
-    ({ lab, cluster, guest } = story);
+  prepare: (scenario) => {
+    ({ lab, cluster, guest } = scenario);
     assignCpu("a", CPU);
     assignCpu("b", CPU);
   },

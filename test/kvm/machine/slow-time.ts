@@ -19,6 +19,6 @@ if (slowness !== 1) {
     setTimeout: Object.assign(slowDown(setTimeout as Start), setTimeout),
     setInterval: slowDown(setInterval as Start),
   });
-  const readStopwatch = performance.now.bind(performance);
-  Object.defineProperty(performance, "now", { value: () => readStopwatch() / slowness });
+  const realNow = performance.now.bind(performance);
+  Object.defineProperty(performance, "now", { value: () => realNow() / slowness });
 }

@@ -21,11 +21,11 @@ function stripAll(checkout: string): void {
 
 function useStripped(checkout: string): void {
   registerHooks({
-    load: (url, context, loadAsUsual) => {
+    load: (url, context, nextLoad) => {
       const path = /^file:.*[.]ts$/.test(url) ? strippedPathOf(checkout, relative(checkout, fileURLToPath(url))) : "";
       return existsSync(path)
         ? { format: "module", source: readFileSync(path), shortCircuit: true }
-        : loadAsUsual(url, context);
+        : nextLoad(url, context);
     },
   });
 }

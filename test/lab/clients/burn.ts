@@ -4,30 +4,30 @@
  * iterations.
  */
 import { guestPorts } from "../guests.ts";
-import { Conversation, defaultConversation, type ConversationOptions } from "./conversation.ts";
+import { ClientSession, defaultSessionOptions, type ClientSessionOptions } from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
-import { connectToGuest, ReplyConnection, takeLine } from "./reply-connection.ts";
+import { connectToGuest, ReplyConnection, parseLine } from "./reply-connection.ts";
 
-export type BurnOptions = Partial<ConversationOptions> & {
+export type BurnOptions = Partial<ClientSessionOptions> & {
   readonly host: string;
   /** Iterations per request; the busybox guest runs about 50,000 per second under TCG. */
   readonly turns: number;
 };
 
-export function planBurn(options: BurnOptions): Conversation<string> {
+export function createBurnSession(options: BurnOptions): ClientSession<string> {
   const { host, turns } = options;
-  return new Conversation(
+  return new ClientSession(
     {
       open: async (connection) =>
-        new ReplyConnection(await connectToGuest(host, guestPorts.burn + connection), takeLine),
-      phrase: () => `${turns}\n`,
-      judge: (_, __, reply) =>
+        new ReplyConnection(await connectToGuest(host, guestPorts.burn + connection), parseLine),
+      encodeRequest: () => `${turns}\n`,
+      checkResult: (_, __, reply) =>
         reply === String(turns) ? undefined : { kind: "wrong", detail: `answered ${JSON.stringify(reply)}` },
     },
-    { ...defaultConversation, ...options },
+    { ...defaultSessionOptions, ...options },
   );
 }
 
 if (import.meta.main) {
-  await runClientProcess((options) => planBurn(options as BurnOptions));
+  await runClientProcess((options) => createBurnSession(options as BurnOptions));
 }

@@ -3,29 +3,29 @@
  * `progress` four times a second, accepts `"stop"`, sends one `result` or `failed`, and exits. It also exits when the
  * channel closes.
  */
-import { type Conversation, type ConversationProgress, type ConversationResult } from "./conversation.ts";
+import { type ClientSession, type ClientProgress, type ClientResult } from "./client-session.ts";
 
 export type ClientMessage =
-  | { readonly tag: "progress"; readonly progress: ConversationProgress }
-  | { readonly tag: "result"; readonly result: ConversationResult }
+  | { readonly tag: "progress"; readonly progress: ClientProgress }
+  | { readonly tag: "result"; readonly result: ClientResult }
   | { readonly tag: "failed"; readonly message: string };
 
 const PROGRESS_MS = 250;
 
-/** Entry point of a client process. `plan` receives the parsed options. */
-export async function runClientProcess<Reply>(plan: (options: unknown) => Conversation<Reply>): Promise<void> {
-  const conversation = plan(JSON.parse(process.argv[2] ?? "{}"));
+/** Entry point of a client process. `createSession` receives the parsed options. */
+export async function runClientProcess<Reply>(createSession: (options: unknown) => ClientSession<Reply>): Promise<void> {
+  const session = createSession(JSON.parse(process.argv[2] ?? "{}"));
   process.on("message", () => {
-    conversation.stop();
+    session.stop();
   });
   process.on("disconnect", () => {
     process.exit(1);
   });
   const timer = setInterval(() => {
-    send({ tag: "progress", progress: conversation.progress });
+    send({ tag: "progress", progress: session.progress });
   }, PROGRESS_MS);
   try {
-    send({ tag: "result", result: await conversation.run() });
+    send({ tag: "result", result: await session.run() });
   } catch (cause) {
     send({
       tag: "failed",

@@ -3,7 +3,7 @@ import { type ChildProcess } from "node:child_process";
 import { type SpawnOptions } from "../hosts.ts";
 import { type BurnOptions } from "./burn.ts";
 import { type ClientMessage } from "./client-contract.ts";
-import { type ConversationProgress, type ConversationResult } from "./conversation.ts";
+import { type ClientProgress, type ClientResult } from "./client-session.ts";
 import { type CountedOptions } from "./counted.ts";
 import { type CustomerOptions } from "./customer.ts";
 import { type LedgerOptions } from "./ledger.ts";
@@ -25,36 +25,36 @@ export type ClientLab = {
 export class Client {
   readonly kind: keyof ClientOptions;
   readonly #child: ChildProcess;
-  readonly #result: Promise<ConversationResult>;
-  #progress: ConversationProgress = { repliesCount: 0, faultsCount: 0 };
-  #said = "";
+  readonly #result: Promise<ClientResult>;
+  #progress: ClientProgress = { repliesCount: 0, faultsCount: 0 };
+  #stderr = "";
 
   constructor(kind: keyof ClientOptions, child: ChildProcess) {
     this.kind = kind;
     this.#child = child;
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => (this.#said += text));
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => (this.#stderr += text));
     this.#result = new Promise((resolve, reject) => {
       child.on("message", (message) => {
-        this.#take(message as ClientMessage, resolve, reject);
+        this.#onMessage(message as ClientMessage, resolve, reject);
       });
       child.on("exit", (status, signal) => {
-        reject(new Error(`the ${kind} client exited with ${signal ?? String(status)} and no result\n${this.#said}`));
+        reject(new Error(`the ${kind} client exited with ${signal ?? String(status)} and no result\n${this.#stderr}`));
       });
     });
     // Avoid an unhandled rejection if an aborted run never awaits the result.
     this.#result.catch(() => undefined);
   }
 
-  get progress(): ConversationProgress {
+  get progress(): ClientProgress {
     return this.#progress;
   }
 
   /** Resolves when the client ends by itself (`requestsMax`), or was stopped. */
-  get result(): Promise<ConversationResult> {
+  get result(): Promise<ClientResult> {
     return this.#result;
   }
 
-  stop(): Promise<ConversationResult> {
+  stop(): Promise<ClientResult> {
     if (this.#child.connected) {
       // If the client is dying, the exit handler reports it.
       this.#child.send("stop", () => undefined);
@@ -62,7 +62,7 @@ export class Client {
     return this.#result;
   }
 
-  #take(message: ClientMessage, resolve: (result: ConversationResult) => void, reject: (cause: Error) => void): void {
+  #onMessage(message: ClientMessage, resolve: (result: ClientResult) => void, reject: (cause: Error) => void): void {
     switch (message.tag) {
       case "progress":
         this.#progress = message.progress;
@@ -81,8 +81,8 @@ export function startClient<Kind extends keyof ClientOptions>(
   kind: Kind,
   options: ClientOptions[Kind],
 ): Client {
-  const program = new URL(`${kind}.ts`, import.meta.url).pathname;
-  const child = lab.spawn("c", [process.execPath, program, JSON.stringify(options)], {
+  const script = new URL(`${kind}.ts`, import.meta.url).pathname;
+  const child = lab.spawn("c", [process.execPath, script, JSON.stringify(options)], {
     stdio: ["ignore", "ignore", "pipe", "ipc"],
   });
   return new Client(kind, child);
@@ -94,7 +94,7 @@ export async function runClient<Kind extends keyof ClientOptions>(
   kind: Kind,
   options: ClientOptions[Kind],
   durationMs: number,
-): Promise<ConversationResult> {
+): Promise<ClientResult> {
   const client = startClient(lab, kind, options);
   const timer = setTimeout(() => {
     void client.stop().catch(() => undefined);

@@ -2,17 +2,17 @@
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import {
-  Conversation,
-  defaultConversation,
-  type ConversationOptions,
-  type ConversationResult,
-  type Speaker,
-} from "./conversation.ts";
-import { judgeReply } from "./counted.ts";
-import { summarizeLatencies } from "./figures.ts";
-import { takePgReply } from "./ledger.ts";
-import { encodeCommand, takeResp } from "./redis.ts";
-import { connectToGuest, ReplyConnection, takeLine } from "./reply-connection.ts";
+  ClientSession,
+  defaultSessionOptions,
+  type ClientSessionOptions,
+  type ClientResult,
+  type ClientProtocol,
+} from "./client-session.ts";
+import { checkCountedReply } from "./counted.ts";
+import { summarizeLatencies } from "./latency-stats.ts";
+import { parsePgReply } from "./ledger.ts";
+import { encodeCommand, parseResp } from "./redis.ts";
+import { connectToGuest, ReplyConnection, parseLine } from "./reply-connection.ts";
 import { findMissingNumber, syncedRange } from "./synced-disk.ts";
 
 let server: Server | undefined;
@@ -20,8 +20,8 @@ afterEach(() => {
   server?.close();
 });
 
-/** Starts a fake guest that calls `answer` for each line of a connection, numbered from 1. */
-async function listenAs(answer: (number: number, socket: Socket) => void): Promise<number> {
+/** Starts a fake guest that calls `respond` for each line of a connection, numbered from 1. */
+async function listenAs(respond: (number: number, socket: Socket) => void): Promise<number> {
   const opened = createServer((socket) => {
     let number = 0;
     socket.on("error", () => undefined);
@@ -32,7 +32,7 @@ async function listenAs(answer: (number: number, socket: Socket) => void): Promi
         .split("\n")
         .forEach(() => {
           number += 1;
-          answer(number, socket);
+          respond(number, socket);
         });
     });
   });
@@ -45,22 +45,22 @@ async function listenAs(answer: (number: number, socket: Socket) => void): Promi
 
 const honest = (number: number): string => `${number} ${number} ${number === 1 ? "-" : number - 1}\n`;
 
-async function converse(
-  answer: (number: number, socket: Socket) => void,
-  options: Partial<ConversationOptions> = {},
-): Promise<ConversationResult> {
-  const port = await listenAs(answer);
-  const speaker: Speaker<string> = {
-    open: async () => new ReplyConnection(await connectToGuest("127.0.0.1", port, 60_000), takeLine),
-    phrase: (_, number) => `${number}\n`,
-    judge: (_, number, reply) => judgeReply(number, reply, false),
+async function runSession(
+  respond: (number: number, socket: Socket) => void,
+  options: Partial<ClientSessionOptions> = {},
+): Promise<ClientResult> {
+  const port = await listenAs(respond);
+  const speaker: ClientProtocol<string> = {
+    open: async () => new ReplyConnection(await connectToGuest("127.0.0.1", port, 60_000), parseLine),
+    encodeRequest: (_, number) => `${number}\n`,
+    checkResult: (_, number, reply) => checkCountedReply(number, reply, false),
   };
-  return new Conversation(speaker, { ...defaultConversation, requestsMax: 5, ...options }).run();
+  return new ClientSession(speaker, { ...defaultSessionOptions, requestsMax: 5, ...options }).run();
 }
 
 describe("the counted client", () => {
   test("accepts correct replies", async () => {
-    const result = await converse((number, socket) => socket.write(honest(number)));
+    const result = await runSession((number, socket) => socket.write(honest(number)));
     expect(result).toMatchObject({ repliesCount: 5, acknowledged: [5], connectionsSurvived: 1, faults: [] });
   });
 
@@ -90,13 +90,13 @@ describe("the counted client", () => {
       at: (number: number) => honest(number).repeat(number === 5 ? 2 : 1),
     },
   ])("detects a guest that $lie", async ({ kind, at, stallMs = 60_000 }) => {
-    const result = await converse((number, socket) => socket.write(at(number)), { stallMs });
+    const result = await runSession((number, socket) => socket.write(at(number)), { stallMs });
     expect(result.faults.map((fault) => fault.kind)).toEqual([kind]);
     expect(result.connectionsSurvived).toBe(0);
   });
 
   test("does not reconnect: a connection that broke is a fault", async () => {
-    const result = await converse((number, socket) => {
+    const result = await runSession((number, socket) => {
       if (number === 3) {
         socket.resetAndDestroy();
       } else {
@@ -108,10 +108,10 @@ describe("the counted client", () => {
   });
 
   test("records only long waits", async () => {
-    const answer = (number: number, socket: Socket): void => {
+    const respond = (number: number, socket: Socket): void => {
       setTimeout(() => socket.write(honest(number)), number === 4 ? 1_500 : 0);
     };
-    const result = await converse(answer, { gapMs: 1_000 });
+    const result = await runSession(respond, { gapMs: 1_000 });
     expect(result.gaps).toHaveLength(1);
     expect(result.longestGap).toEqual(result.gaps[0]);
   });
@@ -156,9 +156,9 @@ describe("RESP", () => {
     { received: "$3\r\nabc\r\n", reply: "$abc", lengthBytes: 9 },
     { received: "$-1\r\n", reply: "$-1", lengthBytes: 5 },
   ])("$reply", ({ received, reply, lengthBytes }) => {
-    expect(takeResp(Buffer.from(received))).toEqual({ reply, lengthBytes });
+    expect(parseResp(Buffer.from(received))).toEqual({ reply, lengthBytes });
     for (let cut = 0; cut < lengthBytes; cut += 1) {
-      expect(takeResp(Buffer.from(received).subarray(0, cut))).toBeUndefined();
+      expect(parseResp(Buffer.from(received).subarray(0, cut))).toBeUndefined();
     }
   });
 
@@ -181,22 +181,22 @@ describe("PostgreSQL's replies", () => {
 
   test("end with ReadyForQuery, wherever the stream is cut", () => {
     const reply = Buffer.concat([row, message("C", Buffer.from("SELECT 1\0")), ready]);
-    expect(takePgReply(reply)).toEqual({
+    expect(parsePgReply(reply)).toEqual({
       reply: { types: "DCZ", rows: [["17"]], error: "" },
       lengthBytes: reply.length,
     });
     for (let cut = 0; cut < reply.length; cut += 1) {
-      expect(takePgReply(reply.subarray(0, cut))).toBeUndefined();
+      expect(parsePgReply(reply.subarray(0, cut))).toBeUndefined();
     }
   });
 
   test("carry the error, and end with it when the server disconnects", () => {
-    expect(takePgReply(Buffer.concat([error("ERROR"), ready]))?.reply).toMatchObject({
+    expect(parsePgReply(Buffer.concat([error("ERROR"), ready]))?.reply).toMatchObject({
       types: "EZ",
       error: "23505 double",
     });
-    expect(takePgReply(error("ERROR"))).toBeUndefined();
-    expect(takePgReply(error("FATAL"))?.reply.types).toBe("E");
+    expect(parsePgReply(error("ERROR"))).toBeUndefined();
+    expect(parsePgReply(error("FATAL"))?.reply.types).toBe("E");
   });
 });
 

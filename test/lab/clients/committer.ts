@@ -10,17 +10,17 @@ import { openPostgres, encodeQuery } from "./ledger.ts";
 
 /** Connection number in this client's rows; other clients use lower numbers. */
 const CONNECTION = 5_000;
-const PATIENCE_MS = 300_000;
+const TIMEOUT_MS = 300_000;
 /** Keeps the load negligible. */
 const THINK_MS = 20;
 const ADDED = 100;
 
-export type Counted = { readonly count: number; readonly isWhole: boolean };
+export type CommitCount = { readonly count: number; readonly isWhole: boolean };
 
 async function run(verb: string, host: string): Promise<void> {
-  const postgres = await openPostgres(host, PATIENCE_MS);
+  const postgres = await openPostgres(host, TIMEOUT_MS);
   const query = async (text: string): Promise<readonly (readonly string[])[]> => {
-    const result = await postgres.exchange(encodeQuery(text), PATIENCE_MS);
+    const result = await postgres.exchange(encodeQuery(text), TIMEOUT_MS);
     if (result.tag !== "reply" || result.reply.error !== "") {
       throw new Error(`${text}: ${result.tag === "reply" ? result.reply.error : result.tag}`);
     }
@@ -29,7 +29,7 @@ async function run(verb: string, host: string): Promise<void> {
   if (verb === "count") {
     const [row] = await query(`select count(*), coalesce(max(number), 0) from ledger where connection = ${CONNECTION}`);
     const [count = 0, newest = 0] = (row ?? []).map(Number);
-    const counted: Counted = { count, isWhole: count === newest };
+    const counted: CommitCount = { count, isWhole: count === newest };
     process.stdout.write(`${JSON.stringify(counted)}\n`);
     postgres.close();
     return;

@@ -4,12 +4,12 @@
  * Finally every acknowledged number must be on the disk, as read through the guest.
  */
 import { guestPorts } from "../guests.ts";
-import { Conversation, defaultConversation, type ConversationOptions, type ReplyVerdict } from "./conversation.ts";
+import { ClientSession, defaultSessionOptions, type ClientSessionOptions, type ReplyVerdict } from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
-import { connectToGuest, ReplyConnection, takeLine } from "./reply-connection.ts";
+import { connectToGuest, ReplyConnection, parseLine } from "./reply-connection.ts";
 import { findMissingNumber, syncedRange } from "./synced-disk.ts";
 
-export type CountedOptions = Partial<ConversationOptions> & {
+export type CountedOptions = Partial<ClientSessionOptions> & {
   readonly host: string;
   /** Uses the in-memory echo service instead of synced writes. */
   readonly memoryOnly?: boolean;
@@ -19,41 +19,41 @@ export type CountedOptions = Partial<ConversationOptions> & {
   readonly firstConnection?: number;
 };
 
-export function planCounted(options: CountedOptions): Conversation<string> {
+export function createCountedSession(options: CountedOptions): ClientSession<string> {
   const { host, memoryOnly = false, disksCount = 1, connectTimeoutMs, firstConnection = 0 } = options;
   const open = async (connection: number): Promise<ReplyConnection<string>> => {
     const port = (memoryOnly ? guestPorts.echo : guestPorts.synced) + firstConnection + connection;
-    return new ReplyConnection(await connectToGuest(host, port, connectTimeoutMs), takeLine);
+    return new ReplyConnection(await connectToGuest(host, port, connectTimeoutMs), parseLine);
   };
   const verify = async (connection: number, acknowledged: number): Promise<ReplyVerdict | undefined> => {
     const range = syncedRange(firstConnection + connection, acknowledged, disksCount);
     const sectors = await readGuestSectors(host, range.disk, range.firstSector, range.sectorsCount);
     return findMissingNumber(sectors, firstConnection + connection, acknowledged);
   };
-  return new Conversation(
+  return new ClientSession(
     {
       open,
-      phrase: (_, number) => `${number}\n`,
-      judge: (_, number, reply) => judgeReply(number, reply, memoryOnly),
+      encodeRequest: (_, number) => `${number}\n`,
+      checkResult: (_, number, reply) => checkCountedReply(number, reply, memoryOnly),
       ...(memoryOnly ? {} : { verify }),
     },
-    { ...defaultConversation, ...options },
+    { ...defaultSessionOptions, ...options },
   );
 }
 
 /** Exported for its test. */
-export function judgeReply(number: number, reply: string, memoryOnly: boolean): ReplyVerdict | undefined {
+export function checkCountedReply(number: number, reply: string, memoryOnly: boolean): ReplyVerdict | undefined {
   const expected = memoryOnly ? String(number) : `${number} ${number} ${number === 1 ? "-" : number - 1}`;
   if (reply === expected) {
     return undefined;
   }
   const detail = `expected "${expected}", got "${reply}"`;
-  const [answered, count] = reply.split(" ").map(Number);
-  if (answered === undefined || Number.isNaN(answered)) {
+  const [replyNumber, count] = reply.split(" ").map(Number);
+  if (replyNumber === undefined || Number.isNaN(replyNumber)) {
     return { kind: "wrong", detail };
   }
-  if (answered !== number) {
-    return { kind: answered < number ? "duplicated" : "reordered", detail };
+  if (replyNumber !== number) {
+    return { kind: replyNumber < number ? "duplicated" : "reordered", detail };
   }
   return { kind: (count ?? number) > number ? "duplicated" : "lost", detail };
 }
@@ -73,5 +73,5 @@ async function readGuestSectors(host: string, disk: string, first: number, count
 }
 
 if (import.meta.main) {
-  await runClientProcess((options) => planCounted(options as CountedOptions));
+  await runClientProcess((options) => createCountedSession(options as CountedOptions));
 }

@@ -4,11 +4,11 @@
  * transaction that was executed twice.
  */
 import { guestPorts } from "../guests.ts";
-import { Conversation, defaultConversation, type ConversationOptions, type ReplyVerdict } from "./conversation.ts";
+import { ClientSession, defaultSessionOptions, type ClientSessionOptions, type ReplyVerdict } from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
-import { connectToGuest, ReplyConnection, type TakeReply } from "./reply-connection.ts";
+import { connectToGuest, ReplyConnection, type ReplyParser } from "./reply-connection.ts";
 
-export type LedgerOptions = Partial<ConversationOptions> & {
+export type LedgerOptions = Partial<ClientSessionOptions> & {
   readonly host: string;
   /** Rows are keyed by firstConnection + connection, which must be unused. Below 2^31 - 1000. */
   readonly firstConnection: number;
@@ -22,15 +22,15 @@ export type PgReply = {
   readonly error: string;
 };
 
-export function planLedger(options: LedgerOptions): Conversation<PgReply> {
+export function createLedgerSession(options: LedgerOptions): ClientSession<PgReply> {
   const { host, firstConnection, connectTimeoutMs = 120_000 } = options;
   const open = (): Promise<ReplyConnection<PgReply>> => openPostgres(host, connectTimeoutMs);
-  return new Conversation(
+  return new ClientSession(
     {
       open,
-      phrase: (connection, number) =>
+      encodeRequest: (connection, number) =>
         encodeQuery(`insert into ledger values (${firstConnection + connection}, ${number})`),
-      judge: (_, number, reply) => judgeInsert(number, reply),
+      checkResult: (_, number, reply) => checkInsert(number, reply),
       verify: async (connection, acknowledged): Promise<ReplyVerdict | undefined> => {
         const opened = await open();
         const query = `select number from ledger where connection = ${firstConnection + connection} order by number`;
@@ -41,7 +41,7 @@ export function planLedger(options: LedgerOptions): Conversation<PgReply> {
           : { kind: "broken", detail: `the rows could not be read: ${result.tag}` };
       },
     },
-    { ...defaultConversation, ...options },
+    { ...defaultSessionOptions, ...options },
   );
 }
 
@@ -51,7 +51,7 @@ export async function openPostgres(host: string, timeoutMs: number): Promise<Rep
   const deadlineMs = Date.now() + timeoutMs;
   for (;;) {
     const socket = await connectToGuest(host, guestPorts.postgres, Math.max(1, deadlineMs - Date.now()));
-    const opened = new ReplyConnection(socket, takePgReply);
+    const opened = new ReplyConnection(socket, parsePgReply);
     const result = await opened.exchange(encodeStartup("lab", "lab"), timeoutMs);
     if (result.tag === "reply" && result.reply.error === "") {
       return opened;
@@ -64,7 +64,7 @@ export async function openPostgres(host: string, timeoutMs: number): Promise<Rep
   }
 }
 
-function judgeInsert(number: number, { types, error }: PgReply): ReplyVerdict | undefined {
+function checkInsert(number: number, { types, error }: PgReply): ReplyVerdict | undefined {
   if (error === "") {
     return types === "CZ" ? undefined : { kind: "wrong", detail: `number ${number} answered by messages ${types}` };
   }
@@ -103,7 +103,7 @@ export function encodeQuery(text: string): Buffer {
 }
 
 /** Everything up to ReadyForQuery; an error during start-up ends without one, because the server closes. */
-export const takePgReply: TakeReply<PgReply> = (received) => {
+export const parsePgReply: ReplyParser<PgReply> = (received) => {
   let at = 0;
   let types = "";
   let error = "";
@@ -150,5 +150,5 @@ const decodeError = (body: Buffer): string => `${findErrorField(body, "C")} ${fi
 const isFatal = (body: Buffer): boolean => ["FATAL", "PANIC"].includes(findErrorField(body, "V"));
 
 if (import.meta.main) {
-  await runClientProcess((options) => planLedger(options as LedgerOptions));
+  await runClientProcess((options) => createLedgerSession(options as LedgerOptions));
 }

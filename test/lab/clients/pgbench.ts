@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Lab } from "../hosts.ts";
-import { round, summarizeLatencies, type LatencyFigures } from "./figures.ts";
+import { round, summarizeLatencies, type LatencyStats } from "./latency-stats.ts";
 
 export type PgbenchOptions = {
   readonly host: string;
@@ -28,7 +28,7 @@ export type PgbenchResult = {
   readonly transactionsCount: number;
   readonly failedCount: number;
   readonly tps: number;
-  readonly latency: LatencyFigures;
+  readonly latency: LatencyStats;
   readonly samplesMs: readonly number[];
   /** Committed transactions missing from the database; negative if there are extra ones. */
   readonly lostCount: number;
@@ -37,9 +37,9 @@ export type PgbenchResult = {
 };
 
 /** Timeout of one readiness query. */
-const helloSeconds = 60;
+const readinessTimeoutSeconds = 60;
 /** A new connection to a protected guest took 26 s where two labs shared two cores; only one that hangs takes this long. */
-const querySeconds = 300;
+const queryTimeoutSeconds = 300;
 
 const connection = (host: string): string[] => ["-h", host, "-U", "lab"];
 
@@ -55,15 +55,15 @@ export async function runPgbench(lab: Pick<Lab, "spawn" | "execute">, options: P
       ...(scriptPath === undefined ? [] : ["--file", scriptPath]),
       ...["--time", String(durationSeconds), "--progress", "1", "--log", `--log-prefix=${join(logs, "log")}`, "lab"],
     ]);
-    const transactionsCount = parseFigure(output, /transactions actually processed: (\d+)/);
+    const transactionsCount = parseNumber(output, /transactions actually processed: (\d+)/);
     const after = await countHistory(lab, host);
     const samplesMs = readSamples(logs);
     return {
       clientsCount,
       transactionsCount,
-      failedCount: parseFigure(output, /failed transactions: (\d+)/),
+      failedCount: parseNumber(output, /failed transactions: (\d+)/),
       // pgbench omits tps if no transaction completed.
-      tps: transactionsCount === 0 ? 0 : round(parseFigure(output, /tps = ([0-9.]+) \(without initial/)),
+      tps: transactionsCount === 0 ? 0 : round(parseNumber(output, /tps = ([0-9.]+) \(without initial/)),
       latency: summarizeLatencies(samplesMs),
       samplesMs,
       lostCount: before + transactionsCount - after,
@@ -83,7 +83,7 @@ export async function waitForPostgres(
   const deadlineMs = Date.now() + timeoutMs;
   for (;;) {
     try {
-      await query(lab, host, "select 1", helloSeconds);
+      await query(lab, host, "select 1", readinessTimeoutSeconds);
       return;
     } catch (cause) {
       if (Date.now() > deadlineMs) {
@@ -112,7 +112,7 @@ async function query(
   lab: Pick<Lab, "spawn" | "execute">,
   host: string,
   sql: string,
-  timeoutSeconds = querySeconds,
+  timeoutSeconds = queryTimeoutSeconds,
 ): Promise<string> {
   const command = ["psql", ...connection(host), "-d", "lab", "--no-align", "--tuples-only", "--command", sql];
   return (await lab.execute("c", ["timeout", String(timeoutSeconds), ...command])).trim();
@@ -125,10 +125,10 @@ function runToEnd(
 ): Promise<string> {
   const child = lab.spawn("c", command);
   let output = "";
-  let said = "";
+  let stderr = "";
   child.stdout?.setEncoding("utf8").on("data", (text: string) => (output += text));
   child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-    said += text;
+    stderr += text;
     const line = /progress: ([0-9.]+) s, ([0-9.]+) tps, lat ([0-9.]+) ms/.exec(text);
     if (line !== null) {
       onProgress?.({ elapsedSeconds: Number(line[1]), tps: Number(line[2]), latencyMs: Number(line[3]) });
@@ -139,18 +139,18 @@ function runToEnd(
       if (status === 0) {
         resolve(output);
       } else {
-        reject(new Error(`pgbench exited with ${signal ?? String(status)}:\n${said.slice(-2000)}`));
+        reject(new Error(`pgbench exited with ${signal ?? String(status)}:\n${stderr.slice(-2000)}`));
       }
     });
   });
 }
 
-function parseFigure(output: string, pattern: RegExp): number {
-  const figure = pattern.exec(output)?.[1];
-  if (figure === undefined) {
+function parseNumber(output: string, pattern: RegExp): number {
+  const value = pattern.exec(output)?.[1];
+  if (value === undefined) {
     throw new Error(`pgbench output does not match ${String(pattern)}:\n${output}`);
   }
-  return Number(figure);
+  return Number(value);
 }
 
 /** Per-transaction log: client, number, latency in µs, script, seconds, µs. */

@@ -6,11 +6,11 @@
  * - `set` measures: each SET of a short value must return OK, and a final GET must return the last value.
  */
 import { guestPorts } from "../guests.ts";
-import { Conversation, defaultConversation, type ConversationOptions, type ReplyVerdict } from "./conversation.ts";
+import { ClientSession, defaultSessionOptions, type ClientSessionOptions, type ReplyVerdict } from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
-import { connectToGuest, ReplyConnection, type TakeReply } from "./reply-connection.ts";
+import { connectToGuest, ReplyConnection, type ReplyParser } from "./reply-connection.ts";
 
-export type RedisOptions = Partial<ConversationOptions> & {
+export type RedisOptions = Partial<ClientSessionOptions> & {
   readonly host: string;
   readonly mode: "increment" | "set";
   /** Names this client's keys; they must be new to the server. */
@@ -18,29 +18,29 @@ export type RedisOptions = Partial<ConversationOptions> & {
   readonly connectTimeoutMs?: number;
 };
 
-export function planRedis(options: RedisOptions): Conversation<string> {
+export function createRedisSession(options: RedisOptions): ClientSession<string> {
   const { host, mode, session, connectTimeoutMs } = options;
   const key = (connection: number): string => `twinrun:${session}:${connection}`;
   const open = async (): Promise<ReplyConnection<string>> =>
-    new ReplyConnection(await connectToGuest(host, guestPorts.redis, connectTimeoutMs), takeResp);
-  return new Conversation(
+    new ReplyConnection(await connectToGuest(host, guestPorts.redis, connectTimeoutMs), parseResp);
+  return new ClientSession(
     {
       open,
-      phrase: (connection, number) =>
+      encodeRequest: (connection, number) =>
         encodeCommand(mode === "increment" ? ["INCR", key(connection)] : ["SET", key(connection), String(number)]),
-      judge: (_, number, reply) => (mode === "increment" ? judgeIncrement(number, reply) : judgeSet(reply)),
+      checkResult: (_, number, reply) => (mode === "increment" ? checkIncrement(number, reply) : checkSet(reply)),
       verify: async (connection, acknowledged): Promise<ReplyVerdict | undefined> => {
         const opened = await open();
         const result = await opened.exchange(encodeCommand(["GET", key(connection)]), 60_000);
         opened.close();
-        return judgeFinal(acknowledged, result.tag === "reply" ? result.reply : result.tag);
+        return checkFinalValue(acknowledged, result.tag === "reply" ? result.reply : result.tag);
       },
     },
-    { ...defaultConversation, ...options },
+    { ...defaultSessionOptions, ...options },
   );
 }
 
-function judgeIncrement(number: number, reply: string): ReplyVerdict | undefined {
+function checkIncrement(number: number, reply: string): ReplyVerdict | undefined {
   if (reply === `:${number}`) {
     return undefined;
   }
@@ -52,11 +52,11 @@ function judgeIncrement(number: number, reply: string): ReplyVerdict | undefined
   return { kind: value < number ? "lost" : "duplicated", detail };
 }
 
-const judgeSet = (reply: string): ReplyVerdict | undefined =>
+const checkSet = (reply: string): ReplyVerdict | undefined =>
   reply === "+OK" ? undefined : { kind: "wrong", detail: `SET answered ${JSON.stringify(reply)}` };
 
 /** Stopping completes the request in flight, so the value is exactly the last acknowledged number. */
-function judgeFinal(acknowledged: number, reply: string): ReplyVerdict | undefined {
+function checkFinalValue(acknowledged: number, reply: string): ReplyVerdict | undefined {
   const expected = acknowledged === 0 ? "$-1" : `$${acknowledged}`;
   return reply === expected
     ? undefined
@@ -64,12 +64,12 @@ function judgeFinal(acknowledged: number, reply: string): ReplyVerdict | undefin
 }
 
 /** Exported for its test. */
-export function encodeCommand(words: readonly string[]): string {
-  return `*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join("")}`;
+export function encodeCommand(args: readonly string[]): string {
+  return `*${args.length}\r\n${args.map((arg) => `$${Buffer.byteLength(arg)}\r\n${arg}\r\n`).join("")}`;
 }
 
 /** Parses one reply: its first line, or "$" and a bulk string's value. Arrays are not needed. */
-export const takeResp: TakeReply<string> = (received) => {
+export const parseResp: ReplyParser<string> = (received) => {
   const end = received.indexOf("\r\n");
   if (end === -1) {
     return undefined;
@@ -85,5 +85,5 @@ export const takeResp: TakeReply<string> = (received) => {
 };
 
 if (import.meta.main) {
-  await runClientProcess((options) => planRedis(options as RedisOptions));
+  await runClientProcess((options) => createRedisSession(options as RedisOptions));
 }

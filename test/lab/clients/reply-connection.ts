@@ -2,12 +2,12 @@
  * Long-lived TCP connection to a guest, with exactly one reply per request.
  *
  * Both missing and unsolicited replies are faults: `exchange` fails on a broken connection or timeout, and replies
- * outside an exchange go to `unasked`. It never reconnects, because connection survival is under test.
+ * outside an exchange go to `unsolicited`. It never reconnects, because connection survival is under test.
  */
 import { connect, type Socket } from "node:net";
 
 /** Parses the first complete reply in the buffer, or returns undefined if there is none yet. */
-export type TakeReply<Reply> = (
+export type ReplyParser<Reply> = (
   received: Buffer,
 ) => { readonly reply: Reply; readonly lengthBytes: number } | undefined;
 
@@ -20,26 +20,26 @@ export type ExchangeResult<Reply> =
 type Waiting<Reply> = { readonly resolve: (result: ExchangeResult<Reply>) => void; readonly timer: NodeJS.Timeout };
 
 export class ReplyConnection<Reply> {
-  readonly unasked: Reply[] = [];
+  readonly unsolicited: Reply[] = [];
   readonly #socket: Socket;
-  readonly #takeReply: TakeReply<Reply>;
+  readonly #parseReply: ReplyParser<Reply>;
   #received: Buffer = Buffer.alloc(0);
   #waiting: Waiting<Reply> | undefined;
   #break: ConnectionBreak | undefined;
   #closing = false;
 
-  constructor(socket: Socket, takeReply: TakeReply<Reply>) {
+  constructor(socket: Socket, parseReply: ReplyParser<Reply>) {
     this.#socket = socket;
-    this.#takeReply = takeReply;
+    this.#parseReply = parseReply;
     socket.setNoDelay(true);
     socket.on("data", (data: Buffer) => {
-      this.#take(data);
+      this.#onData(data);
     });
     socket.on("error", (error: NodeJS.ErrnoException) => {
-      this.#breakOff(error.code ?? error.message);
+      this.#markBroken(error.code ?? error.message);
     });
     socket.on("end", () => {
-      this.#breakOff("closed by the guest");
+      this.#markBroken("closed by the guest");
     });
   }
 
@@ -66,19 +66,19 @@ export class ReplyConnection<Reply> {
     this.#socket.destroy();
   }
 
-  #take(data: Buffer): void {
+  #onData(data: Buffer): void {
     this.#received = this.#received.length === 0 ? data : Buffer.concat([this.#received, data]);
-    for (let taken = this.#takeReply(this.#received); taken !== undefined; taken = this.#takeReply(this.#received)) {
-      this.#received = this.#received.subarray(taken.lengthBytes);
+    for (let parsed = this.#parseReply(this.#received); parsed !== undefined; parsed = this.#parseReply(this.#received)) {
+      this.#received = this.#received.subarray(parsed.lengthBytes);
       if (this.#waiting === undefined) {
-        this.unasked.push(taken.reply);
+        this.unsolicited.push(parsed.reply);
       } else {
-        this.#settle({ tag: "reply", reply: taken.reply });
+        this.#settle({ tag: "reply", reply: parsed.reply });
       }
     }
   }
 
-  #breakOff(detail: string): void {
+  #markBroken(detail: string): void {
     if (!this.#closing) {
       this.#break ??= { tag: "broken", detail };
       this.#settle(this.#break);
@@ -94,23 +94,23 @@ export class ReplyConnection<Reply> {
 }
 
 /** Allows for a guest that boots during a resync on a busy host. Speed is checked by the benchmark, not here. */
-export const GUEST_PATIENCE_MS = 180_000;
+export const GUEST_TIMEOUT_MS = 180_000;
 /** The kernel retransmits a SYN after 1, 3, 7, 15 and 31 s, so one long attempt could connect half a minute late. */
 const ATTEMPT_MS = 2_000;
 /** Later attempts last this fraction of the elapsed time, because short ones fail when epochs take seconds. */
-const ATTEMPT_SHARE = 1 / 4;
+const ATTEMPT_FRACTION = 1 / 4;
 
 /** Connects, trying again while the guest still boots; gives up after `timeoutMs` with the last error. */
 export async function connectToGuest(
   host: string,
   port: number,
-  timeoutMs: number = GUEST_PATIENCE_MS,
+  timeoutMs: number = GUEST_TIMEOUT_MS,
 ): Promise<Socket> {
-  const beganMs = Date.now();
-  const deadlineMs = beganMs + timeoutMs;
+  const startedAtMs = Date.now();
+  const deadlineMs = startedAtMs + timeoutMs;
   for (;;) {
     try {
-      const attemptMs = Math.max(ATTEMPT_MS, (Date.now() - beganMs) * ATTEMPT_SHARE);
+      const attemptMs = Math.max(ATTEMPT_MS, (Date.now() - startedAtMs) * ATTEMPT_FRACTION);
       return await tryConnect(host, port, Math.max(1, Math.min(attemptMs, deadlineMs - Date.now())));
     } catch (cause) {
       if (Date.now() >= deadlineMs) {
@@ -139,7 +139,7 @@ function tryConnect(host: string, port: number, timeoutMs: number): Promise<Sock
   });
 }
 
-export const takeLine: TakeReply<string> = (received) => {
+export const parseLine: ReplyParser<string> = (received) => {
   const end = received.indexOf(0x0a);
   return end === -1 ? undefined : { reply: received.toString("latin1", 0, end), lengthBytes: end + 1 };
 };

@@ -11,7 +11,7 @@ export type ApiRequest = {
   /** Additional headers, e.g. for impersonation. */
   readonly headers?: Readonly<Record<string, string>>;
 };
-export type ApiAnswer = { readonly status: number; readonly body: unknown };
+export type ApiResponse = { readonly status: number; readonly body: unknown };
 
 export const applyPatch = "application/apply-patch+yaml";
 
@@ -26,15 +26,15 @@ export class ApiClient {
   }
 
   /** Resolves with any HTTP status; rejects only on transport errors. */
-  send(method: string, path: string, { body, type, accept, headers: more }: ApiRequest = {}): Promise<ApiAnswer> {
+  send(method: string, path: string, { body, type, accept, headers: extraHeaders }: ApiRequest = {}): Promise<ApiResponse> {
     const text = body === undefined ? undefined : JSON.stringify(body);
-    const headers = { accept: accept ?? "application/json", "content-type": type ?? "application/json", ...more };
+    const headers = { accept: accept ?? "application/json", "content-type": type ?? "application/json", ...extraHeaders };
     return new Promise((resolve, reject) => {
-      const sent = request(`${this.#url}${path}`, { method, headers, agent: this.#agent }, (answer) => {
-        let given = "";
-        answer.setEncoding("utf8").on("data", (part: string) => (given += part));
-        answer.on("error", reject).on("end", () => {
-          resolve({ status: answer.statusCode ?? 0, body: parseBody(given) });
+      const sent = request(`${this.#url}${path}`, { method, headers, agent: this.#agent }, (response) => {
+        let received = "";
+        response.setEncoding("utf8").on("data", (part: string) => (received += part));
+        response.on("error", reject).on("end", () => {
+          resolve({ status: response.statusCode ?? 0, body: parseBody(received) });
         });
       });
       sent.on("error", reject).end(text);
@@ -45,9 +45,9 @@ export class ApiClient {
   waitForChange(path: string, resourceVersion: string, signal: AbortSignal): Promise<void> {
     const query = `watch=1&timeoutSeconds=60&resourceVersion=${resourceVersion}`;
     return new Promise((resolve, reject) => {
-      const sent = request(`${this.#url}${path}?${query}`, { agent: this.#agent, signal }, (answer) => {
-        answer.on("error", reject).on("end", resolve);
-        answer.once("data", () => {
+      const sent = request(`${this.#url}${path}?${query}`, { agent: this.#agent, signal }, (response) => {
+        response.on("error", reject).on("end", resolve);
+        response.once("data", () => {
           resolve();
           sent.destroy();
         });

@@ -16,7 +16,7 @@ const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"
 
 export type Certificate = { readonly certPath: string; readonly keyPath: string; readonly authorityPath: string };
 
-export type KubeCertificateWish = {
+export type KubeCertificateRequest = {
   /** Name of the files. */
   readonly name: string;
   /** `/O=GROUP/CN=USER` for clients of the API server. */
@@ -25,7 +25,7 @@ export type KubeCertificateWish = {
   readonly hosts?: readonly string[];
 };
 
-export class LabAuthority {
+export class LabCa {
   readonly #directory: string;
   readonly #name: string;
 
@@ -42,17 +42,17 @@ export class LabAuthority {
     return join(this.#directory, `${this.#name}.key`);
   }
 
-  static async create(directory: string, name: string): Promise<LabAuthority> {
-    const authority = new LabAuthority(directory, name);
+  static async create(directory: string, name: string): Promise<LabCa> {
+    const ca = new LabCa(directory, name);
     await openssl([
       ...["req", "-x509", ...newKey, "-days", "3650", "-subj", `/CN=${name}`],
-      ...["-keyout", authority.keyPath, "-out", authority.certPath],
+      ...["-keyout", ca.keyPath, "-out", ca.certPath],
       ...["-addext", "keyUsage=critical,keyCertSign,cRLSign"],
     ]);
-    return authority;
+    return ca;
   }
 
-  async issue({ name, subject, hosts = [] }: KubeCertificateWish): Promise<Certificate> {
+  async issue({ name, subject, hosts = [] }: KubeCertificateRequest): Promise<Certificate> {
     const base = join(this.#directory, name);
     const names = hosts.map((host) => `${isIP(host) === 0 ? "DNS" : "IP"}:${host}`).join(",");
     await writeFile(

@@ -19,7 +19,7 @@ export async function publishBaseImage(directory: string, name: string): Promise
   return { CONTAINERS_STORAGE_CONF: join(directory, "storage.conf"), BUILDAH_ISOLATION: "chroot" };
 }
 
-async function runScript(...words: string[]): Promise<void> {
-  const args = [join(import.meta.dirname, "containerfile.sh"), ...words];
+async function runScript(...scriptArgs: string[]): Promise<void> {
+  const args = [join(import.meta.dirname, "containerfile.sh"), ...scriptArgs];
   await collectOutput(spawn("bash", args, { stdio: ["ignore", "pipe", "pipe"] }), args, "here");
 }

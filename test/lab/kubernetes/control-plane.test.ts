@@ -29,8 +29,8 @@ const listProcesses = (directory: string): string[] =>
     }
   });
 
-async function waitUntil(holds: () => boolean): Promise<void> {
-  for (let waitedMs = 0; !holds(); waitedMs += 20) {
+async function waitUntil(predicate: () => boolean): Promise<void> {
+  for (let waitedMs = 0; !predicate(); waitedMs += 20) {
     expect(waitedMs).toBeLessThan(60_000);
     await sleep(20);
   }
@@ -45,7 +45,7 @@ describeWith(["etcd", "kube-apiserver"])("a control plane on loopback", () => {
       try {
         expect(await plane.admin.send("GET", "/readyz")).toEqual({ status: 200, body: "ok" });
         expect(listProcesses(directory)).toHaveLength(2);
-        const other = plane.clientOf(await plane.authority.issue({ name: "other", subject: "/CN=other" }));
+        const other = plane.clientOf(await plane.ca.issue({ name: "other", subject: "/CN=other" }));
         expect(await other.send("GET", "/api/v1/nodes")).toMatchObject({ status: 403 });
         other.close();
       } finally {
@@ -68,14 +68,14 @@ describeWith(["etcd", "kube-apiserver"])("a control plane on loopback", () => {
         stdio: ["ignore", "pipe", "inherit"],
       });
       const ended = new Promise((resolve) => run.once("exit", resolve));
-      let said = "";
-      run.stdout.setEncoding("utf8").on("data", (text: string) => (said += text));
+      let output = "";
+      run.stdout.setEncoding("utf8").on("data", (text: string) => (output += text));
       let directory = "";
       try {
-        while (!said.includes("\n") && run.exitCode === null) {
+        while (!output.includes("\n") && run.exitCode === null) {
           await sleep(50);
         }
-        directory = present(/^.*(?=[/])/.exec(said)?.[0], "directory");
+        directory = present(/^.*(?=[/])/.exec(output)?.[0], "directory");
         expect(listProcesses(directory)).toHaveLength(2);
       } finally {
         run.kill("SIGKILL");

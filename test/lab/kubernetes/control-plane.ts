@@ -24,7 +24,7 @@ import {
 } from "../hosts.ts";
 import { findFreePort } from "../../fixtures/free-port.ts";
 import { ApiClient } from "./api-client.ts";
-import { LabAuthority, type Certificate, createTokenKey } from "./certificates.ts";
+import { LabCa, type Certificate, createTokenKey } from "./certificates.ts";
 import { serviceRange } from "./network.ts";
 import { type ProgramName, type Programs, requirePrograms } from "./programs.ts";
 
@@ -54,7 +54,7 @@ const basePrograms = ["etcd", "kube-apiserver"] as const;
 const storeSocket = "store:2379";
 const serviceAddress = "10.96.0.1";
 /** Allows for a busy host; startup usually takes three seconds. */
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 let startedCount = 0;
 
 /** Starts a control plane and waits until the API server is serving and has created its initial objects. */
@@ -69,9 +69,9 @@ export async function startControlPlane(options: ControlPlaneOptions = {}): Prom
   const port = namespace === undefined ? await findFreePort(address) : 6443;
   const url = `https://${address}:${port}`;
   const { oidc, hasMutatingPolicies = false } = options;
-  const place = { record, directory, namespace, address, url, port, findsServicesByName, oidc, hasMutatingPolicies };
+  const settings = { record, directory, namespace, address, url, port, findsServicesByName, oidc, hasMutatingPolicies };
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  const plane = new ControlPlane(place, await createCertificates(directory, address), programs);
+  const plane = new ControlPlane(settings, await createCertificates(directory, address), programs);
   try {
     basePrograms.forEach((name) => {
       plane.start(name);
@@ -93,28 +93,28 @@ type Certificates = Awaited<ReturnType<typeof createCertificates>>;
 
 /** RBAC knows the users and groups in these subjects. */
 async function createCertificates(directory: string, address: string) {
-  const [authority, frontAuthority, tokenKey] = await Promise.all([
-    LabAuthority.create(directory, "ca"),
-    LabAuthority.create(directory, "front-ca"),
+  const [ca, frontCa, tokenKey] = await Promise.all([
+    LabCa.create(directory, "ca"),
+    LabCa.create(directory, "front-ca"),
     createTokenKey(directory),
   ]);
   const hosts = ["localhost", "127.0.0.1", address, serviceAddress, "kubernetes", "kubernetes.default"];
   const [server, admin, controllerManager, scheduler, kubeletClient, frontClient] = await Promise.all([
-    authority.issue({
+    ca.issue({
       name: "server",
       subject: "/CN=kube-apiserver",
       hosts: [...new Set([...hosts, "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"])],
     }),
-    authority.issue({ name: "admin", subject: "/O=system:masters/CN=admin" }),
-    authority.issue({ name: "kube-controller-manager", subject: "/CN=system:kube-controller-manager" }),
-    authority.issue({ name: "kube-scheduler", subject: "/CN=system:kube-scheduler" }),
-    authority.issue({ name: "kubelet-client", subject: "/O=system:masters/CN=kube-apiserver-kubelet-client" }),
-    frontAuthority.issue({ name: "front-client", subject: "/CN=front-proxy-client" }),
+    ca.issue({ name: "admin", subject: "/O=system:masters/CN=admin" }),
+    ca.issue({ name: "kube-controller-manager", subject: "/CN=system:kube-controller-manager" }),
+    ca.issue({ name: "kube-scheduler", subject: "/CN=system:kube-scheduler" }),
+    ca.issue({ name: "kubelet-client", subject: "/O=system:masters/CN=kube-apiserver-kubelet-client" }),
+    frontCa.issue({ name: "front-client", subject: "/CN=front-proxy-client" }),
   ]);
-  return { authority, tokenKey, server, admin, controllerManager, scheduler, kubeletClient, frontClient };
+  return { authority: ca, tokenKey, server, admin, controllerManager, scheduler, kubeletClient, frontClient };
 }
 
-type Place = {
+type Settings = {
   readonly record: LabRecord;
   readonly directory: string;
   readonly namespace: string | undefined;
@@ -128,36 +128,36 @@ type Place = {
 
 /** Created by {@link startControlPlane}. */
 export class ControlPlane {
-  readonly #place: Place;
+  readonly #settings: Settings;
   readonly #certificates: Certificates;
   readonly #programs: Programs;
   readonly #children = new Map<ProgramName, ChildProcess>();
-  #end: Promise<void> | undefined;
+  #teardown: Promise<void> | undefined;
   /** Client in the system:masters group. */
   readonly admin: ApiClient;
   /** Admin kubeconfig for kubectl. */
   readonly kubeconfigPath: string;
 
-  constructor(place: Place, certificates: Certificates, programs: Programs) {
-    this.#place = place;
+  constructor(settings: Settings, certificates: Certificates, programs: Programs) {
+    this.#settings = settings;
     this.#certificates = certificates;
     this.#programs = programs;
-    this.admin = new ApiClient(place.url, certificates.admin);
+    this.admin = new ApiClient(settings.url, certificates.admin);
     this.kubeconfigPath = this.writeKubeconfig("admin", certificates.admin);
   }
 
   get url(): string {
-    return this.#place.url;
+    return this.#settings.url;
   }
 
   /** CA for additional user and node certificates. */
-  get authority(): LabAuthority {
+  get ca(): LabCa {
     return this.#certificates.authority;
   }
 
   /** Returns a component's log file, which is removed on stop. */
   logPath(name: ProgramName): string {
-    return join(this.#place.directory, `${name}.log`);
+    return join(this.#settings.directory, `${name}.log`);
   }
 
   clientOf(certificate: Certificate): ApiClient {
@@ -166,7 +166,7 @@ export class ControlPlane {
 
   /** Writes a kubeconfig for this certificate, as JSON (which is valid YAML). */
   writeKubeconfig(name: string, { certPath, keyPath, authorityPath }: Certificate): string {
-    const path = join(this.#place.directory, `${name}.kubeconfig`);
+    const path = join(this.#settings.directory, `${name}.kubeconfig`);
     const content = {
       apiVersion: "v1",
       kind: "Config",
@@ -181,7 +181,7 @@ export class ControlPlane {
 
   /** Starts a component. Its stored data survives {@link kill}. */
   start(name: ProgramName): void {
-    const { namespace, record } = this.#place;
+    const { namespace, record } = this.#settings;
     const path = present(this.#programs.get(name), `${name} is one of this control plane's programs`);
     const enter = namespace === undefined ? [] : ["ip", "netns", "exec", namespace];
     const program = ["setpriv", "--pdeathsig", "KILL", path, ...this.#listArguments(name)];
@@ -190,7 +190,7 @@ export class ControlPlane {
     const log = openSync(this.logPath(name), "a");
     // In a separate session, ^C reaches only the test, which then shuts everything down.
     const child = spawn(present(command[0], "a command"), command.slice(1), {
-      cwd: this.#place.directory,
+      cwd: this.#settings.directory,
       detached: true,
       stdio: ["ignore", log, log],
     });
@@ -214,9 +214,9 @@ export class ControlPlane {
     while (!(await this.#isReady())) {
       this.#assertAlive();
       const afterMs = Math.round(performance.now() - startedAtMs);
-      if (afterMs > patienceMs) {
-        const said = this.#readLogEnd("kube-apiserver");
-        throw new ControlPlaneFailure({ code: "NotReady", afterMs }, `not ready after ${afterMs} ms:\n${said}`);
+      if (afterMs > timeoutMs) {
+        const output = this.#readLogTail("kube-apiserver");
+        throw new ControlPlaneFailure({ code: "NotReady", afterMs }, `not ready after ${afterMs} ms:\n${output}`);
       }
       await sleep(50);
     }
@@ -224,40 +224,40 @@ export class ControlPlane {
 
   /** Idempotent: all callers await the same teardown. */
   stop(): Promise<void> {
-    this.#end ??= this.#destroy();
-    return this.#end;
+    this.#teardown ??= this.#destroy();
+    return this.#teardown;
   }
 
   async #destroy(): Promise<void> {
     this.admin.close();
     await Promise.all([...this.#children.values()].map(killChild));
-    await removeLeftovers(this.#place.record);
+    await removeLeftovers(this.#settings.record);
   }
 
   async #isReady(): Promise<boolean> {
-    const isThere = async (path: string): Promise<boolean> =>
+    const exists = async (path: string): Promise<boolean> =>
       this.admin.send("GET", path).then(
         ({ status }) => status === 200,
         () => false,
       );
     // Pods need the namespace's default service account, which the controller manager creates.
-    const ofManager = this.#children.has("kube-controller-manager")
+    const managerPaths = this.#children.has("kube-controller-manager")
       ? ["/api/v1/namespaces/default/serviceaccounts/default"]
       : [];
-    const answers = await Promise.all(["/readyz", "/api/v1/namespaces/default", ...ofManager].map(isThere));
-    return answers.every(Boolean);
+    const results = await Promise.all(["/readyz", "/api/v1/namespaces/default", ...managerPaths].map(exists));
+    return results.every(Boolean);
   }
 
   #assertAlive(): void {
     for (const [program, { exitCode, signalCode, pid }] of this.#children) {
       if (exitCode !== null || signalCode !== null || pid === undefined) {
-        const said = this.#readLogEnd(program);
-        throw new ControlPlaneFailure({ code: "ProgramEnded", program }, `${program} exited during startup:\n${said}`);
+        const output = this.#readLogTail(program);
+        throw new ControlPlaneFailure({ code: "ProgramEnded", program }, `${program} exited during startup:\n${output}`);
       }
     }
   }
 
-  #readLogEnd(name: ProgramName): string {
+  #readLogTail(name: ProgramName): string {
     return readFileSync(this.logPath(name), "utf8").trimEnd().split("\n").slice(-10).join("\n");
   }
 
@@ -288,15 +288,15 @@ export class ControlPlane {
   }
 
   #listApiServerArguments(): string[] {
-    const { directory, address, port, findsServicesByName, oidc, hasMutatingPolicies } = this.#place;
-    const { authority, server, kubeletClient, frontClient, tokenKey } = this.#certificates;
+    const { directory, address, port, findsServicesByName, oidc, hasMutatingPolicies } = this.#settings;
+    const { authority: ca, server, kubeletClient, frontClient, tokenKey } = this.#certificates;
     return [
       `--etcd-servers=unix://${join(directory, storeSocket)}`,
       ...[`--bind-address=${address}`, `--advertise-address=${address}`, `--secure-port=${port}`],
       // A loopback address is not a valid endpoint of the `kubernetes` Service, and would log an error every ten seconds.
       ...(address.startsWith("127.") ? ["--endpoint-reconciler-type=none"] : []),
       ...[`--tls-cert-file=${server.certPath}`, `--tls-private-key-file=${server.keyPath}`],
-      ...[`--client-ca-file=${authority.certPath}`, `--service-cluster-ip-range=${serviceRange}`],
+      ...[`--client-ca-file=${ca.certPath}`, `--service-cluster-ip-range=${serviceRange}`],
       ...["--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction", "--allow-privileged"],
       ...["--service-account-issuer=https://kubernetes.default.svc"],
       ...[`--service-account-key-file=${tokenKey.publicPath}`],
@@ -324,12 +324,12 @@ export class ControlPlane {
   }
 
   #listControllerManagerArguments(): string[] {
-    const { authority, controllerManager, tokenKey } = this.#certificates;
+    const { authority: ca, controllerManager, tokenKey } = this.#certificates;
     return [
       `--kubeconfig=${this.writeKubeconfig("kube-controller-manager", controllerManager)}`,
       ...["--leader-elect=false", "--secure-port=0", "--use-service-account-credentials"],
-      ...[`--root-ca-file=${authority.certPath}`, `--service-account-private-key-file=${tokenKey.privatePath}`],
-      ...[`--cluster-signing-cert-file=${authority.certPath}`, `--cluster-signing-key-file=${authority.keyPath}`],
+      ...[`--root-ca-file=${ca.certPath}`, `--service-account-private-key-file=${tokenKey.privatePath}`],
+      ...[`--cluster-signing-cert-file=${ca.certPath}`, `--cluster-signing-key-file=${ca.keyPath}`],
     ];
   }
 }

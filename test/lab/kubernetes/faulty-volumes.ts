@@ -22,14 +22,14 @@ import { type LabNode } from "./node.ts";
 type FaultyVolume = { readonly node: string; readonly path: string; readonly disk: FaultyDisk };
 
 /** Multiple of the claimed size, leaving space for file system overhead and other consumers. */
-const ROOM = 2;
+const CAPACITY_FACTOR = 2;
 const RELEASE_MS = 30_000;
 /** Three times the rate of a slow disk, at which a synced write behind the reader takes up to five seconds. */
 const CROWDED_REQUESTS_PER_SECOND = 12;
 
 /** `crowded` is a slow disk that another workload saturates. */
-export const volumeTroubles = ["write", "read", "slow", "crowded", "hang", "full"] as const;
-export type VolumeTrouble = (typeof volumeTroubles)[number];
+export const volumeFaults = ["write", "read", "slow", "crowded", "hang", "full"] as const;
+export type VolumeFault = (typeof volumeFaults)[number];
 
 export class FaultyVolumes {
   readonly #nodeOf: (name: string) => LabNode;
@@ -42,22 +42,22 @@ export class FaultyVolumes {
   }
 
   /** Mounts a volume over an unused directory of the node. Idempotent. */
-  async make(node: string, path: string, claimedBytes: number): Promise<void> {
+  async create(node: string, path: string, claimedBytes: number): Promise<void> {
     if (this.#volumes.some((volume) => volume.path === path)) {
       return;
     }
     const file = this.#nodeOf(node).diskPath(`${path}.device`);
     writeFileSync(file, "");
-    truncateSync(file, Math.ceil((ROOM * claimedBytes) / 2 ** 20) * 2 ** 20);
+    truncateSync(file, Math.ceil((CAPACITY_FACTOR * claimedBytes) / 2 ** 20) * 2 ** 20);
     runCommand(["mkfs.ext4", "-q", "-m", "0", "-O", "^has_journal", "-E", "lazy_itable_init=0", file]);
-    const volume = { node, path, disk: await FaultyDisk.insertHere(file) };
+    const volume = { node, path, disk: await FaultyDisk.insertLocal(file) };
     this.#volumes.push(volume);
     await this.#mount(volume);
     await this.#nodeOf(node).execute(["sh", "-c", `rmdir ${path}/lost+found && chmod 777 ${path}`]);
   }
 
   /** Remounts a node's volumes after power-on. */
-  async mountAgain(node: string): Promise<void> {
+  async remount(node: string): Promise<void> {
     for (const volume of this.#volumes.filter((each) => each.node === node)) {
       const deadlineMs = Date.now() + RELEASE_MS;
       while (runCommand(["losetup", "--associated", volume.disk.path]) !== "") {
@@ -68,24 +68,24 @@ export class FaultyVolumes {
     }
   }
 
-  /** Injects a fault into the node's newest volume, until {@link mend}. */
-  async begin(node: string, trouble: VolumeTrouble): Promise<void> {
+  /** Injects a fault into the node's newest volume, until {@link repair}. */
+  async inject(node: string, fault: VolumeFault): Promise<void> {
     const volume = present(
       this.#volumes.findLast((each) => each.node === node),
       `a volume on ${node} that can fail`,
     );
-    switch (trouble) {
+    switch (fault) {
       case "write":
       case "read":
-        await volume.disk.fail(trouble, "EIO");
+        await volume.disk.fail(fault, "EIO");
         // Drop the page cache, so that reads reach the disk.
         runCommand(["dd", `of=${volume.disk.path}`, "oflag=nocache", "conv=notrunc", "count=0", "status=none"]);
         break;
       case "slow":
-        await volume.disk.slowDown(4);
+        await volume.disk.limitIops(4);
         break;
       case "crowded":
-        await this.#crowd(volume.disk);
+        await this.#saturate(volume.disk);
         break;
       case "hang":
         volume.disk.freeze();
@@ -97,9 +97,9 @@ export class FaultyVolumes {
   }
 
   /** Clears the faults of all of a node's volumes, preserving their data. */
-  async mend(node: string): Promise<void> {
+  async repair(node: string): Promise<void> {
     for (const { disk, path } of this.#volumes.filter((volume) => volume.node === node)) {
-      await this.#mendDisk(disk);
+      await this.#repairDisk(disk);
       if (this.#nodeOf(node).initPid !== undefined) {
         await this.#nodeOf(node).execute(["sh", "-c", `rm -f ${path}/ballast-*`]);
       }
@@ -107,8 +107,8 @@ export class FaultyVolumes {
   }
 
   /** Call before stopping the nodes, so that no disk blocks the shutdown. */
-  async mendDisks(): Promise<void> {
-    await Promise.all(this.#volumes.map(({ disk }) => this.#mendDisk(disk)));
+  async repairDisks(): Promise<void> {
+    await Promise.all(this.#volumes.map(({ disk }) => this.#repairDisk(disk)));
   }
 
   /** No node may use the volumes any more. */
@@ -129,20 +129,20 @@ export class FaultyVolumes {
   }
 
   /** Throttling does not delay occasional requests. Behind a reader that saturates the disk, every request waits. */
-  async #crowd(disk: FaultyDisk): Promise<void> {
-    await disk.slowDown(CROWDED_REQUESTS_PER_SECOND);
+  async #saturate(disk: FaultyDisk): Promise<void> {
+    await disk.limitIops(CROWDED_REQUESTS_PER_SECOND);
     if (!this.#readers.has(disk)) {
       const reader = ["dd", `if=${disk.path}`, "of=/dev/null", "bs=4096", "iflag=direct"];
       this.#readers.set(disk, spawn("setpriv", ["--pdeathsig", "KILL", ...reader], { stdio: "ignore" }));
     }
   }
 
-  async #mendDisk(disk: FaultyDisk): Promise<void> {
+  async #repairDisk(disk: FaultyDisk): Promise<void> {
     this.#readers.get(disk)?.kill("SIGKILL");
     this.#readers.delete(disk);
     disk.resume();
     await disk.repair();
-    await disk.slowDown(0);
+    await disk.limitIops(0);
   }
 
   /** Consumes all free space. */

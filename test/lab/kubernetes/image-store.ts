@@ -35,30 +35,30 @@ export const busyboxImage = "docker.io/lab/busybox:1";
 
 /** The least recently used stores beyond this count are removed. */
 const storesMax = 5;
-const patienceMs = 60_000;
+const timeoutMs = 60_000;
 
 /**
  * The root directory of a containerd that has busybox and these docker-archives; built if it is not cached. The first archive
  * gets a store of its own, on which the others build, so it should be the large one that seldom changes.
  */
-export async function provideImageStore(archives: readonly string[], say: (line: string) => void): Promise<string> {
-  const folder = join(cachePath(), "kubernetes/stores");
-  mkdirSync(folder, { recursive: true });
-  const base = join(folder, hashArchives(archives.slice(0, 1)));
-  const store = join(folder, hashArchives(archives));
-  const unlock = await lockFile(join(folder, "lock"), say);
+export async function provideImageStore(archives: readonly string[], log: (line: string) => void): Promise<string> {
+  const storesDirectory = join(cachePath(), "kubernetes/stores");
+  mkdirSync(storesDirectory, { recursive: true });
+  const base = join(storesDirectory, hashArchives(archives.slice(0, 1)));
+  const store = join(storesDirectory, hashArchives(archives));
+  const unlock = await lockFile(join(storesDirectory, "lock"), log);
   try {
     if (!existsSync(store)) {
       const startedAtMs = performance.now();
-      say(`importing ${archives.length} images, once`);
+      log(`importing ${archives.length} images, once`);
       await provideStore(base, archives.slice(0, 1));
       await provideStore(store, archives.slice(1), base);
-      say(`images imported in ${Math.round((performance.now() - startedAtMs) / 1000)} s`);
+      log(`images imported in ${Math.round((performance.now() - startedAtMs) / 1000)} s`);
     }
     for (const path of [base, store].filter((each) => existsSync(each))) {
       utimesSync(path, new Date(), new Date());
     }
-    removeOldStores(folder);
+    removeOldStores(storesDirectory);
   } finally {
     await unlock();
   }
@@ -68,9 +68,9 @@ export async function provideImageStore(archives: readonly string[], say: (line:
 /** A copy for one node, which may write to it. */
 export async function copyImageStore(store: string, target: string): Promise<void> {
   // Hard links cannot cross file systems, so fall back to copying.
-  if (!(await isDone(["cp", "--archive", "--link", store, target]))) {
+  if (!(await succeeds(["cp", "--archive", "--link", store, target]))) {
     await rm(target, { recursive: true, force: true });
-    if (!(await isDone(["cp", "--archive", store, target]))) {
+    if (!(await succeeds(["cp", "--archive", store, target]))) {
       throw new ImageImportFailure({ code: "ImageNotImported" }, `${store} cannot be copied to ${target}`);
     }
   }
@@ -84,7 +84,7 @@ export async function copyImageStore(store: string, target: string): Promise<voi
   }
 }
 
-function isDone(command: readonly string[]): Promise<boolean> {
+function succeeds(command: readonly string[]): Promise<boolean> {
   return new Promise((resolve, reject) => {
     spawn(present(command[0], "a program"), command.slice(1), { stdio: "ignore" })
       .on("error", reject)
@@ -109,19 +109,19 @@ async function provideStore(store: string, archives: readonly string[], base?: s
   if (existsSync(store)) {
     return;
   }
-  const making = `${store}.making`;
-  rmSync(making, { recursive: true, force: true });
+  const staging = `${store}.making`;
+  rmSync(staging, { recursive: true, force: true });
   const directory = mkdtempSync(join(volatileBase, "twinrun-images-"));
   try {
     if (base !== undefined) {
-      await copyImageStore(base, making);
+      await copyImageStore(base, staging);
     }
     await importImages(
-      making,
+      staging,
       directory,
       base === undefined ? [writeBusyboxArchive(directory), ...archives] : archives,
     );
-    await rename(making, store);
+    await rename(staging, store);
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
@@ -146,7 +146,7 @@ async function importImages(root: string, directory: string, archives: readonly 
   try {
     const startedAtMs = performance.now();
     while (!(await ctr("version"))) {
-      if (containerd.exitCode !== null || performance.now() - startedAtMs > patienceMs) {
+      if (containerd.exitCode !== null || performance.now() - startedAtMs > timeoutMs) {
         throw new ImageImportFailure({ code: "ImageNotImported" }, "containerd is not responding");
       }
       await sleep(50);
@@ -171,12 +171,12 @@ disabled_plugins = ["io.containerd.grpc.v1.cri"]
 `;
 
 /** Deletes in the background, because it takes many seconds. Nodes keep their own hard links. */
-function removeOldStores(folder: string): void {
-  const trash = `${folder}-trash`;
+function removeOldStores(storesDirectory: string): void {
+  const trash = `${storesDirectory}-trash`;
   mkdirSync(trash, { recursive: true });
-  const stores = readdirSync(folder, { withFileTypes: true })
+  const stores = readdirSync(storesDirectory, { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
-    .map(({ name }) => ({ path: join(folder, name), usedAtMs: statSync(join(folder, name)).mtimeMs }))
+    .map(({ name }) => ({ path: join(storesDirectory, name), usedAtMs: statSync(join(storesDirectory, name)).mtimeMs }))
     .sort((one, other) => other.usedAtMs - one.usedAtMs);
   for (const { path } of stores.slice(storesMax)) {
     renameSync(path, join(trash, randomUUID()));

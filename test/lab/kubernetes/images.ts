@@ -46,7 +46,7 @@ export const hookImage = `docker.io/twinrun/twinrun-hook:${version}`;
 export const vaultImage = `docker.io/twinrun/twinrun-vault:${version}`;
 export const etcdImage = "docker.io/lab/etcd:1";
 
-type Say = (line: string) => void;
+type LogLine = (line: string) => void;
 
 /** Parts of an image's config. */
 type ImageConfig = {
@@ -80,19 +80,19 @@ const images: readonly Image[] = [
 ];
 
 /** Returns the archives of all images, rebuilding those whose inputs have changed. */
-export async function provideTwinrunImages(say: Say): Promise<readonly string[]> {
-  const folder = join(cachePath(), "kubernetes/twinrun-images");
-  mkdirSync(folder, { recursive: true });
-  const unlock = await lockFile(join(folder, "lock"), say);
+export async function provideTwinrunImages(log: LogLine): Promise<readonly string[]> {
+  const cacheDirectory = join(cachePath(), "kubernetes/twinrun-images");
+  mkdirSync(cacheDirectory, { recursive: true });
+  const unlock = await lockFile(join(cacheDirectory, "lock"), log);
   try {
-    const base = provideLayer(folder, "base", hashOf(listBaseFiles()), fillBase);
-    const modules = provideLayer(folder, "modules", hashOf([join(checkout, "package-lock.json")]), fillModules);
-    const source = await provideSource(folder, [base, modules], await provideImageShim(say));
-    const etcd = provideLayer(folder, "etcd", hashOf(listLoaded(findEtcd())), fillEtcd);
+    const base = provideLayer(cacheDirectory, "base", hashOf(listBaseFiles()), fillBase);
+    const modules = provideLayer(cacheDirectory, "modules", hashOf([join(checkout, "package-lock.json")]), fillModules);
+    const source = await provideSource(cacheDirectory, [base, modules], await provideImageShim(log));
+    const etcd = provideLayer(cacheDirectory, "etcd", hashOf(listRuntimeFiles(findEtcd())), fillEtcd);
     const etcdConfig = { Entrypoint: ["etcd"], Env: [searchPath], User: "65532:65532" };
     return [
-      provideArchive(folder, { name: "twinrun", images, layers: [base, modules, source], say }),
-      provideArchive(folder, { name: "etcd", images: [{ name: etcdImage, config: etcdConfig }], layers: [etcd], say }),
+      provideArchive(cacheDirectory, { name: "twinrun", images, layers: [base, modules, source], log }),
+      provideArchive(cacheDirectory, { name: "etcd", images: [{ name: etcdImage, config: etcdConfig }], layers: [etcd], log }),
     ];
   } finally {
     await unlock();
@@ -100,10 +100,10 @@ export async function provideTwinrunImages(say: Say): Promise<readonly string[]>
 }
 
 /** `fill` gets an empty directory, which becomes the layer. */
-function provideLayer(folder: string, name: string, key: string, fill: (root: string) => void): Layer {
-  const path = join(folder, `${name}-${key}.tar`);
+function provideLayer(cacheDirectory: string, name: string, key: string, fill: (root: string) => void): Layer {
+  const path = join(cacheDirectory, `${name}-${key}.tar`);
   if (!existsSync(path)) {
-    const root = makeRoot(folder);
+    const root = createRoot(cacheDirectory);
     try {
       fill(root);
       writeTar(path, root, ["."]);
@@ -115,16 +115,16 @@ function provideLayer(folder: string, name: string, key: string, fill: (root: st
 }
 
 /** A container's root directory must be world-readable. */
-function makeRoot(folder: string): string {
-  const root = mkdtempSync(join(folder, "making-"));
+function createRoot(cacheDirectory: string): string {
+  const root = mkdtempSync(join(cacheDirectory, "making-"));
   chmodSync(root, 0o755);
   return root;
 }
 
 /** Lists a binary and its shared libraries. */
-function listLoaded(program: string): string[] {
-  const said = execFileSync("ldd", [program], { encoding: "utf8" });
-  return [program, ...[...said.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "")];
+function listRuntimeFiles(binary: string): string[] {
+  const output = execFileSync("ldd", [binary], { encoding: "utf8" });
+  return [binary, ...[...output.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "")];
 }
 
 const findNode = (): string => realpathSync(join(checkout, "node_modules/.bin/node"));
@@ -132,7 +132,7 @@ const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "e
 const opensslConfig = "/etc/ssl/openssl.cnf";
 
 function listBaseFiles(): string[] {
-  const libraries = [...["/usr/bin/openssl", "/usr/sbin/nft"].flatMap(listLoaded), ...listLoaded(findNode()).slice(1)];
+  const libraries = [...["/usr/bin/openssl", "/usr/sbin/nft"].flatMap(listRuntimeFiles), ...listRuntimeFiles(findNode()).slice(1)];
   return [...new Set([...libraries, opensslConfig])];
 }
 
@@ -185,7 +185,7 @@ function fillModules(root: string): void {
 }
 
 function fillEtcd(root: string): void {
-  for (const path of listLoaded(findEtcd())) {
+  for (const path of listRuntimeFiles(findEtcd())) {
     copyInto(root, path === findEtcd() ? "/usr/bin/etcd" : path);
   }
   copyFileSync(findEtcd(), join(root, "usr/bin/etcd"));
@@ -194,21 +194,21 @@ function fillEtcd(root: string): void {
 
 const listSource = (): string[] =>
   ["src", "build/console"]
-    .flatMap((folder) => readdirSync(join(checkout, folder), { recursive: true, withFileTypes: true }))
+    .flatMap((cacheDirectory) => readdirSync(join(checkout, cacheDirectory), { recursive: true, withFileTypes: true }))
     .filter((entry) => entry.isFile() && !/[.]test[.]ts$/.test(entry.name))
     .map((entry) => join(entry.parentPath, entry.name))
     .sort();
 
 /** Builds the layer with the checkout's sources and the hook's compile cache. */
-async function provideSource(folder: string, below: readonly Layer[], shimPath: string): Promise<Layer> {
+async function provideSource(cacheDirectory: string, below: readonly Layer[], shimPath: string): Promise<Layer> {
   execFileSync("bash", ["config/tools/setup.sh", "pages"], { cwd: checkout, stdio: "ignore" });
   const key = hashOf(
     [...listSource(), shimPath, join(checkout, "package.json")],
     below.map(({ hash }) => hash),
   );
-  const path = join(folder, `source-${key}.tar`);
+  const path = join(cacheDirectory, `source-${key}.tar`);
   if (!existsSync(path)) {
-    const root = makeRoot(folder);
+    const root = createRoot(cacheDirectory);
     try {
       for (const layer of below) {
         execFileSync("tar", ["--extract", "--file", layer.path, "--directory", root]);
@@ -255,46 +255,46 @@ async function compileHook(root: string): Promise<void> {
     ),
     stdio: ["ignore", "ignore", "pipe"],
   });
-  let said = "";
-  hook.stderr.setEncoding("utf8").on("data", (part: string) => (said += part));
+  let output = "";
+  hook.stderr.setEncoding("utf8").on("data", (part: string) => (output += part));
   const ended = new Promise((resolve) => hook.once("close", resolve));
   const startedAtMs = performance.now();
   while (!existsSync(join(sockets, "twinrun.sock"))) {
     if (hook.exitCode !== null || performance.now() - startedAtMs > 120_000) {
       hook.kill("SIGKILL");
-      throw new Error(`the hook does not start in its image: ${said}`);
+      throw new Error(`the hook does not start in its image: ${output}`);
     }
     await sleep(100);
   }
   hook.kill("SIGTERM");
   await ended;
   if (readdirSync(cache).length === 0) {
-    throw new Error(`the hook left no compiled code: ${said}`);
+    throw new Error(`the hook left no compiled code: ${output}`);
   }
 }
 
-type ArchiveWish = {
+type ArchiveOptions = {
   readonly name: string;
   readonly images: readonly Image[];
   readonly layers: readonly Layer[];
-  readonly say: Say;
+  readonly log: LogLine;
 };
 
 /** One archive for images that share layers. Earlier ones are removed: what is in use is in a store of image-store.ts. */
-function provideArchive(folder: string, wish: ArchiveWish): string {
-  const key = hashOf([], [JSON.stringify(wish.images), ...wish.layers.map(({ hash }) => hash)]);
-  const path = join(folder, `${wish.name}-${key}.image`);
+function provideArchive(cacheDirectory: string, options: ArchiveOptions): string {
+  const key = hashOf([], [JSON.stringify(options.images), ...options.layers.map(({ hash }) => hash)]);
+  const path = join(cacheDirectory, `${options.name}-${key}.image`);
   if (!existsSync(path)) {
-    const layers = wish.layers.map((layer) => ({
+    const layers = options.layers.map((layer) => ({
       path: layer.path,
       sha256: digest(createHash("sha256").update(readFileSync(layer.path))),
     }));
-    writeDockerArchive(path, wish.images, layers);
+    writeDockerArchive(path, options.images, layers);
     const { size } = statSync(path);
-    wish.say(`image ${wish.images.map(({ name }) => name).join(", ")}: ${Math.round(size / 2 ** 20)} MiB`);
-    for (const name of readdirSync(folder)) {
-      if (name.startsWith(`${wish.name}-`) && name.endsWith(".image") && name !== basename(path)) {
-        rmSync(join(folder, name));
+    options.log(`image ${options.images.map(({ name }) => name).join(", ")}: ${Math.round(size / 2 ** 20)} MiB`);
+    for (const name of readdirSync(cacheDirectory)) {
+      if (name.startsWith(`${options.name}-`) && name.endsWith(".image") && name !== basename(path)) {
+        rmSync(join(cacheDirectory, name));
       }
     }
   }

@@ -7,7 +7,7 @@ import { present } from "../../../src/lib/assert.ts";
 import { findDebianRoot, findRemedy } from "./programs.ts";
 
 /** The first run builds the images. */
-const patienceMs = 900_000;
+const timeoutMs = 900_000;
 const script = new URL("lab-command.ts", import.meta.url).pathname;
 const isPossible = findRemedy(["etcd", "kube-apiserver", "kubelet", "kube-proxy", "kubectl", "helm"]) === undefined;
 const describeLab = isPossible && findDebianRoot() !== undefined ? describe : describe.skip;
@@ -22,12 +22,12 @@ describeLab("a lab that stays for a person", () => {
   afterAll(() => {
     run("down");
     rmSync(directory, { recursive: true });
-  }, patienceMs);
+  }, timeoutMs);
 
   function run(...args: string[]): { status: number | null; stdout: string; stderr: string } {
     const { status, stdout, stderr } = spawnSync(process.execPath, [script, ...args], {
       encoding: "utf8",
-      timeout: patienceMs,
+      timeout: timeoutMs,
       env: { ...process.env, TWINRUN_LAB: directory },
     });
     return { status, stdout, stderr };
@@ -72,6 +72,6 @@ describeLab("a lab that stays for a person", () => {
       expect(existsSync(dirname(kubeconfig))).toBe(false);
       expect(run("down").status).toBe(0);
     },
-    patienceMs,
+    timeoutMs,
   );
 });

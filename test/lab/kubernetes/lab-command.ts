@@ -15,12 +15,12 @@
 import { spawn } from "node:child_process";
 import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { askLab, LabRefusal, labDirectory } from "./lab-socket.ts";
+import { sendLabCommand, LabRefusal, labDirectory } from "./lab-socket.ts";
 
 /** Starts the supervisor in the background. */
 async function up(): Promise<void> {
   mkdirSync(labDirectory, { recursive: true });
-  const running = await askLab(["help"]).catch(() => undefined);
+  const running = await sendLabCommand(["help"]).catch(() => undefined);
   if (running !== undefined) {
     print(running);
     return;
@@ -40,8 +40,8 @@ async function up(): Promise<void> {
       }
     });
     supervisor.on("exit", () => {
-      const said = readFileSync(logPath, "utf8").trim();
-      reject(new LabRefusal({ code: "NotDone" }, `the lab did not start:\n${said}`));
+      const output = readFileSync(logPath, "utf8").trim();
+      reject(new LabRefusal({ code: "NotDone" }, `the lab did not start:\n${output}`));
     });
   });
   supervisor.unref();
@@ -49,7 +49,7 @@ async function up(): Promise<void> {
 
 async function down(): Promise<void> {
   try {
-    await askLab(["down"]);
+    await sendLabCommand(["down"]);
     print("lab removed");
   } catch {
     const { removeDeadLabs } = await import("../hosts.ts");
@@ -73,7 +73,7 @@ try {
       break;
     default:
       // The supervisor has a different working directory.
-      print(await askLab(name === "import" ? [name, ...args.map((path) => resolve(path))] : [name, ...args]));
+      print(await sendLabCommand(name === "import" ? [name, ...args.map((path) => resolve(path))] : [name, ...args]));
   }
 } catch (cause) {
   process.stderr.write(`lab: ${cause instanceof Error ? cause.message : String(cause)}\n`);

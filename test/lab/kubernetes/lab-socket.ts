@@ -1,6 +1,6 @@
 /**
  * Client of the lab supervisor's socket in build/lab, or in TWINRUN_LAB for a second lab. A request is a JSON line with
- * a command and its arguments, and the response is a {@link LabAnswer}.
+ * a command and its arguments, and the response is a {@link LabResponse}.
  */
 import { connect, type Socket } from "node:net";
 import { join, resolve } from "node:path";
@@ -13,7 +13,7 @@ export const labDirectory = resolve(process.env["TWINRUN_LAB"] ?? join(import.me
 /** Socket paths are limited to about 100 characters, so both ends change to its directory first. */
 export const socketName = "socket";
 
-export type LabAnswer =
+export type LabResponse =
   { readonly tag: "done"; readonly text: string } | { readonly tag: "failed"; readonly message: string };
 
 /** Name of the lab's disk image for new VMs. */
@@ -30,22 +30,22 @@ export type LabFacts = {
 };
 
 /** Sends a command and returns its output. Throws if no lab is running or the command fails. */
-export async function askLab(command: readonly string[]): Promise<string> {
+export async function sendLabCommand(command: readonly string[]): Promise<string> {
   const socket = await connectToLab();
   socket.write(`${JSON.stringify(command)}\n`);
   let text = "";
   for await (const part of socket.setEncoding("utf8")) {
     text += part as string;
   }
-  const given = JSON.parse(text) as LabAnswer;
-  if (given.tag === "failed") {
-    throw new LabRefusal({ code: "NotDone" }, given.message);
+  const response = JSON.parse(text) as LabResponse;
+  if (response.tag === "failed") {
+    throw new LabRefusal({ code: "NotDone" }, response.message);
   }
-  return given.text;
+  return response.text;
 }
 
 function connectToLab(): Promise<Socket> {
-  const here = process.cwd();
+  const cwd = process.cwd();
   return new Promise((resolve, reject) => {
     const refuse = (): void => {
       reject(new LabRefusal({ code: "NoLab" }, "no lab is running: start one with make lab"));
@@ -59,7 +59,7 @@ function connectToLab(): Promise<Socket> {
     } catch {
       refuse();
     } finally {
-      process.chdir(here);
+      process.chdir(cwd);
     }
   });
 }

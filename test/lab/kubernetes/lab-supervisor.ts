@@ -5,12 +5,12 @@ import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stringify } from "yaml";
 import { installConsole } from "../../e2e/chart-console.ts";
-import { buildProtectedGuest, type ManifestWish } from "../../e2e/guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "../../e2e/guest-manifests.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../../e2e/platform.ts";
 import { writeBootDisk } from "../boot-disk.ts";
-import { volumeTroubles } from "./faulty-volumes.ts";
+import { volumeFaults } from "./faulty-volumes.ts";
 import { type KubernetesLab } from "./lab.ts";
-import { type LabAnswer, LabRefusal, labDirectory, type LabFacts, socketName, webImageName } from "./lab-socket.ts";
+import { type LabResponse, LabRefusal, labDirectory, type LabFacts, socketName, webImageName } from "./lab-socket.ts";
 import { type NetworkName, networkNames } from "./network.ts";
 import { requirePrograms } from "./programs.ts";
 
@@ -20,7 +20,7 @@ const inDirectory = (name: string): string => join(labDirectory, name);
 type Command = {
   /** Argument syntax for the help. */
   readonly usage: string;
-  readonly says: string;
+  readonly description: string;
   readonly run: (lab: KubernetesLab, args: readonly string[], platform: Platform) => Promise<string> | string;
 };
 
@@ -29,7 +29,7 @@ const store = "etcd";
 const commands: Readonly<Record<string, Command>> = {
   "power-off": {
     usage: "NODE",
-    says: "cut the node's power: its processes die, its disk is kept",
+    description: "cut the node's power: its processes die, its disk is kept",
     run: async (lab, [node = ""]) => {
       await lab.powerOff(checkNode(lab, node));
       return `${node} is powered off`;
@@ -37,7 +37,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "power-on": {
     usage: "NODE",
-    says: "boot the node from its disk",
+    description: "boot the node from its disk",
     run: async (lab, [node = ""]) => {
       await lab.powerOn(checkNode(lab, node));
       return `${node} is ready`;
@@ -45,7 +45,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "cut-link": {
     usage: `NODE ${networkNames.join("|")} [OTHER-NODE]`,
-    says: "drop all traffic between the node and a network, or one other node on it",
+    description: "drop all traffic between the node and a network, or one other node on it",
     run: (lab, args) => {
       lab.cutLink(...checkLink(lab, args));
       return `cut: ${args.join(" ")}`;
@@ -53,44 +53,44 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "mend-link": {
     usage: "NODE NETWORK [OTHER-NODE]",
-    says: "restore a cut link",
+    description: "restore a cut link",
     run: (lab, args) => {
-      lab.mendLink(...checkLink(lab, args));
+      lab.restoreLink(...checkLink(lab, args));
       return `restored: ${args.join(" ")}`;
     },
   },
   "frail-disks": {
     usage: "",
-    says: "enable disk fault injection for new volumes",
+    description: "enable disk fault injection for new volumes",
     run: (lab) => {
       lab.provideFaultyVolumes();
       return "disk fault injection is enabled for new volumes";
     },
   },
   "fail-disk": {
-    usage: `NODE ${volumeTroubles.join("|")}`,
-    says: "inject a fault into the node's newest volume; requires frail-disks",
+    usage: `NODE ${volumeFaults.join("|")}`,
+    description: "inject a fault into the node's newest volume; requires frail-disks",
     run: async (lab, [node = "", name]) => {
-      const trouble = volumeTroubles.find((known) => known === name);
-      if (trouble === undefined) {
-        const known = volumeTroubles.join(", ");
+      const fault = volumeFaults.find((known) => known === name);
+      if (fault === undefined) {
+        const known = volumeFaults.join(", ");
         throw new LabRefusal({ code: "NotUnderstood" }, `unknown fault "${name ?? ""}"; use one of: ${known}`);
       }
-      await lab.provideFaultyVolumes().begin(checkNode(lab, node), trouble);
-      return `disk fault on ${node}: ${trouble}`;
+      await lab.provideFaultyVolumes().inject(checkNode(lab, node), fault);
+      return `disk fault on ${node}: ${fault}`;
     },
   },
   "mend-disk": {
     usage: "NODE",
-    says: "clear the node's disk faults",
+    description: "clear the node's disk faults",
     run: async (lab, [node = ""]) => {
-      await lab.provideFaultyVolumes().mend(checkNode(lab, node));
+      await lab.provideFaultyVolumes().repair(checkNode(lab, node));
       return `the disks of ${node} are repaired`;
     },
   },
   "stop-api-server": {
     usage: "",
-    says: "kill the API server and keep it stopped",
+    description: "kill the API server and keep it stopped",
     run: async (lab) => {
       await lab.stopApiServer();
       return "the API server is stopped";
@@ -98,7 +98,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "start-api-server": {
     usage: "",
-    says: "start the API server again",
+    description: "start the API server again",
     run: async (lab) => {
       await lab.startApiServer();
       return "the API server is ready";
@@ -106,7 +106,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "api-outage": {
     usage: "SECONDS",
-    says: "stop the API server for this many seconds",
+    description: "stop the API server for this many seconds",
     run: async (lab, [seconds = ""]) => {
       if (!(Number(seconds) > 0)) {
         throw new LabRefusal({ code: "NotUnderstood" }, `SECONDS must be a positive number, not "${seconds}"`);
@@ -119,7 +119,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "stop-kubelet": {
     usage: "NODE",
-    says: "kill the node's kubelet and keep it stopped; its pods keep running",
+    description: "kill the node's kubelet and keep it stopped; its pods keep running",
     run: async (lab, [node = ""]) => {
       await lab.stopKubelet(checkNode(lab, node));
       return `the kubelet of ${node} is stopped`;
@@ -127,7 +127,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "start-kubelet": {
     usage: "NODE",
-    says: "start the node's kubelet again",
+    description: "start the node's kubelet again",
     run: async (lab, [node = ""]) => {
       await lab.startKubelet(checkNode(lab, node));
       return `the kubelet of ${node} is starting`;
@@ -135,7 +135,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   import: {
     usage: "ARCHIVE",
-    says: "import a docker-archive on every running node",
+    description: "import a docker-archive on every running node",
     run: async (lab, [archive = ""]) => {
       await Promise.all(
         lab.nodeNames.filter((node) => lab.isPoweredOn(node)).map((node) => lab.importImage(node, archive)),
@@ -145,21 +145,21 @@ const commands: Readonly<Record<string, Command>> = {
   },
   exec: {
     usage: "NODE COMMAND...",
-    says: "run a command on the node as root",
+    description: "run a command on the node as root",
     run: (lab, [node = "", ...command]) => lab.nodeExec(checkNode(lab, node), command),
   },
   console: {
     usage: "NODE",
-    says: "install the chart's console and print its URL on that node",
+    description: "install the chart's console and print its URL on that node",
     run: async (lab, [node = ""], platform) =>
-      (await installConsole(platform, { store, entrance: checkNode(lab, node), say: () => undefined })).address,
+      (await installConsole(platform, { store, ingressNode: checkNode(lab, node), log: () => undefined })).address,
   },
   facts: {
     usage: "",
-    says: "print the kubeconfig, the nodes and the client's network namespace as JSON",
+    description: "print the kubeconfig, the nodes and the client's network namespace as JSON",
     run: (lab) => {
       const { kubeconfigPath, nodeNames } = lab;
-      const authorityPath = lab.plane.authority.certPath;
+      const authorityPath = lab.plane.ca.certPath;
       const facts: LabFacts = {
         kubeconfigPath,
         authorityPath,
@@ -169,7 +169,7 @@ const commands: Readonly<Record<string, Command>> = {
       return JSON.stringify(facts);
     },
   },
-  help: { usage: "", says: "show this help", run: (lab) => describeLab(lab) },
+  help: { usage: "", description: "show this help", run: (lab) => formatHelp(lab) },
 };
 
 function checkNode(lab: KubernetesLab, node: string): string {
@@ -190,7 +190,7 @@ function checkLink(lab: KubernetesLab, [node = "", name, peer]: readonly string[
   return peer === undefined ? [checkNode(lab, node), network] : [checkNode(lab, node), network, checkNode(lab, peer)];
 }
 
-function describeLab(lab: KubernetesLab): string {
+function formatHelp(lab: KubernetesLab): string {
   const script = "node_modules/.bin/node test/lab/kubernetes/lab-command.ts";
   const [node = "", other = ""] = lab.nodeNames;
   const path = (name: string): string => relative(checkout, inDirectory(name));
@@ -212,11 +212,11 @@ function describeLab(lab: KubernetesLab): string {
     `KUBECONFIG is ${lab.kubeconfigPath}. To run a client on the VM network (10.77.0.0/24): ${client} COMMAND`,
     `More commands: ${script} COMMAND`,
     "",
-    ...Object.entries(commands).map(([name, { usage, says }]) => `  ${`${name} ${usage}`.padEnd(60)} ${says}`),
+    ...Object.entries(commands).map(([name, { usage, description }]) => `  ${`${name} ${usage}`.padEnd(60)} ${description}`),
   ].join("\n");
 }
 
-const guest: ManifestWish = {
+const guest: ManifestOptions = {
   name: "web",
   kind: "debian",
   address: "10.77.0.60",
@@ -224,21 +224,21 @@ const guest: ManifestWish = {
 };
 
 /** Writes the shell environment and a sample VM manifest. */
-function writeConveniences(lab: KubernetesLab): void {
-  const programs = inDirectory("bin");
-  rmSync(programs, { recursive: true, force: true });
-  mkdirSync(programs);
+function writeUserFiles(lab: KubernetesLab): void {
+  const binDirectory = inDirectory("bin");
+  rmSync(binDirectory, { recursive: true, force: true });
+  mkdirSync(binDirectory);
   for (const [name, path] of requirePrograms(["kubectl", "helm"])) {
-    symlinkSync(path, join(programs, name));
+    symlinkSync(path, join(binDirectory, name));
   }
-  symlinkSync(join(checkout, "src/main/kubectl-twinrun.sh"), join(programs, "kubectl-twinrun"));
-  writeFileSync(inDirectory("env"), `export KUBECONFIG=${lab.kubeconfigPath}\nexport PATH=${programs}:$PATH\n`);
+  symlinkSync(join(checkout, "src/main/kubectl-twinrun.sh"), join(binDirectory, "kubectl-twinrun"));
+  writeFileSync(inDirectory("env"), `export KUBECONFIG=${lab.kubeconfigPath}\nexport PATH=${binDirectory}:$PATH\n`);
   writeFileSync(inDirectory("guest.yaml"), stringify(buildProtectedGuest(guest)));
 }
 
 /** Runs the lab until `down`. Reports startup progress to the parent, then detaches. */
 async function serve(): Promise<void> {
-  const say = (line: string): void => {
+  const log = (line: string): void => {
     if (process.connected) {
       process.send?.({ tag: "said", line });
     } else {
@@ -246,10 +246,10 @@ async function serve(): Promise<void> {
     }
   };
   const webImages = { [webImageName]: inDirectory(webImageName) };
-  const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", say).then(() =>
-    startPlatform({ store, kinds: ["busybox", "debian"], webImages, say }),
+  const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", log).then(() =>
+    startPlatform({ store, kinds: ["busybox", "debian"], webImages, log }),
   );
-  const end = (status: number): void => {
+  const shutDown = (status: number): void => {
     const stopped = starting.then((platform) => platform.stop()).catch(() => undefined);
     void stopped.finally(() => {
       rmSync(inDirectory(socketName), { force: true });
@@ -258,33 +258,33 @@ async function serve(): Promise<void> {
   };
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
     process.once(signal, () => {
-      end(0);
+      shutDown(0);
     });
   }
   process.once("uncaughtException", (cause) => {
     process.stderr.write(`${cause.stack ?? cause.message}\n`);
-    end(1);
+    shutDown(1);
   });
   // The parent exited during startup.
   const abandon = (): void => {
-    end(1);
+    shutDown(1);
   };
   process.once("disconnect", abandon);
   const platform = await starting;
-  writeConveniences(platform.lab);
+  writeUserFiles(platform.lab);
   process.chdir(labDirectory);
   rmSync(socketName, { force: true });
   const server = createServer((socket) => {
-    void answer(platform, socket, end);
+    void respond(platform, socket, shutDown);
   });
   await new Promise<void>((resolve) => server.listen(socketName, resolve));
-  process.send?.({ tag: "ready", text: describeLab(platform.lab) });
+  process.send?.({ tag: "ready", text: formatHelp(platform.lab) });
   process.off("disconnect", abandon);
   process.disconnect();
 }
 
 /** Serves one command per connection, as a JSON request and response. */
-async function answer(platform: Platform, socket: Socket, end: (status: number) => void): Promise<void> {
+async function respond(platform: Platform, socket: Socket, shutDown: (status: number) => void): Promise<void> {
   socket.on("error", () => undefined); // The client disconnected early.
   const [name = "", ...args] = JSON.parse(await readLine(socket)) as string[];
   if (name === "down") {
@@ -292,12 +292,12 @@ async function answer(platform: Platform, socket: Socket, end: (status: number) 
   }
   socket.end(JSON.stringify(name === "down" ? { tag: "done", text: "" } : await run(platform, name, args)), () => {
     if (name === "down") {
-      end(0);
+      shutDown(0);
     }
   });
 }
 
-async function run(platform: Platform, name: string, args: readonly string[]): Promise<LabAnswer> {
+async function run(platform: Platform, name: string, args: readonly string[]): Promise<LabResponse> {
   const command = commands[name];
   if (command === undefined) {
     return { tag: "failed", message: `unknown command "${name}"; use one of: ${Object.keys(commands).join(", ")}` };

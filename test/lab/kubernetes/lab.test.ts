@@ -8,7 +8,7 @@ import { type KubernetesLab, startLab } from "./lab.ts";
 import { busyboxImage } from "./image-store.ts";
 import { findDebianRoot, findPrograms, findRemedy } from "./programs.ts";
 
-const patienceMs = 180_000;
+const timeoutMs = 180_000;
 const names = ["node-a", "node-b", "node-c"];
 const busybox = "/run/lab/debian/bin/busybox";
 
@@ -23,7 +23,7 @@ if (remedy !== undefined) {
 const describeLab = remedy === undefined ? describe : describe.skip;
 
 /** Lists the files, networks and processes that belong to a process's labs. */
-function listTraces(pid: number): string[] {
+function listLeftovers(pid: number): string[] {
   const id = `tr${pid.toString(36)}-`;
   const listIn = (directory: string): string[] =>
     existsSync(directory) && statSync(directory).isDirectory()
@@ -44,14 +44,14 @@ function readOwner(path: string): string {
   }
 }
 
-async function waitFor<T>(look: () => Promise<T | undefined>): Promise<T> {
+async function waitFor<T>(poll: () => Promise<T | undefined>): Promise<T> {
   const startedAtMs = performance.now();
   for (;;) {
-    const seen = await look();
+    const seen = await poll();
     if (seen !== undefined) {
       return seen;
     }
-    expect(performance.now() - startedAtMs).toBeLessThan(patienceMs);
+    expect(performance.now() - startedAtMs).toBeLessThan(timeoutMs);
     await sleep(100);
   }
 }
@@ -153,7 +153,7 @@ describeLab("three nodes", () => {
   function execInPod(pod: string, command: string): string {
     const kubectl = present(findPrograms(["kubectl"]).get("kubectl"), "kubectl");
     const args = [`--kubeconfig=${lab.kubeconfigPath}`, "exec", pod, "--", "busybox", "sh", "-c", command];
-    const { status, stdout, stderr } = spawnSync(kubectl, args, { encoding: "utf8", timeout: patienceMs });
+    const { status, stdout, stderr } = spawnSync(kubectl, args, { encoding: "utf8", timeout: timeoutMs });
     expect({ status, stderr }).toMatchObject({ status: 0 });
     return stdout;
   }
@@ -179,28 +179,28 @@ describeLab("three nodes", () => {
     await create("/api/v1/namespaces/default/persistentvolumeclaims", claim);
     await create("/api/v1/namespaces/default/pods", writer);
     await Promise.all([waitForPods("web", 3), waitForPods("agent", 3), waitForPods("writer", 1)]);
-  }, patienceMs);
+  }, timeoutMs);
 
   afterAll(async () => {
     await lab.stop();
-    expect(listTraces(process.pid)).toEqual([]);
-  }, patienceMs);
+    expect(listLeftovers(process.pid)).toEqual([]);
+  }, timeoutMs);
 
   /** Names of the pods that answered eight requests to the service's address. */
-  const askService = `for i in 1 2 3 4 5 6 7 8; do
+  const queryService = `for i in 1 2 3 4 5 6 7 8; do
     printf 'GET / HTTP/1.0\\r\\n\\r\\n' | ${busybox} nc -w 5 10.96.7.7 80 | ${busybox} tail -n 1
   done`;
-  const askInPod = askService.replaceAll(busybox, "busybox");
+  const queryFromPod = queryService.replaceAll(busybox, "busybox");
   const parse = (text: string): string[] => text.split("\n").filter(Boolean);
 
   test("run pods, and report their resources and addresses", async () => {
     const pods = await listPods("agent");
     expect(pods.map(({ spec }) => spec.nodeName).sort()).toEqual(names);
     for (const { spec, status } of pods) {
-      expect(status.podIP).toBe(lab.node(spec.nodeName).place.address);
+      expect(status.podIP).toBe(lab.node(spec.nodeName).addressing.address);
     }
     const { body } = await lab.plane.admin.send("GET", "/api/v1/nodes/node-b");
-    const address = lab.node("node-b").place.address;
+    const address = lab.node("node-b").addressing.address;
     expect(body).toMatchObject({
       metadata: {
         annotations: { "twinrun.dev/replication-links": `management=${address},replication=10.76.1.12` },
@@ -217,19 +217,19 @@ describeLab("three nodes", () => {
         const seen = new Set<string>();
         // kube-proxy learns with a short delay that a pod is Ready.
         while (seen.size < pods.length) {
-          parse(await lab.nodeExec(node, ["sh", "-c", askService])).forEach((name) => seen.add(name));
+          parse(await lab.nodeExec(node, ["sh", "-c", queryService])).forEach((name) => seen.add(name));
         }
         expect([...seen].sort()).toEqual([...pods].sort());
       }
       for (const pod of [...pods, "writer"]) {
         // Hairpin and same-node traffic must work too.
-        const answers = parse(execInPod(pod, askInPod));
-        expect(answers).toHaveLength(8);
-        expect(pods).toEqual(expect.arrayContaining(answers));
+        const responses = parse(execInPod(pod, queryFromPod));
+        expect(responses).toHaveLength(8);
+        expect(pods).toEqual(expect.arrayContaining(responses));
       }
       expect(execInPod("writer", "busybox nc -w 5 10.96.0.1 443 </dev/null && echo reached")).toBe("reached\n");
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -251,7 +251,7 @@ describeLab("three nodes", () => {
         busybox cat /proc/${httpd}/root/www/index.html`;
       expect(execInPod(pod.metadata.name, read)).toMatch(/^4096\nweb-/);
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -264,33 +264,33 @@ describeLab("three nodes", () => {
       expect(ping()).toBe(0);
       lab.cutLink("node-c", "lan");
       expect(ping()).not.toBe(0);
-      lab.mendLink("node-c", "lan");
+      lab.restoreLink("node-c", "lan");
       expect(ping()).toBe(0);
       await lab.nodeExec("node-c", ["ip", "address", "delete", "10.77.0.50/24", "dev", "lan"]);
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
     "lose the link that is cut and no other",
     async () => {
-      const [a, b, c] = ["node-a", "node-b", "node-c"].map((name) => lab.node(name).place.address);
+      const [a, b, c] = ["node-a", "node-b", "node-c"].map((name) => lab.node(name).addressing.address);
       const { planeAddress } = lab.network;
-      const [a2, b2, c2] = ["node-a", "node-b", "node-c"].map((name) => lab.node(name).place.replicationAddress);
+      const [a2, b2, c2] = ["node-a", "node-b", "node-c"].map((name) => lab.node(name).addressing.replicationAddress);
       /** Checks which of the targets a node reaches. */
       const reach = async (node: string, addresses: readonly (string | undefined)[]): Promise<boolean[]> =>
         Promise.all(addresses.map((address) => canPing(node, present(address, "address"))));
       lab.cutLink("node-a", "management", "node-b");
       expect(await reach("node-a", [b, c, planeAddress, b2])).toEqual([false, true, true, true]);
       expect(await reach("node-b", [a, c])).toEqual([false, true]);
-      lab.mendLink("node-a", "management", "node-b");
+      lab.restoreLink("node-a", "management", "node-b");
       expect(await reach("node-a", [b])).toEqual([true]);
       lab.cutLink("node-a", "replication");
       expect(await reach("node-b", [a2, c2, a])).toEqual([false, true, true]);
-      lab.mendLink("node-a", "replication");
+      lab.restoreLink("node-a", "replication");
       expect(await reach("node-b", [a2])).toEqual([true]);
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -305,7 +305,7 @@ describeLab("three nodes", () => {
       await lab.stopKubelet("node-a");
       await lab.stopApiServer();
       await expect(lab.plane.admin.send("GET", "/readyz")).rejects.toThrow();
-      expect(parse(await lab.nodeExec("node-b", ["sh", "-c", askService]))).toHaveLength(8);
+      expect(parse(await lab.nodeExec("node-b", ["sh", "-c", queryService]))).toHaveLength(8);
       await sleep(2_000);
       expect(await lab.nodeExec("node-a", [busybox, "ps"])).not.toContain("kubelet --config");
       await lab.startApiServer();
@@ -313,7 +313,7 @@ describeLab("three nodes", () => {
       await waitForPods("web", 3);
       expect(await read()).toEqual(before);
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -325,9 +325,9 @@ describeLab("three nodes", () => {
       const startsPath = `${directory}/${volume}/starts`;
       expect(readFileSync(startsPath, "utf8")).toBe("started\n");
       await lab.powerOff("node-b");
-      const { namespace, address } = lab.node("node-b").place;
-      expect(listTraces(process.pid).filter((path) => readOwner(path).includes(namespace))).toEqual([]);
-      expect(listTraces(process.pid).filter((path) => path.includes(namespace))).toEqual([]);
+      const { namespace, address } = lab.node("node-b").addressing;
+      expect(listLeftovers(process.pid).filter((path) => readOwner(path).includes(namespace))).toEqual([]);
+      expect(listLeftovers(process.pid).filter((path) => path.includes(namespace))).toEqual([]);
       expect(await canPing("node-a", address)).toBe(false);
       writeFileSync(startsPath, "seen\n", { flag: "a" });
       await lab.powerOn("node-b");
@@ -339,11 +339,11 @@ describeLab("three nodes", () => {
       expect(again?.metadata.uid).toBe(old?.metadata.uid);
       expect(readFileSync(startsPath, "utf8")).toBe("started\nseen\nstarted\n");
       await waitFor(async () => {
-        const answers = parse(await lab.nodeExec("node-b", ["sh", "-c", askService]));
-        return new Set(answers).size === 3 ? answers : undefined;
+        const responses = parse(await lab.nodeExec("node-b", ["sh", "-c", queryService]));
+        return new Set(responses).size === 3 ? responses : undefined;
       });
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -360,7 +360,7 @@ describeLab("three nodes", () => {
       });
       expect(readdirSync(directory)).toEqual([]);
     },
-    patienceMs,
+    timeoutMs,
   );
 });
 
@@ -378,21 +378,21 @@ describeLab("a lab whose process is killed", () => {
       });
       const pid = present(run.pid, "pid");
       const ended = new Promise((resolve) => run.once("exit", resolve));
-      let said = "";
-      run.stdout.setEncoding("utf8").on("data", (text: string) => (said += text));
+      let output = "";
+      run.stdout.setEncoding("utf8").on("data", (text: string) => (output += text));
       try {
-        await waitFor(() => Promise.resolve(said.includes("ready") || run.exitCode !== null ? true : undefined));
-        expect(said).toContain("ready");
+        await waitFor(() => Promise.resolve(output.includes("ready") || run.exitCode !== null ? true : undefined));
+        expect(output).toContain("ready");
       } finally {
         run.kill("SIGKILL");
         await ended;
       }
       await waitFor(() =>
-        Promise.resolve(listTraces(pid).some((path) => path.startsWith("/proc/")) ? undefined : true),
+        Promise.resolve(listLeftovers(pid).some((path) => path.startsWith("/proc/")) ? undefined : true),
       );
       await removeDeadLabs();
-      expect(listTraces(pid)).toEqual([]);
+      expect(listLeftovers(pid)).toEqual([]);
     },
-    patienceMs,
+    timeoutMs,
   );
 });

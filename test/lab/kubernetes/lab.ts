@@ -27,22 +27,22 @@ export type KubernetesLabOptions = {
   /** Directory for the nodes' disks (several GiB). */
   readonly diskBase?: string;
   readonly hasMutatingPolicies?: boolean | undefined;
-  readonly say?: (line: string) => void;
+  readonly log?: (line: string) => void;
 };
 
 let startedCount = 0;
 
 /** A lab whose nodes are Ready and have all images. */
 export async function startLab(options: KubernetesLabOptions = {}): Promise<KubernetesLab> {
-  const { nodes = ["node-a", "node-b", "node-c"], images = [], diskBase = "/tmp", say = () => undefined } = options;
-  await removeDeadLabs(say);
+  const { nodes = ["node-a", "node-b", "node-c"], images = [], diskBase = "/tmp", log = () => undefined } = options;
+  await removeDeadLabs(log);
   startedCount += 1;
   const id = `tr${process.pid.toString(36)}-l${startedCount}`;
   const directory = join(diskBase, `twinrun-lab-${id}`);
   const namespaces = LabNetwork.listNamespaces(id, nodes);
   const record = writeLabRecord(id, { namespaces, directories: [directory] });
   mkdirSync(directory, { mode: 0o700 });
-  const imageStore = provideImageStore(images, say);
+  const imageStore = provideImageStore(images, log);
   // The error surfaces when a node boots.
   imageStore.catch(() => undefined);
   let lab: KubernetesLab | undefined;
@@ -54,9 +54,9 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
       with: ["kube-controller-manager", "kube-scheduler"],
       hasMutatingPolicies: options.hasMutatingPolicies,
     });
-    say("the control plane is ready");
+    log("the control plane is ready");
     lab = new KubernetesLab({ record, directory, network, plane, nodes, imageStore });
-    await lab.boot(say);
+    await lab.boot(log);
     return lab;
   } catch (cause) {
     await (lab === undefined ? removeLeftovers(record) : lab.stop());
@@ -81,7 +81,7 @@ export class KubernetesLab {
   readonly #nodes: ReadonlyMap<string, LabNode>;
   readonly #storage: LabStorage;
   readonly #client: LabClient;
-  #end: Promise<void> | undefined;
+  #teardown: Promise<void> | undefined;
 
   constructor({ record, directory, network, plane, nodes, imageStore }: Parts) {
     this.#record = record;
@@ -89,9 +89,9 @@ export class KubernetesLab {
     this.plane = plane;
     this.#nodes = new Map(
       nodes.map((name) => {
-        const place = network.placeOf(name);
+        const addressing = network.addressingOf(name);
         const files = { directory: join(directory, name), imageStore };
-        return [name, new LabNode({ plane, name, place, ...files, id: place.namespace })];
+        return [name, new LabNode({ plane, name, addressing, ...files, id: addressing.namespace })];
       }),
     );
     this.#client = new LabClient(network.clientNamespace);
@@ -111,7 +111,7 @@ export class KubernetesLab {
   }
 
   /** Boots all nodes in parallel during startup. */
-  async boot(say: (line: string) => void): Promise<void> {
+  async boot(log: (line: string) => void): Promise<void> {
     await this.#storage.start();
     await Promise.all(
       [...this.#nodes.values()].map(async (node) => {
@@ -119,7 +119,7 @@ export class KubernetesLab {
         this.network.addNode(node.name);
         await node.boot();
         await this.#finish(node, bootedAt);
-        say(`${node.name} is ready`);
+        log(`${node.name} is ready`);
       }),
     );
   }
@@ -145,7 +145,7 @@ export class KubernetesLab {
     const bootedAt = new Date();
     this.network.addNode(name);
     await this.node(name).boot();
-    await this.#storage.faulty?.mountAgain(name);
+    await this.#storage.faulty?.remount(name);
     await this.#finish(this.node(name), bootedAt);
   }
 
@@ -154,8 +154,8 @@ export class KubernetesLab {
     this.network.cutLink(node, network, peer);
   }
 
-  mendLink(node: string, network: NetworkName, peer?: string): void {
-    this.network.mendLink(node, network, peer);
+  restoreLink(node: string, network: NetworkName, peer?: string): void {
+    this.network.restoreLink(node, network, peer);
   }
 
   /** Unplugs the node's cable, so that it sees the carrier loss. */
@@ -182,7 +182,7 @@ export class KubernetesLab {
   /** Resets the client, repairs all disks, and powers all nodes on. */
   async heal(): Promise<void> {
     await this.#client.reset();
-    await this.#storage.faulty?.mendDisks();
+    await this.#storage.faulty?.repairDisks();
     await Promise.all(this.nodeNames.map((name) => this.powerOn(name)));
   }
 
@@ -202,11 +202,11 @@ export class KubernetesLab {
   }
 
   stopKubelet(node: string): Promise<void> {
-    return this.node(node).stopProgram("kubelet");
+    return this.node(node).stopDaemon("kubelet");
   }
 
   startKubelet(node: string): Promise<void> {
-    return this.node(node).startProgram("kubelet");
+    return this.node(node).startDaemon("kubelet");
   }
 
   /** Runs a command as root in a node's namespaces. Returns stdout, or throws with stderr. */
@@ -229,13 +229,13 @@ export class KubernetesLab {
 
   /** Idempotent: all callers await the same teardown. */
   stop(): Promise<void> {
-    this.#end ??= this.#destroy();
-    return this.#end;
+    this.#teardown ??= this.#destroy();
+    return this.#teardown;
   }
 
   async #destroy(): Promise<void> {
     this.#storage.stop();
-    await this.#storage.faulty?.mendDisks();
+    await this.#storage.faulty?.repairDisks();
     await Promise.all([...this.#nodes.values()].map((node) => node.kill()));
     await this.#storage.faulty?.close();
     await this.plane.stop();
@@ -246,7 +246,7 @@ export class KubernetesLab {
   /** Waits until the node is Ready, then sets the links and storage capacity that its kubelet cannot detect. */
   async #finish(node: LabNode, bootedAt: Date): Promise<void> {
     await node.waitUntilReady(bootedAt);
-    const { address, replicationAddress } = node.place;
+    const { address, replicationAddress } = node.addressing;
     const annotations = {
       [REPLICATION_LINKS_ANNOTATION]: `management=${address},replication=${replicationAddress}`,
     };

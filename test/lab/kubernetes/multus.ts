@@ -49,15 +49,15 @@ const delegatesPath = `${delegatesDirectory}/${process.env["CNI_CONTAINERID"] ??
 const apiMsMax = 30_000;
 
 async function addNetworks(call: Call): Promise<void> {
-  const wanted = call.runtimeConfig?.["io.kubernetes.cri.pod-annotations"]?.["k8s.v1.cni.cncf.io/networks"] ?? "";
-  if (wanted.trim() === "") {
+  const annotation = call.runtimeConfig?.["io.kubernetes.cri.pod-annotations"]?.["k8s.v1.cni.cncf.io/networks"] ?? "";
+  if (annotation.trim() === "") {
     return;
   }
   const podNamespace = readArgument("K8S_POD_NAMESPACE");
   const statuses: object[] = [{ name: call.name, ...describeInterface(call.prevResult ?? {}), default: true }];
   const delegates: Delegate[] = [];
   mkdirSync(delegatesDirectory, { recursive: true });
-  for (const [index, selection] of parseSelections(wanted).entries()) {
+  for (const [index, selection] of parseSelections(annotation).entries()) {
     const { name, namespace = podNamespace, interface: device = `net${index + 1}` } = selection;
     await checkIsolation(call, podNamespace, namespace);
     const delegate = { device, config: await readConfig(call, namespace, name), args: encodeArguments(selection) };
@@ -67,7 +67,7 @@ async function addNetworks(call: Call): Promise<void> {
   }
   const annotations = { "k8s.v1.cni.cncf.io/network-status": JSON.stringify(statuses, undefined, 4) };
   const path = `/api/v1/namespaces/${podNamespace}/pods/${readArgument("K8S_POD_NAME")}/status`;
-  await askApiServer(call, path, { metadata: { annotations } });
+  await callApiServer(call, path, { metadata: { annotations } });
 }
 
 async function checkIsolation(call: Call, podNamespace: string, namespace: string): Promise<void> {
@@ -75,7 +75,7 @@ async function checkIsolation(call: Call, podNamespace: string, namespace: strin
     return;
   }
   const path = "/api/v1/namespaces/kube-system/configmaps?fieldSelector=metadata.name=multus-daemon-config";
-  const { items } = JSON.parse(await askApiServer(call, path)) as { items: { data: Record<string, string> }[] };
+  const { items } = JSON.parse(await callApiServer(call, path)) as { items: { data: Record<string, string> }[] };
   const config = JSON.parse(items[0]?.data["daemon-config.json"] ?? "{}") as { namespaceIsolation?: boolean };
   if (config.namespaceIsolation === true) {
     throw new Error(
@@ -120,7 +120,7 @@ function parseSelections(annotation: string): Selection[] {
 
 async function readConfig(call: Call, namespace: string, name: string): Promise<Config> {
   const path = `/apis/k8s.cni.cncf.io/v1/namespaces/${namespace}/network-attachment-definitions/${name}`;
-  const { spec } = JSON.parse(await askApiServer(call, path)) as { spec: { config: string } };
+  const { spec } = JSON.parse(await callApiServer(call, path)) as { spec: { config: string } };
   const config = { name, ...(JSON.parse(spec.config) as Config) };
   if (config.ipam?.type !== "whereabouts") {
     return config;
@@ -150,7 +150,7 @@ function describeInterface({ interfaces = [], ips = [] }: Result): object {
 }
 
 /** Reads the object, or patches it. */
-function askApiServer({ server }: Call, path: string, patch?: object): Promise<string> {
+function callApiServer({ server }: Call, path: string, patch?: object): Promise<string> {
   const options = {
     method: patch === undefined ? "GET" : "PATCH",
     headers: { "content-type": "application/merge-patch+json" },
@@ -161,12 +161,12 @@ function askApiServer({ server }: Call, path: string, patch?: object): Promise<s
     agent: false,
   };
   return new Promise((resolve, reject) => {
-    const sent = request(`${server}${path}`, options, (answer) => {
-      text(answer).then((body) => {
-        if (answer.statusCode === 200) {
+    const sent = request(`${server}${path}`, options, (response) => {
+      text(response).then((body) => {
+        if (response.statusCode === 200) {
           resolve(body);
         } else {
-          reject(new Error(`${path}: status ${String(answer.statusCode)}`));
+          reject(new Error(`${path}: status ${String(response.statusCode)}`));
         }
       }, reject);
     });

@@ -12,8 +12,8 @@
  * the lab. kube-proxy serves the Service addresses.
  */
 import { spawnSync } from "node:child_process";
-import { farPortOf, LongLine, yardOf } from "./long-line.ts";
-import { LabFailure, runBatch, runCommand, silenceIpv6 } from "../hosts.ts";
+import { farPortOf, DelayedLink, farBridgeOf } from "./delayed-link.ts";
+import { LabFailure, runBatch, runCommand, disableIpv6 } from "../hosts.ts";
 
 export type NetworkName = "management" | "replication" | "lan";
 export const networkNames: readonly NetworkName[] = ["management", "replication", "lan"];
@@ -36,12 +36,12 @@ export const lanIpam = {
 const deviceName: Readonly<Record<NetworkName, string>> = { management: "mgmt", replication: "repl", lan: "lan" };
 const firstNodeNumber = 11;
 /** Hosts outside the cluster, on the management network from .101. */
-const computerNames = ["third-1", "third-2"] as const;
-export type ComputerName = (typeof computerNames)[number];
-const firstComputerNumber = 101;
-const longNetworks: readonly NetworkName[] = ["management", "replication"];
+const externalHostNames = ["third-1", "third-2"] as const;
+export type ExternalHostName = (typeof externalHostNames)[number];
+const firstExternalHostNumber = 101;
+const delayedNetworks: readonly NetworkName[] = ["management", "replication"];
 
-export type NodePlace = {
+export type NodeAddressing = {
   readonly namespace: string;
   readonly address: string;
   readonly podRange: string;
@@ -55,7 +55,7 @@ export class LabNetwork {
   readonly #subnet: string;
   readonly #cutPairs = new Set<string>();
   /** By the name of the port in the switch. */
-  readonly #longLines = new Map<string, LongLine>();
+  readonly #delayedLinks = new Map<string, DelayedLink>();
 
   private constructor(id: string, nodes: readonly string[], subnet: string) {
     this.#id = id;
@@ -65,7 +65,7 @@ export class LabNetwork {
 
   /** Lists all namespaces that {@link create} and {@link addNode} create, for the cleanup record. */
   static listNamespaces(id: string, nodes: readonly string[]): string[] {
-    return ["switch", "plane", "client", ...computerNames, ...nodes].map((name) => `${id}-${name}`);
+    return ["switch", "plane", "client", ...externalHostNames, ...nodes].map((name) => `${id}-${name}`);
   }
 
   /** Creates everything except the nodes. */
@@ -73,7 +73,7 @@ export class LabNetwork {
     const switchName = `${id}-switch`;
     for (const name of ["switch", "plane", "client"]) {
       runCommand(["ip", "netns", "add", `${id}-${name}`]);
-      silenceIpv6(`${id}-${name}`);
+      disableIpv6(`${id}-${name}`);
       runBatch(`${id}-${name}`, ["link set lo up"]);
     }
     runBatch(
@@ -94,7 +94,7 @@ export class LabNetwork {
 
   /** Routes to all pods, for hosts that are not nodes. */
   get #podRoutes(): readonly string[] {
-    return this.#nodes.map((node) => `route add ${this.placeOf(node).podRange} via ${this.placeOf(node).address}`);
+    return this.#nodes.map((node) => `route add ${this.addressingOf(node).podRange} via ${this.addressingOf(node).address}`);
   }
 
   get planeNamespace(): string {
@@ -115,7 +115,7 @@ export class LabNetwork {
     return `${this.#id}-client`;
   }
 
-  placeOf(node: string): NodePlace {
+  addressingOf(node: string): NodeAddressing {
     const number = this.#nodes.indexOf(node) + firstNodeNumber;
     const address = `${this.#subnet}.${number}`;
     return {
@@ -127,11 +127,11 @@ export class LabNetwork {
   }
 
   /** Adds a host without Kubernetes to the management network. */
-  addComputer(name: ComputerName): { readonly namespace: string; readonly address: string } {
+  addExternalHost(name: ExternalHostName): { readonly namespace: string; readonly address: string } {
     const namespace = `${this.#id}-${name}`;
-    const address = `${this.#subnet}.${firstComputerNumber + computerNames.indexOf(name)}`;
+    const address = `${this.#subnet}.${firstExternalHostNumber + externalHostNames.indexOf(name)}`;
     runCommand(["ip", "netns", "add", namespace]);
-    silenceIpv6(namespace);
+    disableIpv6(namespace);
     runBatch(namespace, ["link set lo up"]);
     this.#connect(name, "management", "mgmt");
     runBatch(namespace, [`address add ${address}/24 dev mgmt`, ...this.#podRoutes]);
@@ -139,43 +139,43 @@ export class LabNetwork {
   }
 
   /** Sets the node's round-trip time on both replication networks. It survives reboots. */
-  async setDistance(node: string, roundTripMs: number): Promise<void> {
-    for (const network of longNetworks) {
+  async setLatency(node: string, roundTripMs: number): Promise<void> {
+    for (const network of delayedNetworks) {
       const port = portOf(node, network);
-      const line = this.#longLines.get(port) ?? (await LongLine.open(`${this.#id}-switch`, port, deviceName[network]));
-      this.#longLines.set(port, line);
-      line.setDelay(roundTripMs / 2);
+      const link = this.#delayedLinks.get(port) ?? (await DelayedLink.open(`${this.#id}-switch`, port, deviceName[network]));
+      this.#delayedLinks.set(port, link);
+      link.setDelay(roundTripMs / 2);
     }
   }
 
   close(): void {
-    this.#longLines.forEach((line) => {
-      line.close();
+    this.#delayedLinks.forEach((link) => {
+      link.close();
     });
   }
 
   /** Creates the node's namespace and links before it boots. */
   addNode(node: string): void {
-    const place = this.placeOf(node);
+    const addressing = this.addressingOf(node);
     // The veth peers of a deleted namespace disappear asynchronously.
     for (const name of networkNames) {
       spawnSync("ip", ["-netns", `${this.#id}-switch`, "link", "delete", this.#findEnd(node, name).port]);
     }
-    runCommand(["ip", "netns", "add", place.namespace]);
-    silenceIpv6(place.namespace);
-    runCommand(["ip", "netns", "exec", place.namespace, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward"]);
-    runBatch(place.namespace, ["link set lo up"]);
+    runCommand(["ip", "netns", "add", addressing.namespace]);
+    disableIpv6(addressing.namespace);
+    runCommand(["ip", "netns", "exec", addressing.namespace, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward"]);
+    runBatch(addressing.namespace, ["link set lo up"]);
     this.#connect(node, "management", "mgmt");
     this.#connect(node, "replication", "repl");
     this.#connect(node, "lan", "lan-port");
-    runBatch(place.namespace, [
-      `address add ${place.address}/24 dev mgmt`,
-      `address add ${place.replicationAddress}/24 dev repl`,
+    runBatch(addressing.namespace, [
+      `address add ${addressing.address}/24 dev mgmt`,
+      `address add ${addressing.replicationAddress}/24 dev repl`,
       // Service addresses need a route before kube-proxy can translate them.
       `route add ${serviceRange} dev mgmt`,
       ...this.#nodes
         .filter((other) => other !== node)
-        .map((other) => `route add ${this.placeOf(other).podRange} via ${this.placeOf(other).address}`),
+        .map((other) => `route add ${this.addressingOf(other).podRange} via ${this.addressingOf(other).address}`),
       `link add ${lanBridge} type bridge stp_state 0 mcast_snooping 0`,
       `link set ${lanBridge} up`,
       `link set lan-port master ${lanBridge}`,
@@ -186,7 +186,7 @@ export class LabNetwork {
   masquerade(node: string): void {
     const rule = `ip saddr ${podRange} ip daddr ${this.machineAddress} masquerade`;
     const table = `table ip outside { chain leaving { type nat hook postrouting priority srcnat; ${rule}; }; }\n`;
-    runCommand(["ip", "netns", "exec", this.placeOf(node).namespace, "nft", "-f", "-"], table);
+    runCommand(["ip", "netns", "exec", this.addressingOf(node).namespace, "nft", "-f", "-"], table);
   }
 
   /** Plugs or unplugs the node's cables, which both ends detect. */
@@ -212,7 +212,7 @@ export class LabNetwork {
     }
   }
 
-  mendLink(node: string, network: NetworkName, peer?: string): void {
+  restoreLink(node: string, network: NetworkName, peer?: string): void {
     if (peer === undefined) {
       this.#setPort(node, network, "3");
     } else {
@@ -234,33 +234,33 @@ export class LabNetwork {
   }
 
   /** Finds the switch end of a host's veth: on the network's bridge, or behind a delayed link. */
-  #findEnd(who: string, network: NetworkName): { readonly port: string; readonly bridge: string } {
-    const port = portOf(who, network);
-    return this.#longLines.has(port)
-      ? { port: farPortOf(port), bridge: yardOf(port) }
+  #findEnd(host: string, network: NetworkName): { readonly port: string; readonly bridge: string } {
+    const port = portOf(host, network);
+    return this.#delayedLinks.has(port)
+      ? { port: farPortOf(port), bridge: farBridgeOf(port) }
       : { port, bridge: deviceName[network] };
   }
 
   /** A veth from the switch into a namespace. */
-  #connect(who: string, network: NetworkName, device: string): void {
-    const { port, bridge } = this.#findEnd(who, network);
-    const namespace = `${this.#id}-${who}`;
+  #connect(host: string, network: NetworkName, device: string): void {
+    const { port, bridge } = this.#findEnd(host, network);
+    const namespace = `${this.#id}-${host}`;
     runBatch(`${this.#id}-switch`, [
       `link add ${port} type veth peer name ${device} netns ${namespace}`,
       `link set ${port} master ${bridge}`,
       `link set ${port} up`,
     ]);
-    const number = this.#nodes.indexOf(who) + firstNodeNumber;
+    const number = this.#nodes.indexOf(host) + firstNodeNumber;
     const mac = `02:78:00:00:0${networkNames.indexOf(network)}:${number.toString(16).padStart(2, "0")}`;
     runBatch(namespace, [
       // Keep the MAC across power cycles, or peers would use a stale ARP entry for half a minute.
-      ...(this.#nodes.includes(who) ? [`link set ${device} address ${mac}`] : []),
+      ...(this.#nodes.includes(host) ? [`link set ${device} address ${mac}`] : []),
       `link set ${device} up`,
     ]);
   }
 }
 
-const portOf = (who: string, network: NetworkName): string => `${who}-${deviceName[network]}`;
+const portOf = (host: string, network: NetworkName): string => `${host}-${deviceName[network]}`;
 
 /** Encodes both directions. */
 function encodePair(node: string, network: NetworkName, peer: string): string {

@@ -19,7 +19,7 @@ import { collectOutput } from "../command-output.ts";
 import { type LabRecord, removeLeftovers, writeLabRecord } from "../hosts.ts";
 import { busyboxImage, copyImageStore } from "./image-store.ts";
 import { type ControlPlane } from "./control-plane.ts";
-import { type NodePlace, podRange } from "./network.ts";
+import { type NodeAddressing, podRange } from "./network.ts";
 import { requireDebianRoot, requirePrograms } from "./programs.ts";
 
 export { findDebianRoot } from "./programs.ts";
@@ -29,7 +29,7 @@ export class NodeFailure extends Failure<{ readonly code: "NodeNotReady" }> {}
 export type NodeOptions = {
   readonly plane: ControlPlane;
   readonly name: string;
-  readonly place: NodePlace;
+  readonly addressing: NodeAddressing;
   /** The node's disk. */
   readonly directory: string;
   /** Initial containerd store (image-store.ts). */
@@ -38,9 +38,9 @@ export type NodeOptions = {
   readonly id: string;
 };
 
-export type KeptProgram = "containerd" | "kube-proxy" | "kubelet";
+export type NodeDaemon = "containerd" | "kube-proxy" | "kubelet";
 
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 
 type Running = { readonly record: LabRecord; readonly init: ChildProcess; readonly initPid?: number };
 
@@ -63,8 +63,8 @@ export class LabNode {
     return this.#options.name;
   }
 
-  get place(): NodePlace {
-    return this.#options.place;
+  get addressing(): NodeAddressing {
+    return this.#options.addressing;
   }
 
   /** Host PID of the node's init process. */
@@ -81,17 +81,17 @@ export class LabNode {
 
   /** Powers the node on, and resolves when containerd responds. */
   async boot(): Promise<void> {
-    const { id, name, place, directory } = this.#options;
+    const { id, name, addressing, directory } = this.#options;
     assert(this.#running === undefined, `node ${name} has no power`);
     await this.#files;
     const kubelet = present(requirePrograms(["kubelet", "kube-proxy"]).get("kubelet"), "kubelet");
-    const record = writeLabRecord(id, { namespaces: [place.namespace], directories: [], controlGroups: [id] });
+    const record = writeLabRecord(id, { namespaces: [addressing.namespace], directories: [], controlGroups: [id] });
     mkdirSync(this.diskPath("/var/log/"), { recursive: true });
     const log = openSync(this.diskPath("/var/log/init.log"), "a");
     const init = spawn(
       "ip",
       [
-        ...["netns", "exec", place.namespace, "setpriv", "--pdeathsig", "KILL"],
+        ...["netns", "exec", addressing.namespace, "setpriv", "--pdeathsig", "KILL"],
         ...["unshare", "--mount", "--pid", "--uts", "--fork", "--kill-child", "--mount-proc"],
         ...["bash", join(import.meta.dirname, "node.sh"), directory, name, id],
       ],
@@ -103,7 +103,7 @@ export class LabNode {
           DEBIAN_ROOT: requireDebianRoot(),
           PROGRAMS: dirname(kubelet),
           NODEJS: process.execPath,
-          NODE_ADDRESS: place.address,
+          NODE_ADDRESS: addressing.address,
         },
       },
     );
@@ -158,17 +158,17 @@ export class LabNode {
   }
 
   /** Kills a daemon with -9 and prevents its restart. Pods keep running. */
-  async stopProgram(name: KeptProgram): Promise<void> {
+  async stopDaemon(name: NodeDaemon): Promise<void> {
     await this.execute(["sh", "-c", `touch /run/lab/stopped/${name} && kill -9 "$(cat /run/lab/${name}.pid)"`]);
   }
 
-  async startProgram(name: KeptProgram): Promise<void> {
+  async startDaemon(name: NodeDaemon): Promise<void> {
     await this.execute(["rm", "-f", `/run/lab/stopped/${name}`]);
   }
 
   async #waitForInit(init: ChildProcess): Promise<number> {
     for (;;) {
-      assertBoots(init, this.name);
+      assertAlive(init, this.name);
       // The parent execs several wrappers before it forks init.
       const pid = init.pid === undefined ? undefined : findChild(init.pid);
       if (pid !== undefined) {
@@ -188,11 +188,11 @@ export class LabNode {
         () => false,
       ))
     ) {
-      assertBoots(present(this.#running, "power").init, this.name);
-      if (performance.now() - startedAtMs > patienceMs) {
+      assertAlive(present(this.#running, "power").init, this.name);
+      if (performance.now() - startedAtMs > timeoutMs) {
         throw new NodeFailure(
           { code: "NodeNotReady" },
-          `no containerd on ${this.name}: ${this.#readLogEnd("containerd")}`,
+          `no containerd on ${this.name}: ${this.#readLogTail("containerd")}`,
         );
       }
       await sleep(100);
@@ -203,11 +203,11 @@ export class LabNode {
   async waitUntilReady(bootedAt: Date): Promise<void> {
     const startedAtMs = performance.now();
     while (!(await this.#isReady(bootedAt))) {
-      assertBoots(present(this.#running, "power").init, this.name);
-      if (performance.now() - startedAtMs > patienceMs) {
+      assertAlive(present(this.#running, "power").init, this.name);
+      if (performance.now() - startedAtMs > timeoutMs) {
         throw new NodeFailure(
           { code: "NodeNotReady" },
-          `node ${this.name} is not ready: ${this.#readLogEnd("kubelet")}`,
+          `node ${this.name} is not ready: ${this.#readLogTail("kubelet")}`,
         );
       }
       await sleep(100);
@@ -229,7 +229,7 @@ export class LabNode {
     return isReady && new Date(spec.renewTime) > bootedAt;
   }
 
-  #readLogEnd(name: KeptProgram): string {
+  #readLogTail(name: NodeDaemon): string {
     return readFileSync(this.diskPath(`/var/log/${name}.log`), "utf8")
       .trimEnd()
       .split("\n")
@@ -238,7 +238,7 @@ export class LabNode {
   }
 }
 
-function assertBoots({ exitCode, signalCode }: ChildProcess, name: string): void {
+function assertAlive({ exitCode, signalCode }: ChildProcess, name: string): void {
   if (exitCode !== null || signalCode !== null) {
     throw new NodeFailure({ code: "NodeNotReady" }, `node ${name} exited with ${signalCode ?? String(exitCode)}`);
   }
@@ -267,18 +267,18 @@ async function killInit({ init, initPid }: Running): Promise<void> {
   await ended;
 }
 
-async function writeFiles({ plane, name, directory, imageStore, id, place }: NodeOptions): Promise<void> {
+async function writeFiles({ plane, name, directory, imageStore, id, addressing }: NodeOptions): Promise<void> {
   const own = join(directory, "var-lib/lab");
   mkdirSync(join(own, "cni"), { recursive: true, mode: 0o700 });
   const [, kubelet, proxy, multus] = await Promise.all([
     imageStore.then((store) => copyImageStore(store, join(directory, "var-lib/containerd"))),
-    plane.authority.issue({ name, subject: `/O=system:nodes/CN=system:node:${name}` }),
-    plane.authority.issue({ name: `${name}-proxy`, subject: "/CN=system:kube-proxy" }),
-    plane.authority.issue({ name: `${name}-multus`, subject: "/O=system:masters/CN=multus" }),
+    plane.ca.issue({ name, subject: `/O=system:nodes/CN=system:node:${name}` }),
+    plane.ca.issue({ name: `${name}-proxy`, subject: "/CN=system:kube-proxy" }),
+    plane.ca.issue({ name: `${name}-multus`, subject: "/O=system:masters/CN=multus" }),
   ]);
   copyFileSync(plane.writeKubeconfig(name, kubelet), join(own, "kubeconfig"));
   copyFileSync(plane.writeKubeconfig(`${name}-proxy`, proxy), join(own, "proxy-kubeconfig"));
-  copyFileSync(plane.authority.certPath, join(own, "ca.crt"));
+  copyFileSync(plane.ca.certPath, join(own, "ca.crt"));
   copyFileSync(multus.certPath, join(own, "multus.crt"));
   copyFileSync(multus.keyPath, join(own, "multus.key"));
   copyFileSync(join(import.meta.dirname, "multus.ts"), join(own, "multus.mts"));
@@ -287,7 +287,7 @@ async function writeFiles({ plane, name, directory, imageStore, id, place }: Nod
   writeFileSync(join(own, "containerd.toml"), containerdConfig);
   writeFileSync(join(own, "kubelet.yaml"), JSON.stringify(kubeletConfig(id)));
   writeFileSync(join(own, "kube-proxy.yaml"), JSON.stringify(proxyConfig(name)));
-  writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(place, plane.url)));
+  writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(addressing, plane.url)));
 }
 
 const multusStarter = `#!/bin/sh
@@ -350,12 +350,12 @@ const proxyConfig = (name: string): object => ({
  * Uses a veth pair per pod instead of a bridge, so that replies to same-node Service traffic pass through the node's
  * NAT. The default route covers Service addresses, which are on no interface.
  */
-function networkConfig(place: NodePlace, server: string): object {
+function networkConfig(addressing: NodeAddressing, server: string): object {
   const ipam = {
     type: "host-local",
     // A node that boots has no pods, so no address is taken.
     dataDir: "/run/cni/addresses",
-    ranges: [[{ subnet: place.podRange }]],
+    ranges: [[{ subnet: addressing.podRange }]],
     routes: [{ dst: "0.0.0.0/0" }],
   };
   const multus = { type: "multus", server, capabilities: { "io.kubernetes.cri.pod-annotations": true } };

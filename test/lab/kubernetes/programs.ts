@@ -58,7 +58,7 @@ export function requirePrograms(names: readonly ProgramName[]): Programs {
 function listCandidates(name: ProgramName): string[] {
   const inPath = (process.env["PATH"] ?? "").split(":").map((directory) => join(directory, name));
   const directory = process.env["TWINRUN_KUBERNETES_DIR"] ?? "";
-  const named = (folder = ""): string[] => (directory === "" ? [] : [join(directory, folder, name)]);
+  const named = (subdirectory = ""): string[] => (directory === "" ? [] : [join(directory, subdirectory, name)]);
   const fromConda = (pin: Pin): string => join(cachePath(), "kubernetes/conda-forge", readPin(pin), name);
   const built = join(builtDirectory(), name);
   switch (name) {

@@ -11,20 +11,20 @@ export type Rule = {
   readonly resourceNames?: readonly string[];
 };
 
-export type AccountWish = {
+export type AccountSpec = {
   readonly namespace: string;
   readonly name: string;
   readonly rules: readonly Rule[];
 };
 
 export async function create(plane: ControlPlane, path: string, body: unknown): Promise<unknown> {
-  const answer = await plane.admin.send("POST", path, { body });
-  assert(answer.status === 201 || answer.status === 409, `POST ${path}: ${JSON.stringify(answer)}`);
-  return answer.body;
+  const response = await plane.admin.send("POST", path, { body });
+  assert(response.status === 201 || response.status === 409, `POST ${path}: ${JSON.stringify(response)}`);
+  return response.body;
 }
 
 /** Creates a service account with cluster-wide permissions. */
-export async function createAccount(plane: ControlPlane, { namespace, name, rules }: AccountWish): Promise<void> {
+export async function createAccount(plane: ControlPlane, { namespace, name, rules }: AccountSpec): Promise<void> {
   await create(plane, `/api/v1/namespaces/${namespace}/serviceaccounts`, { metadata: { name } });
   const rbac = "/apis/rbac.authorization.k8s.io/v1";
   const role = `${namespace}-${name}`;
@@ -36,14 +36,14 @@ export async function createAccount(plane: ControlPlane, { namespace, name, rule
   });
 }
 
-export type TokenWish = {
+export type TokenOptions = {
   readonly namespace: string;
   readonly account: string;
   /** A pod that the token is bound to; the server records its node in the token. */
   readonly pod?: { readonly name: string; readonly uid: string };
 };
 
-export async function requestToken(plane: ControlPlane, { namespace, account, pod }: TokenWish): Promise<string> {
+export async function requestToken(plane: ControlPlane, { namespace, account, pod }: TokenOptions): Promise<string> {
   const bound = pod === undefined ? {} : { boundObjectRef: { apiVersion: "v1", kind: "Pod", ...pod } };
   const path = `/api/v1/namespaces/${namespace}/serviceaccounts/${account}/token`;
   const body = await create(plane, path, { spec: { expirationSeconds: 3_600, ...bound } });
@@ -51,11 +51,11 @@ export async function requestToken(plane: ControlPlane, { namespace, account, po
 }
 
 /** Writes the files that a kubelet would mount into the pod. */
-export async function mountToken(plane: ControlPlane, wish: TokenWish, directory: string): Promise<string> {
+export async function mountToken(plane: ControlPlane, options: TokenOptions, directory: string): Promise<string> {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  writeFileSync(join(directory, "token"), await requestToken(plane, wish), { mode: 0o600 });
-  writeFileSync(join(directory, "ca.crt"), readFileSync(plane.authority.certPath));
-  writeFileSync(join(directory, "namespace"), wish.namespace);
+  writeFileSync(join(directory, "token"), await requestToken(plane, options), { mode: 0o600 });
+  writeFileSync(join(directory, "ca.crt"), readFileSync(plane.ca.certPath));
+  writeFileSync(join(directory, "namespace"), options.namespace);
   return directory;
 }
 

@@ -28,11 +28,11 @@ function openTap(name: string): number {
   return fd;
 }
 
-type Waiting = { readonly dueMs: number; readonly frame: Buffer };
+type QueuedFrame = { readonly dueMs: number; readonly frame: Buffer };
 
 /** Forwards frames in one direction. */
-function carry(from: number, to: number): void {
-  const queue: Waiting[] = [];
+function forward(from: number, to: number): void {
+  const queue: QueuedFrame[] = [];
   const buffer = Buffer.alloc(FRAME_BYTES);
   let isArmed = false;
   const deliver = (): void => {
@@ -50,18 +50,18 @@ function carry(from: number, to: number): void {
       setTimeout(deliver, Math.max(0, next.dueMs - performance.now()));
     }
   };
-  const take = (): void => {
+  const receive = (): void => {
     read(from, buffer, 0, FRAME_BYTES, null, (error, bytes) => {
       if (error === null) {
         queue.push({ dueMs: performance.now() + delayMs, frame: Buffer.from(buffer.subarray(0, bytes)) });
         arm();
-        take();
+        receive();
       } else {
-        setTimeout(take, 10); // The other end is down for the moment.
+        setTimeout(receive, 10); // The other end is down for the moment.
       }
     });
   };
-  take();
+  receive();
 }
 
 /** Drops the frame if the destination tap is down. */
@@ -77,8 +77,8 @@ function send(to: number, frame: Buffer): void {
 
 const [near = "", far = ""] = process.argv.slice(2);
 const ends = [openTap(near), openTap(far)] as const;
-carry(ends[0], ends[1]);
-carry(ends[1], ends[0]);
+forward(ends[0], ends[1]);
+forward(ends[1], ends[0]);
 process.on("message", (message) => {
   delayMs = Number(message);
 });

@@ -81,7 +81,7 @@ export class LabStorage {
   async #serveOnce(): Promise<void> {
     const [claims, volumes] = await Promise.all([this.#list(claimsPath), this.#list(volumesPath)]);
     for (const claim of (claims.items as Claim[]).filter(isWaiting)) {
-      await this.#provide(claim);
+      await this.#provision(claim);
     }
     for (const volume of (volumes.items as Volume[]).filter(isReleased)) {
       await this.#remove(volume);
@@ -103,7 +103,7 @@ export class LabStorage {
     return { items, version: metadata.resourceVersion };
   }
 
-  async #provide(claim: Claim): Promise<void> {
+  async #provision(claim: Claim): Promise<void> {
     const { name, namespace, uid } = claim.metadata;
     const node = claim.metadata.annotations?.[selectedNode] ?? "";
     const path = volumePathOf(uid);
@@ -113,12 +113,12 @@ export class LabStorage {
     }
     const bytes = parseQuantity(claim.spec.resources.requests.storage);
     if (claim.spec.volumeMode === "Block") {
-      makeDevice(directory, bytes);
+      createDevice(directory, bytes);
     } else {
       mkdirSync(directory, { recursive: true });
       // Like many drivers. Pods can change ownership with fsGroup.
       chmodSync(directory, 0o777);
-      await this.faulty?.make(node, path, bytes);
+      await this.faulty?.create(node, path, bytes);
     }
     await this.#admin.send("POST", volumesPath, {
       body: {
@@ -161,7 +161,7 @@ export class LabStorage {
 const imageOf = (device: string): string => `${device}.image`;
 
 /** Creates a loop device with its device node at the volume's path. Idempotent. */
-function makeDevice(path: string, bytes: number): void {
+function createDevice(path: string, bytes: number): void {
   if (existsSync(path)) {
     return;
   }

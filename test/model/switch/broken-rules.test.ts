@@ -5,10 +5,10 @@ import { switchMutants } from "./mutants.ts";
 import { productionSwitchRules } from "./world.ts";
 
 describe("the model of the switch finds that", () => {
-  test.each(switchMutants)("$rule", ({ rules, faults, faultsMax = faults.length, finds }) => {
+  test.each(switchMutants)("$rule", ({ rules, faults, faultsMax = faults.length, expected }) => {
     const found = exploreSwitch({ faults, faultsMax, attemptsMax: 1 }, { ...productionSwitchRules, ...rules });
     const bad = found.violation ?? found.deadlock;
-    expect(bad?.says).toMatch(finds);
+    expect(bad?.message).toMatch(expected);
     expect(bad?.trace.length).toBeGreaterThan(0);
   });
 });

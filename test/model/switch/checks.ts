@@ -55,7 +55,7 @@ export function checkOutcome(world: SwitchWorld, outcome: "Moved" | "Stayed"): v
 }
 
 /** Records whether a fault that is about to kill a QEMU may cost the guest its memory. */
-export function noteDeath(world: SwitchWorld, role: Role): void {
+export function recordDeath(world: SwitchWorld, role: Role): void {
   const { source, target, record } = world;
   if (role === "source") {
     const mayTargetRun = hasMemory(target) && (record?.peerState === "InSync" || record?.owner === "target");

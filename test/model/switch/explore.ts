@@ -2,29 +2,29 @@
  * Exhaustive model checker for live protection's cutover. It must be able to finish from every world without another fault.
  */
 import { hashText } from "../fingerprint.ts";
-import { type Finding, Search, type Searched } from "../search.ts";
+import { type Finding, Search, type SearchResult } from "../search.ts";
 import {
-  type Circumstances,
+  type ScenarioOptions,
   listSwitchFaults,
   listSwitchSteps,
-  makeSwitchMove,
+  applySwitchMove,
   SWITCH_FAULTS,
   type SwitchMove,
 } from "./moves.ts";
 import {
   copyWorld,
   createSwitchWorld,
-  describeSwitch,
+  formatSwitch,
   encodeSwitch,
-  isEndForfeited,
+  isTerminationWaived,
   isSettled,
   productionSwitchRules,
   type SwitchRules,
   type SwitchWorld,
-  tellFate,
+  guestOutcomeOf,
 } from "./world.ts";
 
-export type SwitchConfiguration = Circumstances & { readonly faultsMax: number };
+export type SwitchConfiguration = ScenarioOptions & { readonly faultsMax: number };
 
 type Named = SwitchConfiguration & {
   readonly name: string;
@@ -32,17 +32,17 @@ type Named = SwitchConfiguration & {
   readonly isLong?: true;
 };
 
-const anything = { faults: SWITCH_FAULTS, hasPerson: true };
+const allFaults = { faults: SWITCH_FAULTS, hasOverride: true };
 
 export const switchConfigurations: readonly Named[] = [
-  { ...anything, name: "live protection, any fault", faultsMax: 1, attemptsMax: 2 },
+  { ...allFaults, name: "live protection, any fault", faultsMax: 1, attemptsMax: 2 },
   {
     name: "live protection, the target dies again and again",
     faults: ["the target's QEMU dies", "the target's node dies"],
     faultsMax: Infinity,
     attemptsMax: 1,
   },
-  { ...anything, name: "live protection, two faults in two attempts", faultsMax: 2, attemptsMax: 2, isLong: true },
+  { ...allFaults, name: "live protection, two faults in two attempts", faultsMax: 2, attemptsMax: 2, isLong: true },
   {
     name: "live protection, three deaths",
     faults: SWITCH_FAULTS.filter((fault) => fault.endsWith(" dies")),
@@ -61,41 +61,41 @@ function createSearch(
     start: createSwitchWorld(configuration.faultsMax),
     worldsMax: 4_000_000,
     listMoves: (world) => [...listSwitchSteps(world, configuration), ...listSwitchFaults(world, configuration)],
-    makeMove: (world, move) => {
+    applyMove: (world, move) => {
       const after = copyWorld(world);
-      makeSwitchMove(after, move, rules);
+      applySwitchMove(after, move, rules);
       return after;
     },
     fingerprint: (world) => hashText(encodeSwitch(world)),
     label,
-    describe: describeSwitch,
+    describe: formatSwitch,
   });
 }
 
 export function exploreSwitch(
   configuration: SwitchConfiguration,
   rules: SwitchRules = productionSwitchRules,
-): Searched & { readonly deadlock: Finding | undefined } {
+): SearchResult & { readonly deadlock: Finding | undefined } {
   const search = createSearch(configuration, rules, (world) =>
-    isSettled(world) || isEndForfeited(world) ? "end" : "",
+    isSettled(world) || isTerminationWaived(world) ? "end" : "",
   );
   const searched = search.run();
-  const says = "from here the switch never ends with one guest and both outcomes";
+  const message = "from here the switch never ends with one guest and both outcomes";
   return {
     ...searched,
-    deadlock: searched.isComplete ? search.findDeadlock((label) => label === "end", says) : undefined,
+    deadlock: searched.isComplete ? search.findDeadlock((label) => label === "end", message) : undefined,
   };
 }
 
 /** Lists the guest's possible final outcomes after all faults of `configuration`, sorted. Throws on a violation. */
-export function listFates(configuration: SwitchConfiguration): string[] {
+export function listGuestOutcomes(configuration: SwitchConfiguration): string[] {
   const search = createSearch(configuration, productionSwitchRules, (world) =>
-    world.faultsLeft === 0 ? tellFate(world) : "",
+    world.faultsLeft === 0 ? guestOutcomeOf(world) : "",
   );
   const { violation } = search.run();
   if (violation !== undefined) {
-    throw new Error([...violation.trace, violation.says].join("\n"));
+    throw new Error([...violation.trace, violation.message].join("\n"));
   }
-  const isKept = (fate: string): boolean => search.findDeadlock((label) => label !== fate, fate) !== undefined;
-  return [...search.labelCounts.keys()].filter((fate) => fate !== "" && isKept(fate)).sort();
+  const isFinal = (outcome: string): boolean => search.findDeadlock((label) => label !== outcome, outcome) !== undefined;
+  return [...search.labelCounts.keys()].filter((outcome) => outcome !== "" && isFinal(outcome)).sort();
 }

@@ -1,43 +1,43 @@
 /** Transitions of the cutover model: the steps of all parties, and the faults. */
 import { type QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
 import { type QuorumChange, type QuorumDecision } from "../../../src/replication/core/quorum-record.ts";
-import { checkBoot, checkGuests, noteDeath } from "./checks.ts";
+import { checkBoot, checkGuests, recordDeath } from "./checks.ts";
 import {
-  abandonQuestion,
-  carryOutAct,
+  abandonCall,
+  runNextAction,
   deliver,
   endMigrator,
   hangUp,
   readRecord,
   startMigrator,
-  tell,
+  notify,
 } from "./shell.ts";
 import { type Request, type Role, type SwitchRules, type SwitchWorld } from "./world.ts";
 
 export type SwitchMove = {
-  readonly says: string;
+  readonly description: string;
   /** True if it eventually happens once it is enabled. */
   readonly isFair: boolean;
   readonly isFault: boolean;
   readonly change: (world: SwitchWorld, rules: SwitchRules) => void;
 };
 
-export type Circumstances = {
+export type ScenarioOptions = {
   readonly faults: readonly SwitchFault[];
   readonly attemptsMax: number;
   /** Restricts faults to worlds that satisfy this predicate. */
   readonly when?: (world: SwitchWorld) => boolean;
   /** A failed agent, node or quorum never returns. */
-  readonly isForGood?: boolean;
+  readonly isPermanent?: boolean;
   /** An administrator may force the guest back to the source while the target's node is down, if it never ran there. */
-  readonly hasPerson?: boolean;
+  readonly hasOverride?: boolean;
 };
 
 type Change = SwitchMove["change"];
-type Possible = SwitchMove & { readonly isPossible: (world: SwitchWorld, circumstances: Circumstances) => boolean };
+type GuardedMove = SwitchMove & { readonly isPossible: (world: SwitchWorld, options: ScenarioOptions) => boolean };
 
-const fair = (says: string, isPossible: Possible["isPossible"], change: Change): Possible => ({
-  says,
+const fair = (description: string, isPossible: GuardedMove["isPossible"], change: Change): GuardedMove => ({
+  description,
   isFair: true,
   isFault: false,
   isPossible,
@@ -45,12 +45,12 @@ const fair = (says: string, isPossible: Possible["isPossible"], change: Change):
 });
 
 /** Need not happen, and does not count as a fault. */
-const optional = (...move: Parameters<typeof fair>): Possible => ({ ...fair(...move), isFair: false });
+const optional = (...move: Parameters<typeof fair>): GuardedMove => ({ ...fair(...move), isFair: false });
 
 const ROLES = ["source", "target"] as const;
 
 /** Changes `world` by the move, and checks it. Throws a Violation. */
-export function makeSwitchMove(world: SwitchWorld, move: SwitchMove, rules: SwitchRules): void {
+export function applySwitchMove(world: SwitchWorld, move: SwitchMove, rules: SwitchRules): void {
   move.change(world, rules);
   world.faultsLeft -= Number(move.isFault);
   const { record, strays } = world;
@@ -64,40 +64,40 @@ export function makeSwitchMove(world: SwitchWorld, move: SwitchMove, rules: Swit
   checkGuests(world);
 }
 
-export function listSwitchSteps(world: SwitchWorld, circumstances: Circumstances): SwitchMove[] {
-  const moves: SwitchMove[] = STEPS.filter(({ isPossible }) => isPossible(world, circumstances));
+export function listSwitchSteps(world: SwitchWorld, options: ScenarioOptions): SwitchMove[] {
+  const moves: SwitchMove[] = STEPS.filter(({ isPossible }) => isPossible(world, options));
   for (const role of ROLES) {
     addMigratorSteps(moves, world, role);
   }
-  for (const request of world.isQuorumAway ? [] : world.strays) {
-    const says = `the quorum gets a late ${request.change.tag} of the ${request.by}`;
-    moves.push({ says, isFair: false, isFault: false, change: (after, rules) => void decide(after, request, rules) });
+  for (const request of world.isQuorumDown ? [] : world.strays) {
+    const description = `the quorum gets a late ${request.change.tag} of the ${request.by}`;
+    moves.push({ description, isFair: false, isFault: false, change: (after, rules) => void decide(after, request, rules) });
   }
   return moves;
 }
 
-export function listSwitchFaults(world: SwitchWorld, circumstances: Circumstances): SwitchMove[] {
-  const { faults, when } = circumstances;
+export function listSwitchFaults(world: SwitchWorld, options: ScenarioOptions): SwitchMove[] {
+  const { faults, when } = options;
   return world.faultsLeft === 0 || when?.(world) === false
     ? []
-    : faults.map((name) => FAULTS[name]).filter(({ isPossible }) => isPossible(world, circumstances));
+    : faults.map((name) => FAULTS[name]).filter(({ isPossible }) => isPossible(world, options));
 }
 
 function addMigratorSteps(moves: SwitchMove[], world: SwitchWorld, role: Role): void {
-  const add = (says: string, change: Change): number => moves.push({ says, isFair: true, isFault: false, change });
-  const { acts, news, question } = world[role];
-  const [act] = acts;
-  if (typeof act === "string") {
-    add(`${role}: ${act}`, (after) => carryOutAct(after, role));
+  const add = (description: string, change: Change): number => moves.push({ description, isFair: true, isFault: false, change });
+  const { actions, inbox, call } = world[role];
+  const [action] = actions;
+  if (typeof action === "string") {
+    add(`${role}: ${action}`, (after) => runNextAction(after, role));
     return;
   }
-  for (const event of news) {
+  for (const event of inbox) {
     add(`the ${role} receives ${event}`, (after, rules) => deliver(after, role, event, rules));
   }
-  if (question?.tag === "answer") {
+  if (call?.tag === "answer") {
     add(`the ${role} gets the quorum's response`, (after, rules) => {
-      after[role].question = undefined;
-      deliver(after, role, question.event, rules);
+      after[role].call = undefined;
+      deliver(after, role, call.event, rules);
     });
   }
 }
@@ -126,20 +126,20 @@ function changeRecord(world: SwitchWorld, by: Role, change: QuorumChange, rules:
 }
 
 function serveRequest(world: SwitchWorld, role: Role, rules: SwitchRules): void {
-  const { question } = world[role];
-  if (question?.tag === "ask") {
-    world[role].question = {
+  const { call } = world[role];
+  if (call?.tag === "ask") {
+    world[role].call = {
       tag: "answer",
-      event: { tag: "answered", answer: decide(world, question.request, rules) },
+      event: { tag: "answered", response: decide(world, call.request, rules) },
     };
   }
 }
 
-const isUnserved = (world: SwitchWorld, role: Role): boolean => world[role].question?.tag === "ask";
+const isUnserved = (world: SwitchWorld, role: Role): boolean => world[role].call?.tag === "ask";
 
 function findReading(world: SwitchWorld, role: Role): Extract<QuorumEvent, { readonly tag: "recordRead" }> | undefined {
-  const { question } = world[role];
-  return question?.tag === "answer" && question.event.tag === "recordRead" ? question.event : undefined;
+  const { call } = world[role];
+  return call?.tag === "answer" && call.event.tag === "recordRead" ? call.event : undefined;
 }
 
 function isReadingOld(world: SwitchWorld, role: Role): boolean {
@@ -147,59 +147,59 @@ function isReadingOld(world: SwitchWorld, role: Role): boolean {
   return reading !== undefined && reading.record !== world.record;
 }
 
-function turnAway(world: SwitchWorld, role: Role): void {
+function failAsUnreachable(world: SwitchWorld, role: Role): void {
   const event: QuorumEvent = isUnserved(world, role)
-    ? { tag: "answered", answer: { tag: "unreachable" } }
+    ? { tag: "answered", response: { tag: "unreachable" } }
     : { tag: "recordUnread" };
-  world[role].question = { tag: "answer", event };
+  world[role].call = { tag: "answer", event };
 }
 
 function awaitsDecision(world: SwitchWorld, role: Role): boolean {
-  const { question } = world[role];
+  const { call } = world[role];
   return (
-    question?.tag === "ask" ||
-    (question?.tag === "answer" && question.event.tag === "answered" && "record" in question.event.answer)
+    call?.tag === "ask" ||
+    (call?.tag === "answer" && call.event.tag === "answered" && "record" in call.event.response)
   );
 }
 
 function timeOut(world: SwitchWorld, role: Role): void {
-  abandonQuestion(world, role);
-  world[role].question = { tag: "answer", event: { tag: "answered", answer: { tag: "unknown" } } };
+  abandonCall(world, role);
+  world[role].call = { tag: "answer", event: { tag: "answered", response: { tag: "unknown" } } };
 }
 
 // The nodes.
 
-function isMigratorDue(world: SwitchWorld, role: Role, isForGood = false): boolean {
-  const { machine, outcome, attempt, away } = world[role];
-  const isWanted =
+function isMigratorDue(world: SwitchWorld, role: Role, isPermanent = false): boolean {
+  const { machine, outcome, attempt, down } = world[role];
+  const isNeeded =
     (outcome === undefined || attempt !== world.attempt) && (role === "target" || world.order !== "removed");
-  return machine === undefined && isWanted && (away === undefined || !isForGood);
+  return machine === undefined && isNeeded && (down === undefined || !isPermanent);
 }
 
-function tellLinkLost({ source, target }: SwitchWorld, role: Role): void {
+function notifyLinkLost({ source, target }: SwitchWorld, role: Role): void {
   if (role === "source") {
-    tell(source, "failed");
+    notify(source, "failed");
   } else {
-    tell(target, "linkLost");
+    notify(target, "linkLost");
   }
 }
 
 function loseAgent(world: SwitchWorld, role: Role): void {
   endMigrator(world, role);
-  world[role].away = "agent";
+  world[role].down = "agent";
 }
 
 function loseQemu(world: SwitchWorld, role: Role): void {
-  noteDeath(world, role);
+  recordDeath(world, role);
   world[role].qemu = "none";
   world.source.isFrozen &&= role !== "source";
-  tell<string>(world[role], "qemuDied");
+  notify<string>(world[role], "qemuDied");
 }
 
 function loseNode(world: SwitchWorld, role: Role): void {
   loseQemu(world, role);
   loseAgent(world, role);
-  world[role].away = "node";
+  world[role].down = "node";
   world[role].mark = "none";
   world[role].outcome = undefined;
   world.target.isAlone &&= role !== "target";
@@ -207,7 +207,7 @@ function loseNode(world: SwitchWorld, role: Role): void {
 
 function resumeSource({ source }: SwitchWorld): void {
   source.qemu = "runs";
-  tell(source, "failed");
+  notify(source, "failed");
 }
 
 function boot(world: SwitchWorld, role: Role): void {
@@ -215,7 +215,7 @@ function boot(world: SwitchWorld, role: Role): void {
   world.hasBooted = true;
   if (role === "source") {
     world.source.qemu = "runs";
-    world.source.away = undefined;
+    world.source.down = undefined;
   } else {
     world.target.qemu = "seen";
   }
@@ -224,15 +224,15 @@ function boot(world: SwitchWorld, role: Role): void {
 /** Events that arrive over the link, as opposed to local ones. */
 const MESSAGES = { source: ["loaded", "targetRuns"], target: ["granted"] };
 
-const listSideSteps = (role: Role): readonly Possible[] => [
+const listSideSteps = (role: Role): readonly GuardedMove[] => [
   fair(
     `the ${role}'s migrator starts`,
-    (world, { isForGood }) => isMigratorDue(world, role, isForGood),
+    (world, { isPermanent }) => isMigratorDue(world, role, isPermanent),
     (world, rules) => startMigrator(world, role, rules),
   ),
   fair(
     `the quorum serves the ${role}`,
-    (world) => isUnserved(world, role) && !world.isQuorumAway,
+    (world) => isUnserved(world, role) && !world.isQuorumDown,
     (world, rules) => serveRequest(world, role, rules),
   ),
   optional(
@@ -242,28 +242,28 @@ const listSideSteps = (role: Role): readonly Possible[] => [
   ),
   fair(
     `the ${role} finds the quorum down`,
-    (world) => isUnserved(world, role) && world.isQuorumAway,
-    (world) => turnAway(world, role),
+    (world) => isUnserved(world, role) && world.isQuorumDown,
+    (world) => failAsUnreachable(world, role),
   ),
   fair(
     `the ${role} notices that the link is broken`,
     (world) => world[role].link === "broken",
     (world) => {
       hangUp(world, role);
-      tellLinkLost(world, role);
+      notifyLinkLost(world, role);
     },
   ),
   optional(
     `what was on the link to the ${role} is lost`,
-    (world) => world[role].link === "broken" && world[role].news.some((news) => MESSAGES[role].includes(news)),
+    (world) => world[role].link === "broken" && world[role].inbox.some((event) => MESSAGES[role].includes(event)),
     (world) => {
-      const side: { news: readonly string[] } = world[role];
-      side.news = side.news.filter((news) => !MESSAGES[role].includes(news));
+      const side: { inbox: readonly string[] } = world[role];
+      side.inbox = side.inbox.filter((event) => !MESSAGES[role].includes(event));
     },
   ),
 ];
 
-const COPY_STEPS: readonly Possible[] = [
+const COPY_STEPS: readonly GuardedMove[] = [
   fair(
     "the link comes up, and the copy begins",
     ({ source, target }) => source.link === "waiting" && target.link === "waiting" && source.attempt === target.attempt,
@@ -290,7 +290,7 @@ const COPY_STEPS: readonly Possible[] = [
     ({ target }) => {
       target.qemu = "loaded";
       target.hasDisks = true;
-      tell(target, "loaded");
+      notify(target, "loaded");
     },
   ),
   fair(
@@ -302,10 +302,10 @@ const COPY_STEPS: readonly Possible[] = [
 
 const OVERRIDE = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z" };
 
-const AFTERMATH_STEPS: readonly Possible[] = [
+const POST_MIGRATION_STEPS: readonly GuardedMove[] = [
   fair(
     "the target's engine runs alone",
-    ({ target, record, isQuorumAway }) =>
+    ({ target, record, isQuorumDown: isQuorumAway }) =>
       target.outcome === "Moved" && !target.isAlone && record?.owner === "target" && !isQuorumAway,
     (world, rules) => {
       changeRecord(world, "target", { tag: "runAlone" }, rules);
@@ -322,7 +322,7 @@ const AFTERMATH_STEPS: readonly Possible[] = [
     ({ outcome, order }) => outcome !== undefined && order !== "removed",
     (world) => {
       world.order = "removed";
-      tell(world.target, "calledOff");
+      notify(world.target, "calledOff");
     },
   ),
   optional(
@@ -333,7 +333,7 @@ const AFTERMATH_STEPS: readonly Possible[] = [
       world.attempt += 1;
       world.outcome = undefined;
       world.order = "stands";
-      tell(world.target, "calledOff");
+      notify(world.target, "calledOff");
     },
   ),
   fair(
@@ -344,9 +344,9 @@ const AFTERMATH_STEPS: readonly Possible[] = [
   ),
   fair(
     "an override gives the guest to the source",
-    ({ source, target, record, hasArrived, isQuorumAway }, { hasPerson = false }) =>
-      hasPerson &&
-      target.away === "node" &&
+    ({ source, target, record, hasArrived, isQuorumDown: isQuorumAway }, { hasOverride = false }) =>
+      hasOverride &&
+      target.down === "node" &&
       record?.owner === "target" &&
       source.isFrozen &&
       !hasArrived &&
@@ -356,32 +356,32 @@ const AFTERMATH_STEPS: readonly Possible[] = [
   ),
   fair(
     "the quorum returns",
-    ({ isQuorumAway }, { isForGood = false }) => isQuorumAway && !isForGood,
-    (world) => (world.isQuorumAway = false),
+    ({ isQuorumDown: isQuorumAway }, { isPermanent = false }) => isQuorumAway && !isPermanent,
+    (world) => (world.isQuorumDown = false),
   ),
 ];
 
-const STEPS = [...ROLES.flatMap(listSideSteps), ...COPY_STEPS, ...AFTERMATH_STEPS];
+const STEPS = [...ROLES.flatMap(listSideSteps), ...COPY_STEPS, ...POST_MIGRATION_STEPS];
 
 // The faults.
 
-type Fault = readonly [isPossible: Possible["isPossible"], change: Change];
+type Fault = readonly [isPossible: GuardedMove["isPossible"], change: Change];
 
 const listSideFaults = <Name extends Role>(role: Name) =>
   [
     [`the ${role}'s agent dies`, (world) => world[role].machine !== undefined, (world) => loseAgent(world, role)],
     [`the ${role}'s QEMU dies`, (world) => world[role].qemu !== "none", (world) => loseQemu(world, role)],
-    [`the ${role}'s node dies`, (world) => world[role].away !== "node", (world) => loseNode(world, role)],
+    [`the ${role}'s node dies`, (world) => world[role].down !== "node", (world) => loseNode(world, role)],
     [
       `the ${role}'s call is not delivered`,
       (world) => isUnserved(world, role) || findReading(world, role) !== undefined,
-      (world) => turnAway(world, role),
+      (world) => failAsUnreachable(world, role),
     ],
     [`the ${role}'s request times out`, (world) => awaitsDecision(world, role), (world) => timeOut(world, role)],
     [
       `the ${role} considers the link lost`,
       (world) => world[role].link === "open",
-      (world) => tellLinkLost(world, role),
+      (world) => notifyLinkLost(world, role),
     ],
   ] as const satisfies readonly (readonly [string, ...Fault])[];
 
@@ -396,14 +396,14 @@ const FAULT_ROWS = [
       target.link = "broken";
     },
   ],
-  ["the quorum goes down", ({ isQuorumAway }) => !isQuorumAway, (world) => (world.isQuorumAway = true)],
+  ["the quorum goes down", ({ isQuorumDown: isQuorumAway }) => !isQuorumAway, (world) => (world.isQuorumDown = true)],
   ["somebody cancels the migration in QEMU", ({ source }) => source.qemu === "waits" && !source.isFrozen, resumeSource],
   [
     "the operator cancels the source",
     ({ order, outcome }) => order === "stands" && outcome === undefined,
     (world) => {
       world.order = "sourceCalledOff";
-      tell(world.source, "failed");
+      notify(world.source, "failed");
     },
   ],
   [
@@ -413,15 +413,15 @@ const FAULT_ROWS = [
       world.order = "targetCalledOff";
       // The target may then kill the QEMU on which the source counts.
       world.mayBoot = true;
-      tell(world.target, "calledOff");
+      notify(world.target, "calledOff");
     },
   ],
 ] as const satisfies readonly (readonly [string, ...Fault])[];
 
 export type SwitchFault = (typeof FAULT_ROWS)[number][0];
 
-export const SWITCH_FAULTS: readonly SwitchFault[] = FAULT_ROWS.map(([says]) => says);
+export const SWITCH_FAULTS: readonly SwitchFault[] = FAULT_ROWS.map(([description]) => description);
 
 const FAULTS = Object.fromEntries(
-  FAULT_ROWS.map(([says, isPossible, change]) => [says, { ...optional(says, isPossible, change), isFault: true }]),
-) as Record<SwitchFault, Possible>;
+  FAULT_ROWS.map(([description, isPossible, change]) => [description, { ...optional(description, isPossible, change), isFault: true }]),
+) as Record<SwitchFault, GuardedMove>;

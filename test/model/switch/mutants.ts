@@ -7,7 +7,7 @@ import {
   startSource,
   stepSource,
 } from "../../../src/live-protection/core/switch/source.ts";
-import { askOn } from "../../../src/live-protection/core/switch/switch.ts";
+import { requestRecordChange } from "../../../src/live-protection/core/switch/switch.ts";
 import {
   type MigrationTarget,
   startTarget,
@@ -28,12 +28,12 @@ export type SwitchMutant = {
   /** The number of faults needed, if not one of each. */
   readonly faultsMax?: number;
   /** The expected violation message. */
-  readonly finds: RegExp;
+  readonly expected: RegExp;
 };
 
 type Effects = { readonly effects: readonly (SourceEffect | TargetEffect)[] };
 
-const asksFor = ({ effects }: Effects, tag: QuorumChange["tag"]): boolean =>
+const requestsChange = ({ effects }: Effects, tag: QuorumChange["tag"]): boolean =>
   effects.some((effect) => effect.tag === "ask" && effect.request.change.tag === tag);
 
 const hasEffect = ({ effects }: Effects, tag: Effects["effects"][number]["tag"]): boolean =>
@@ -56,7 +56,7 @@ export const switchMutants: readonly SwitchMutant[] = [
       },
     },
     faults: ["the source's agent dies"],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
   {
     rule: "a source that has resumed before it was frozen is handed over",
@@ -65,20 +65,20 @@ export const switchMutants: readonly SwitchMutant[] = [
         stepSource(source, source.phase === "freezing" && event.tag === "failed" ? { tag: "frozen" } : event),
     },
     faults: ["somebody cancels the migration in QEMU"],
-    finds: /without a write/,
+    expected: /without a write/,
   },
   {
     rule: "the source is resumed on a record that names it, without runAlone",
     rules: {
       stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
         const done = stepSource(source, event);
-        return source.phase === "settling" && asksFor(done, "runAlone")
+        return source.phase === "settling" && requestsChange(done, "runAlone")
           ? { source: { ...done.source, phase: "restoring" }, effects: [{ tag: "restore" }] }
           : done;
       },
     },
     faults: ["the source's request times out"],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
   {
     rule: "a request that has timed out counts as not delivered",
@@ -86,19 +86,19 @@ export const switchMutants: readonly SwitchMutant[] = [
       stepSource: (source, event) =>
         stepSource(
           source,
-          event.tag === "answered" && event.answer.tag === "unknown"
-            ? { ...event, answer: { tag: "unreachable" } }
+          event.tag === "answered" && event.response.tag === "unknown"
+            ? { ...event, response: { tag: "unreachable" } }
             : event,
         ),
     },
     faults: ["the source's request times out"],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
   {
     rule: "a new migrator resumes a frozen source without a quorum request",
     rules: { startSource: (identity, found) => startSource(identity, found === "frozen" ? "begun" : found) },
     faults: ["the source's agent dies"],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
   {
     rule: "the source is killed right after handOver",
@@ -109,7 +109,7 @@ export const switchMutants: readonly SwitchMutant[] = [
       },
     },
     faults: [],
-    finds: /the source is killed although/,
+    expected: /the source is killed although/,
   },
   {
     rule: "the source is killed as soon as it reads that the record names the target",
@@ -120,44 +120,44 @@ export const switchMutants: readonly SwitchMutant[] = [
       },
     },
     faults: [],
-    finds: /the source is killed although/,
+    expected: /the source is killed although/,
   },
   {
     rule: "a source without a QEMU takes the guest back from a target that has its memory",
     rules: {
       stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
         const done = stepSource(source, event);
-        return event.tag === "recordRead" && asksFor(done, "handOver")
-          ? { ...done, effects: [askOn(source.identity, event.record, { tag: "runAlone" })] }
+        return event.tag === "recordRead" && requestsChange(done, "handOver")
+          ? { ...done, effects: [requestRecordChange(source.identity, event.record, { tag: "runAlone" })] }
           : done;
       },
     },
     faults: ["the source's node dies"],
-    finds: /its memory could have been kept/,
+    expected: /its memory could have been kept/,
   },
   {
     rule: "a source without a QEMU gives the guest to a target that has no copy",
     rules: {
       stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
         const done = stepSource(source, event);
-        return event.tag === "recordRead" && event.record !== undefined && !source.hasQemu && asksFor(done, "runAlone")
-          ? stepSource({ ...done.source, record: event.record, phase: "freezing", stay: undefined }, { tag: "frozen" })
+        return event.tag === "recordRead" && event.record !== undefined && !source.hasQemu && requestsChange(done, "runAlone")
+          ? stepSource({ ...done.source, record: event.record, phase: "freezing", failure: undefined }, { tag: "frozen" })
           : done;
       },
     },
     faults: ["the source's node dies"],
-    finds: /boots from the target's disks, which lack a write/,
+    expected: /boots from the target's disks, which lack a write/,
   },
   {
     rule: "a target that has lost the link runs on InSync, without takeOver",
     rules: {
       stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
         const done = stepTarget(target, event);
-        return asksFor(done, "takeOver") ? stepTarget({ ...done.target, isAsking: false }, { tag: "granted" }) : done;
+        return requestsChange(done, "takeOver") ? stepTarget({ ...done.target, hasPendingRequest: false }, { tag: "granted" }) : done;
       },
     },
     faults: ["the link breaks"],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
   {
     rule: "a target that runs ahead does not wait for the record",
@@ -170,7 +170,7 @@ export const switchMutants: readonly SwitchMutant[] = [
       },
     },
     faults: [],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
   {
     rule: "a new migrator mistakes a loaded guest for one that has arrived",
@@ -178,7 +178,7 @@ export const switchMutants: readonly SwitchMutant[] = [
       startTarget: (identity, stage, hasQemu) => startTarget(identity, stage === "loaded" ? "arrived" : stage, hasQemu),
     },
     faults: ["the target's agent dies"],
-    finds: /while the record names the other side/,
+    expected: /while the record names the other side/,
   },
   {
     rule: "a new migrator drops a loaded guest",
@@ -187,18 +187,18 @@ export const switchMutants: readonly SwitchMutant[] = [
         startTarget(identity, stage === "loaded" ? "receiving" : stage, hasQemu),
     },
     faults: ["the target's agent dies"],
-    finds: /never ends/,
+    expected: /never ends/,
   },
   {
     rule: "a target whose QEMU has died boots the guest instead of handing it back",
     rules: {
       stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
         const done = stepTarget(target, event);
-        return asksFor(done, "declareInSync") ? startTarget(target.identity, "arrived", false) : done;
+        return requestsChange(done, "declareInSync") ? startTarget(target.identity, "arrived", false) : done;
       },
     },
     faults: ["the target's QEMU dies"],
-    finds: /its memory could have been kept/,
+    expected: /its memory could have been kept/,
   },
   {
     rule: "a target does not poll the record while it receives",
@@ -210,32 +210,32 @@ export const switchMutants: readonly SwitchMutant[] = [
         ),
     },
     faults: ["the target's node dies"],
-    finds: /never ends/,
+    expected: /never ends/,
   },
   {
     rule: "a target whose node was booted keeps a guest that it had begun to hand back",
     rules: {
       stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
         const done = stepTarget(target, event);
-        return target.phase === "looking" && asksFor(done, "handOver")
+        return target.phase === "looking" && requestsChange(done, "handOver")
           ? startTarget(target.identity, "arrived", false)
           : done;
       },
     },
     faults: ["the target's QEMU dies", "the target's node dies"],
-    finds: /says that it stayed|its memory could have been kept/,
+    expected: /says that it stayed|its memory could have been kept/,
   },
   {
     rule: "a target whose node was booted keeps the guest without runAlone",
     rules: {
       stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
         const done = stepTarget(target, event);
-        return asksFor(done, "runAlone") ? startTarget(target.identity, "arrived", false) : done;
+        return requestsChange(done, "runAlone") ? startTarget(target.identity, "arrived", false) : done;
       },
     },
     faults: ["the target's QEMU dies", "the target's node dies"],
     faultsMax: Infinity,
-    finds: /says that it stayed/,
+    expected: /says that it stayed/,
   },
   {
     rule: "the quorum ignores the version that a request was made on",
@@ -243,6 +243,6 @@ export const switchMutants: readonly SwitchMutant[] = [
       decide: (record, request) => decideQuorumRequest(record, { ...request, expectedVersion: record?.version ?? 0 }),
     },
     faults: ["the source's request times out"],
-    finds: BOTH_RUN,
+    expected: BOTH_RUN,
   },
 ];

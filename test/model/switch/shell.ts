@@ -17,22 +17,22 @@ import {
 import { Violation } from "../search.ts";
 import { checkKill, checkOutcome } from "./checks.ts";
 import {
-  type Act,
+  type Action,
   hasMemory,
   type Role,
-  type SourceNews,
+  type SourceEventTag,
   type SwitchRules,
   type SwitchWorld,
   type Target,
-  type TargetNews,
+  type TargetEventTag,
 } from "./world.ts";
 
-type ActsOf<Effect extends { readonly tag: string }> = Record<
+type ActionsOf<Effect extends { readonly tag: string }> = Record<
   Exclude<Effect["tag"], QuorumEffect["tag"]>,
-  readonly Act[]
+  readonly Action[]
 >;
 
-const SOURCE_ACTS: ActsOf<SourceEffect> = {
+const SOURCE_ACTIONS: ActionsOf<SourceEffect> = {
   copy: ["mark begun", "dial"],
   freeze: ["mark frozen", "SIGSTOP"],
   tellGranted: ["send granted"],
@@ -42,7 +42,7 @@ const SOURCE_ACTS: ActsOf<SourceEffect> = {
   endMoved: ["SIGKILL", "report Moved"],
 };
 
-const TARGET_ACTS: ActsOf<TargetEffect> = {
+const TARGET_ACTIONS: ActionsOf<TargetEffect> = {
   receive: ["listen"],
   tellLoaded: ["mark loaded", "send loaded"],
   runAhead: ["run ahead"],
@@ -55,12 +55,12 @@ const TARGET_ACTS: ActsOf<TargetEffect> = {
 const otherRole = (role: Role): Role => (role === "source" ? "target" : "source");
 
 /** Events reach only a running migrator. Its successor must discover the state itself. */
-export function tell<News extends string>(
-  side: { machine: unknown; news: readonly News[] },
-  news: NoInfer<News>,
+export function notify<Event extends string>(
+  side: { machine: unknown; inbox: readonly Event[] },
+  event: NoInfer<Event>,
 ): void {
-  if (side.machine !== undefined && !side.news.includes(news)) {
-    side.news = [...side.news, news].sort();
+  if (side.machine !== undefined && !side.inbox.includes(event)) {
+    side.inbox = [...side.inbox, event].sort();
   }
 }
 
@@ -68,27 +68,27 @@ export function startMigrator(world: SwitchWorld, role: Role, rules: SwitchRules
   const { source, target, order } = world;
   const side = world[role];
   if (side.attempt !== world.attempt) {
-    forgetAttempt(world, role);
+    resetAttempt(world, role);
   }
-  side.away = undefined;
+  side.down = undefined;
   side.outcome = undefined;
   side.migratorsCount += 1;
   const identity = { guest: "g", node: role, peer: otherRole(role), nonce: `${role}${side.migratorsCount}.` };
   if (role === "source") {
     const found = source.qemu === "none" ? "gone" : source.mark === "none" ? "untouched" : source.mark;
-    followSource(world, rules.startSource(identity, found));
+    applySourceStep(world, rules.startSource(identity, found));
     if (order === "sourceCalledOff") {
-      tell(source, "failed");
+      notify(source, "failed");
     }
   } else {
-    followTarget(world, rules.startTarget(identity, target.mark, target.mark !== "none" && target.qemu !== "none"));
+    applyTargetStep(world, rules.startTarget(identity, target.mark, target.mark !== "none" && target.qemu !== "none"));
     if (order === "targetCalledOff" || order === "removed") {
-      tell(target, "calledOff");
+      notify(target, "calledOff");
     }
   }
 }
 
-function forgetAttempt(world: SwitchWorld, role: Role): void {
+function resetAttempt(world: SwitchWorld, role: Role): void {
   const { source, target } = world;
   world[role].attempt = world.attempt;
   if (role === "source") {
@@ -102,19 +102,19 @@ function forgetAttempt(world: SwitchWorld, role: Role): void {
 /** Ends the migrator's process. A request that it has sent stays in flight. */
 export function endMigrator(world: SwitchWorld, role: Role): void {
   const side = world[role];
-  abandonQuestion(world, role);
+  abandonCall(world, role);
   hangUp(world, role);
   side.machine = undefined;
-  side.acts = [];
-  side.news = [];
+  side.actions = [];
+  side.inbox = [];
 }
 
-export function abandonQuestion(world: SwitchWorld, role: Role): void {
-  const { question } = world[role];
-  if (question?.tag === "ask" && !world.strays.some(({ requestId }) => requestId === question.request.requestId)) {
-    world.strays = [...world.strays, question.request];
+export function abandonCall(world: SwitchWorld, role: Role): void {
+  const { call } = world[role];
+  if (call?.tag === "ask" && !world.strays.some(({ requestId }) => requestId === call.request.requestId)) {
+    world.strays = [...world.strays, call.request];
   }
-  world[role].question = undefined;
+  world[role].call = undefined;
 }
 
 export function hangUp(world: SwitchWorld, role: Role): void {
@@ -123,72 +123,72 @@ export function hangUp(world: SwitchWorld, role: Role): void {
   world[role].link = "closed";
 }
 
-const FAILED: SourceEvent = { tag: "failed", stay: { reason: "Interrupted", message: "" } };
+const FAILED: SourceEvent = { tag: "failed", failure: { reason: "Interrupted", message: "" } };
 
 /** Delivers one event to the state machine. */
 export function deliver(
   world: SwitchWorld,
   role: Role,
-  event: QuorumEvent | SourceNews | TargetNews,
+  event: QuorumEvent | SourceEventTag | TargetEventTag,
   rules: SwitchRules,
 ): void {
   const { source, target } = world;
-  const whole = event === "failed" ? FAILED : typeof event === "string" ? { tag: event } : event;
+  const fullEvent = event === "failed" ? FAILED : typeof event === "string" ? { tag: event } : event;
   if (role === "source" && source.machine !== undefined) {
-    source.news = source.news.filter((news) => news !== event);
-    followSource(world, rules.stepSource(source.machine, whole as SourceEvent));
+    source.inbox = source.inbox.filter((queued) => queued !== event);
+    applySourceStep(world, rules.stepSource(source.machine, fullEvent as SourceEvent));
   } else if (event === "qemuDied" && target.machine?.phase === "receiving" && target.mark === "none") {
     // No source has come yet, so the migrator ends without an outcome, and the next one gets a new QEMU.
     endMigrator(world, "target");
   } else if (role === "target" && target.machine !== undefined) {
-    target.news = target.news.filter((news) => news !== event);
-    followTarget(world, rules.stepTarget(target.machine, whole as TargetEvent));
+    target.inbox = target.inbox.filter((queued) => queued !== event);
+    applyTargetStep(world, rules.stepTarget(target.machine, fullEvent as TargetEvent));
   }
 }
 
-const isQuestion = (effect: SourceEffect | TargetEffect): effect is QuorumEffect =>
+const isQuorumEffect = (effect: SourceEffect | TargetEffect): effect is QuorumEffect =>
   effect.tag === "ask" || effect.tag === "readRecord";
 
-function followSource(world: SwitchWorld, { source, effects }: SourceStep): void {
+function applySourceStep(world: SwitchWorld, { source, effects }: SourceStep): void {
   world.source.machine = source;
-  world.source.acts = effects.flatMap((effect) => (isQuestion(effect) ? effect : SOURCE_ACTS[effect.tag]));
-  hurry(world, "source");
+  world.source.actions = effects.flatMap((effect) => (isQuorumEffect(effect) ? effect : SOURCE_ACTIONS[effect.tag]));
+  runImmediateActions(world, "source");
 }
 
-function followTarget(world: SwitchWorld, { target, effects }: TargetStep): void {
+function applyTargetStep(world: SwitchWorld, { target, effects }: TargetStep): void {
   world.target.machine = target;
-  world.target.acts = effects.flatMap((effect) => (isQuestion(effect) ? effect : TARGET_ACTS[effect.tag]));
-  hurry(world, "target");
+  world.target.actions = effects.flatMap((effect) => (isQuorumEffect(effect) ? effect : TARGET_ACTIONS[effect.tag]));
+  runImmediateActions(world, "target");
 }
 
 /**
  * Quorum calls and disconnects need no separate move: a crash before them equals a crash after them with a lost request.
  */
-function hurry(world: SwitchWorld, role: Role): void {
-  const [next] = world[role].acts;
+function runImmediateActions(world: SwitchWorld, role: Role): void {
+  const [next] = world[role].actions;
   if (next === "hangUp" || typeof next === "object") {
-    carryOutAct(world, role);
+    runNextAction(world, role);
   }
 }
 
-export function carryOutAct(world: SwitchWorld, role: Role): void {
-  const [act, ...rest] = world[role].acts;
-  world[role].acts = rest;
-  if (typeof act === "object") {
-    putQuestion(world, role, act);
-  } else if (act !== undefined) {
-    carryOut(world, role, act);
+export function runNextAction(world: SwitchWorld, role: Role): void {
+  const [action, ...rest] = world[role].actions;
+  world[role].actions = rest;
+  if (typeof action === "object") {
+    callQuorum(world, role, action);
+  } else if (action !== undefined) {
+    runAction(world, role, action);
   }
-  hurry(world, role);
+  runImmediateActions(world, role);
 }
 
-function putQuestion(world: SwitchWorld, role: Role, effect: QuorumEffect): void {
+function callQuorum(world: SwitchWorld, role: Role, effect: QuorumEffect): void {
   const side = world[role];
-  if (side.question !== undefined) {
+  if (side.call !== undefined) {
     throw new Violation(`the ${role} has two quorum calls in flight`);
   }
   if (effect.tag === "ask") {
-    side.question = { tag: "ask", request: { ...effect.request, trustsQemu: side.machine?.hasQemu === true } };
+    side.call = { tag: "ask", request: { ...effect.request, trustsQemu: side.machine?.hasQemu === true } };
   } else {
     readRecord(world, role);
   }
@@ -196,24 +196,24 @@ function putQuestion(world: SwitchWorld, role: Role, effect: QuorumEffect): void
 
 /** A read is served immediately. A delayed one is modelled by serving it again before its response arrives. */
 export function readRecord(world: SwitchWorld, role: Role): void {
-  const { record, isQuorumAway, target } = world;
-  world[role].question = {
+  const { record, isQuorumDown: isQuorumAway, target } = world;
+  world[role].call = {
     tag: "answer",
     event: isQuorumAway ? { tag: "recordUnread" } : { tag: "recordRead", record },
   };
   // A target without a mark that finds the guest given to it when it starts cannot know that nobody has seen the guest there.
-  const isLooking = role === "target" && target.machine?.phase === "looking";
-  world.mayBoot ||= isLooking && record?.owner === "target" && record.peerState === "Stale";
+  const isInitialRead = role === "target" && target.machine?.phase === "looking";
+  world.mayBoot ||= isInitialRead && record?.owner === "target" && record.peerState === "Stale";
 }
 
-function carryOut(world: SwitchWorld, role: Role, act: Exclude<Act, QuorumEffect>): void {
+function runAction(world: SwitchWorld, role: Role, action: Exclude<Action, QuorumEffect>): void {
   const { source, target } = world;
-  switch (act) {
+  switch (action) {
     case "hangUp":
       return hangUp(world, role);
     case "mark begun":
     case "mark frozen":
-      source.mark = act === "mark begun" ? "begun" : "frozen";
+      source.mark = action === "mark begun" ? "begun" : "frozen";
       return;
     case "mark loaded":
       target.mark = "loaded";
@@ -225,22 +225,22 @@ function carryOut(world: SwitchWorld, role: Role, act: Exclude<Act, QuorumEffect
     case "send loaded":
     case "send runs":
     case "send granted":
-      return send(world, act);
+      return send(world, action);
     case "report Moved":
     case "report Stayed":
-      return report(world, role, act === "report Moved" ? "Moved" : "Stayed");
+      return report(world, role, action === "report Moved" ? "Moved" : "Stayed");
     case "dial":
       source.link = "waiting";
       return;
     case "listen":
       // The migrator watches only the QEMU that it gets now, and not one that its predecessor has left.
-      target.news = target.news.filter((news) => news !== "qemuDied");
+      target.inbox = target.inbox.filter((queued) => queued !== "qemuDied");
       target.qemu = "empty";
       target.link = "waiting";
       return;
     case "SIGSTOP":
       source.isFrozen = source.qemu !== "none";
-      return tell(source, source.qemu === "waits" ? "frozen" : "failed");
+      return notify(source, source.qemu === "waits" ? "frozen" : "failed");
     case "SIGCONT":
       source.isFrozen = false;
       return;
@@ -248,7 +248,7 @@ function carryOut(world: SwitchWorld, role: Role, act: Exclude<Act, QuorumEffect
       return kill(world, role);
     case "cancel":
       source.qemu = source.qemu === "waits" ? "runs" : source.qemu;
-      return tell(source, "restored");
+      return notify(source, "restored");
     case "run ahead":
       return moveTarget(world, ["loaded"], "ahead");
     case "cont":
@@ -256,18 +256,18 @@ function carryOut(world: SwitchWorld, role: Role, act: Exclude<Act, QuorumEffect
     case "open output":
       return moveTarget(world, ["ahead", "held"], "seen");
     default:
-      return unreachable(act);
+      return unreachable(action);
   }
 }
 
-function send({ source, target }: SwitchWorld, act: Extract<Act, `send ${string}`>): void {
+function send({ source, target }: SwitchWorld, action: Extract<Action, `send ${string}`>): void {
   if (source.link !== "open") {
     return;
   }
-  if (act === "send granted") {
-    tell(target, "granted");
+  if (action === "send granted") {
+    notify(target, "granted");
   } else {
-    tell(source, act === "send runs" ? "targetRuns" : "loaded");
+    notify(source, action === "send runs" ? "targetRuns" : "loaded");
   }
 }
 
@@ -284,7 +284,7 @@ function moveTarget({ target }: SwitchWorld, from: readonly Target["qemu"][], to
 function resumeTarget({ target }: SwitchWorld): void {
   if (hasMemory(target)) {
     target.qemu = target.qemu === "seen" ? "seen" : "held";
-    tell(target, "started");
+    notify(target, "started");
   } else if (target.qemu !== "none") {
     throw new Violation("the target starts a QEMU that does not have the guest");
   }

@@ -1,5 +1,5 @@
 /**
- * State of the model of live protection's cutover (the switch), shared by explore.ts and test/sim/switch-life.ts: two
+ * State of the model of live protection's cutover (the switch), shared by explore.ts and test/sim/switch-run.ts: two
  * nodes, each with a QEMU and a migrator, their link, the quorum and the operator. Migrators and quorum run the
  * production rules.
  *
@@ -31,7 +31,7 @@ export type SwitchRules = typeof productionSwitchRules;
 export type Role = "source" | "target";
 
 /** An atomic action of a migrator, which can crash between any two. */
-export type Act =
+export type Action =
   | QuorumEffect
   | "hangUp"
   | `mark ${"begun" | "frozen" | "loaded" | "arrived"}`
@@ -47,45 +47,45 @@ export type Act =
   | "cont"
   | "open output";
 
-export type SourceNews = "loaded" | "frozen" | "failed" | "qemuDied" | "targetRuns" | "restored";
-export type TargetNews = "loaded" | "granted" | "linkLost" | "qemuDied" | "calledOff" | "started";
+export type SourceEventTag = "loaded" | "frozen" | "failed" | "qemuDied" | "targetRuns" | "restored";
+export type TargetEventTag = "loaded" | "granted" | "linkLost" | "qemuDied" | "calledOff" | "started";
 
 export type Request = QuorumRequest & {
   /** True if the sender believed its own QEMU to be alive. */
   readonly trustsQemu: boolean;
 };
 
-export type Question =
+export type PendingCall =
   | { readonly tag: "ask"; readonly request: Request }
   /** The quorum has decided, and the response is in flight. */
   | { readonly tag: "answer"; readonly event: QuorumEvent };
 
-type Side<Machine, News> = {
+type Side<Machine, Event> = {
   /** The component that has failed and not yet returned. */
-  away: "agent" | "node" | undefined;
+  down: "agent" | "node" | undefined;
   attempt: number;
   /** Undefined while no migrator runs. */
   machine: Machine | undefined;
   migratorsCount: number;
   /** Run in order, before the state machine gets its next event. */
-  acts: readonly Act[];
+  actions: readonly Action[];
   /** Events that have not reached the state machine yet. They arrive in any order. */
-  news: readonly News[];
-  question: Question | undefined;
+  inbox: readonly Event[];
+  call: PendingCall | undefined;
   /** This side's end. `broken`: nothing gets through any more, and the migrator has not noticed. */
   link: "closed" | "waiting" | "open" | "broken";
   /** Stored like a marker, so no other migrator runs in this attempt unless the node reboots. */
   outcome: "Moved" | "Stayed" | undefined;
 };
 
-export type Source = Side<MigrationSource, SourceNews> & {
+export type Source = Side<MigrationSource, SourceEventTag> & {
   /** `waits`: it has stopped the guest to send the rest of its state. */
   qemu: "none" | "runs" | "waits";
   isFrozen: boolean;
   mark: "none" | "begun" | "frozen";
 };
 
-export type Target = Side<MigrationTarget, TargetNews> & {
+export type Target = Side<MigrationTarget, TargetEventTag> & {
   /**
    * `filling`: the last of the state is in transit. `ahead`: the guest runs with its output buffered. `held`: the same,
    * and QEMU has acknowledged the migrator's `cont`.
@@ -104,7 +104,7 @@ export type SwitchWorld = {
   record: QuorumRecord | undefined;
   /** Abandoned requests. They may be applied at any time, or never. */
   strays: readonly Request[];
-  isQuorumAway: boolean;
+  isQuorumDown: boolean;
   attempt: number;
   /** The migration spec. `targetCalledOff` breaks the operator's rule by cancelling before the source has an outcome. */
   order: "stands" | "sourceCalledOff" | "targetCalledOff" | "removed";
@@ -124,13 +124,13 @@ export type SwitchWorld = {
 
 export function createSwitchWorld(faultsLeft: number): SwitchWorld {
   const side = {
-    away: undefined,
+    down: undefined,
     attempt: 1,
     machine: undefined,
     migratorsCount: 0,
-    acts: [],
-    news: [],
-    question: undefined,
+    actions: [],
+    inbox: [],
+    call: undefined,
     link: "closed",
     outcome: undefined,
   } as const;
@@ -139,7 +139,7 @@ export function createSwitchWorld(faultsLeft: number): SwitchWorld {
     target: { ...side, qemu: "none", mark: "none", hasDisks: false, isAlone: false },
     record: undefined,
     strays: [],
-    isQuorumAway: false,
+    isQuorumDown: false,
     attempt: 1,
     order: "stands",
     outcome: undefined,
@@ -164,10 +164,10 @@ export const awaitsStart = ({ qemu }: Target): boolean => qemu === "loaded" || q
 export const hasMemory = (target: Target): boolean =>
   awaitsStart(target) || target.qemu === "held" || target.qemu === "seen";
 
-export type Fate = `${"resumes" | "boots"} at the ${Role}` | "is paused" | "is down";
+export type GuestOutcome = `${"resumes" | "boots"} at the ${Role}` | "is paused" | "is down";
 
 /** Returns the guest's state as its clients see it. */
-export function tellFate(world: SwitchWorld): Fate {
+export function guestOutcomeOf(world: SwitchWorld): GuestOutcome {
   if (isSeenAtSource(world)) {
     return world.hasBooted ? "boots at the source" : "resumes at the source";
   }
@@ -190,15 +190,15 @@ export function isSettled(world: SwitchWorld): boolean {
 }
 
 /** A target that is cancelled too early may leave the source frozen, so termination is not guaranteed. */
-export const isEndForfeited = ({ order, outcome }: SwitchWorld): boolean =>
+export const isTerminationWaived = ({ order, outcome }: SwitchWorld): boolean =>
   order === "targetCalledOff" && outcome === undefined;
 
 /** Formats a world as one line. */
-export function describeSwitch({ record, source, target }: SwitchWorld): string {
+export function formatSwitch({ record, source, target }: SwitchWorld): string {
   const quorum = record === undefined ? "no record" : `v${record.version} ${record.owner} ${record.peerState}`;
-  const tell = ({ machine, outcome, away, qemu }: Source | Target): string =>
-    `${machine?.phase ?? outcome ?? (away === undefined ? "new" : `${away} away`)}, QEMU ${qemu}`;
-  return `${quorum}; source ${tell(source)}${source.isFrozen ? " frozen" : ""}; target ${tell(target)}`;
+  const formatSide = ({ machine, outcome, down, qemu }: Source | Target): string =>
+    `${machine?.phase ?? outcome ?? (down === undefined ? "new" : `${down} away`)}, QEMU ${qemu}`;
+  return `${quorum}; source ${formatSide(source)}${source.isFrozen ? " frozen" : ""}; target ${formatSide(target)}`;
 }
 
 /**
@@ -207,49 +207,49 @@ export function describeSwitch({ record, source, target }: SwitchWorld): string 
  */
 export function encodeSwitch(world: SwitchWorld): string {
   const { source, target, record, strays } = world;
-  const last = record === undefined ? "" : writeRequestId(world, record.lastRequestId);
+  const last = record === undefined ? "" : encodeRequestId(world, record.lastRequestId);
   // Of equal requests of dead migrators only one can be applied.
-  const late = [...new Set(strays.map((request) => writeRequest(world, request)))].sort();
-  const flags = [source.isFrozen, target.hasDisks, target.isAlone, world.isQuorumAway];
+  const late = [...new Set(strays.map((request) => encodeRequest(world, request)))].sort();
+  const flags = [source.isFrozen, target.hasDisks, target.isAlone, world.isQuorumDown];
   const known = [world.hasArrived, world.mayBoot, world.hasBooted];
   const operator = `${world.attempt}${world.order}${world.outcome ?? ""}${world.faultsLeft}`;
-  const quorum = `${writeRecord(world, record)}${last}${late.join()}`;
-  return `${writeSide(world, source)}#${writeSide(world, target)}#${quorum}#${operator}${world.latest}${writeFlags(flags)}${writeFlags(known)}`;
+  const quorum = `${encodeRecord(world, record)}${last}${late.join()}`;
+  return `${encodeSide(world, source)}#${encodeSide(world, target)}#${quorum}#${operator}${world.latest}${encodeFlags(flags)}${encodeFlags(known)}`;
 }
 
-const writeFlags = (flags: readonly boolean[]): number => flags.reduce((bits, flag) => bits * 2 + Number(flag), 1);
+const encodeFlags = (flags: readonly boolean[]): number => flags.reduce((bits, flag) => bits * 2 + Number(flag), 1);
 
-const writeAge = ({ record }: SwitchWorld, version: number): number => Math.min((record?.version ?? 0) - version, 2);
+const encodeAge = ({ record }: SwitchWorld, version: number): number => Math.min((record?.version ?? 0) - version, 2);
 
-const writeRecord = (world: SwitchWorld, record: QuorumRecord | undefined): string =>
+const encodeRecord = (world: SwitchWorld, record: QuorumRecord | undefined): string =>
   record === undefined
     ? "-"
-    : `${writeAge(world, record.version)}${record.owner[0] ?? ""}${record.peerState[0] ?? ""}${isPastMigration(record) ? "e" : ""}`;
+    : `${encodeAge(world, record.version)}${record.owner[0] ?? ""}${record.peerState[0] ?? ""}${isPastMigration(record) ? "e" : ""}`;
 
-function writeRequestId({ source, target }: SwitchWorld, requestId: string): string {
+function encodeRequestId({ source, target }: SwitchWorld, requestId: string): string {
   const isOf = ({ machine }: Source | Target): boolean =>
     machine !== undefined && requestId.includes(machine.identity.nonce);
   return isOf(source) || isOf(target) ? requestId.slice(requestId.lastIndexOf("-")) : "";
 }
 
-const writeRequest = (world: SwitchWorld, { by, change, expectedVersion, requestId, trustsQemu }: Request): string =>
-  `${by}${change.tag}${writeAge(world, expectedVersion)}${writeRequestId(world, requestId)}${trustsQemu ? "q" : ""}`;
+const encodeRequest = (world: SwitchWorld, { by, change, expectedVersion, requestId, trustsQemu }: Request): string =>
+  `${by}${change.tag}${encodeAge(world, expectedVersion)}${encodeRequestId(world, requestId)}${trustsQemu ? "q" : ""}`;
 
-function writeQuestion(world: SwitchWorld, question: Question | undefined): string {
-  if (question?.tag !== "answer") {
-    return question === undefined ? "" : writeRequest(world, question.request);
+function encodeCall(world: SwitchWorld, call: PendingCall | undefined): string {
+  if (call?.tag !== "answer") {
+    return call === undefined ? "" : encodeRequest(world, call.request);
   }
-  const told = question.event.tag === "answered" ? question.event.answer : question.event;
-  return `${told.tag}${"record" in told ? writeRecord(world, told.record) : ""}`;
+  const response = call.event.tag === "answered" ? call.event.response : call.event;
+  return `${response.tag}${"record" in response ? encodeRecord(world, response.record) : ""}`;
 }
 
 /** Iterates over all fields, so that new ones are not missed. The abort reason does not affect behaviour. */
-function writeMachine(world: SwitchWorld, machine: MigrationSource | MigrationTarget | undefined): string {
+function encodeMachine(world: SwitchWorld, machine: MigrationSource | MigrationTarget | undefined): string {
   let text = "";
   for (const name in machine) {
     const value = (machine as Record<string, string | boolean | object | undefined>)[name];
     if (name === "record") {
-      text += writeRecord(world, value as QuorumRecord | undefined);
+      text += encodeRecord(world, value as QuorumRecord | undefined);
     } else {
       text += typeof value === "string" ? value : value === undefined || value === false ? "0" : "1";
     }
@@ -257,15 +257,15 @@ function writeMachine(world: SwitchWorld, machine: MigrationSource | MigrationTa
   return text;
 }
 
-function writeAct(world: SwitchWorld, act: Act): string {
-  if (typeof act === "string") {
-    return act;
+function encodeAction(world: SwitchWorld, action: Action): string {
+  if (typeof action === "string") {
+    return action;
   }
-  return act.tag === "ask" ? writeRequest(world, { ...act.request, trustsQemu: false }) : "read";
+  return action.tag === "ask" ? encodeRequest(world, { ...action.request, trustsQemu: false }) : "read";
 }
 
-function writeSide(world: SwitchWorld, side: Source | Target): string {
-  const { away, attempt, machine, acts, news, question, link, outcome, qemu, mark } = side;
-  const doing = `${acts.map((act) => writeAct(world, act)).join()}|${news.join()}|${writeQuestion(world, question)}`;
-  return `${away ?? ""}${attempt}${writeMachine(world, machine)}|${doing}|${link}${outcome ?? ""}${qemu}${mark}`;
+function encodeSide(world: SwitchWorld, side: Source | Target): string {
+  const { down, attempt, machine, actions, inbox, call, link, outcome, qemu, mark } = side;
+  const pending = `${actions.map((action) => encodeAction(world, action)).join()}|${inbox.join()}|${encodeCall(world, call)}`;
+  return `${down ?? ""}${attempt}${encodeMachine(world, machine)}|${pending}|${link}${outcome ?? ""}${qemu}${mark}`;
 }

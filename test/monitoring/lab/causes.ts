@@ -8,8 +8,8 @@ import { randomUUID } from "node:crypto";
 import { type Layer } from "../../../src/api/monitoring-status.ts";
 import { type FaultyDisk } from "../../lab/faulty-disk.ts";
 import { type Lab } from "../../lab/hosts.ts";
-import { NODE_ADDRESS, orderAct } from "./pairs.ts";
-import { compete, confine } from "./processors.ts";
+import { NODE_ADDRESS, runGuestAction } from "./pairs.ts";
+import { compete, confine } from "./cpu-contention.ts";
 import { type Strength } from "./recording.ts";
 import { type Shop, STANDBY_MIB_PER_SECOND } from "./shop.ts";
 
@@ -27,7 +27,7 @@ export type Cause = {
 
 /** A narrow link with so much buffer delays packets, and drops none. */
 const BUFFER_MS = 2_000;
-const CLIENT_LINE = { mibPerSecond: 0.5, bufferMs: BUFFER_MS };
+const CLIENT_LINK = { mibPerSecond: 0.5, bufferMs: BUFFER_MS };
 /** At this rate a copy of the ledger takes longer than a run. */
 const SHARED_MIB_PER_SECOND = 6;
 
@@ -52,7 +52,7 @@ export const CAUSES: readonly Cause[] = [
     name: "disk",
     expected: "Disk",
     amounts: { weak: 70, middle: 30, strong: 12 },
-    inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.shop, requestsPerSecond),
+    inject: ({ lab, disks }, requestsPerSecond) => saturateDisk(lab, disks.shop, requestsPerSecond),
   },
   {
     // Amount: the standby volume's throughput in MiB/s. A standby acknowledges before it writes, so its volume matters
@@ -60,7 +60,7 @@ export const CAUSES: readonly Cause[] = [
     name: "standby-disk",
     expected: "StandbyDisk",
     amounts: { weak: 2.8, middle: 2, strong: 1.4 },
-    prepare: (shop) => actUntil(shop, "journal", "rest"),
+    prepare: (shop) => runActionUntil(shop, "journal", "rest"),
     inject: narrowStandbyDisk,
   },
   {
@@ -68,7 +68,7 @@ export const CAUSES: readonly Cause[] = [
     name: "client-link",
     expected: "ClientLink",
     amounts: { weak: 20_000, middle: 50_000, strong: 130_000 },
-    prepare: narrowClientLine,
+    prepare: narrowClientLink,
     inject: startUpload,
   },
   {
@@ -90,22 +90,22 @@ export const CAUSES: readonly Cause[] = [
     name: "guest-memory",
     expected: "GuestMemory",
     amounts: { weak: 4, middle: 10, strong: 24 },
-    inject: (shop, mibCount) => actUntil(shop, `rewrite ${mibCount}`, "rest"),
+    inject: (shop, mibCount) => runActionUntil(shop, `rewrite ${mibCount}`, "rest"),
   },
   {
     // Amount: busy loops in the guest, which has one vCPU.
     name: "guest-load",
     expected: "GuestLoad",
     amounts: { weak: 2, middle: 4, strong: 8 },
-    inject: (shop, loopsCount) => actUntil(shop, `loops ${loopsCount}`, "rest"),
+    inject: (shop, loopsCount) => runActionUntil(shop, `loops ${loopsCount}`, "rest"),
   },
   {
     // As "disk", but it is the volume of the ledger, which the shop queries for each order.
     name: "dependency",
     expected: "Dependency",
     amounts: { weak: 40, middle: 22, strong: 12 },
-    prepare: (shop) => actUntil(shop, `ledger ${shop.ledger.address}`, "ledger"),
-    inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.ledger, requestsPerSecond),
+    prepare: (shop) => runActionUntil(shop, `ledger ${shop.ledger.address}`, "ledger"),
+    inject: ({ lab, disks }, requestsPerSecond) => saturateDisk(lab, disks.ledger, requestsPerSecond),
   },
   {
     // Amount: the buffer in milliseconds of a link that otherwise suffices for the shop, and carries an unthrottled
@@ -113,7 +113,7 @@ export const CAUSES: readonly Cause[] = [
     name: "resync",
     expected: "Resync",
     amounts: { weak: 30, middle: 60, strong: 130 },
-    prepare: ({ lab }, bufferMs) => shareReplicationLine(lab, bufferMs),
+    prepare: ({ lab }, bufferMs) => shareReplicationLink(lab, bufferMs),
     inject: startResync,
   },
   {
@@ -121,7 +121,7 @@ export const CAUSES: readonly Cause[] = [
     name: "application",
     expected: "unknown",
     amounts: { weak: 35, middle: 100, strong: 250 },
-    inject: (shop, ms) => actUntil(shop, `dawdle ${ms * 1_000}`, "dawdle"),
+    inject: (shop, ms) => runActionUntil(shop, `dawdle ${ms * 1_000}`, "dawdle"),
   },
 ];
 
@@ -133,12 +133,12 @@ function limitQemu({ groups }: Shop, cores: number): Undo {
 }
 
 async function narrowStandbyDisk({ disks }: Shop, mibPerSecond: number): Promise<Undo> {
-  await disks.shopStandby.narrow(mibPerSecond);
-  return () => disks.shopStandby.narrow(STANDBY_MIB_PER_SECOND);
+  await disks.shopStandby.limitBandwidth(mibPerSecond);
+  return () => disks.shopStandby.limitBandwidth(STANDBY_MIB_PER_SECOND);
 }
 
-function narrowClientLine({ lab }: Shop): Undo {
-  lab.narrowLink("guest", CLIENT_LINE);
+function narrowClientLink({ lab }: Shop): Undo {
+  lab.narrowLink("guest", CLIENT_LINK);
   return () => {
     lab.widenLink("guest");
   };
@@ -163,20 +163,20 @@ function startResync({ cluster, ledger }: Shop): Undo {
   return () => undefined;
 }
 
-async function actUntil({ lab, shop }: Shop, act: string, endingAct: string): Promise<Undo> {
-  await orderAct(lab, shop, act);
-  return () => orderAct(lab, shop, endingAct);
+async function runActionUntil({ lab, shop }: Shop, action: string, endingAction: string): Promise<Undo> {
+  await runGuestAction(lab, shop, action);
+  return () => runGuestAction(lab, shop, endingAction);
 }
 
 /** A limit alone would let the guest's few requests pass at once. Behind a reader that uses it up, each of them waits. */
-async function crowdDisk(lab: Lab, disk: FaultyDisk, requestsPerSecond: number): Promise<Undo> {
-  await disk.slowDown(requestsPerSecond);
+async function saturateDisk(lab: Lab, disk: FaultyDisk, requestsPerSecond: number): Promise<Undo> {
+  await disk.limitIops(requestsPerSecond);
   const reader = lab.spawn("a", ["dd", `if=${disk.path}`, "of=/dev/null", "bs=4096", "iflag=direct"], {
     stdio: "ignore",
   });
   return () => {
     reader.kill("SIGKILL");
-    return disk.slowDown(0);
+    return disk.limitIops(0);
   };
 }
 
@@ -195,7 +195,7 @@ function narrowReplication(lab: Lab, mibPerSecond: number): Undo {
 /**
  * Routes both replication links of host A through one bottleneck. Otherwise a copy would use the idle link and have no effect.
  */
-function shareReplicationLine(lab: Lab, bufferMs: number): Undo {
+function shareReplicationLink(lab: Lab, bufferMs: number): Undo {
   const run = (command: string): void => void lab.run("a", command.split(" "));
   const devices = ["repl1", "repl2"];
   run("ip link add line up type ifb");

@@ -4,8 +4,8 @@
 import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { type Cause } from "./causes.ts";
-import { PATIENCE_MS } from "./pairs.ts";
-import { LimitedGroup, startBusyNeighbours } from "./processors.ts";
+import { TIMEOUT_MS } from "./pairs.ts";
+import { LimitedGroup, startBusyNeighbours } from "./cpu-contention.ts";
 import { Recorder } from "./recorder.ts";
 import { type Machine, type RecordedRound, type Strength } from "./recording.ts";
 import { openShop, type Shop, USERS_PORT } from "./shop.ts";
@@ -18,7 +18,7 @@ export type InjectionPlan = {
   /** Number of injections of each cause at each strength. */
   readonly runsCount: number;
   /** Gets a line for each run, with its users' latency. */
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
 };
 
 type Run = { readonly cause: Cause; readonly strength: Strength };
@@ -35,10 +35,10 @@ const REST_STEPS_MAX = 5;
 const RECOVERED_FACTOR = 1.4;
 
 export async function recordInjections(plan: InjectionPlan): Promise<void> {
-  const { path, machine, say } = plan;
-  const image = await provideImage("busybox", say);
+  const { path, machine, log } = plan;
+  const image = await provideImage("busybox", log);
   const groups = { qemu: new LimitedGroup("qemu"), engine: new LimitedGroup("engine") };
-  await withLab({ say, controlGroups: [groups.qemu.name, groups.engine.name] }, async (lab) => {
+  await withLab({ log, controlGroups: [groups.qemu.name, groups.engine.name] }, async (lab) => {
     const shop = await openShop(lab, image, groups);
     if (machine === "busy") {
       startBusyNeighbours(lab);
@@ -49,7 +49,7 @@ export async function recordInjections(plan: InjectionPlan): Promise<void> {
       await recorder.watch(WARM_UP_MS);
       const runs = plan.causes.flatMap((cause) => plan.strengths.map((strength) => ({ cause, strength })));
       for (const run of Array.from({ length: plan.runsCount }, () => runs).flat()) {
-        say(await recordRun(shop, recorder, run));
+        log(await recordRun(shop, recorder, run));
       }
     } finally {
       await recorder.close();
@@ -72,14 +72,14 @@ async function recordRun(shop: Shop, recorder: Recorder, { cause, strength }: Ru
   recorder.mark({ phase: "over", ...mark });
   await undo();
   await undoPreparation?.();
-  await rest(shop, recorder, healthyMs);
-  const felt = `${healthyMs.toFixed(0)} ms healthy, ${averageUsers(injected).toFixed(0)} ms injected`;
+  await awaitRecovery(shop, recorder, healthyMs);
+  const latencies = `${healthyMs.toFixed(0)} ms healthy, ${averageUsers(injected).toFixed(0)} ms injected`;
   const wasInSync = injected.every(({ guests }) => guests[mark.guest]?.isInSync === true);
-  return `${cause.name}, ${strength}: ${felt}${wasInSync ? "" : "; the shop was not in sync all the time"}`;
+  return `${cause.name}, ${strength}: ${latencies}${wasInSync ? "" : "; the shop was not in sync all the time"}`;
 }
 
-async function rest({ cluster }: Shop, recorder: Recorder, healthyMs: number): Promise<void> {
-  await cluster.waitUntilProtected(PATIENCE_MS);
+async function awaitRecovery({ cluster }: Shop, recorder: Recorder, healthyMs: number): Promise<void> {
+  await cluster.waitUntilProtected(TIMEOUT_MS);
   for (let step = 0; step < REST_STEPS_MAX; step += 1) {
     // The first round has requests from before this step.
     const rounds = (await recorder.watch(REST_STEP_MS)).slice(1);

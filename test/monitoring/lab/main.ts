@@ -7,12 +7,12 @@
 import { mkdirSync, existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { parseArgs } from "node:util";
-import { recordCalm } from "./calm.ts";
+import { recordControlPeriod } from "./control-period.ts";
 import { CAUSES } from "./causes.ts";
 import { recordInjections } from "./injections.ts";
 import { MACHINES, STRENGTHS } from "./recording.ts";
 
-const say = (line: string): void => {
+const log = (line: string): void => {
   process.stdout.write(`${new Date().toISOString().slice(11, 19)} ${line}\n`);
 };
 
@@ -58,6 +58,6 @@ if (existsSync(path)) {
 
 mkdirSync(dirname(path), { recursive: true });
 await (minutes === undefined
-  ? recordInjections({ path, machine, causes, strengths, runsCount, say })
-  : recordCalm({ path, machine, minutes, say }));
-say(`wrote ${path}`);
+  ? recordInjections({ path, machine, causes, strengths, runsCount, log })
+  : recordControlPeriod({ path, machine, minutes, log }));
+log(`wrote ${path}`);

@@ -1,14 +1,14 @@
 /** Common setup of both kinds of recording: protected busybox guests on the two hosts, each running the shop service. */
 import { assert } from "../../../src/lib/assert.ts";
 import { type Cluster, createCluster } from "../../lab/cluster.ts";
-import { askGuest } from "../../lab/guest-acts.ts";
+import { queryGuest } from "../../lab/guest-commands.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { guestNetworkBits } from "../../lab/guests.ts";
 import { type Lab } from "../../lab/hosts.ts";
 import { type PlacedGuest } from "../../lab/placement.ts";
 import { type RecordedGuest } from "./recording.ts";
 
-export const PATIENCE_MS = 300_000;
+export const TIMEOUT_MS = 300_000;
 /** Host A, which runs the guests, in the guest network. It stands for the prober on that node. */
 export const NODE_ADDRESS = "10.77.0.1";
 
@@ -18,9 +18,9 @@ const DETECTION_TIMEOUT_MS = 10_000;
 export type MonitoredGuest = RecordedGuest & { readonly placed: PlacedGuest };
 
 /** Runs an action of images/busybox/serve-acts.sh in a guest; throws if it fails. */
-export async function orderAct(lab: Lab, guest: PlacedGuest, act: string): Promise<void> {
-  const answer = await askGuest(lab, guest, act, 60_000);
-  assert(answer === "done", `guest ${guest.name} answered "${answer}" to "${act}"`);
+export async function runGuestAction(lab: Lab, guest: PlacedGuest, action: string): Promise<void> {
+  const response = await queryGuest(lab, guest, action, 60_000);
+  assert(response === "done", `guest ${guest.name} answered "${response}" to "${action}"`);
 }
 
 export async function startPairs(lab: Lab, guests: readonly MonitoredGuest[]): Promise<Cluster> {
@@ -35,9 +35,9 @@ export async function startPairs(lab: Lab, guests: readonly MonitoredGuest[]): P
   });
   cluster.start();
   for (const { placed } of guests) {
-    await waitForGuest(placed, PATIENCE_MS);
-    await orderAct(lab, placed, "shop");
+    await waitForGuest(placed, TIMEOUT_MS);
+    await runGuestAction(lab, placed, "shop");
   }
-  await cluster.waitUntilProtected(PATIENCE_MS);
+  await cluster.waitUntilProtected(TIMEOUT_MS);
   return cluster;
 }

@@ -3,12 +3,12 @@ import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NodeStats } from "../../../src/monitoring/api/node-stats.ts";
-import { type ProbeOrder } from "../../../src/monitoring/api/prober-protocol.ts";
+import { type ProbeAssignment } from "../../../src/monitoring/api/prober-protocol.ts";
 import { ROUND_MS } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
-import { readAgentFigures } from "../../lab/agent-client.ts";
+import { readAgentStats } from "../../lab/agent-client.ts";
 import { type Cluster } from "../../lab/cluster.ts";
 import { pairHosts } from "../../lab/placement.ts";
-import { type ClientsNews, type ClientsOrder, type Service } from "./clients.ts";
+import { type ClientsResponse, type ClientsRequest, type Service } from "./clients.ts";
 import { type MonitoredGuest, NODE_ADDRESS } from "./pairs.ts";
 import { type GuestRound, type Machine, type Mark, type RecordedRound, RecordingWriter } from "./recording.ts";
 
@@ -27,7 +27,7 @@ export class Recorder {
   readonly #writer: RecordingWriter;
   readonly #clients: ChildProcess;
   readonly #clientsEnded = new AbortController();
-  readonly #order: ProbeOrder;
+  readonly #assignment: ProbeAssignment;
   readonly #collecting: Promise<void>;
   readonly #rounds: RecordedRound[] = [];
   #isClosing = false;
@@ -41,7 +41,7 @@ export class Recorder {
     const targets = guests.flatMap(({ name, spec, placed: { address } }) =>
       (spec.probes ?? []).map((probe) => ({ id: `${name}/${probe.name}`, address, probe })),
     );
-    this.#order = { targets, paths: [NODE_ADDRESS] };
+    this.#assignment = { targets, paths: [NODE_ADDRESS] };
     const program = new URL("clients.ts", import.meta.url).pathname;
     this.#clients = cluster.lab.spawn("c", [process.execPath, program], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
@@ -91,24 +91,24 @@ export class Recorder {
   async #collectRound(): Promise<RecordedRound> {
     const { cluster, guests } = this.#options;
     const names = guests.map(({ name }) => name);
-    const [news, ...answers] = await Promise.all([
-      this.#askClients(),
-      ...pairHosts.map((host) => readAgentFigures(cluster.lab.runDirectory(host), names)),
+    const [report, ...responses] = await Promise.all([
+      this.#queryClients(),
+      ...pairHosts.map((host) => readAgentStats(cluster.lab.runDirectory(host), names)),
     ]);
-    const nodes = answers.filter((answer) => answer !== undefined);
-    const rounds = guests.map((guest) => [guest.name, this.#describe(guest, news, nodes)] as const);
+    const nodes = responses.filter((response) => response !== undefined);
+    const rounds = guests.map((guest) => [guest.name, this.#describe(guest, report, nodes)] as const);
     return { kind: "round", atMs: Date.now(), guests: Object.fromEntries(rounds), nodes };
   }
 
-  async #askClients(): Promise<ClientsNews> {
+  async #queryClients(): Promise<ClientsResponse> {
     const { signal } = this.#clientsEnded;
     signal.throwIfAborted();
-    this.#clients.send({ order: this.#order, users: this.#options.users } satisfies ClientsOrder);
-    const [news] = (await once(this.#clients, "message", { signal })) as [ClientsNews];
-    return news;
+    this.#clients.send({ order: this.#assignment, users: this.#options.users } satisfies ClientsRequest);
+    const [report] = (await once(this.#clients, "message", { signal })) as [ClientsResponse];
+    return report;
   }
 
-  #describe(guest: MonitoredGuest, { results, usersMs }: ClientsNews, nodes: readonly NodeStats[]): GuestRound {
+  #describe(guest: MonitoredGuest, { results, usersMs }: ClientsResponse, nodes: readonly NodeStats[]): GuestRound {
     const probes = (guest.spec.probes ?? []).map(({ name }) => {
       const target = results.targets.find(({ id }) => id === `${guest.name}/${name}`);
       return [name, target?.samples ?? []] as const;

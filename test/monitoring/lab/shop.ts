@@ -8,8 +8,8 @@ import { FaultyDisk } from "../../lab/faulty-disk.ts";
 import { type GuestImage, guestPorts } from "../../lab/guests.ts";
 import { type Lab, runCommand } from "../../lab/hosts.ts";
 import { type PlacedGuest, placeGuest } from "../../lab/placement.ts";
-import { type MonitoredGuest, orderAct, startPairs } from "./pairs.ts";
-import { type LimitedGroup } from "./processors.ts";
+import { type MonitoredGuest, runGuestAction, startPairs } from "./pairs.ts";
+import { type LimitedGroup } from "./cpu-contention.ts";
 
 export const USERS_PORT = guestPorts.orders + 1;
 /**
@@ -47,8 +47,8 @@ export async function openShop(lab: Lab, image: GuestImage, groups: Shop["groups
   const guests = [monitor(shop, [{ protectedVm: ledger.name }]), monitor(ledger, undefined)];
   lab.fillBuffers("a");
   const cluster = await startPairs(lab, guests);
-  await orderAct(lab, shop, "noise");
-  await shopStandby.narrow(STANDBY_MIB_PER_SECOND);
+  await runGuestAction(lab, shop, "noise");
+  await shopStandby.limitBandwidth(STANDBY_MIB_PER_SECOND);
   const side = present((await cluster.readGuest(shop.name)).sides.a, "the shop on host A");
   const pids = { qemu: present(side.qemu, "its QEMU").pid, engine: present(side.enginePid, "its engine") };
   groups.qemu.admit(pids.qemu);

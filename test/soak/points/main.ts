@@ -27,26 +27,26 @@ rmSync(directory, { recursive: true, force: true });
 mkdirSync(directory, { recursive: true });
 
 const startedAtMs = Date.now();
-const say = (line: string): void => {
+const log = (line: string): void => {
   process.stdout.write(`[${((Date.now() - startedAtMs) / 1000).toFixed(1).padStart(7)} s] ${line}\n`);
 };
 
 const stop = new AbortController();
 process.once("SIGINT", () => stop.abort()).once("SIGTERM", () => stop.abort());
 
-say(`seed ${seed}, ${pointsMin} points of ${guestsCount} guests`);
-const outcome = await PointSoak.run({ directory, pointsMin, guestsCount, seed, say, signal: stop.signal });
+log(`seed ${seed}, ${pointsMin} points of ${guestsCount} guests`);
+const outcome = await PointSoak.run({ directory, pointsMin, guestsCount, seed, log, signal: stop.signal });
 const faults = Object.entries(outcome.faults).sort();
 faults.forEach(([name, count]) => {
-  say(`${String(count).padStart(5)} times ${name}`);
+  log(`${String(count).padStart(5)} times ${name}`);
 });
 const isGood = outcome.violations.length === 0 && outcome.comparedCount >= pointsMin;
 const faultsCount = faults.reduce((sum, [, count]) => sum + count, 0);
-say(
+log(
   `${isGood ? "passed" : "FAILED"}: ${outcome.comparedCount} points compared with the disks, ` +
     `${outcome.comparedAgainCount} repeated comparisons, ${faultsCount} faults, ${outcome.violations.length} violations`,
 );
 if (!isGood) {
-  say(`again: make points POINTS=${pointsMin} SEED=${seed}`);
+  log(`again: make points POINTS=${pointsMin} SEED=${seed}`);
 }
 process.exit(isGood ? 0 : 1);

@@ -8,13 +8,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { Random } from "../../../src/lib/random.ts";
 import { type VaultReader } from "../../../src/recovery/client/vault-reader.ts";
-import { type RecoveryOrder } from "../../../src/replication/core/journal/recovery-order.ts";
+import { type RecoverySpec } from "../../../src/replication/core/journal/recovery-spec.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
 import { CourierChild } from "../../fixtures/recovery/courier-child.ts";
 import { EngineChild } from "../../fixtures/replication/scripted-engine.ts";
-import { PlayedLine } from "../../fixtures/recovery/fake-wan.ts";
-import { PlayedPair, type PlayedPlace, type PlayedSide } from "../../fixtures/replication/fake-pair.ts";
-import { readWholePoint, type VaultProcess } from "../../fixtures/recovery/vault-process.ts";
+import { FakeWan } from "../../fixtures/recovery/fake-wan.ts";
+import { FakePair, type FakeSideOptions, type FakeSide } from "../../fixtures/replication/fake-pair.ts";
+import { readFullPoint, type VaultProcess } from "../../fixtures/recovery/vault-process.ts";
 
 export type PointGuestOptions = {
   readonly name: string;
@@ -23,14 +23,14 @@ export type PointGuestOptions = {
   readonly seed: number;
   readonly diskBytes: readonly number[] | undefined;
   /** Minimum number of points that the vault retains. */
-  readonly keptMin: number;
+  readonly retainedMin: number;
   /** Called when an invariant is violated. */
   readonly onViolation: (what: string) => void;
   readonly onFault: (name: string) => void;
 };
 
 type Fault = readonly [string, () => Promise<unknown>];
-type Seat = { courier: CourierChild | undefined; stopping: NodeJS.Timeout | undefined };
+type CourierSlot = { courier: CourierChild | undefined; stopping: NodeJS.Timeout | undefined };
 
 /** A side that is no longer the sender stops its courier after this delay, as an agent does. */
 const STOP_AFTER_MS = 2_000;
@@ -52,7 +52,7 @@ const STEP_MS = 30;
 const STARVED_AFTER_MS = 20_000;
 const STARVED_SLOWDOWN = 20;
 
-const needsCourier = (side: PlayedSide): boolean => side.hasDuty || side.finalPoint !== undefined;
+const needsCourier = (side: FakeSide): boolean => side.hasDuty || side.finalPoint !== undefined;
 
 export class PointGuest {
   readonly name: string;
@@ -62,10 +62,10 @@ export class PointGuest {
   newestAtMs = Date.now();
   readonly #options: PointGuestOptions;
   readonly #random: Random;
-  readonly #line: PlayedLine;
-  readonly #pair: PlayedPair;
-  readonly #seats: ReadonlyMap<PlayedSide, Seat>;
-  readonly #order: RecoveryOrder;
+  readonly #line: FakeWan;
+  readonly #pair: FakePair;
+  readonly #slots: ReadonlyMap<FakeSide, CourierSlot>;
+  readonly #order: RecoverySpec;
   /** Timestamps by point number, as the vault confirmed them to a courier. */
   readonly #reported = new Map<number, string>();
   readonly #hashes = new Map<number, string>();
@@ -75,25 +75,25 @@ export class PointGuest {
   #comparingCount = 0;
   /** Each fault occurs once before any is repeated. */
   #faultsLeft: Fault[] = [];
-  #isOver = false;
+  #isStopped = false;
   #working: Promise<void> = Promise.resolve();
 
   private constructor(
     options: PointGuestOptions,
-    { random, line, pair, order }: { random: Random; line: PlayedLine; pair: PlayedPair; order: RecoveryOrder },
+    { random, wan, pair, order }: { random: Random; wan: FakeWan; pair: FakePair; order: RecoverySpec },
   ) {
     this.name = options.name;
     this.#options = options;
     this.#random = random;
-    this.#line = line;
+    this.#line = wan;
     this.#pair = pair;
     this.#order = order;
-    this.#seats = new Map(pair.sides.map((side) => [side, { courier: undefined, stopping: undefined }]));
+    this.#slots = new Map(pair.sides.map((side) => [side, { courier: undefined, stopping: undefined }]));
     for (const side of pair.sides) {
       side.onDuty = (): void => {
-        this.#followDuty(side);
+        this.#reconcileCourier(side);
       };
-      this.#followDuty(side);
+      this.#reconcileCourier(side);
     }
     this.#working = this.#work().catch((error: unknown) => {
       options.onViolation(`the pair of ${this.name} failed: ${String(error)}`);
@@ -103,8 +103,8 @@ export class PointGuest {
   static async start(options: PointGuestOptions): Promise<PointGuest> {
     const { name, directory, vault, seed } = options;
     const random = new Random(seed);
-    const line = await PlayedLine.open(vault.port);
-    const placeOn = (host: string): PlayedPlace => ({
+    const wan = await FakeWan.open(vault.port);
+    const optionsFor = (host: string): FakeSideOptions => ({
       guest: name,
       directory: join(directory, host),
       runDirectory: join(directory, host, "run"),
@@ -112,10 +112,10 @@ export class PointGuest {
     });
     const start = (...[each, events]: ConstructorParameters<typeof EngineChild>): EngineChild =>
       new EngineChild(each, events);
-    const pair = await PlayedPair.start([placeOn("a"), placeOn("b")], random, start);
-    const order: RecoveryOrder = {
+    const pair = await FakePair.start([optionsFor("a"), optionsFor("b")], random, start);
+    const order: RecoverySpec = {
       policy: "far-away",
-      vault: { host: "127.0.0.1", port: line.port },
+      vault: { host: "127.0.0.1", port: wan.port },
       tls: await issueShared("here", "site"),
       guest: {
         uid: name,
@@ -125,22 +125,22 @@ export class PointGuest {
       objectiveSeconds: 1,
       directory,
     };
-    return new PointGuest(options, { random, line, pair, order });
+    return new PointGuest(options, { random, wan, pair, order });
   }
 
   // Workload and faults.
 
   async #work(): Promise<void> {
     const random = this.#random;
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       await this.#pair.work();
       if (!this.#pair.hasSession && random.chance(JOIN_CHANCE)) {
         await this.#pair.join();
       }
       if (this.#hasFaults && this.#isFaultDue()) {
         this.#faultsLeft = this.#faultsLeft.length > 0 ? this.#faultsLeft : [...this.#faults];
-        const [name, strike] = present(this.#faultsLeft.splice(random.below(this.#faultsLeft.length), 1)[0], "a fault");
-        if ((await strike()) !== false) {
+        const [name, inject] = present(this.#faultsLeft.splice(random.below(this.#faultsLeft.length), 1)[0], "a fault");
+        if ((await inject()) !== false) {
           this.#options.onFault(name);
         }
       }
@@ -167,9 +167,9 @@ export class PointGuest {
 
   readonly #faults: readonly Fault[] = [
     ["the courier is killed", () => this.#killCourier()],
-    ["the WAN link disconnects", () => this.#breakLine("now")],
-    ["the WAN link disconnects during a transfer", () => this.#breakLine("toVault")],
-    ["the WAN link disconnects during the vault's response", () => this.#breakLine("toCourier")],
+    ["the WAN link disconnects", () => this.#breakWan("now")],
+    ["the WAN link disconnects during a transfer", () => this.#breakWan("toVault")],
+    ["the WAN link disconnects during the vault's response", () => this.#breakWan("toCourier")],
     ["the WAN link drops all traffic", () => this.#silence()],
     ["the standby's engine is killed", () => this.#pair.loseStandby()],
     ["the pair's link is lost", () => this.#pair.loseLink()],
@@ -184,7 +184,7 @@ export class PointGuest {
 
   /** False if the run ends first, as it does when a guest gets no points. */
   async #repeatUntil(isDone: () => boolean, step?: () => Promise<void>): Promise<boolean> {
-    while (!isDone() && !this.#isOver) {
+    while (!isDone() && !this.#isStopped) {
       await step?.();
       await sleep(STEP_MS);
     }
@@ -200,7 +200,7 @@ export class PointGuest {
     const { primary } = this.#pair;
     await this.#pair.shutDown();
     const offAtMs = primary.finalPoint?.atMs ?? primary.writtenAtMs;
-    this.#followDuty(primary);
+    this.#reconcileCourier(primary);
     const isSent = await this.#awaitPoint(undefined, offAtMs);
     await this.#pair.boot();
     return isSent;
@@ -209,7 +209,7 @@ export class PointGuest {
   async #modifyWhileOff(): Promise<void> {
     const pair = this.#pair;
     await pair.shutDown();
-    this.#followDuty(pair.primary);
+    this.#reconcileCourier(pair.primary);
     await sleep(this.#random.below(1_000)); // Before, while or after the final point is sent.
     await pair.modifyDisks(this.#random.chance(0.5) ? pair.sides : [pair.primary]);
     await pair.boot();
@@ -234,7 +234,7 @@ export class PointGuest {
   async #scatterWrites(): Promise<boolean> {
     const pair = this.#pair;
     const setShare = (bytesPerSecond: number | null): void => {
-      this.#seats.forEach(({ courier }) => courier?.send({ tag: "share", bytesPerSecond }));
+      this.#slots.forEach(({ courier }) => courier?.send({ tag: "share", bytesPerSecond }));
     };
     const bytes = pair.primary.disks[0]?.bytes ?? 0;
     this.#line.setSilent(true);
@@ -253,7 +253,7 @@ export class PointGuest {
     return hasPoint;
   }
 
-  #breakLine(when: "now" | "toVault" | "toCourier"): Promise<void> {
+  #breakWan(when: "now" | "toVault" | "toCourier"): Promise<void> {
     if (when === "now") {
       this.#line.break();
     } else {
@@ -263,7 +263,7 @@ export class PointGuest {
   }
 
   async #killCourier(): Promise<boolean> {
-    const couriers = [...this.#seats.values()].flatMap(({ courier }) => courier ?? []);
+    const couriers = [...this.#slots.values()].flatMap(({ courier }) => courier ?? []);
     const courier = couriers[this.#random.below(couriers.length)];
     await courier?.kill();
     return courier !== undefined;
@@ -277,21 +277,21 @@ export class PointGuest {
 
   // Couriers.
 
-  #followDuty(side: PlayedSide): void {
-    const seat = present(this.#seats.get(side), "a side of the pair");
-    if (needsCourier(side) && !this.#isOver) {
-      clearTimeout(seat.stopping);
-      seat.stopping = undefined;
-      seat.courier ??= this.#startCourier(side, seat);
-    } else if (seat.courier !== undefined) {
-      seat.stopping ??= setTimeout(() => {
-        seat.stopping = undefined;
-        void seat.courier?.kill();
+  #reconcileCourier(side: FakeSide): void {
+    const slot = present(this.#slots.get(side), "a side of the pair");
+    if (needsCourier(side) && !this.#isStopped) {
+      clearTimeout(slot.stopping);
+      slot.stopping = undefined;
+      slot.courier ??= this.#startCourier(side, slot);
+    } else if (slot.courier !== undefined) {
+      slot.stopping ??= setTimeout(() => {
+        slot.stopping = undefined;
+        void slot.courier?.kill();
       }, STOP_AFTER_MS);
     }
   }
 
-  #startCourier(side: PlayedSide, seat: Seat): CourierChild {
+  #startCourier(side: FakeSide, slot: CourierSlot): CourierChild {
     const { directory, onViolation } = this.#options;
     const config = {
       order: this.#order,
@@ -307,15 +307,15 @@ export class PointGuest {
         this.#reported.set(number, at);
       }
     };
-    courier.onDied = (how): void => {
-      onViolation(`a courier of ${this.name} exited unexpectedly with ${how}; its log is ${logPath}`);
+    courier.onCrash = (reason): void => {
+      onViolation(`a courier of ${this.name} exited unexpectedly with ${reason}; its log is ${logPath}`);
     };
-    courier.onEnded = (): void => {
-      seat.courier = undefined;
-      if (needsCourier(side) && !this.#isOver) {
+    courier.onExit = (): void => {
+      slot.courier = undefined;
+      if (needsCourier(side) && !this.#isStopped) {
         setTimeout(() => {
-          if (!this.#isOver) {
-            this.#followDuty(side);
+          if (!this.#isStopped) {
+            this.#reconcileCourier(side);
           }
         }, RESTART_AFTER_MS);
       }
@@ -333,31 +333,31 @@ export class PointGuest {
   /** Verifies new points, or with `isAll` every point in the vault. */
   async compare(reader: VaultReader, isAll: boolean): Promise<void> {
     const reported = new Map(this.#reported);
-    const [kept] = await reader.listGuests(this.name);
-    if (kept === undefined) {
+    const [stored] = await reader.listGuests(this.name);
+    if (stored === undefined) {
       if (reported.size > 0) {
         this.#options.onViolation(`the vault no longer lists ${this.name}`);
       }
       return;
     }
-    const numbers = kept.points.map(({ number }) => number);
+    const numbers = stored.points.map(({ number }) => number);
     for (const [number, at] of reported) {
-      const isListed = kept.points.some((point) => point.number === number && point.at === at);
-      if (!isListed && numbers.filter((other) => other > number).length < this.#options.keptMin) {
+      const isListed = stored.points.some((point) => point.number === number && point.at === at);
+      if (!isListed && numbers.filter((other) => other > number).length < this.#options.retainedMin) {
         this.#options.onViolation(
           `point ${number} of ${this.name} (${at}) was committed, but is missing from the vault`,
         );
       }
     }
-    for (const { number, at } of kept.points.toReversed()) {
+    for (const { number, at } of stored.points.toReversed()) {
       const known = this.#hashes.get(number);
       if (known === undefined || isAll) {
-        this.#judge(number, Date.parse(at), await readWholePoint(reader, kept, number));
+        this.#verify(number, Date.parse(at), await readFullPoint(reader, stored, number));
       }
     }
   }
 
-  #judge(number: number, atMs: number, contents: readonly Buffer[]): void {
+  #verify(number: number, atMs: number, contents: readonly Buffer[]): void {
     const hash = contents.reduce((sum, content) => sum.update(content), createHash("sha256")).digest("hex");
     const known = this.#hashes.get(number);
     if (known !== undefined) {
@@ -370,7 +370,7 @@ export class PointGuest {
     this.#hashes.set(number, hash);
     this.comparedCount += 1;
     this.newestAtMs = Date.now();
-    if (!this.#pair.sides.some((side) => side.isHeldAt(atMs, contents))) {
+    if (!this.#pair.sides.some((side) => side.hadContentsAt(atMs, contents))) {
       const when = new Date(atMs).toISOString();
       this.#options.onViolation(`point ${number} of ${this.name} matches neither replica's disks at ${when}`);
     }
@@ -386,9 +386,9 @@ export class PointGuest {
 
   /** Stops the VM and its couriers, so that no more points are created. */
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#working;
-    for (const { courier, stopping } of this.#seats.values()) {
+    for (const { courier, stopping } of this.#slots.values()) {
       clearTimeout(stopping);
       await courier?.kill();
     }

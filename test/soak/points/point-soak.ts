@@ -18,7 +18,7 @@ export type PointSoakOptions = {
   readonly pointsMin: number;
   readonly guestsCount: number;
   readonly seed: number;
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
   readonly signal: AbortSignal;
 };
 
@@ -32,9 +32,9 @@ export type PointSoakOutcome = {
 /** Small, so that points are merged all the time. */
 const RECENT_MAX = 20;
 const RETENTION = { recent: "10h", recentMax: RECENT_MAX, hourly: "1h", daily: "1d" };
-const LOOK_MS = 300;
+const POLL_MS = 300;
 const LAST_TRIES_MAX = 10;
-const SAY_MS = 10_000;
+const PROGRESS_INTERVAL_MS = 10_000;
 /** Maximum number of points per VM between two vault crashes. */
 const POINTS_BETWEEN_MAX = 6;
 /** Generous, because other processes may load the host. */
@@ -56,8 +56,8 @@ export class PointSoak {
     this.#options = options;
     this.#random = new Random(options.seed);
     this.#vault = vault;
-    vault.onEnded = (how): void => {
-      this.#violate(`the vault exited unexpectedly with ${how}`);
+    vault.onCrash = (reason): void => {
+      this.#recordViolation(`the vault exited unexpectedly with ${reason}`);
     };
   }
 
@@ -87,32 +87,32 @@ export class PointSoak {
     return this.#guests.reduce((sum, guest) => sum + guest[count], 0);
   }
 
-  #violate(what: string): void {
+  #recordViolation(what: string): void {
     this.#violations.push(what);
-    this.#options.say(`VIOLATION: ${what}`);
+    this.#options.log(`VIOLATION: ${what}`);
   }
 
-  #noteFault(name: string): void {
+  #recordFault(name: string): void {
     this.#faults.set(name, (this.#faults.get(name) ?? 0) + 1);
   }
 
   async #run(): Promise<void> {
-    const { pointsMin, say } = this.#options;
+    const { pointsMin, log } = this.#options;
     await this.#startGuests();
     const until = { isEnough: false };
     const killing = this.#killVaults(until);
-    let saidAtMs = Date.now();
+    let loggedAtMs = Date.now();
     while (!this.#isOver && this.#sum("comparedCount") < pointsMin) {
       await this.#compare();
-      if (Date.now() > saidAtMs + SAY_MS) {
-        saidAtMs = Date.now();
-        say(`${this.#sum("comparedCount")} points compared, and ${this.#sum("comparedAgainCount")} once more`);
+      if (Date.now() > loggedAtMs + PROGRESS_INTERVAL_MS) {
+        loggedAtMs = Date.now();
+        log(`${this.#sum("comparedCount")} points compared, and ${this.#sum("comparedAgainCount")} once more`);
       }
-      await sleep(LOOK_MS);
+      await sleep(POLL_MS);
     }
     until.isEnough = true;
     await killing;
-    await this.#end();
+    await this.#finish();
   }
 
   async #startGuests(): Promise<void> {
@@ -126,12 +126,12 @@ export class PointSoak {
           vault: this.#vault,
           seed: seed + 1 + index,
           diskBytes: index === 0 ? LARGE_DISK_BYTES : undefined,
-          keptMin: RECENT_MAX - 3, // The hourly and daily points count towards the limit.
+          retainedMin: RECENT_MAX - 3, // The hourly and daily points count towards the limit.
           onViolation: (what) => {
-            this.#violate(what);
+            this.#recordViolation(what);
           },
           onFault: (fault) => {
-            this.#noteFault(fault);
+            this.#recordFault(fault);
           },
         }),
       );
@@ -151,7 +151,7 @@ export class PointSoak {
       const victim = present(VICTIMS[this.#random.below(VICTIMS.length)], "a victim");
       await this.#vault.kill(victim);
       this.#hasVaultDied = true;
-      this.#noteFault(victim === "both" ? "the vault and its storage daemons are killed" : `the ${victim} is killed`);
+      this.#recordFault(victim === "both" ? "the vault and its storage daemons are killed" : `the ${victim} is killed`);
       if (victim !== "daemon") {
         await sleep(this.#random.below(500));
         this.#vault.start();
@@ -179,31 +179,31 @@ export class PointSoak {
     }
     const late = this.#guests.find(({ newestAtMs }) => Date.now() > newestAtMs + POINT_MS_MAX);
     if (late !== undefined && !this.#isOver) {
-      const why = problem === undefined ? "" : `: ${problem.message}`;
-      this.#violate(`no new point of ${late.name} could be compared for ${POINT_MS_MAX / 1000} s${why}`);
+      const detail = problem === undefined ? "" : `: ${problem.message}`;
+      this.#recordViolation(`no new point of ${late.name} could be compared for ${POINT_MS_MAX / 1000} s${detail}`);
     }
     return problem;
   }
 
   /** Stops the faults, waits for new points of every VM, and verifies all points once more. */
-  async #end(): Promise<void> {
+  async #finish(): Promise<void> {
     const running = new Set(this.#guests);
     for (const guest of this.#guests) {
       void guest.finish().then(() => running.delete(guest));
     }
     while (!this.#isOver && running.size > 0) {
       await this.#compare();
-      await sleep(LOOK_MS);
+      await sleep(POLL_MS);
     }
     // Each new point lets an old one expire, maybe between the list and its reading. Merges that are under way still can.
     await Promise.all(this.#guests.map((guest) => guest.stop()));
     let error = this.#isOver ? undefined : await this.#compare(true);
     for (let tries = 1; error !== undefined && tries < LAST_TRIES_MAX; tries += 1) {
-      await sleep(LOOK_MS);
+      await sleep(POLL_MS);
       error = await this.#compare(true);
     }
     if (error !== undefined) {
-      this.#violate(`the vault's points cannot be read: ${error.message}`);
+      this.#recordViolation(`the vault's points cannot be read: ${error.message}`);
     }
   }
 }

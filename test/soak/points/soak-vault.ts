@@ -9,26 +9,26 @@ import { join } from "node:path";
 import { listEnvironments } from "../../../src/platform/linux/linux-process.ts";
 import { Random } from "../../../src/lib/random.ts";
 import { type Cluster } from "../../lab/cluster.ts";
-import { type FarVault, orderPoints, startFarVault, waitForNewPoints } from "../../lab/far-vault.ts";
+import { type RemoteVault, configureRecovery, startRemoteVault, waitForNewPoints } from "../../lab/remote-vault.ts";
 import { pairHosts } from "../../lab/placement.ts";
 
 const objectiveSeconds = 10;
 /** Probability per second. */
 const KILL_CHANCE = 0.03;
-const patienceMs = 300_000;
+const timeoutMs = 300_000;
 
 export class SoakVault {
   readonly #cluster: Cluster;
-  readonly #vault: FarVault;
+  readonly #vault: RemoteVault;
   readonly #random: Random;
-  readonly #say: (line: string) => void;
+  readonly #log: (line: string) => void;
   readonly #timer: NodeJS.Timeout;
 
-  private constructor(cluster: Cluster, vault: FarVault, seed: number, say: (line: string) => void) {
+  private constructor(cluster: Cluster, vault: RemoteVault, seed: number, log: (line: string) => void) {
     this.#cluster = cluster;
     this.#vault = vault;
     this.#random = new Random(seed);
-    this.#say = say;
+    this.#log = log;
     this.#timer = setInterval(() => {
       vault.process.start(); // In case its host was without power.
       if (this.#random.chance(KILL_CHANCE)) {
@@ -37,35 +37,35 @@ export class SoakVault {
     }, 1_000).unref();
   }
 
-  static async start(cluster: Cluster, seed: number, say: (line: string) => void): Promise<SoakVault> {
-    const vault = await startFarVault(cluster.lab);
+  static async start(cluster: Cluster, seed: number, log: (line: string) => void): Promise<SoakVault> {
+    const vault = await startRemoteVault(cluster.lab);
     for (const { name } of cluster.guests) {
-      orderPoints(cluster.lab, name, { vault, objectiveSeconds });
+      configureRecovery(cluster.lab, name, { vault, objectiveSeconds });
     }
-    return new SoakVault(cluster, vault, seed, say);
+    return new SoakVault(cluster, vault, seed, log);
   }
 
   /** Call after the VMs have stopped writing. Returns the mismatches. */
   async finish(): Promise<readonly string[]> {
     clearInterval(this.#timer);
     this.#vault.process.start();
-    const wrong: string[] = [];
+    const errors: string[] = [];
     const copy = join(this.#cluster.lab.diskDirectory("q"), "exported.raw");
     for (const { name, specs } of this.#cluster.guests) {
-      await waitForNewPoints(this.#cluster, name, 1, patienceMs);
+      await waitForNewPoints(this.#cluster, name, 1, timeoutMs);
       const { primary = "a" } = await this.#cluster.readGuest(name);
       for (const { id, path } of specs[primary].disks) {
-        await this.#vault.ask("export", name, "--disk", id, "--to", copy);
+        await this.#vault.runCommand("export", name, "--disk", id, "--to", copy);
         const isSame = readFileSync(copy).equals(readFileSync(path));
         rmSync(copy);
         if (isSame) {
-          this.#say(`${name} ${id}: the newest recovery point equals the disk`);
+          this.#log(`${name} ${id}: the newest recovery point equals the disk`);
         } else {
-          wrong.push(`${name} ${id}: the newest recovery point differs from the disk`);
+          errors.push(`${name} ${id}: the newest recovery point differs from the disk`);
         }
       }
     }
-    return wrong;
+    return errors;
   }
 
   #kill(): void {
@@ -74,7 +74,7 @@ export class SoakVault {
       entries.some((entry) => marks.some((mark) => entry.startsWith(mark))),
     );
     const courier = couriers[this.#random.below(couriers.length + 1)];
-    this.#say(`     and meanwhile: kill -9 of ${courier === undefined ? "the vault" : "a courier"}`);
+    this.#log(`     and meanwhile: kill -9 of ${courier === undefined ? "the vault" : "a courier"}`);
     if (courier === undefined) {
       this.#vault.process.kill();
       return;

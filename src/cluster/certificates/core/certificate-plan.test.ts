@@ -1,9 +1,9 @@
 import { describe, expect, test } from "@jest/globals";
 import {
-  planAuthority,
+  planCa,
   planLeaf,
-  type AuthorityAction,
-  type AuthorityState,
+  type CaAction,
+  type CaState,
   type LeafAction,
   type LeafState,
 } from "./certificate-plan.ts";
@@ -15,17 +15,17 @@ const life = (fromDay: number, days: number) => ({
   notAfterMs: (fromDay + days) * dayMs,
 });
 
-const calm: AuthorityState = {
+const calm: CaState = {
   current: life(0, 3_000),
   next: undefined,
   isNextPublished: false,
   signingSinceMs: 0,
   hasPrevious: false,
-  isRotationAsked: false,
+  isRotationRequested: false,
 };
 
 describe("a CA", () => {
-  test.each<{ when: string; day: number; state: Partial<AuthorityState>; action: AuthorityAction }>([
+  test.each<{ when: string; day: number; state: Partial<CaState>; action: CaAction }>([
     { when: "there is none", day: 0, state: { current: undefined }, action: "create" },
     { when: "it is young", day: 1_999, state: {}, action: "none" },
     { when: "two thirds of its life are over", day: 2_000, state: {}, action: "announceNext" },
@@ -42,7 +42,7 @@ describe("a CA", () => {
       state: { next: life(-20_000, 3_000), isNextPublished: true },
       action: "announceNext",
     },
-    { when: "somebody asks for another one", day: 5, state: { isRotationAsked: true }, action: "announceNext" },
+    { when: "somebody asks for another one", day: 5, state: { isRotationRequested: true }, action: "announceNext" },
     {
       when: "the next one is announced and not everybody can have heard",
       day: 2_000.5,
@@ -80,15 +80,15 @@ describe("a CA", () => {
       action: "none",
     },
   ])("$when => $action", ({ day, state, action }) => {
-    expect(planAuthority({ ...calm, ...state }, day * dayMs, timing)).toBe(action);
+    expect(planCa({ ...calm, ...state }, day * dayMs, timing)).toBe(action);
   });
 });
 
 describe("a certificate", () => {
   const good: LeafState = {
     leaf: life(0, 90),
-    isOfCurrentAuthority: true,
-    isAsWanted: true,
+    isIssuedByCurrentCa: true,
+    matchesSpec: true,
     hasCurrentBundle: true,
   };
   test.each<{ when: string; day: number; early?: number; state: Partial<LeafState>; action: LeafAction }>([
@@ -99,8 +99,8 @@ describe("a certificate", () => {
     { when: "it is to be renewed early", day: 47, early: 0.9, state: {}, action: "issue" },
     { when: "it is not yet time, not even early", day: 45, early: 0.9, state: {}, action: "none" },
     { when: "it has ended", day: 100, state: {}, action: "issue" },
-    { when: "another authority signs now", day: 1, state: { isOfCurrentAuthority: false }, action: "issue" },
-    { when: "it is for other names", day: 1, state: { isAsWanted: false }, action: "issue" },
+    { when: "another authority signs now", day: 1, state: { isIssuedByCurrentCa: false }, action: "issue" },
+    { when: "it is for other names", day: 1, state: { matchesSpec: false }, action: "issue" },
     { when: "the bundle is another one", day: 1, state: { hasCurrentBundle: false }, action: "replaceBundle" },
   ])("$when => $action", ({ day, early, state, action }) => {
     expect(planLeaf({ ...good, ...state }, day * dayMs, early)).toBe(action);
@@ -108,6 +108,6 @@ describe("a certificate", () => {
 });
 
 test("a certificate that was issued under a clock that was ahead is replaced", () => {
-  const state = { leaf: life(365, 90), isOfCurrentAuthority: true, isAsWanted: true, hasCurrentBundle: true };
+  const state = { leaf: life(365, 90), isIssuedByCurrentCa: true, matchesSpec: true, hasCurrentBundle: true };
   expect(planLeaf(state, dayMs)).toBe("issue");
 });

@@ -11,37 +11,37 @@
 import { isFromFuture } from "../../../lib/elapsed.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
-export type Life = { readonly notBeforeMs: number; readonly notAfterMs: number };
+export type ValidityPeriod = { readonly notBeforeMs: number; readonly notAfterMs: number };
 
-export type AuthorityTiming = {
+export type CaTiming = {
   /** Time that a new CA spends in the bundle before it starts signing. */
   readonly announceMs: number;
   /** Maximum lifetime of a certificate that the CA signs. */
   readonly leafMs: number;
 };
 
-export type AuthorityState = {
+export type CaState = {
   /** Undefined until the CA exists. */
-  readonly current: Life | undefined;
-  readonly next: Life | undefined;
+  readonly current: ValidityPeriod | undefined;
+  readonly next: ValidityPeriod | undefined;
   readonly isNextPublished: boolean;
   /** Time at which the current CA began signing. */
   readonly signingSinceMs: number;
   /** True while a replaced CA is still trusted. */
   readonly hasPrevious: boolean;
-  readonly isRotationAsked: boolean;
+  readonly isRotationRequested: boolean;
 };
 
-export type AuthorityAction = "create" | "announceNext" | "promoteNext" | "forgetPrevious" | "none";
+export type CaAction = "create" | "announceNext" | "promoteNext" | "forgetPrevious" | "none";
 
 /** A CA that was created under a wrong clock is invalid once the clock is right. */
-const isValid = ({ notBeforeMs, notAfterMs }: Life, nowMs: number): boolean =>
+const isValid = ({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number): boolean =>
   !isFromFuture(notBeforeMs, nowMs) && nowMs < notAfterMs;
 
-const needsSuccessor = (life: Life, nowMs: number): boolean => !isValid(life, nowMs) || isDue(life, nowMs);
+const needsSuccessor = (validity: ValidityPeriod, nowMs: number): boolean => !isValid(validity, nowMs) || isDue(validity, nowMs);
 
 /** Plans one step; the next step is decided when this one is done. */
-export function planAuthority(state: AuthorityState, nowMs: number, timing: AuthorityTiming): AuthorityAction {
+export function planCa(state: CaState, nowMs: number, timing: CaTiming): CaAction {
   const { current, next } = state;
   if (current === undefined) {
     return "create";
@@ -50,31 +50,31 @@ export function planAuthority(state: AuthorityState, nowMs: number, timing: Auth
     if (!isValid(next, nowMs)) {
       return "announceNext";
     }
-    const isHeardOf = state.isNextPublished && nowMs >= next.notBeforeMs + timing.announceMs;
-    return isHeardOf ? "promoteNext" : "none";
+    const isPropagated = state.isNextPublished && nowMs >= next.notBeforeMs + timing.announceMs;
+    return isPropagated ? "promoteNext" : "none";
   }
-  if (state.isRotationAsked || needsSuccessor(current, nowMs)) {
+  if (state.isRotationRequested || needsSuccessor(current, nowMs)) {
     return "announceNext";
   }
-  const lastLeafEndsMs = state.signingSinceMs + timing.leafMs + timing.announceMs;
-  return state.hasPrevious && nowMs > lastLeafEndsMs ? "forgetPrevious" : "none";
+  const lastLeafExpiresMs = state.signingSinceMs + timing.leafMs + timing.announceMs;
+  return state.hasPrevious && nowMs > lastLeafExpiresMs ? "forgetPrevious" : "none";
 }
 
 export type LeafState = {
   /** Undefined while there is no certificate that can be used. */
-  readonly leaf: Life | undefined;
-  readonly isOfCurrentAuthority: boolean;
+  readonly leaf: ValidityPeriod | undefined;
+  readonly isIssuedByCurrentCa: boolean;
   /** True if the certificate has the desired names and addresses. */
-  readonly isAsWanted: boolean;
+  readonly matchesSpec: boolean;
   readonly hasCurrentBundle: boolean;
 };
 
 export type LeafAction = "issue" | "replaceBundle" | "none";
 
-/** `early` in [0, 1) advances renewal by up to a tenth of the lifetime, so that renewals are spread out. */
-export function planLeaf(state: LeafState, nowMs: number, early = 0): LeafAction {
+/** `jitter` in [0, 1) advances renewal by up to a tenth of the lifetime, so that renewals are spread out. */
+export function planLeaf(state: LeafState, nowMs: number, jitter = 0): LeafAction {
   const { leaf } = state;
-  if (leaf === undefined || !state.isOfCurrentAuthority || !state.isAsWanted || isDue(leaf, nowMs, early)) {
+  if (leaf === undefined || !state.isIssuedByCurrentCa || !state.matchesSpec || isDue(leaf, nowMs, jitter)) {
     return "issue";
   }
   // It was issued under a clock that was ahead, and peers refuse it until then.
@@ -88,8 +88,8 @@ export function planLeaf(state: LeafState, nowMs: number, early = 0): LeafAction
 const RENEWAL_MS = CERTIFICATE_WARNING_MS + 5 * 86_400_000;
 
 /** A certificate is due at two thirds of its lifetime, or earlier to stay ahead of the warning if it lives long enough. */
-function isDue({ notBeforeMs, notAfterMs }: Life, nowMs: number, early = 0): boolean {
-  const lifeMs = notAfterMs - notBeforeMs;
-  const leftMs = Math.max(lifeMs / 3, lifeMs > 2 * RENEWAL_MS ? RENEWAL_MS : 0);
-  return nowMs >= notAfterMs - leftMs - (lifeMs * early) / 10;
+function isDue({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number, jitter = 0): boolean {
+  const lifetimeMs = notAfterMs - notBeforeMs;
+  const leftMs = Math.max(lifetimeMs / 3, lifetimeMs > 2 * RENEWAL_MS ? RENEWAL_MS : 0);
+  return nowMs >= notAfterMs - leftMs - (lifetimeMs * jitter) / 10;
 }

@@ -51,8 +51,8 @@ export function decideRequester(
     return refuse("ForeignAccount", `${request.username} is not ${agentUser}`);
   }
   if (node === undefined || others.length > 0) {
-    const says = `the token identifies no node: a pod-bound token and Kubernetes 1.32 or newer are required`;
-    return refuse("NodeUnknown", says);
+    const message = `the token identifies no node: a pod-bound token and Kubernetes 1.32 or newer are required`;
+    return refuse("NodeUnknown", message);
   }
   if (request.requestLength > REQUEST_LENGTH_MAX) {
     return refuse(
@@ -60,9 +60,9 @@ export function decideRequester(
       `the request has ${request.requestLength} bytes; the limit is ${REQUEST_LENGTH_MAX}`,
     );
   }
-  const wanted: readonly string[] = NODE_CERTIFICATE_USAGES;
-  if (request.usages.length !== wanted.length || !wanted.every((usage) => request.usages.includes(usage))) {
-    return refuse("NotANodeRequest", `its usages are ${request.usages.join(", ")} and not ${wanted.join(", ")}`);
+  const expected: readonly string[] = NODE_CERTIFICATE_USAGES;
+  if (request.usages.length !== expected.length || !expected.every((usage) => request.usages.includes(usage))) {
+    return refuse("NotANodeRequest", `its usages are ${request.usages.join(", ")} and not ${expected.join(", ")}`);
   }
   return { tag: "accept", node };
 }
@@ -86,8 +86,8 @@ export function decideRequest(
     return refuse("NotANodeRequest", `its key is ${content.key} and not EC prime256v1`);
   }
   if (content.subjectAltName !== `URI:${nodeUri}`) {
-    const asked = content.subjectAltName.slice(0, 300);
-    return refuse("ForeignNode", `it requests "${asked}", but the token is valid only for "URI:${nodeUri}"`);
+    const requested = content.subjectAltName.slice(0, 300);
+    return refuse("ForeignNode", `it requests "${requested}", but the token is valid only for "URI:${nodeUri}"`);
   }
   const seconds = Math.min(request.expirationSeconds ?? rules.secondsMax, rules.secondsMax);
   return { tag: "sign", node: requester.node, seconds };

@@ -4,7 +4,7 @@ import {
   COMPONENT_FAULTS_MAX,
   type FaultSide,
   findIsolation,
-  isMeantBy,
+  matchesClearRequest,
   listIsolatedLinks,
   listIsolatedNodes,
   mergeFaults,
@@ -46,7 +46,7 @@ const sideOf = (node: string, seen: readonly SeenFault[] | undefined = []): Faul
   seen,
   lostSinceMs: undefined,
   isCordoned: false,
-  isMaintained: false,
+  isInMaintenance: false,
 });
 
 type Given = {
@@ -175,8 +175,8 @@ describe("a node", () => {
       ["HostSilent", [at(5)]],
     ]);
     expect(merge(both, { a: { seen: undefined, lostSinceMs: startMs + 40_000 }, b: { seen: [silent] } })).toEqual(both);
-    const heard = [{ ...silent, state: "InService" as const, repairedAt: at(90) }];
-    expect(merge(both, { b: { seen: heard }, seconds: 90 }).map(({ state }) => state)).toEqual([
+    const reported = [{ ...silent, state: "InService" as const, repairedAt: at(90) }];
+    expect(merge(both, { b: { seen: reported }, seconds: 90 }).map(({ state }) => state)).toEqual([
       "InService",
       "InService",
     ]);
@@ -195,7 +195,7 @@ describe("a node", () => {
 
   test("that is in maintenance has not failed, and what it did meanwhile does not count afterwards", () => {
     const off = buildSeen({ component: "host", code: "HostSilent", incidents: [at(0), at(20), at(40)], count: 3 });
-    const given = { isMaintained: true, isCordoned: true, seen: undefined, lostSinceMs: startMs };
+    const given = { isInMaintenance: true, isCordoned: true, seen: undefined, lostSinceMs: startMs };
     const resting = merge([], { a: given, b: { seen: [off] } });
     expect(resting.map(({ code, state }) => [code, state])).toEqual([
       ["HostSilent", "InService"],
@@ -220,9 +220,9 @@ test("over the limit, isolated and out-of-service records are retained first, th
       ...(index < 2 ? { state: "OutOfService", repairedAt: undefined } : {}),
     }),
   );
-  const kept = merge([], { a: { seen } });
-  expect(kept).toHaveLength(COMPONENT_FAULTS_MAX);
-  expect(kept.slice(0, 3).map(({ component }) => component)).toEqual(["disk/d1", "disk/d0", "disk/d39"]);
+  const retained = merge([], { a: { seen } });
+  expect(retained).toHaveLength(COMPONENT_FAULTS_MAX);
+  expect(retained.slice(0, 3).map(({ component }) => component)).toEqual(["disk/d1", "disk/d0", "disk/d39"]);
 });
 
 describe("isolation", () => {
@@ -263,6 +263,6 @@ describe("isolation", () => {
     ["disk", false],
     ["system", false],
   ])("is matched by %s: %s", (clear, isMeant) => {
-    expect(isMeantBy(clear, isolate("disk/system"))).toBe(isMeant);
+    expect(matchesClearRequest(clear, isolate("disk/system"))).toBe(isMeant);
   });
 });

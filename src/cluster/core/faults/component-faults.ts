@@ -26,7 +26,7 @@ export type FaultSide = {
   /** On a cordoned node, loss of the node or its agent is not a fault. */
   readonly isCordoned: boolean;
   /** The node is in maintenance, so its absence is no fault. */
-  readonly isMaintained: boolean;
+  readonly isInMaintenance: boolean;
 };
 
 export type FaultsInput = {
@@ -44,13 +44,13 @@ export type FaultsInput = {
 export const COMPONENT_FAULTS_MAX = 32;
 
 export function mergeFaults(input: FaultsInput): readonly FaultStatus[] {
-  const seen = [...listSeen(input), ...listLost(input)];
-  const known = seen.map((each) => mergeSeen(findSame(input.previous, each), each));
+  const seen = [...listReported(input), ...listLost(input)];
+  const known = seen.map((each) => mergeReported(findSame(input.previous, each), each));
   const others = input.previous
     .filter((record) => findSame(known, record) === undefined)
-    .flatMap((record) => settleUnseen(record, input));
-  const cleared = [...known, ...others].map((record) => restRecord(clearRecord(record, input), input));
-  return limitFaults(cleared.map((record) => judge(record, cleared, input)));
+    .flatMap((record) => resolveUnreported(record, input));
+  const cleared = [...known, ...others].map((record) => applyMaintenance(clearRecord(record, input), input));
+  return limitFaults(cleared.map((record) => evaluateIsolation(record, cleared, input)));
 }
 
 type Identity = Pick<FaultStatus, "node" | "component" | "code">;
@@ -59,7 +59,7 @@ const findSame = <Record extends Identity>(records: readonly Record[], { node, c
   records.find((each) => each.node === node && each.component === component && each.code === code);
 
 /** Both agents may report the same fault; the later report counts. */
-function listSeen({ sides }: FaultsInput): readonly SeenFault[] {
+function listReported({ sides }: FaultsInput): readonly SeenFault[] {
   const all = sides.flatMap(({ seen }) => seen ?? []).toSorted((one, other) => compareTimes(other.lastAt, one.lastAt));
   return all.filter((record) => findSame(all, record) === record);
 }
@@ -93,7 +93,7 @@ function encodeLost(node: string, lostAt: string, previous: readonly FaultStatus
 const isSameLoss = ({ repairedAt, lastAt }: FaultStatus, lostAt: string): boolean =>
   repairedAt === undefined || compareTimes(lastAt, lostAt) >= 0;
 
-function mergeSeen(known: FaultStatus | undefined, seen: SeenFault): FaultStatus {
+function mergeReported(known: FaultStatus | undefined, seen: SeenFault): FaultStatus {
   if (known === undefined) {
     return { ...seen };
   }
@@ -101,69 +101,69 @@ function mergeSeen(known: FaultStatus | undefined, seen: SeenFault): FaultStatus
   const isNew = compareTimes(seen.lastAt, known.lastAt) > 0;
   const count = seen.count >= known.count ? seen.count : known.count + (isNew ? 1 : 0);
   const firstAt = compareTimes(seen.firstAt, known.firstAt) < 0 ? seen.firstAt : known.firstAt;
-  const incidents = keepRecent([...known.incidents, ...seen.incidents]);
+  const incidents = filterRecent([...known.incidents, ...seen.incidents]);
   const { clearedAt } = known;
   return { ...seen, firstAt, count, incidents, ...(clearedAt === undefined ? {} : { clearedAt }) };
 }
 
 /** Retains the hour before the newest incident, so that the result does not change merely because time passes. */
-function keepRecent(incidents: readonly string[]): string[] {
+function filterRecent(incidents: readonly string[]): string[] {
   const sorted = [...new Set(incidents)].toSorted(compareTimes);
   const newestMs = Date.parse(sorted.at(-1) ?? "");
   return sorted.filter((at) => newestMs - Date.parse(at) < INCIDENT_WINDOW_MS).slice(-INCIDENTS_MAX);
 }
 
 /** Resolves a record that no agent reports any more. */
-function settleUnseen(record: FaultStatus, { sides, isReady, nowMs }: FaultsInput): readonly FaultStatus[] {
+function resolveUnreported(record: FaultStatus, { sides, isReady, nowMs }: FaultsInput): readonly FaultStatus[] {
   const { node, state, repairedAt } = record;
   const own = sides.find((side) => side.node === node);
-  if (own === undefined && !isOfNode(record) && state !== "Isolated") {
+  if (own === undefined && !isNodeFault(record) && state !== "Isolated") {
     return []; // No agent will ever report its recovery.
   }
   const isDone =
-    repairedAt !== undefined || (own === undefined ? isOfNode(record) && isReady(node) : isBack(record, own, sides));
+    repairedAt !== undefined || (own === undefined ? isNodeFault(record) && isReady(node) : hasRecovered(record, own, sides));
   return [isDone ? { ...record, state: "InService", repairedAt: repairedAt ?? encodeTime(nowMs) } : record];
 }
 
 /** A component has recovered once the agent that would detect the fault no longer reports it. */
-function isBack(record: FaultStatus, own: FaultSide, sides: readonly FaultSide[]): boolean {
+function hasRecovered(record: FaultStatus, own: FaultSide, sides: readonly FaultSide[]): boolean {
   if (record.code === "NodeAway") {
     return own.lostSinceMs === undefined;
   }
-  return sides.some((side) => (side === own) !== isOfNode(record) && side.seen !== undefined);
+  return sides.some((side) => (side === own) !== isNodeFault(record) && side.seen !== undefined);
 }
 
-export const isMeantBy = (clear: string, { node, component }: Pick<FaultStatus, "node" | "component">): boolean =>
+export const matchesClearRequest = (clear: string, { node, component }: Pick<FaultStatus, "node" | "component">): boolean =>
   clear === "all" || clear === component || clear === node || clear === `${node}/${component}`;
 
 /** Clearing makes earlier incidents stop counting, so a repeated request finds nothing left to do. */
 function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: FaultsInput): FaultStatus {
   const clearedAt = encodeTime(nowMs);
-  if (clear !== undefined && isMeantBy(clear, record) && hasWeight(record)) {
+  if (clear !== undefined && matchesClearRequest(clear, record) && isClearable(record)) {
     return { ...withoutIsolation(record), clearedAt };
   }
   const isIsolated = findSame(previous, record)?.state === "Isolated";
-  return !isIsolated && isIntended(record, sides) && listWeighty(record).length > 0 ? { ...record, clearedAt } : record;
+  return !isIsolated && isPlannedOutage(record, sides) && listCountedIncidents(record).length > 0 ? { ...record, clearedAt } : record;
 }
 
-function isIntended(record: FaultStatus, sides: readonly FaultSide[]): boolean {
+function isPlannedOutage(record: FaultStatus, sides: readonly FaultSide[]): boolean {
   const own = sides.find(({ node }) => node === record.node);
-  return own?.isMaintained === true || (own?.isCordoned === true && isOfNode(record));
+  return own?.isInMaintenance === true || (own?.isCordoned === true && isNodeFault(record));
 }
 
 /** While a node is in maintenance its faults do not count. */
-function restRecord(record: FaultStatus, { sides, previous, nowMs }: FaultsInput): FaultStatus {
-  const isResting = sides.some(({ node, isMaintained }) => node === record.node && isMaintained);
+function applyMaintenance(record: FaultStatus, { sides, previous, nowMs }: FaultsInput): FaultStatus {
+  const isUnderMaintenance = sides.some(({ node, isInMaintenance }) => node === record.node && isInMaintenance);
   const repairedAt = record.repairedAt ?? findSame(previous, record)?.repairedAt ?? encodeTime(nowMs);
-  return isResting ? { ...record, state: "InService", repairedAt } : record;
+  return isUnderMaintenance ? { ...record, state: "InService", repairedAt } : record;
 }
 
-const isOfNode = ({ component }: FaultStatus): boolean => component === "host" || component === "agent";
+const isNodeFault = ({ component }: FaultStatus): boolean => component === "host" || component === "agent";
 
-const hasWeight = (record: FaultStatus): boolean => record.state === "Isolated" || listWeighty(record).length > 0;
+const isClearable = (record: FaultStatus): boolean => record.state === "Isolated" || listCountedIncidents(record).length > 0;
 
 /** Lists incidents that were neither cleared nor planned. */
-export const listWeighty = ({ incidents, clearedAt }: FaultStatus): readonly string[] =>
+export const listCountedIncidents = ({ incidents, clearedAt }: FaultStatus): readonly string[] =>
   incidents.filter((at) => clearedAt === undefined || compareTimes(at, clearedAt) > 0);
 
 const withoutIsolation = (record: FaultStatus): FaultStatus => ({
@@ -175,13 +175,13 @@ const withoutIsolation = (record: FaultStatus): FaultStatus => ({
  * Decides whether a component is isolated. It stays isolated until it is cleared; all faults of the component are counted
  * together.
  */
-function judge(record: FaultStatus, all: readonly FaultStatus[], { previous, limit }: FaultsInput): FaultStatus {
-  const ofComponent = all.filter(({ node, component }) => node === record.node && component === record.component);
+function evaluateIsolation(record: FaultStatus, all: readonly FaultStatus[], { previous, limit }: FaultsInput): FaultStatus {
+  const componentFaults = all.filter(({ node, component }) => node === record.node && component === record.component);
   const before = findSame(previous, record);
   const wasCleared = record.clearedAt !== before?.clearedAt;
-  const incidents = keepRecent(ofComponent.flatMap(listWeighty));
+  const incidents = filterRecent(componentFaults.flatMap(listCountedIncidents));
   const isIsolated = !wasCleared && before?.state === "Isolated";
-  const isNewest = ofComponent.every(({ lastAt }) => compareTimes(lastAt, record.lastAt) <= 0);
+  const isNewest = componentFaults.every(({ lastAt }) => compareTimes(lastAt, record.lastAt) <= 0);
   return isIsolated || (incidents.length >= limit && isNewest) ? { ...record, state: "Isolated" } : record;
 }
 
@@ -196,19 +196,19 @@ function limitFaults(records: readonly FaultStatus[]): readonly FaultStatus[] {
 const compareTimes = (one: string, other: string): number => Date.parse(one) - Date.parse(other);
 
 /** Components whose isolation blocks a resync to their node. Links and uplinks do not. */
-const KEEPS_OUT = /^(host|agent|engine|qemu|memory|disk\/.*)$/;
+const BLOCKS_RESYNC = /^(host|agent|engine|qemu|memory|disk\/.*)$/;
 
 /** Finds the isolated component that blocks a resync to a node, if any. */
 export function findIsolation(faults: readonly FaultStatus[], node: string): FaultStatus | undefined {
   return faults.find(
-    (record) => record.node === node && record.state === "Isolated" && KEEPS_OUT.test(record.component),
+    (record) => record.node === node && record.state === "Isolated" && BLOCKS_RESYNC.test(record.component),
   );
 }
 
 /** Lists nodes that are excluded from new placements, because a component that all guests share is isolated. */
 export function listIsolatedNodes(faults: readonly FaultStatus[]): ReadonlySet<string> {
-  const isWhole = (component: string): boolean => /^(host|agent|uplink\/.*)$/.test(component);
-  const isolated = faults.filter(({ component, state }) => state === "Isolated" && isWhole(component));
+  const isNodeWide = (component: string): boolean => /^(host|agent|uplink\/.*)$/.test(component);
+  const isolated = faults.filter(({ component, state }) => state === "Isolated" && isNodeWide(component));
   return new Set(isolated.map(({ node }) => node));
 }
 

@@ -7,7 +7,7 @@ import {
   type FaultEvent,
   type FaultRecord,
   FAULTS_MAX,
-  forgetOthers,
+  dropFormerNodeFaults,
   listFormerUplinks,
   listRepairs,
   stepFaults,
@@ -201,8 +201,8 @@ describe("by what its engine reports", () => {
       [0, failed()],
       [1, silent],
     ]);
-    expect(forgetOthers(records, ["node-a", "node-b"])).toEqual(records);
-    expect(forgetOthers(records, ["node-a", "node-c"])).toMatchObject([{ component: "disk/system" }]);
+    expect(dropFormerNodeFaults(records, ["node-a", "node-b"])).toEqual(records);
+    expect(dropFormerNodeFaults(records, ["node-a", "node-c"])).toMatchObject([{ component: "disk/system" }]);
   });
 
   test("the fault of a removed uplink is resolved, regardless of who reported it", () => {

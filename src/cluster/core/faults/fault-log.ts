@@ -53,23 +53,23 @@ const MESSAGE_MAX = 1_024;
 export const SETTLE_MS = 10_000;
 
 export function stepFaults(records: readonly FaultRecord[], event: FaultEvent, nowMs: number): FaultStep {
-  return event.tag === "faulted" ? noteFault(records, event, nowMs) : noteRepair(records, event, nowMs);
+  return event.tag === "faulted" ? recordFault(records, event, nowMs) : recordRepair(records, event, nowMs);
 }
 
 type Faulted = Extract<FaultEvent, { tag: "faulted" }>;
 type Repaired = Extract<FaultEvent, { tag: "repaired" }>;
 
-const isOf = (record: FaultRecord, { node, component }: Faulted | Repaired): boolean =>
+const matchesComponent = (record: FaultRecord, { node, component }: Faulted | Repaired): boolean =>
   record.node === node && record.component === component;
 
-function noteFault(records: readonly FaultRecord[], event: Faulted, nowMs: number): FaultStep {
-  const known = records.find((record) => isOf(record, event) && record.code === event.code);
-  const isIncident = !records.some((record) => isOf(record, event) && record.state === "OutOfService");
+function recordFault(records: readonly FaultRecord[], event: Faulted, nowMs: number): FaultStep {
+  const known = records.find((record) => matchesComponent(record, event) && record.code === event.code);
+  const isIncident = !records.some((record) => matchesComponent(record, event) && record.state === "OutOfService");
   const record = encodeFault(known, event, { nowMs, isIncident });
-  const isNews = known?.state !== "OutOfService";
+  const isNew = known?.state !== "OutOfService";
   return {
     records: limitRecords([record, ...records.filter((other) => other !== known)]),
-    effects: [{ tag: isNews ? "outOfService" : "countedAgain", record }],
+    effects: [{ tag: isNew ? "outOfService" : "countedAgain", record }],
   };
 }
 
@@ -96,9 +96,9 @@ function encodeFault(
   };
 }
 
-function noteRepair(records: readonly FaultRecord[], event: Repaired, nowMs: number): FaultStep {
+function recordRepair(records: readonly FaultRecord[], event: Repaired, nowMs: number): FaultStep {
   const isRepaired = (record: FaultRecord): boolean =>
-    isOf(record, event) && record.state === "OutOfService" && (event.code ?? record.code) === record.code;
+    matchesComponent(record, event) && record.state === "OutOfService" && (event.code ?? record.code) === record.code;
   const effects: FaultEffect[] = [];
   const after = records.map((record) => {
     if (!isRepaired(record)) {
@@ -133,14 +133,14 @@ export function listRepairs(
   };
   return records
     .filter((record) => record.node === node && record.state === "OutOfService")
-    .filter(({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && has[endOf(code)])
+    .filter(({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && has[recoveryConditionOf(code)])
     .map(({ component, code }) => {
       return { tag: "repaired", node, component, code } as FaultEvent;
     });
 }
 
 /** Unknown codes, stored by another release, end only with an explicit repair. */
-const endOf = (code: string): (typeof FAULTS)[FaultCode]["endsWith"] =>
+const recoveryConditionOf = (code: string): (typeof FAULTS)[FaultCode]["endsWith"] =>
   (FAULTS as Readonly<Record<string, (typeof FAULTS)[FaultCode] | undefined>>)[code]?.endsWith ?? "told";
 
 const IDLE_STATES: ReadonlySet<string> = new Set([
@@ -159,7 +159,7 @@ const isWorking = ({ role, state }: EngineReport): boolean =>
  * Drops the records of nodes that no longer host a side. This agent no longer monitors them, so their faults would
  * never end. The operator tracks their recovery.
  */
-export function forgetOthers(records: readonly FaultRecord[], sides: readonly string[]): readonly FaultRecord[] {
+export function dropFormerNodeFaults(records: readonly FaultRecord[], sides: readonly string[]): readonly FaultRecord[] {
   return records.filter(({ node }) => sides.includes(node));
 }
 

@@ -2,26 +2,26 @@
 import type { FaultStatus } from "../../../api/fault.ts";
 import { HARDWARE_FAULTS_MAX, type HardwareFault } from "../../../api/hardware-fault.ts";
 
-const predicting = (remedy: string) => ({ predictsLoss: true, remedy });
-const needingPerson = (remedy: string) => ({ predictsLoss: false, remedy });
+const predictive = (remedy: string) => ({ predictsLoss: true, remedy });
+const needsAttention = (remedy: string) => ({ predictsLoss: false, remedy });
 
 export const HARDWARE_CODES = {
-  MemoryErrorsCorrected: needingPerson("plan to replace the memory module; the log of the BMC confirms its slot"),
-  MemoryFailing: predicting("put the node into maintenance and replace the memory module"),
-  DiskWearing: needingPerson("plan to replace the disk; see smartctl -x for details"),
-  DiskFailing: predicting("put the node into maintenance and replace the disk; see smartctl -x for details"),
-  RaidMemberFailing: needingPerson("replace the disk while its array is still redundant"),
-  RaidDegraded: needingPerson("replace the missing member or wait for the rebuild; see mdadm --detail"),
-  RaidExhausted: predicting("add a disk to the array immediately; mdadm --detail shows which member is missing"),
-  PortErrors: needingPerson("check the cable, the transceiver and the switch port"),
-  PortDown: needingPerson("check the cable and the switch port: the bond has lost a member"),
-  TemperatureHigh: needingPerson("check the fans, the airflow and the air conditioning"),
-  Overheating: predicting("check the fans and the air conditioning immediately: the server may shut down"),
-  FanFailed: needingPerson("replace the fan"),
-  PowerSupplyLost: needingPerson("check the power supply, its cord and its circuit"),
-  OnBattery: predicting("restore mains power before the battery runs out"),
-  NodeProblem: needingPerson("kubectl describe node shows what node-problem-detector found"),
-  NodeFailing: predicting("put the node into maintenance; see kubectl describe node for details"),
+  MemoryErrorsCorrected: needsAttention("plan to replace the memory module; the log of the BMC confirms its slot"),
+  MemoryFailing: predictive("put the node into maintenance and replace the memory module"),
+  DiskWearing: needsAttention("plan to replace the disk; see smartctl -x for details"),
+  DiskFailing: predictive("put the node into maintenance and replace the disk; see smartctl -x for details"),
+  RaidMemberFailing: needsAttention("replace the disk while its array is still redundant"),
+  RaidDegraded: needsAttention("replace the missing member or wait for the rebuild; see mdadm --detail"),
+  RaidExhausted: predictive("add a disk to the array immediately; mdadm --detail shows which member is missing"),
+  PortErrors: needsAttention("check the cable, the transceiver and the switch port"),
+  PortDown: needsAttention("check the cable and the switch port: the bond has lost a member"),
+  TemperatureHigh: needsAttention("check the fans, the airflow and the air conditioning"),
+  Overheating: predictive("check the fans and the air conditioning immediately: the server may shut down"),
+  FanFailed: needsAttention("replace the fan"),
+  PowerSupplyLost: needsAttention("check the power supply, its cord and its circuit"),
+  OnBattery: predictive("restore mains power before the battery runs out"),
+  NodeProblem: needsAttention("kubectl describe node shows what node-problem-detector found"),
+  NodeFailing: predictive("put the node into maintenance; see kubectl describe node for details"),
 } as const;
 
 export type HardwareCode = keyof typeof HARDWARE_CODES;
@@ -30,7 +30,7 @@ export type HardwareCode = keyof typeof HARDWARE_CODES;
  * Time during which a guest is not evacuated back to a node that it was evacuated from. Its own load may have
  * overheated the node, which then looks healthy five minutes later.
  */
-export const NO_RETURN_MS = 6 * 3_600_000;
+export const EVACUATION_COOLDOWN_MS = 6 * 3_600_000;
 
 const COMPONENT_PREFIX = "hardware/";
 
@@ -39,11 +39,11 @@ export const findPartOf = (component: string): string | undefined =>
   component.startsWith(COMPONENT_PREFIX) ? component.slice(COMPONENT_PREFIX.length) : undefined;
 
 /** False for a code of a later release. */
-export const isPredictingCode = (code: string): boolean =>
+export const isPredictiveCode = (code: string): boolean =>
   Object.entries(HARDWARE_CODES).some(([known, { predictsLoss }]) => known === code && predictsLoss);
 
 /** `disk/sda@Slot_04` as `disk sda in slot Slot_04`. */
-export function sayPart(part: string): string {
+export function formatHardwarePart(part: string): string {
   const [name = "", slot] = part.replace("/", " ").split("@");
   if (slot === undefined) {
     return name;
@@ -51,7 +51,7 @@ export function sayPart(part: string): string {
   return /^(memory|disk|port) /.test(name) ? `${name} in slot ${slot}` : `${name} (${slot})`;
 }
 
-export const sayOutlook = (predictsLoss: boolean): string => (predictsLoss ? "predicts a failure" : "needs attention");
+export const formatHardwareSeverity = (predictsLoss: boolean): string => (predictsLoss ? "predicts a failure" : "needs attention");
 
 /** A name matches that part, with or without its slot, and all parts below it: `fan` matches all fans. */
 export const isIgnoredPart = (part: string, ignored: readonly string[]): boolean =>
@@ -70,9 +70,9 @@ export function rankHardwareFaults(
   const ranked = faults.toSorted(
     (one, other) => Number(other.predictsLoss) - Number(one.predictsLoss) || one.part.localeCompare(other.part),
   );
-  const firsts = ranked.filter((fault) => ranked.find((other) => kindOf(other) === kindOf(fault)) === fault);
-  const kept = [...new Set([...firsts, ...ranked])].slice(0, max);
-  return kept.toSorted((one, other) => ranked.indexOf(one) - ranked.indexOf(other));
+  const worstPerKind = ranked.filter((fault) => ranked.find((other) => kindOf(other) === kindOf(fault)) === fault);
+  const retained = [...new Set([...worstPerKind, ...ranked])].slice(0, max);
+  return retained.toSorted((one, other) => ranked.indexOf(one) - ranked.indexOf(other));
 }
 
 /** The record has no incidents: a degraded part has not caused a resync, so it never leads to isolation. */
@@ -94,5 +94,5 @@ export const listAllFaults = (status: WithFaults | undefined): readonly FaultSta
   ...(status?.faults ?? []),
 ];
 
-export const sayHardwareFault = ({ part, node, predictsLoss, message }: HardwareFault): string =>
-  `${sayPart(part)} of ${node} ${sayOutlook(predictsLoss)}: ${message}`;
+export const formatHardwareFault = ({ part, node, predictsLoss, message }: HardwareFault): string =>
+  `${formatHardwarePart(part)} of ${node} ${formatHardwareSeverity(predictsLoss)}: ${message}`;

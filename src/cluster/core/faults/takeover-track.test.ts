@@ -1,11 +1,11 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type EngineTransition } from "../../../replication/core/assignment.ts";
-import { stepTakeover, type TakeoverTrack, type NotedTakeover } from "./takeover-track.ts";
+import { stepTakeover, type TakeoverTrack, type RecordedTakeover } from "./takeover-track.ts";
 
 type Step = readonly [from: string, to: string, cause: string];
 
-function follow(steps: readonly Step[]): readonly NotedTakeover[] {
+function follow(steps: readonly Step[]): readonly RecordedTakeover[] {
   let track: TakeoverTrack = null;
   return steps.flatMap(([from, to, cause], index) => {
     const transition: EngineTransition = {

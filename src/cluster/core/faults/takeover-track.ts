@@ -9,7 +9,7 @@ export type TakeoverTrack = {
   readonly sinceMs: number;
 } | null;
 
-export type NotedTakeover = {
+export type RecordedTakeover = {
   readonly cause: string;
   readonly durationMs: number;
   readonly term: number;
@@ -18,7 +18,7 @@ export type NotedTakeover = {
 
 export type TrackStep = {
   readonly track: TakeoverTrack;
-  readonly takeover?: NotedTakeover;
+  readonly takeover?: RecordedTakeover;
 };
 
 /** The cause recorded for a switchover. */
@@ -28,7 +28,7 @@ export function stepTakeover(track: TakeoverTrack, transition: EngineTransition,
   const { from, to, term, epoch } = transition;
   if (to === "asking" || (to === "activating" && from === "holding")) {
     // A repeated quorum request belongs to the same takeover.
-    return { track: track ?? { cause: sayCause(transition), sinceMs: nowMs } };
+    return { track: track ?? { cause: formatCause(transition), sinceMs: nowMs } };
   }
   if (to === "activating") {
     return { track };
@@ -43,7 +43,7 @@ export function stepTakeover(track: TakeoverTrack, transition: EngineTransition,
   return { track: null };
 }
 
-function sayCause({ to, cause }: EngineTransition): string {
+function formatCause({ to, cause }: EngineTransition): string {
   if (to === "activating") {
     return PLANNED;
   }

@@ -13,7 +13,7 @@ import { type DataVolume } from "../objects/cluster-objects.ts";
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { sideName } from "../../../api/guest-names.ts";
 import { type GuestNotes } from "../objects/guest-notes.ts";
-import { type GuestSource, listClaimVolumes, listWrittenVolumes } from "./guest-source.ts";
+import { type GuestSource, listClaimVolumes, listWritableVolumes } from "./guest-source.ts";
 import { type PairView } from "./pair-view.ts";
 import { type Observed } from "./plan-types.ts";
 
@@ -33,8 +33,8 @@ const isFetched = ({ metadata }: DataVolume): boolean => metadata.annotations?.[
 export function hasFetchFailed(dataVolume: DataVolume, nowMs: number): boolean {
   const { phase, restartCount = 0 } = dataVolume.status ?? {};
   const isOverdue = nowMs - Date.parse(dataVolume.metadata.creationTimestamp ?? "") >= FETCH_MAX_MS;
-  const isHopeless = phase === "Failed" || restartCount >= RESTARTS_MAX || isOverdue;
-  return isFetched(dataVolume) && phase !== "Succeeded" && isHopeless;
+  const hasFailed = phase === "Failed" || restartCount >= RESTARTS_MAX || isOverdue;
+  return isFetched(dataVolume) && phase !== "Succeeded" && hasFailed;
 }
 
 export function planFetchNotes(
@@ -46,10 +46,10 @@ export function planFetchNotes(
   const fetches = fetchable.flatMap((disk) =>
     sides
       .filter(({ isOrigin }) => !isOrigin)
-      .map(({ mark, vmiName: { namespace } }) => {
+      .map(({ suffix: mark, vmiName: { namespace } }) => {
         const name = sideName(disk, mark);
-        const place = { namespace, name };
-        return { disk, name, dataVolume: observed.findDataVolume(place), claim: observed.findClaim(place) };
+        const ref = { namespace, name };
+        return { disk, name, dataVolume: observed.findDataVolume(ref), claim: observed.findClaim(ref) };
       }),
   );
   const unfetched = fetches
@@ -58,18 +58,18 @@ export function planFetchNotes(
     )
     .map(({ name }) => name);
   // Earlier releases created all of them empty. The claim of a deleted DataVolume remains, still empty, while a VMI uses it.
-  const madeEmpty = fetches
+  const createdEmpty = fetches
     .filter(({ disk, dataVolume, claim }) =>
       dataVolume === undefined ? claim !== undefined && notes.blank?.includes(disk) === true : !isFetched(dataVolume),
     )
     .map(({ disk }) => disk);
-  const blank = [...new Set([...madeEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))])];
+  const blank = [...new Set([...createdEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))])];
   return { unfetched: unfetched.length === 0 ? undefined : unfetched, blank: blank.length === 0 ? undefined : blank };
 }
 
 /** The names of CDs and read-only disks that are on claims. */
 function listUncopiedDisks(source: GuestSource): readonly string[] {
-  const written = listWrittenVolumes(source);
+  const written = listWritableVolumes(source);
   return listClaimVolumes(source)
     .filter((volume) => !written.includes(volume))
     .flatMap((volume) => readText(volume, "name") ?? []);

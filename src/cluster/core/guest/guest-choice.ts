@@ -1,12 +1,12 @@
 /** Selection of the guest name that identifies a ProtectedVM's objects. See vm-identity.ts. */
 import { type GuestPair } from "../../../api/guest-pair.ts";
-import { isGoing } from "../objects/cluster-objects.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
 import { choosePair, newGuestName } from "../objects/vm-identity.ts";
 import { hasJustLostPair, isPairLost } from "./lost-pair.ts";
 import { type Observed } from "./plan-types.ts";
 
 export function chooseGuestName(
-  { protectedVm, previous, namesakes }: Pick<Observed, "protectedVm" | "previous" | "namesakes">,
+  { protectedVm, previous, sameName: namesakes }: Pick<Observed, "protectedVm" | "previous" | "sameName">,
   findPair: (guest: string) => GuestPair | undefined,
 ): string {
   const fresh = newGuestName(protectedVm.metadata);
@@ -18,7 +18,7 @@ export function chooseGuestName(
   const isOwn = findPair(named) === undefined || namesakes.pairs.some(({ metadata }) => metadata.name === named);
   const last = isOwn ? named : fresh;
   // A deletion removes the GuestPair first, and must not continue with another VM's.
-  if (isGoing(protectedVm)) {
+  if (isTerminating(protectedVm)) {
     return last;
   }
   const hadPair = [isPairLost, hasJustLostPair].some((holds) => holds({ pair: undefined, previous }, last));

@@ -1,13 +1,13 @@
 /** Validation of networks that cannot fail over with a VM. */
-import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../../api/network-obstacles.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../../api/network-blockers.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { sayRefusal } from "../objects/template-obstacles.ts";
+import { formatBlockers } from "../objects/template-blockers.ts";
 import { type Observed } from "./plan-types.ts";
 
 /** The problems with their fixes; undefined if there are none. `spec` is that of the VM's VMIs. */
 export function findNetworkProblem({ protectedVm, findAttachment }: Observed, spec: Json): string | undefined {
   const { namespace = "" } = protectedVm.metadata;
-  return sayRefusal(listNetworkObstacles(spec, namespace, (key) => findAttachment?.(key)));
+  return formatBlockers(listNetworkBlockers(spec, namespace, (key) => findAttachment?.(key)));
 }
 
 /** A VM that has a pair is never refused, because it would get no new standby. */

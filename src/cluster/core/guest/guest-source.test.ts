@@ -1,9 +1,9 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { findAnySource, findSource, listCopiedDisks } from "./guest-source.ts";
+import { findAnySource, findSource, listReplicatedDisks } from "./guest-source.ts";
 
-const source = (disk: Json, volume: Json): Parameters<typeof listCopiedDisks>[0] => ({
+const source = (disk: Json, volume: Json): Parameters<typeof listReplicatedDisks>[0] => ({
   labels: {},
   annotations: {},
   dataVolumeTemplates: [],
@@ -14,8 +14,8 @@ const source = (disk: Json, volume: Json): Parameters<typeof listCopiedDisks>[0]
   },
 });
 
-const onVolume = { name: "data", isOfPod: false };
-const inPod = { name: "data", isOfPod: true };
+const onVolume = { name: "data", isPodLocal: false };
+const inPod = { name: "data", isPodLocal: true };
 
 test.each([
   { when: "a disk on a claim", disk: { disk: {} }, volume: { persistentVolumeClaim: {} }, copied: [onVolume] },
@@ -30,7 +30,7 @@ test.each([
   { when: "a token", disk: { disk: {} }, volume: { serviceAccount: {} }, copied: [inPod] },
   { when: "metrics", disk: { disk: {} }, volume: { downwardMetrics: {} }, copied: [] },
 ])("replicated disks: $when", ({ disk, volume, copied }) => {
-  expect(listCopiedDisks(source(disk, volume))).toEqual(copied);
+  expect(listReplicatedDisks(source(disk, volume))).toEqual(copied);
 });
 
 test.each([
@@ -41,13 +41,13 @@ test.each([
     preset: { preference: { name: "fedora" } },
     says: "fedora",
   },
-])("defaults that KubeVirt applies only to a VirtualMachine's own VMI: $when", ({ preset, says }) => {
+])("defaults that KubeVirt applies only to a VirtualMachine's own VMI: $when", ({ preset, says: message }) => {
   const virtualMachine = { metadata: { name: "web" }, spec: { ...preset, template: { spec: { domain: {} } } } };
   const protectedVm = { metadata: {}, spec: { virtualMachineRef: { name: "web" } } };
-  const observed = { protectedVm, virtualMachine, rivals: [], settings: { hookMode: "Sidecar" } };
+  const observed = { protectedVm, virtualMachine, conflictingVms: [], settings: { hookMode: "Sidecar" } };
   const given = observed as unknown as Parameters<typeof findSource>[0];
   expect(findSource(given)).toMatchObject(
-    says === undefined ? { tag: "found" } : { tag: "stalled", reason: "NotProtectable", message: textWith(says) },
+    message === undefined ? { tag: "found" } : { tag: "stalled", reason: "NotProtectable", message: textWith(message) },
   );
   // An existing protection can still be removed.
   expect(findAnySource(given).tag).toBe("found");
@@ -72,10 +72,10 @@ test.each([
     template: withSidecar({ pvc: {} }),
     says: "PersistentVolumeClaim",
   },
-])("hook requirements in mode $hookMode: a guest with $when", ({ hookMode, template, says }) => {
+])("hook requirements in mode $hookMode: a guest with $when", ({ hookMode, template, says: message }) => {
   const protectedVm = { metadata: {}, spec: { virtualMachineTemplate: { spec: { template } } } };
   const observed = { protectedVm, settings: { hookMode } } as unknown as Parameters<typeof findSource>[0];
   expect(findSource(observed)).toMatchObject(
-    says === undefined ? { tag: "found" } : { reason: "NotProtectable", message: textWith(says) },
+    message === undefined ? { tag: "found" } : { reason: "NotProtectable", message: textWith(message) },
   );
 });

@@ -1,13 +1,13 @@
 /** Source template of a guest's VMIs, from the ProtectedVM or from an adopted VirtualMachine. */
 import { type StalledReason } from "../../../api/conditions.ts";
-import { findPresetObstacle } from "../../../api/guest-obstacles.ts";
-import { completeInstance } from "../../../api/kubevirt-defaults.ts";
+import { findPresetBlocker } from "../../../api/guest-blockers.ts";
+import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { isWrittenDisk } from "../../../api/written-disk.ts";
 import { present } from "../../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { type VirtualMachine } from "../objects/cluster-objects.ts";
-import { listTemplateObstacles, sayRefusal } from "../objects/template-obstacles.ts";
-import { isOtherMachine, sayOtherMachine } from "./other-machine.ts";
+import { listTemplateBlockers, formatBlockers } from "../objects/template-blockers.ts";
+import { isVmReplaced, formatVmReplaced } from "./replaced-vm.ts";
 import { type Observed } from "./plan-types.ts";
 import { findNetworkRefusal } from "./guest-networks.ts";
 
@@ -32,14 +32,14 @@ export function findSource(observed: Observed): SourceChoice {
   }
   const { spec, annotations, virtualMachine } = choice.source;
   // Only a guest that is not protected yet is refused for this; a guest that was protected by an earlier version stays protected.
-  const preset = observed.pair === undefined ? findPresetObstacle(virtualMachine?.spec ?? {}) : undefined;
-  const ofPreset = preset === undefined ? undefined : `${preset.message}; ${preset.remedy}`;
+  const preset = observed.pair === undefined ? findPresetBlocker(virtualMachine?.spec ?? {}) : undefined;
+  const presetBlocker = preset === undefined ? undefined : `${preset.message}; ${preset.remedy}`;
   // The hook and the engine also validate the domain that KubeVirt generates.
-  const obstacles = listTemplateObstacles({ metadata: { annotations }, spec }, observed.settings.hookMode);
-  const obstacle = ofPreset ?? sayRefusal(obstacles) ?? findNetworkRefusal(observed, spec);
-  return obstacle === undefined
+  const blockers = listTemplateBlockers({ metadata: { annotations }, spec }, observed.settings.hookMode);
+  const blocker = presetBlocker ?? formatBlockers(blockers) ?? findNetworkRefusal(observed, spec);
+  return blocker === undefined
     ? choice
-    : { tag: "stalled", reason: "NotProtectable", message: `the VM cannot be protected: ${obstacle}` };
+    : { tag: "stalled", reason: "NotProtectable", message: `the VM cannot be protected: ${blocker}` };
 }
 
 /** Finds the source even if it cannot be protected, which is enough to end a protection. */
@@ -55,15 +55,15 @@ const found = (spec: unknown, virtualMachine: VirtualMachine | undefined): Sourc
 
 /** `spec` is that of the VirtualMachine, or of the ProtectedVM's template of one. */
 export const readGuestSource = (spec: unknown, virtualMachine: VirtualMachine | undefined): GuestSource => ({
-  labels: readTexts(spec, "template", "metadata", "labels"),
-  annotations: readTexts(spec, "template", "metadata", "annotations"),
-  spec: fixVolumes(completeInstance(readObject(spec, "template", "spec"))),
+  labels: readStringMap(spec, "template", "metadata", "labels"),
+  annotations: readStringMap(spec, "template", "metadata", "annotations"),
+  spec: disableHotplug(applyKubevirtDefaults(readObject(spec, "template", "spec"))),
   dataVolumeTemplates: readObjects(spec, "dataVolumeTemplates"),
   virtualMachine,
 });
 
 /** KubeVirt plugs a hotpluggable volume in after the start. A standby's QEMU needs all of its disks from the start. */
-function fixVolumes(spec: Json): Json {
+function disableHotplug(spec: Json): Json {
   const volumes = readObjects(spec, "volumes").map((volume) => {
     const kind = ["persistentVolumeClaim", "dataVolume"].find(
       (each) => readPath(volume, each, "hotpluggable") === true,
@@ -73,21 +73,21 @@ function fixVolumes(spec: Json): Json {
   return volumes.length === 0 ? spec : { ...spec, volumes };
 }
 
-function readTexts(value: unknown, ...path: readonly string[]): Readonly<Record<string, string>> {
+function readStringMap(value: unknown, ...path: readonly string[]): Readonly<Record<string, string>> {
   const entries = Object.entries(readObject(value, ...path));
   return Object.fromEntries(entries.filter((entry): entry is [string, string] => typeof entry[1] === "string"));
 }
 
 function findVirtualMachine(observed: Observed, name: string): SourceChoice {
-  const { virtualMachine, rivals, protectedVm } = observed;
+  const { virtualMachine, conflictingVms: rivals, protectedVm } = observed;
   if (virtualMachine === undefined) {
     const message = `there is no VirtualMachine ${name} in the namespace; create it, or reference another one in a new ProtectedVM`;
     return { tag: "stalled", reason: "VirtualMachineNotFound", message };
   }
-  if (isOtherMachine(observed)) {
-    return { tag: "stalled", reason: "VirtualMachineReplaced", message: sayOtherMachine(observed) };
+  if (isVmReplaced(observed)) {
+    return { tag: "stalled", reason: "VirtualMachineReplaced", message: formatVmReplaced(observed) };
   }
-  const earlier = rivals.find((rival) => isEarlier(rival.metadata, protectedVm.metadata));
+  const earlier = rivals.find((other) => isEarlier(other.metadata, protectedVm.metadata));
   if (earlier !== undefined) {
     const message = `${name} is already protected by ProtectedVM ${earlier.metadata.name}; delete one of the two`;
     return { tag: "stalled", reason: "VirtualMachineTaken", message };
@@ -116,7 +116,7 @@ const POD_IMAGES = ["containerDisk", "emptyDisk"];
  * tokens, so they are replicated, however they are attached, to keep their content stable. Downward metrics are
  * read-only and stay per side.
  */
-const POD_SETTINGS = [
+const CONFIG_VOLUMES = [
   "cloudInitNoCloud",
   "cloudInitConfigDrive",
   "sysprep",
@@ -130,23 +130,23 @@ const POD_SETTINGS = [
 export const claimNameOf = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
 
-type CopiedDisk = { readonly name: string; readonly isOfPod: boolean };
+type ReplicatedDisk = { readonly name: string; readonly isPodLocal: boolean };
 
 /** Lists the replicated disks. PVC-backed CD-ROMs and read-only disks are excluded; see fetched-disks.ts. */
-export function listCopiedDisks({ spec }: GuestSource): readonly CopiedDisk[] {
+export function listReplicatedDisks({ spec }: GuestSource): readonly ReplicatedDisk[] {
   const volumes = readObjects(spec, "volumes");
   return readObjects(spec, "domain", "devices", "disks").flatMap((disk) => {
     const name = present(readText(disk, "name"), "a disk has a name");
     const volume = volumes.find((each) => readText(each, "name") === name) ?? {};
-    const isWritten = isWrittenDisk(disk);
-    const isOf = (kinds: readonly string[]): boolean => kinds.some((kind) => isJson(volume[kind]));
-    const isOfPod = isOf(POD_SETTINGS) || (isWritten && isOf(POD_IMAGES));
-    return isOfPod || (isWritten && isVolumeOnClaim(volume)) ? [{ name, isOfPod }] : [];
+    const isWritable = isWrittenDisk(disk);
+    const hasKind = (kinds: readonly string[]): boolean => kinds.some((kind) => isJson(volume[kind]));
+    const isPodLocal = hasKind(CONFIG_VOLUMES) || (isWritable && hasKind(POD_IMAGES));
+    return isPodLocal || (isWritable && isVolumeOnClaim(volume)) ? [{ name, isPodLocal }] : [];
   });
 }
 
 /** Lists the writable PVC-backed volumes. */
-export function listWrittenVolumes(source: GuestSource): readonly Json[] {
-  const copied = new Set(listCopiedDisks(source).map(({ name }) => name));
+export function listWritableVolumes(source: GuestSource): readonly Json[] {
+  const copied = new Set(listReplicatedDisks(source).map(({ name }) => name));
   return listClaimVolumes(source).filter((volume) => copied.has(readText(volume, "name") ?? ""));
 }

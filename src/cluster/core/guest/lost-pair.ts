@@ -25,22 +25,22 @@ export const hasJustLostPair = ({ pair, previous }: PairAndStatus, guest: string
   previous?.guest === guest &&
   (previous.term ?? previous.liveProtection?.targetNode) !== undefined;
 
-export function sayPairLost(observed: Observed, guest: string): PairLoss {
+export function describePairLoss(observed: Observed, guest: string): PairLoss {
   const { previous, settings, claims, dataVolumes } = observed;
-  const said = isPairLost(observed, guest) ? previous?.conditions?.find(({ type }) => type === "Stalled") : undefined;
+  const existing = isPairLost(observed, guest) ? previous?.conditions?.find(({ type }) => type === "Stalled") : undefined;
   const volumes = new Set(
     [...dataVolumes, ...claims].map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
   );
   const message =
-    `GuestPair ${settings.namespace}/${guest} was deleted${sayLastPlace(observed)}; nothing is created or deleted. Apply ` +
+    `GuestPair ${settings.namespace}/${guest} was deleted${formatLastLocation(observed)}; nothing is created or deleted. Apply ` +
     "the GuestPair again from a backup that has its current nodes. Or copy the volumes that you need (created for the " +
     `VM: ${[...volumes].join(", ") || "none"}), annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, ` +
     "and delete it, which deletes them";
   // Only the first message can know where the guest ran.
-  return { reason: "PairLost", message: said?.message ?? message };
+  return { reason: "PairLost", message: existing?.message ?? message };
 }
 
-function sayLastPlace({ previous }: Observed): string {
+function formatLastLocation({ previous }: Observed): string {
   const { node, vmi } = previous?.primary ?? {};
   return node === undefined || vmi === undefined ? "" : ` while the VM ran on ${node}, in ${vmi.namespace}/${vmi.name}`;
 }

@@ -14,10 +14,10 @@ export const findPairTsc = ({ primary, notes }: PairView): number | undefined =>
 
 /** A standby can have another frequency if it was created together with the primary, or by an older release. */
 export function findTscMismatch({ primary }: PairView, { vmi }: PairSide): string | undefined {
-  const [wanted, own] = [readInstanceTsc(primary?.vmi), readInstanceTsc(vmi)];
-  return wanted === undefined || own === undefined || own === wanted
+  const [expected, own] = [readInstanceTsc(primary?.vmi), readInstanceTsc(vmi)];
+  return expected === undefined || own === undefined || own === expected
     ? undefined
-    : `its TSC frequency is ${own} Hz, and the VM's ${wanted} Hz`;
+    : `its TSC frequency is ${own} Hz, and the VM's ${expected} Hz`;
 }
 
 function readInstanceTsc(vmi: Vmi | undefined): number | undefined {

@@ -31,8 +31,8 @@ function view(sides: readonly PairReport[], areReady = true, forMs = 20_000): Pa
 
 const inSync = { type: "InSync", status: "True", reason: "Protected", message: "", lastTransitionTime: at(0) } as const;
 
-const report = (node: string, said: Parameters<typeof buildReport>[0], ageMs: number): PairReport => ({
-  ...buildReportedSide(node, buildReport({ primaryNode: "node-a", ...said })),
+const report = (node: string, reported: Parameters<typeof buildReport>[0], ageMs: number): PairReport => ({
+  ...buildReportedSide(node, buildReport({ primaryNode: "node-a", ...reported })),
   reportedAt: at(-ageMs),
 });
 
@@ -66,19 +66,19 @@ test.each([
   { when: "it was fenced, for the other side has the guest", said: { role: "fenced", state: "ended" }, is: true },
   { when: "the other side is on its way to run it", said: { role: "standby", state: "activating" }, is: true },
   { when: "a standby waits", said: { role: "standby", state: "waiting" }, is: false },
-] as const)("between two engines: $when", ({ said, is }) => {
+] as const)("between two engines: $when", ({ said: reported, is }) => {
   const waiting = report("node-b", { role: "standby", state: "waiting" }, 1_000);
-  expect(view([report("node-a", said, 1_000), waiting]).isBetween).toBe(is);
+  expect(view([report("node-a", reported, 1_000), waiting]).isInTransition).toBe(is);
   // An old report does not indicate a transition.
-  expect(view([report("node-a", said, 60_000), waiting]).isBetween).toBe(false);
+  expect(view([report("node-a", reported, 60_000), waiting]).isInTransition).toBe(false);
 });
 
 test("a side that requests a new QEMU cannot resume the guest", () => {
-  const asking = {
+  const requesting = {
     ...report("node-a", { role: "starting", state: "running" }, 1_000),
     wantedShape: "primary" as const,
   };
-  expect(view([asking]).isBetween).toBe(false);
+  expect(view([requesting]).isInTransition).toBe(false);
 });
 
 test.each([

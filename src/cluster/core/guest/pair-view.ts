@@ -6,23 +6,23 @@ import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
 import { OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
-import { isGoing, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
+import { isTerminating, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
 import { mergeFaults } from "../faults/component-faults.ts";
-import { type GuestNotes, parseNotes, readNotedTerm } from "../objects/guest-notes.ts";
-import { sideMark, readSideMark } from "../../../api/guest-names.ts";
-import { findLackToMove } from "../objects/hand-over-needs.ts";
+import { type GuestNotes, parseNotes, readRecordedTerm } from "../objects/guest-notes.ts";
+import { sideSuffix, parseSideSuffix } from "../../../api/guest-names.ts";
+import { findUnmetSwitchoverCondition } from "../objects/switchover-preconditions.ts";
 import { findMaintenance } from "../objects/maintenance.ts";
-import { isNodeReady, LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-fitness.ts";
+import { isNodeReady, LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-eligibility.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
 import { type Observed } from "./plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-export type SidePlace = "first" | "second";
+export type SideSlot = "first" | "second";
 
 export type PairSide = {
   readonly node: string;
-  readonly place: SidePlace;
-  readonly mark: string;
+  readonly slot: SideSlot;
+  readonly suffix: string;
   readonly vmiName: ObjectName;
   readonly vmi: Vmi | undefined;
   readonly report: PairReport | undefined;
@@ -32,7 +32,7 @@ export type PairSide = {
   /** This side is the adopted VirtualMachine's own instance. */
   readonly isVirtualMachine: boolean;
   /** The agent has stopped reporting, so its last report is stale. */
-  readonly isSilent: boolean;
+  readonly isUnresponsive: boolean;
   /** A drain is evicting this side's VMI. */
   readonly isEvacuated: boolean;
   /** A drain marked the VMI for eviction and was then cancelled. */
@@ -44,7 +44,7 @@ export type PairSide = {
 export type PairView = {
   readonly pair: GuestPair;
   readonly notes: GuestNotes;
-  /** The side whose `place` is `first` comes first. */
+  /** The side whose `slot` is `first` comes first. */
   readonly sides: readonly [PairSide, PairSide];
   /** The term of the quorum's record, as last reported; 0 while there is no record. */
   readonly term: number;
@@ -56,39 +56,39 @@ export type PairView = {
   /**
    * The standby is in sync and not terminating. A deleted VMI keeps its QEMU for half a minute, but no guest may move there.
    */
-  readonly isWhole: boolean;
+  readonly isRedundant: boolean;
   /** The guest has never run on either side. */
   readonly isNew: boolean;
   /** The guest shut itself down. */
-  readonly hasEnded: boolean;
+  readonly hasShutDown: boolean;
   /** No side reports running the guest, briefly, during a role change or an engine replacement. */
-  readonly isBetween: boolean;
+  readonly isInTransition: boolean;
   /** Faults of the guest's components; see component-faults.ts. */
   readonly faults: readonly FaultStatus[];
 };
 
 /** The side that runs a guest reports at least once a minute; see side-status.ts. */
-const SILENT_AFTER_MS = 75_000;
+const UNRESPONSIVE_AFTER_MS = 75_000;
 /** An older report does not indicate a transition in progress. */
-const CHANGE_IS_NEWS_MS = 30_000;
+const TRANSITION_REPORT_AGE_MAX_MS = 30_000;
 /**
  * After an API server outage, nodes are marked NotReady immediately and all reports are old. Live agents retry every
  * five seconds and report within this time, even on a busy node.
  */
-const HEARD_WITHIN_MS = 20_000;
+const RECONNECT_GRACE_MS = 20_000;
 
 export function viewPair(observed: Observed, pair: GuestPair): PairView {
-  const notes = parseNotes(pair) ?? guessNotes(pair, observed);
+  const notes = parseNotes(pair) ?? inferNotes(pair, observed);
   const [one, other] = pair.spec.sides.map((side) => viewSide(observed, { pair, notes, side }));
   const [left, right] = [present(one, "a pair has sides"), present(other, "a pair has two sides")];
-  const sides = left.place === "first" ? ([left, right] as const) : ([right, left] as const);
+  const sides = left.slot === "first" ? ([left, right] as const) : ([right, left] as const);
   const reports = sides.flatMap(({ report }) => (report === undefined ? [] : [report]));
   const term = Math.max(0, ...reports.map((report) => report.term));
-  const primary = sides.find((side) => runsIn(side, term));
-  const isInSync = saysInSync(primary);
-  const isNew = Math.max(term, readNotedTerm(notes)) === 0;
-  const isStandbyGoing = sides.some((side) => side !== primary && side.vmi !== undefined && isGoing(side.vmi));
-  const hasEnded = primary === undefined && reports.some(({ role, term: at }) => role === "ended" && at === term);
+  const primary = sides.find((side) => isPrimaryInTerm(side, term));
+  const isInSync = reportsInSync(primary);
+  const isNew = Math.max(term, readRecordedTerm(notes)) === 0;
+  const isStandbyTerminating = sides.some((side) => side !== primary && side.vmi !== undefined && isTerminating(side.vmi));
+  const hasShutDown = primary === undefined && reports.some(({ role, term: at }) => role === "ended" && at === term);
   return {
     pair,
     notes,
@@ -97,15 +97,15 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
     primary,
     standby: primary === undefined ? undefined : findStandby(sides, primary, isInSync),
     isInSync,
-    isWhole: isInSync && !isStandbyGoing,
+    isRedundant: isInSync && !isStandbyTerminating,
     isNew,
-    hasEnded,
+    hasShutDown,
     faults: listFaults(observed, sides),
-    isBetween: primary === undefined && !isNew && !hasEnded && sides.some((side) => isBetween(side, observed.nowMs)),
+    isInTransition: primary === undefined && !isNew && !hasShutDown && sides.some((side) => isInTransition(side, observed.nowMs)),
   };
 }
 
-const saysInSync = (side: PairSide | undefined): boolean => isTrue(side?.report?.conditions, "InSync");
+const reportsInSync = (side: PairSide | undefined): boolean => isTrue(side?.report?.conditions, "InSync");
 
 /** Works also for a guest that has no sides yet, or none any more. */
 export function listFaults(observed: Observed, sides: readonly PairSide[]): readonly FaultStatus[] {
@@ -114,34 +114,34 @@ export function listFaults(observed: Observed, sides: readonly PairSide[]): read
     previous: previous?.faults ?? [],
     sides: sides.map((side) => ({
       node: side.node,
-      seen: listSeen(side),
-      lostSinceMs: isLost(side, nowMs) ? side.state.awaySinceMs : undefined,
+      seen: listReportedFaults(side),
+      lostSinceMs: isLost(side, nowMs) ? side.state.unavailableSinceMs : undefined,
       isCordoned: isCordoned(side.state),
-      isMaintained: isMaintained(side),
+      isInMaintenance: isSideInMaintenance(side),
     })),
-    isReady: (node) => readNodeState(node, nodes, agents).awaySinceMs === undefined,
+    isReady: (node) => readNodeState(node, nodes, agents).unavailableSinceMs === undefined,
     limit: protectedVm.spec.failover.isolateAfterFaults,
     clear: protectedVm.metadata.annotations?.[requestAnnotations.clearFaults],
     nowMs,
   });
 }
 
-const listSeen = ({ report, isSilent }: PairSide): readonly SeenFault[] | undefined =>
-  report === undefined || isSilent ? undefined : (report.faults ?? []);
+const listReportedFaults = ({ report, isUnresponsive }: PairSide): readonly SeenFault[] | undefined =>
+  report === undefined || isUnresponsive ? undefined : (report.faults ?? []);
 
 /** The last report counts even if the agent is unresponsive, because that does not repair hardware. */
 export const listSideHardware = ({ state, report }: PairSide): readonly HardwareFault[] =>
   listNodeFaults(state.node, report?.hardwareFaults);
 
 /** Both sides may claim to be primary: briefly after a takeover, and indefinitely if the former primary is down. */
-function runsIn({ report, isSilent, node }: PairSide, term: number): boolean {
+function isPrimaryInTerm({ report, isUnresponsive, node }: PairSide, term: number): boolean {
   const isPrimary = report?.role === "primary" || report?.role === "released";
-  return isPrimary && !isSilent && report.term === term && (report.primaryNode ?? node) === node;
+  return isPrimary && !isUnresponsive && report.term === term && (report.primaryNode ?? node) === node;
 }
 
 /** A standby that the primary is in sync with is alive, regardless of its node's conditions. */
 function findStandby(sides: readonly PairSide[], primary: PairSide, isInSync: boolean): PairSide | undefined {
-  return sides.find((side) => side !== primary && side.report?.role === "standby" && (isInSync || !side.isSilent));
+  return sides.find((side) => side !== primary && side.report?.role === "standby" && (isInSync || !side.isUnresponsive));
 }
 
 /** True if the side has no running guest and boots it from disk. */
@@ -154,20 +154,20 @@ export const isHandingOver = ({ report }: PairSide): boolean => report?.state ==
  * True during a switchover, which needs both sides. A primary that dies meanwhile blocks nothing: either its peer takes
  * over in a later term or it becomes unresponsive, and in both cases it stops counting as primary.
  */
-export const isUnderWay = ({ primary }: PairView): boolean => primary !== undefined && isHandingOver(primary);
+export const isSwitchingOver = ({ primary }: PairView): boolean => primary !== undefined && isHandingOver(primary);
 
 /**
  * True if the current standby is in sync. After a side is replaced, the primary's last report still describes the
  * former standby, as does the next one if the agent writes it before its engine is updated.
  */
-export const isCopyWhole = ({ isInSync, primary, standby, pair }: PairView): boolean =>
+export const isCurrentStandbyInSync = ({ isInSync, primary, standby, pair }: PairView): boolean =>
   isInSync && standby !== undefined && (primary?.report?.observedGeneration ?? 0) >= (pair.metadata.generation ?? 0);
 
 export const isColdState = (state: string): boolean => state === "coldWaiting" || state === "booting";
 
 /** A side that needs another QEMU runs nothing. */
-function isBetween({ report, node }: PairSide, nowMs: number): boolean {
-  if (report === undefined || elapsedSince(Date.parse(report.reportedAt), nowMs) > CHANGE_IS_NEWS_MS) {
+function isInTransition({ report, node }: PairSide, nowMs: number): boolean {
+  if (report === undefined || elapsedSince(Date.parse(report.reportedAt), nowMs) > TRANSITION_REPORT_AGE_MAX_MS) {
     return false;
   }
   const { role, state, primaryNode, wantedShape } = report;
@@ -189,22 +189,22 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
   const isOrigin = notes.origin === node;
   return {
     node,
-    place: notes.first === node ? "first" : "second",
-    mark: markOf(protectedVm, node, vmiName),
+    slot: notes.first === node ? "first" : "second",
+    suffix: suffixOf(protectedVm, node, vmiName),
     vmiName,
     ...viewInstance(observed, { vmi: observed.findVmi(vmiName), state, drained: notes.drained }),
     report,
     state,
     isOrigin,
     isVirtualMachine: isOrigin && protectedVm.spec.virtualMachineRef !== undefined,
-    isSilent: isAwayFor(state, nowMs, HEARD_WITHIN_MS) && reportAgeMs > SILENT_AFTER_MS,
+    isUnresponsive: isUnavailableFor(state, nowMs, RECONNECT_GRACE_MS) && reportAgeMs > UNRESPONSIVE_AFTER_MS,
   };
 }
 
 /** The instance's name has the suffix that the side was created with, also after a restore that has changed the uid. */
-function markOf({ metadata, spec }: Observed["protectedVm"], node: string, { name }: ObjectName): string {
-  const named = name === spec.virtualMachineRef?.name ? undefined : readSideMark(name);
-  return named ?? sideMark(metadata.uid ?? "", node);
+function suffixOf({ metadata, spec }: Observed["protectedVm"], node: string, { name }: ObjectName): string {
+  const named = name === spec.virtualMachineRef?.name ? undefined : parseSideSuffix(name);
+  return named ?? sideSuffix(metadata.uid ?? "", node);
 }
 
 type Instance = Pick<PairSide, "vmi" | "isEvacuated" | "isDrainCancelled" | "isOutdated">;
@@ -217,25 +217,25 @@ type InstanceInput = {
 
 function viewInstance({ settings }: Observed, { vmi, state, drained = [] }: InstanceInput): Instance {
   const isOutdated = vmi?.metadata.labels?.[OUTDATED_LABEL] !== undefined;
-  if (vmi === undefined || !isAskedToGo(vmi) || isCordoned(state)) {
-    return { vmi, isEvacuated: isAskedToGo(vmi), isDrainCancelled: false, isOutdated };
+  if (vmi === undefined || !isMarkedForEviction(vmi) || isCordoned(state)) {
+    return { vmi, isEvacuated: isMarkedForEviction(vmi), isDrainCancelled: false, isOutdated };
   }
   const isDrainCancelled = drained.includes(vmi.metadata.uid ?? "");
   const isRenewed = isOutdated && settings.renewsLaunchers;
   return { vmi, isEvacuated: !isDrainCancelled && !isRenewed, isDrainCancelled, isOutdated };
 }
 
-const isAskedToGo = (vmi: Vmi | undefined): boolean => (vmi?.status?.evacuationNodeName ?? "") !== "";
+const isMarkedForEviction = (vmi: Vmi | undefined): boolean => (vmi?.status?.evacuationNodeName ?? "") !== "";
 
 /** Lists the UIDs of VMIs that a drain has marked for eviction. Deleted VMIs are dropped at the next change. */
 export function listDrained({ sides, notes }: PairView): GuestNotes["drained"] {
-  const noted = notes.drained ?? [];
+  const recorded = notes.drained ?? [];
   const instances = sides.flatMap(({ vmi, state }) => {
     const uid = vmi?.metadata.uid ?? "";
-    const isDrained = isAskedToGo(vmi) && (isCordoned(state) || noted.includes(uid));
+    const isDrained = isMarkedForEviction(vmi) && (isCordoned(state) || recorded.includes(uid));
     return vmi === undefined ? [] : [{ uid, isDrained }];
   });
-  const isSame = instances.every(({ uid, isDrained }) => isDrained === noted.includes(uid));
+  const isSame = instances.every(({ uid, isDrained }) => isDrained === recorded.includes(uid));
   const uids = instances.filter(({ isDrained }) => isDrained).map(({ uid }) => uid);
   return isSame ? notes.drained : uids;
 }
@@ -249,25 +249,25 @@ const isCordoned = ({ node }: NodeState): boolean => node?.spec?.unschedulable =
 /**
  * If the notes are missing, the guest keeps its sides. The operator lists the first side first, in the VM's namespace.
  */
-function guessNotes({ spec }: GuestPair, { protectedVm }: Observed): GuestNotes {
+function inferNotes({ spec }: GuestPair, { protectedVm }: Observed): GuestNotes {
   const { namespace } = protectedVm.metadata;
   const first = spec.sides.find(({ vmi }) => vmi.namespace === namespace) ?? spec.sides[0];
   const node = present(first, "a pair has sides").node;
   return { first: node, origin: node, machine: {} };
 }
 
-export const isMaintained = ({ state }: PairSide): boolean => findMaintenance(state.node) !== undefined;
+export const isSideInMaintenance = ({ state }: PairSide): boolean => findMaintenance(state.node) !== undefined;
 
 /** The node or its agent has been unavailable for longer than a restart takes. */
-export const isLost = ({ state }: PairSide, nowMs: number): boolean => isAwayFor(state, nowMs, LOSS_GRACE_MS);
+export const isLost = ({ state }: PairSide, nowMs: number): boolean => isUnavailableFor(state, nowMs, LOSS_GRACE_MS);
 
 /** On a Ready node a future time is the end of the agent's termination grace period. Otherwise it comes from a wrong clock. */
-export const isAwayFor = ({ node, awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
+export const isUnavailableFor = ({ node, unavailableSinceMs: awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
   awaySinceMs !== undefined && (isNodeReady(node) ? nowMs - awaySinceMs : elapsedSince(awaySinceMs, nowMs)) >= ms;
 
 /** Finds what blocks a switchover to a standby that is in sync. */
-export const findMoveLack = (view: PairView): string | undefined =>
-  view.primary && findLackToMove(view.primary.report, peerOf(view, view.primary).report);
+export const findSwitchoverBlocker = (view: PairView): string | undefined =>
+  view.primary && findUnmetSwitchoverCondition(view.primary.report, peerOf(view, view.primary).report);
 
 export const peerOf = ({ sides: [first, second] }: PairView, side: PairSide): PairSide =>
   side.node === first.node ? second : first;

@@ -20,9 +20,9 @@ import {
 import { type PortRange, type UsedPorts } from "../objects/engine-ports.ts";
 import { type PairTraffic } from "../objects/link-capacity.ts";
 import { type Neighbour } from "../objects/neighbours.ts";
-import { type PairBrief } from "../objects/pair-brief.ts";
-import { type RecoveryFacts, type RecoveryStep } from "./recovery-facts.ts";
-import { type FindAttachment } from "../../../api/network-obstacles.ts";
+import { type PairSummary } from "../objects/pair-summary.ts";
+import { type ObservedRecovery, type RecoveryStep } from "./recovery-types.ts";
+import { type FindAttachment } from "../../../api/network-blockers.ts";
 
 export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 
@@ -55,12 +55,12 @@ export type Observed = {
   /** The name of the VM's GuestPair, and the label of its objects; see guest-choice.ts. */
   readonly guest: string;
   /** Objects created for any ProtectedVM with this namespace and name, regardless of its UID. */
-  readonly namesakes: { readonly pairs: readonly GuestPair[]; readonly volumes: readonly (DataVolume | Claim)[] };
+  readonly sameName: { readonly pairs: readonly GuestPair[]; readonly volumes: readonly (DataVolume | Claim)[] };
   readonly settings: OperatorSettings;
   /** The VirtualMachine that virtualMachineRef names. */
   readonly virtualMachine: VirtualMachine | undefined;
   /** Other ProtectedVMs that name the same VirtualMachine. */
-  readonly rivals: readonly ProtectedVm[];
+  readonly conflictingVms: readonly ProtectedVm[];
   /** The SplitSitePair that placement.splitSitePairRef names. */
   readonly splitSitePair: SplitSitePair | undefined;
   /** The DRPolicy that disasterRecovery.policyRef names. */
@@ -91,13 +91,13 @@ export type Observed = {
   readonly load: ReadonlyMap<string, number>;
   /** Nodes isolated after repeated faults of other guests. */
   readonly isolatedNodes: ReadonlySet<string>;
-  readonly others: readonly PairBrief[];
+  readonly others: readonly PairSummary[];
   /** Replication traffic of other guests. */
-  readonly linkUses: readonly PairTraffic[];
+  readonly linkUsage: readonly PairTraffic[];
   /** Related ProtectedVMs in the namespace, read on access. */
   readonly neighbours: readonly Neighbour[];
   /** Undefined without spec.recoverFrom. */
-  readonly recovery: RecoveryFacts | undefined;
+  readonly recovery: ObservedRecovery | undefined;
   /** Probe results. Undefined until this leader has any, and "off" if monitoring is disabled. */
   readonly monitoring?: ProtectedVmStatus["monitoring"] | "off";
   /** The message of the API server's last refusal, which needs user action. */
@@ -111,7 +111,7 @@ export type Observed = {
 export type DesiredPair = Omit<GuestPair, "status">;
 
 /** Labels and annotations of every object that is created for a guest. */
-export type Marks = {
+export type GuestMetadata = {
   readonly labels: Readonly<Record<string, string>>;
   readonly annotations: Readonly<Record<string, string>>;
 };
@@ -121,7 +121,7 @@ export type DeletableKind = "VirtualMachineInstance" | "PersistentVolumeClaim" |
 /** All actions are idempotent. A plan has at most one destructive action, which comes last. */
 export type Action =
   /** Also writes the annotation with the VM's id. */
-  | { readonly tag: "applyFinalizer"; readonly annotations: Marks["annotations"] }
+  | { readonly tag: "applyFinalizer"; readonly annotations: GuestMetadata["annotations"] }
   | { readonly tag: "removeFinalizer" }
   | { readonly tag: "applyPair"; readonly pair: DesiredPair }
   /** Succeeds if the object already exists. */
@@ -132,7 +132,7 @@ export type Action =
       readonly kind: "Secret" | "ConfigMap";
       readonly source: ObjectName;
       readonly target: ObjectName;
-      readonly metadata: Marks;
+      readonly metadata: GuestMetadata;
     }
   /** A JSON merge patch, with a resourceVersion precondition where needed. */
   | {
@@ -149,7 +149,7 @@ export type Action =
       /** If this is given, the object is deleted only while it has this version. */
       readonly resourceVersion?: string | undefined;
       /** For the log. */
-      readonly why: string;
+      readonly reason: string;
     }
   /** Thaws the guest's file systems in this VMI. */
   | { readonly tag: "thawInstance"; readonly name: ObjectName }
@@ -166,7 +166,7 @@ export type Action =
   | {
       readonly tag: "clearRequest";
       readonly annotation: string;
-      readonly leaves?: Readonly<Record<string, string>> | undefined;
+      readonly resultAnnotations?: Readonly<Record<string, string>> | undefined;
     }
   /** A step in recovering the guest from the vault. */
   | { readonly tag: "recover"; readonly step: RecoveryStep }
@@ -174,17 +174,17 @@ export type Action =
   | { readonly tag: "forgetReports"; readonly nodes: readonly string[] };
 
 /** With `resourceVersion` the instance is deleted only if it has not changed since. */
-export function deleteInstance({ metadata }: Vmi, why: string, resourceVersion?: string): Action {
+export function deleteInstance({ metadata }: Vmi, reason: string, resourceVersion?: string): Action {
   const name = { namespace: metadata.namespace ?? "", name: metadata.name };
-  return { tag: "deleteObject", kind: "VirtualMachineInstance", name, uid: metadata.uid, resourceVersion, why };
+  return { tag: "deleteObject", kind: "VirtualMachineInstance", name, uid: metadata.uid, resourceVersion, reason };
 }
 
-const TAKES_AWAY: ReadonlySet<Action["tag"]> = new Set(["deleteObject", "removeFinalizer"] as const);
+const DESTRUCTIVE_ACTIONS: ReadonlySet<Action["tag"]> = new Set(["deleteObject", "removeFinalizer"] as const);
 
 /** Limits a pass to one destructive action, placed last, so that the next pass can observe its result. */
 export function limitActions(actions: readonly Action[]): readonly Action[] {
-  const isFinal = (action: Action): boolean => TAKES_AWAY.has(action.tag);
-  return [...actions.filter((action) => !isFinal(action)), ...actions.filter(isFinal).slice(0, 1)];
+  const isDestructive = (action: Action): boolean => DESTRUCTIVE_ACTIONS.has(action.tag);
+  return [...actions.filter((action) => !isDestructive(action)), ...actions.filter(isDestructive).slice(0, 1)];
 }
 
 export type EventReason =

@@ -7,28 +7,28 @@
  * the backup.
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
-import { completeInstance } from "../../../api/kubevirt-defaults.ts";
-import { KEPT_MACHINE_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
+import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
+import { VM_MANIFEST_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { isSecretName } from "../../../lib/secret-names.ts";
 import { readMemorySize, readSockets } from "../objects/guest-size.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
-import { type GuestSource, listCopiedDisks } from "./guest-source.ts";
+import { type GuestSource, listReplicatedDisks } from "./guest-source.ts";
 import { readOriginalSpec } from "./original-spec.ts";
 import { encodeFirmware, type GuestIdentity, macAddressOf } from "./twin-template.ts";
 
-type KeptGuest = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
-type Machine = KeptGuest["machine"];
+type GuestDescription = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
+type Machine = GuestDescription["machine"];
 
 const MIB = 2 ** 20;
 
-export function encodeRecoveredGuest(source: GuestSource, identity: GuestIdentity): KeptGuest {
+export function encodeRecoveredGuest(source: GuestSource, identity: GuestIdentity): GuestDescription {
   const manifest = JSON.stringify(sortFields(encodeManifest(source, identity)));
   return {
     uid: identity.series ?? source.virtualMachine?.metadata.uid ?? identity.uid,
     name: `${identity.namespace}/${identity.name}`,
     machine: encodeMachine(source, identity),
-    ...(manifest.length > KEPT_MACHINE_LENGTH_MAX ? {} : { manifest }),
+    ...(manifest.length > VM_MANIFEST_LENGTH_MAX ? {} : { manifest }),
   };
 }
 
@@ -52,7 +52,7 @@ function encodeMachine(source: GuestSource, { uid }: GuestIdentity): Machine {
 /** Lists the disks that are in the recovery points, the boot disk first. */
 function listDisks(source: GuestSource): Machine["disks"] {
   const disks = readObjects(source.spec, "domain", "devices", "disks");
-  const copied = listCopiedDisks(source).map(({ name }) => {
+  const copied = listReplicatedDisks(source).map(({ name }) => {
     const disk = disks.find((each) => readText(each, "name") === name) ?? {};
     const bus = readText(disk, "disk", "bus") ?? readText(disk, "cdrom", "bus");
     return { id: name, bus: chooseBus(bus), order: Number(disk["bootOrder"] ?? Infinity) };
@@ -77,14 +77,14 @@ function chooseModel(model = "virtio"): Machine["nics"][number]["model"] {
  */
 function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
   const { virtualMachine } = source;
-  const owners =
+  const original =
     virtualMachine === undefined
       ? {
           dataVolumeTemplates: source.dataVolumeTemplates,
           template: { metadata: { labels: source.labels, annotations: source.annotations }, spec: source.spec },
         }
       : readOriginalSpec(virtualMachine);
-  const volumes = readObjects(owners, "dataVolumeTemplates").map(encodeEmptyVolume);
+  const volumes = readObjects(original, "dataVolumeTemplates").map(encodeEmptyVolume);
   const { labels = {} } = virtualMachine?.metadata ?? {};
   return {
     apiVersion: "kubevirt.io/v1",
@@ -92,17 +92,17 @@ function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
     metadata: {
       name: virtualMachine?.metadata.name ?? identity.name,
       namespace: identity.namespace,
-      labels: pickOwn(labels),
+      labels: sanitizeMetadata(labels),
     },
     spec: {
       runStrategy: "Manual",
       ...(volumes.length === 0 ? {} : { dataVolumeTemplates: volumes }),
       template: {
         metadata: {
-          labels: pickOwn(readObject(owners, "template", "metadata", "labels")),
-          annotations: pickOwn(readObject(owners, "template", "metadata", "annotations")),
+          labels: sanitizeMetadata(readObject(original, "template", "metadata", "labels")),
+          annotations: sanitizeMetadata(readObject(original, "template", "metadata", "annotations")),
         },
-        spec: encodeInstanceSpec(source, readObject(owners, "template", "spec"), identity),
+        spec: encodeInstanceSpec(source, readObject(original, "template", "spec"), identity),
       },
     },
   };
@@ -118,14 +118,14 @@ function encodeEmptyVolume(template: Json): Json {
 }
 
 /** Twinrun's own keys, hook sidecars (which are executable) and copies of the whole object are not exported. */
-const FOREIGN = /^(twinrun[.]dev|hooks[.]kubevirt[.]io|kubectl[.]kubernetes[.]io)[/]/;
+const EXCLUDED_PREFIXES = /^(twinrun[.]dev|hooks[.]kubevirt[.]io|kubectl[.]kubernetes[.]io)[/]/;
 
-const pickOwn = (texts: Json): Json =>
-  Object.fromEntries(Object.entries(texts).filter(([name]) => !FOREIGN.test(name) && !isSecretName(name)));
+const sanitizeMetadata = (entries: Json): Json =>
+  Object.fromEntries(Object.entries(entries).filter(([name]) => !EXCLUDED_PREFIXES.test(name) && !isSecretName(name)));
 
 /** Encodes the instance's spec with the addresses and the UUID that the guest has at this site. */
-function encodeInstanceSpec(source: GuestSource, owners: Json, { uid }: GuestIdentity): Json {
-  const spec = completeInstance(owners);
+function encodeInstanceSpec(source: GuestSource, original: Json, { uid }: GuestIdentity): Json {
+  const spec = applyKubevirtDefaults(original);
   const interfaces = readObjects(spec, "domain", "devices", "interfaces").map((device) => ({
     ...device,
     macAddress: macAddressOf(findInterface(source, device), uid),
@@ -149,8 +149,8 @@ function dropUserData(volume: Json): Json {
     if (!isJson(given)) {
       return [];
     }
-    const left = Object.fromEntries(Object.entries(given).filter(([field]) => !USER_DATA.includes(field)));
-    return [[kind, Object.keys(left).length === 0 ? { userData: "#cloud-config\n" } : left] as const];
+    const remaining = Object.fromEntries(Object.entries(given).filter(([field]) => !USER_DATA.includes(field)));
+    return [[kind, Object.keys(remaining).length === 0 ? { userData: "#cloud-config\n" } : remaining] as const];
   });
   return { ...volume, ...Object.fromEntries(changed) };
 }

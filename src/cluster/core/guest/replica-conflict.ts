@@ -8,7 +8,7 @@ export function findGenerationConflict({
   sides,
   term,
 }: PairView): { readonly reason: "GenerationConflict"; readonly message: string } | undefined {
-  const messages = sides.flatMap(({ report, isSilent }) => {
+  const messages = sides.flatMap(({ report, isUnresponsive: isSilent }) => {
     const counts = report !== undefined && (!isSilent || report.term >= term);
     const found = counts ? report.conditions.find(({ reason }) => REASONS.includes(reason)) : undefined;
     return found === undefined ? [] : [found.message];

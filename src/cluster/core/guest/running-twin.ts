@@ -44,6 +44,6 @@ export function planMachineNotes(source: GuestSource, view: PairView): Pick<Gues
 }
 
 /** A VMI that a side has requested may still be created from the previous notes in this pass. */
-const hasNoQemu = ({ hasEnded, sides }: PairView): boolean =>
+const hasNoQemu = ({ hasShutDown: hasEnded, sides }: PairView): boolean =>
   hasEnded &&
   sides.every(({ vmi, report }) => (vmi === undefined || isFinal(vmi)) && report?.wantedShape === undefined);

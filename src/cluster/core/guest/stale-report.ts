@@ -2,7 +2,7 @@
  * Staleness check for the primary's last report. This affects only the status: the operator waits longer before it acts,
  * see `isSilent` in pair-view.ts.
  */
-import { isNodeReady, type NodeState } from "../objects/node-fitness.ts";
+import { isNodeReady, type NodeState } from "../objects/node-eligibility.ts";
 import { type PairView } from "./pair-view.ts";
 import { type Observed } from "./plan-types.ts";
 
@@ -15,7 +15,7 @@ const REPORT_AGE_MAX_MS = 300_000;
 const SETTLING_MS = 30_000;
 
 /** A report that is newer than the node's failure proves that only the kubelet has failed. */
-const hasFailedSince = ({ node, awaySinceMs = 0 }: NodeState, reportedMs: number, leadingSinceMs = 0): boolean =>
+const hasFailedSince = ({ node, unavailableSinceMs: awaySinceMs = 0 }: NodeState, reportedMs: number, leadingSinceMs = 0): boolean =>
   !isNodeReady(node) && awaySinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
 
 /** Undefined if the report is current, or there is no primary. */

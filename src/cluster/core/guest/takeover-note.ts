@@ -7,9 +7,9 @@ import { type PairView } from "./pair-view.ts";
 
 export function planTakeoverNote({ primary, notes }: PairView, nowMs: number): GuestNotes["takeover"] {
   const last = primary?.report?.lastTakeover;
-  const { takeover: noted, inSyncTerm = 0 } = notes;
-  if (last === undefined || last.term <= (noted?.term ?? 0)) {
-    return noted;
+  const { takeover: recorded, inSyncTerm = 0 } = notes;
+  if (last === undefined || last.term <= (recorded?.term ?? 0)) {
+    return recorded;
   }
   // If an operator of a release without this note has seen the guest protected since, the takeover is not new.
   return { term: last.term, seenAt: inSyncTerm >= last.term ? last.at : new Date(nowMs).toISOString() };

@@ -27,7 +27,7 @@ const recipe = (difference: Partial<TwinTemplate> = {}): TwinTemplate => ({
 });
 const first: TwinSide = {
   vmi: { namespace: "shop", name: "web-aaaaaa" },
-  mark: "aaaaaa",
+  suffix: "aaaaaa",
   hostname: "node-a",
   shape: "primary",
   volumes: new Map([["system", { dataVolume: { name: "system-aaaaaa" } }]]),
@@ -35,7 +35,7 @@ const first: TwinSide = {
 const second: TwinSide = {
   ...first,
   vmi: { namespace: "twinrun-guests", name: "web-bbbbbb" },
-  mark: "bbbbbb",
+  suffix: "bbbbbb",
   hostname: "node-b",
   shape: "standby",
 };

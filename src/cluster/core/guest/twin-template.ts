@@ -14,7 +14,7 @@ import { encodeOwnSidecar, HOOK_ANNOTATION, listHookSidecars, listOtherSidecars 
 import { kubevirtUuidOf, macOf, sideName, uuidOf } from "../../../api/guest-names.ts";
 import { isMemoryPluggable, readMemorySize, readSockets } from "../objects/guest-size.ts";
 import { type GuestSource } from "./guest-source.ts";
-import { type HookMode, type Marks } from "./plan-types.ts";
+import { type HookMode, type GuestMetadata } from "./plan-types.ts";
 import { renameReferences } from "../objects/references.ts";
 
 export type TwinTemplate = {
@@ -41,7 +41,7 @@ export type TwinSide = {
   readonly vmi: ObjectName;
   readonly isSecond?: boolean;
   /** Name suffix that distinguishes this side's objects (guest-names.ts). */
-  readonly mark: string;
+  readonly suffix: string;
   /** The value of the node's label kubernetes.io/hostname. */
   readonly hostname: string;
   readonly shape: VmiShape;
@@ -51,8 +51,8 @@ export type TwinSide = {
 
 const NETWORK_BINDING = "twinrun";
 
-export function encodeVmi(recipe: TwinTemplate, side: TwinSide): ClusterObject {
-  const { labels, annotations, spec } = encodeInstance(recipe, side);
+export function encodeVmi(template: TwinTemplate, side: TwinSide): ClusterObject {
+  const { labels, annotations, spec } = encodeInstance(template, side);
   return {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachineInstance",
@@ -61,14 +61,14 @@ export function encodeVmi(recipe: TwinTemplate, side: TwinSide): ClusterObject {
       labels,
       annotations,
       // A foreground deletion does not wait for the finalizer, and would end the second replica before the VM has moved back.
-      ...(side.isSecond === true ? {} : ownedIn(recipe.identity, side.vmi.namespace)),
+      ...(side.isSecond === true ? {} : ownedIn(template.identity, side.vmi.namespace)),
     },
     spec,
   };
 }
 
 /** Encodes the labels and annotations by which the operator finds its objects. */
-export function encodeMarks({ guest, namespace, name }: GuestIdentity): Marks {
+export function encodeGuestMetadata({ guest, namespace, name }: GuestIdentity): GuestMetadata {
   return {
     labels: { [GUEST_LABEL]: guest },
     annotations: { [vmiAnnotations.protectedVm]: `${namespace}/${name}` },
@@ -78,9 +78,9 @@ export function encodeMarks({ guest, namespace, name }: GuestIdentity): Marks {
 /** A cross-namespace owner would count as deleted, and the object would be garbage-collected. */
 export function ownedIn(
   { namespace, name, uid, objectUid = uid }: GuestIdentity,
-  place: string,
+  objectNamespace: string,
 ): { readonly ownerReferences?: readonly OwnerReference[] } & Partial<ObjectMeta> {
-  return place === namespace
+  return objectNamespace === namespace
     ? { ownerReferences: [{ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name, uid: objectUid }] }
     : {};
 }
@@ -88,19 +88,19 @@ export function ownedIn(
 export type EncodedInstance = Pick<GuestSource, "labels" | "annotations" | "spec">;
 
 /** Encodes a VirtualMachineInstance, or the template of an adopted VirtualMachine. */
-export function encodeInstance(recipe: TwinTemplate, side: TwinSide): EncodedInstance {
-  const { identity } = recipe;
-  const marks = encodeMarks(identity);
+export function encodeInstance(template: TwinTemplate, side: TwinSide): EncodedInstance {
+  const { identity } = template;
+  const guestMetadata = encodeGuestMetadata(identity);
   return {
-    labels: { ...encodeHookLabel(recipe), ...marks.labels },
+    labels: { ...encodeHookLabel(template), ...guestMetadata.labels },
     annotations: {
-      ...pinTscFrequency(encodeHook(recipe), recipe.machine),
-      ...marks.annotations,
+      ...pinTscFrequency(encodeHook(template), template.machine),
+      ...guestMetadata.annotations,
       [vmiAnnotations.guest]: identity.guest,
       [vmiAnnotations.startedAs]: side.shape,
       "kubevirt.io/free-page-reporting-disabled": "true",
     },
-    spec: encodeSpec(recipe, side),
+    spec: encodeSpec(template, side),
   };
 }
 
@@ -130,11 +130,11 @@ function encodeHookLabel({ hook, source }: TwinTemplate): GuestSource["labels"] 
  */
 function encodeHook({ hook, source: { annotations } }: TwinTemplate): GuestSource["annotations"] {
   const others = listOtherSidecars(annotations, hook.image);
-  const isWanted = hook.mode === "Sidecar";
-  if (!isWanted && others.length === listHookSidecars(annotations).length) {
+  const usesSidecar = hook.mode === "Sidecar";
+  if (!usesSidecar && others.length === listHookSidecars(annotations).length) {
     return annotations;
   }
-  const sidecars = isWanted ? [...others, encodeOwnSidecar(hook.image)] : others;
+  const sidecars = usesSidecar ? [...others, encodeOwnSidecar(hook.image)] : others;
   const rest = Object.entries(annotations).filter(([name]) => name !== HOOK_ANNOTATION);
   return {
     ...Object.fromEntries(rest),
@@ -148,7 +148,7 @@ function encodeSpec({ source, identity, machine, hook }: TwinTemplate, side: Twi
   const memory = readMemorySize(spec);
   const { interfaces, networks } = encodeNetworks(spec, identity, { side, mode: hook.mode });
   const own =
-    side.vmi.namespace === identity.namespace ? spec : renameReferences(spec, (name) => sideName(name, side.mark));
+    side.vmi.namespace === identity.namespace ? spec : renameReferences(spec, (name) => sideName(name, side.suffix));
   return mergeJson(own, {
     hostname: readText(spec, "hostname") ?? hostnameOf(source.virtualMachine?.metadata.name ?? identity.name),
     startStrategy: "Paused",
@@ -179,18 +179,18 @@ export function encodeFirmware({ spec, virtualMachine }: GuestSource, uid: strin
     : { uuid: uuid ?? kubevirtUuidOf(virtualMachine.metadata.name), serial };
 }
 
-type NetworkPlace = { readonly side: TwinSide; readonly mode: HookMode };
+type NetworkOptions = { readonly side: TwinSide; readonly mode: HookMode };
 
 /** Adds the default pod network explicitly, because KubeVirt would give it a random MAC address. */
 function encodeNetworks(
   spec: Json,
   { uid, namespace }: GuestIdentity,
-  { side, mode }: NetworkPlace,
+  { side, mode }: NetworkOptions,
 ): { readonly interfaces: readonly Json[]; readonly networks: readonly Json[] } {
   const devices = readObject(spec, "domain", "devices");
-  const isBare = devices["interfaces"] === undefined && devices["autoattachPodInterface"] !== false;
-  const interfaces = isBare ? [{ name: "default", masquerade: {} }] : readObjects(devices, "interfaces");
-  const networks = isBare ? [{ name: "default", pod: {} }] : readObjects(spec, "networks");
+  const usesDefaultNetwork = devices["interfaces"] === undefined && devices["autoattachPodInterface"] !== false;
+  const interfaces = usesDefaultNetwork ? [{ name: "default", masquerade: {} }] : readObjects(devices, "interfaces");
+  const networks = usesDefaultNetwork ? [{ name: "default", pod: {} }] : readObjects(spec, "networks");
   return {
     interfaces: interfaces.map((device) => encodeInterface(device, uid, mode)),
     networks: side.vmi.namespace === namespace ? networks : networks.map((each) => qualifyNetwork(each, namespace)),

@@ -158,18 +158,18 @@ export type DataVolume = ObjectHead & {
 
 export type ObjectName = { readonly namespace: string; readonly name: string };
 
-export const isGoing = ({ metadata }: { readonly metadata: ObjectMeta }): boolean =>
+export const isTerminating = ({ metadata }: { readonly metadata: ObjectMeta }): boolean =>
   metadata.deletionTimestamp !== undefined;
 
 /** True if the VMI is in a terminal phase. */
 export const isFinal = ({ status }: Vmi): boolean => status?.phase === "Succeeded" || status?.phase === "Failed";
 
-type Conditioned<Condition> = {
+type WithConditions<Condition> = {
   readonly status?: { readonly conditions?: readonly Condition[] | undefined } | undefined;
 };
 
 export function findCondition<Condition extends { readonly type: string }>(
-  { status }: Conditioned<Condition>,
+  { status }: WithConditions<Condition>,
   type: NoInfer<Condition["type"]>,
 ): Condition | undefined {
   return status?.conditions?.find((condition) => condition.type === type);

@@ -27,7 +27,7 @@ type Case = {
   readonly second?: Offer;
   readonly domain?: object;
   readonly machine?: object;
-  readonly says?: Names;
+  readonly message?: Names;
 };
 
 describe("the machine two nodes have in common", () => {
@@ -74,18 +74,18 @@ describe("the machine two nodes have in common", () => {
       domain: { cpu: { model: "host-model" } },
       machine: { cpuModel: "Haswell" },
     },
-    { when: "they are of different makers", first: { models: ["EPYC"] }, says: [] },
+    { when: "they are of different makers", first: { models: ["EPYC"] }, message: [] },
     {
       when: "the guest asks for what one has not",
       first: { models: ["Haswell", "Cascadelake-Server"] },
       domain: { cpu: { model: "Cascadelake-Server" } },
-      says: ["node-b", "Cascadelake-Server"],
+      message: ["node-b", "Cascadelake-Server"],
     },
-    { when: "they have no version in common", first: { types: ["pc-q35-10.1"] }, says: [] },
-  ])("$when", ({ first = {}, second = {}, domain = {}, machine, says }) => {
+    { when: "they have no version in common", first: { types: ["pc-q35-10.1"] }, message: [] },
+  ])("$when", ({ first = {}, second = {}, domain = {}, machine, message }) => {
     const choice = chooseMachine({ domain }, buildNode("node-a", first), buildNode("node-b", second));
     if (machine === undefined) {
-      expect(choice).toEqual({ tag: "none", says: textWith(says ?? "") });
+      expect(choice).toEqual({ tag: "none", message: textWith(message ?? "") });
     } else {
       expect(choice).toMatchObject({ tag: "chosen", machine });
     }

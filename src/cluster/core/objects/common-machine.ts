@@ -25,7 +25,7 @@ export type MachineModel = {
 };
 
 export type MachineChoice =
-  { readonly tag: "chosen"; readonly machine: MachineModel } | { readonly tag: "none"; readonly says: string };
+  { readonly tag: "chosen"; readonly machine: MachineModel } | { readonly tag: "none"; readonly message: string };
 
 const MODEL_LABEL = "cpu-model.node.kubevirt.io/";
 const HOST_MODEL_LABEL = "host-model-cpu.node.kubevirt.io/";
@@ -55,7 +55,7 @@ export function chooseMachine(instanceSpec: Json, first: ClusterNode, second: Cl
     findMissingFeature(instanceSpec, second) ??
     findTscConflict(instanceSpec, first, second);
   if (conflict !== undefined) {
-    return { tag: "none", says: conflict };
+    return { tag: "none", message: conflict };
   }
   return type.tag === "none" ? type : { tag: "chosen", machine: { type: type.value, cpuModel: model.value } };
 }
@@ -65,27 +65,27 @@ function findMissingFeature(instanceSpec: Json, node: ClusterNode): string | und
   const missing = readObjects(instanceSpec, "domain", "cpu", "features")
     .filter(({ policy = "require" }) => policy === "require")
     .flatMap((feature) => readText(feature, "name") ?? [])
-    .find((name) => !hasProcessor(node, { cpuFeatures: [name] }));
+    .find((name) => !supportsCpu(node, { cpuFeatures: [name] }));
   return missing === undefined ? undefined : `${node.metadata.name} lacks the CPU feature ${missing}`;
 }
 
 type Choice =
-  { readonly tag: "chosen"; readonly value: string | undefined } | { readonly tag: "none"; readonly says: string };
+  { readonly tag: "chosen"; readonly value: string | undefined } | { readonly tag: "none"; readonly message: string };
 
-function chooseModel(wanted: string | undefined, first: ClusterNode, second: ClusterNode): Choice {
-  const [ofFirst, ofSecond] = [listLabels(first, MODEL_LABEL), listLabels(second, MODEL_LABEL)];
-  const isNamed = wanted !== undefined && !wanted.startsWith("host-");
-  if (ofFirst.length === 0 && ofSecond.length === 0) {
-    return { tag: "chosen", value: isNamed ? wanted : undefined };
+function chooseModel(requested: string | undefined, first: ClusterNode, second: ClusterNode): Choice {
+  const [firstLabels, secondLabels] = [listLabels(first, MODEL_LABEL), listLabels(second, MODEL_LABEL)];
+  const isNamed = requested !== undefined && !requested.startsWith("host-");
+  if (firstLabels.length === 0 && secondLabels.length === 0) {
+    return { tag: "chosen", value: isNamed ? requested : undefined };
   }
   if (isNamed) {
-    return requireBoth(wanted, [ofFirst, ofSecond], { what: "CPU model", nodes: [first, second] });
+    return requireBoth(requested, [firstLabels, secondLabels], { kind: "CPU model", nodes: [first, second] });
   }
-  const common = ofFirst.filter((model) => ofSecond.includes(model));
+  const common = firstLabels.filter((model) => secondLabels.includes(model));
   const hosts = [...listLabels(first, HOST_MODEL_LABEL), ...listLabels(second, HOST_MODEL_LABEL)];
   const best = hosts.find((model) => common.includes(model)) ?? [...common].sort(byAge).at(-1);
   return best === undefined
-    ? { tag: "none", says: `${sayNodes(first, second)} have no CPU model in common` }
+    ? { tag: "none", message: `${formatNodes(first, second)} have no CPU model in common` }
     : { tag: "chosen", value: best };
 }
 
@@ -98,39 +98,39 @@ function byAge(one: string, other: string): number {
   return rank(one) - rank(other) || one.localeCompare(other);
 }
 
-function chooseType(wanted: string | undefined, first: ClusterNode, second: ClusterNode): Choice {
-  const [ofFirst, ofSecond] = [listLabels(first, TYPE_LABEL), listLabels(second, TYPE_LABEL)];
-  if (ofFirst.length === 0 && ofSecond.length === 0) {
-    return { tag: "chosen", value: wanted };
+function chooseType(requested: string | undefined, first: ClusterNode, second: ClusterNode): Choice {
+  const [firstLabels, secondLabels] = [listLabels(first, TYPE_LABEL), listLabels(second, TYPE_LABEL)];
+  if (firstLabels.length === 0 && secondLabels.length === 0) {
+    return { tag: "chosen", value: requested };
   }
-  if (wanted !== undefined && isVersioned(wanted)) {
-    return requireBoth(wanted, [ofFirst, ofSecond], { what: "machine type", nodes: [first, second] });
+  if (requested !== undefined && isVersioned(requested)) {
+    return requireBoth(requested, [firstLabels, secondLabels], { kind: "machine type", nodes: [first, second] });
   }
-  const family = familyOf(wanted ?? defaultType(first));
-  const common = ofFirst.filter((type) => type.startsWith(family) && isVersioned(type) && ofSecond.includes(type));
+  const family = familyOf(requested ?? defaultType(first));
+  const common = firstLabels.filter((type) => type.startsWith(family) && isVersioned(type) && secondLabels.includes(type));
   const newest = [...common].sort(byVersion).at(-1);
   return newest === undefined
-    ? { tag: "none", says: `${sayNodes(first, second)} have no versioned machine type ${family}... in common` }
+    ? { tag: "none", message: `${formatNodes(first, second)} have no versioned machine type ${family}... in common` }
     : { tag: "chosen", value: newest };
 }
 
-type Subject = { readonly what: string; readonly nodes: readonly [ClusterNode, ClusterNode] };
+type Subject = { readonly kind: string; readonly nodes: readonly [ClusterNode, ClusterNode] };
 
 function requireBoth(
-  wanted: string,
+  requested: string,
   labels: readonly [readonly string[], readonly string[]],
-  subject: Subject,
+  context: Subject,
 ): Choice {
-  const without = subject.nodes.filter((_, index) => labels[index]?.includes(wanted) !== true);
-  return without.length === 0
-    ? { tag: "chosen", value: wanted }
+  const unsupported = context.nodes.filter((_, index) => labels[index]?.includes(requested) !== true);
+  return unsupported.length === 0
+    ? { tag: "chosen", value: requested }
     : {
         tag: "none",
-        says: `${without.map(({ metadata }) => metadata.name).join(" and ")} cannot provide the ${subject.what} ${wanted} that the VM requests`,
+        message: `${unsupported.map(({ metadata }) => metadata.name).join(" and ")} cannot provide the ${context.kind} ${requested} that the VM requests`,
       };
 }
 
-const sayNodes = (first: ClusterNode, second: ClusterNode): string =>
+const formatNodes = (first: ClusterNode, second: ClusterNode): string =>
   `${first.metadata.name} and ${second.metadata.name}`;
 
 const isVersioned = (type: string): boolean => /[0-9]+[.][0-9]+/.test(type);
@@ -160,31 +160,31 @@ function listLabels({ metadata }: ClusterNode, prefix: string): readonly string[
   );
 }
 
-export function canBe(node: ClusterNode, machine: MachineModel): boolean {
+export function supportsMachine(node: ClusterNode, machine: MachineModel): boolean {
   const { type, cpuModel, tscFrequency } = machine;
   const [types, models] = [listLabels(node, TYPE_LABEL), listLabels(node, MODEL_LABEL)];
   const hasType = type === undefined || types.length === 0 || types.includes(type);
   return (
     hasType &&
     (tscFrequency === undefined || canProvideTsc(node, tscFrequency)) &&
-    hasProcessor(node, machine) &&
+    supportsCpu(node, machine) &&
     (cpuModel === undefined || models.length === 0 || models.includes(cpuModel))
   );
 }
 
 /** Checks that a node can host the standby of a VM that runs on `peer`. */
-export function canFollow(
+export function canHostStandby(
   node: ClusterNode,
   peer: ClusterNode | undefined,
   instanceSpec: Json,
   machine: MachineModel,
 ): boolean {
   const conflict = peer && machine.tscFrequency === undefined ? findTscConflict(instanceSpec, peer, node) : undefined;
-  return canBe(node, machine) && (conflict ?? findMissingFeature(instanceSpec, node)) === undefined;
+  return supportsMachine(node, machine) && (conflict ?? findMissingFeature(instanceSpec, node)) === undefined;
 }
 
 /** The rule by which KubeVirt chooses the target of its own migrations. */
-function hasProcessor(node: ClusterNode, { hostModel, cpuFeatures = [] }: MachineModel): boolean {
+function supportsCpu(node: ClusterNode, { hostModel, cpuFeatures = [] }: MachineModel): boolean {
   const models = [MIGRATION_MODEL_LABEL, HOST_MODEL_LABEL, MODEL_LABEL].flatMap((label) => listLabels(node, label));
   const features = listLabels(node, FEATURE_LABEL);
   const hasModel = hostModel === undefined || models.length === 0 || models.includes(hostModel);

@@ -47,7 +47,7 @@ export type GuestNotes = {
   readonly drained?: readonly string[] | undefined;
   /** Set only on the oldest guest of a group; see guest-group.ts. */
   readonly group?: GroupNote | undefined;
-  /** The uid of the adopted VirtualMachine; see other-machine.ts. */
+  /** The uid of the adopted VirtualMachine; see replaced-vm.ts. */
   readonly virtualMachineUid?: string | undefined;
   /** The uids of the claims that have the guest's data, by node and volume; see owner-volumes.ts. */
   readonly claims?: Readonly<Record<string, Readonly<Record<string, string>>>> | undefined;
@@ -73,10 +73,10 @@ export type GuestNotes = {
 
 export const encodeNotes = (notes: GuestNotes): string => JSON.stringify(notes);
 
-type Noted = { readonly metadata: { readonly annotations?: Readonly<Record<string, string>> | undefined } };
+type Annotated = { readonly metadata: { readonly annotations?: Readonly<Record<string, string>> | undefined } };
 
 /** Returns undefined if the annotation is missing or corrupt. */
-export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
+export function parseNotes({ metadata }: Annotated): GuestNotes | undefined {
   const parsed = parseJson(metadata.annotations?.[NOTES_ANNOTATION] ?? "");
   const first = readText(parsed, "first");
   if (first === undefined) {
@@ -98,7 +98,7 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
       type: readText(machine, "type"),
       cpuModel: readText(machine, "cpuModel"),
       hostModel: readText(machine, "hostModel"),
-      cpuFeatures: readTexts(machine["cpuFeatures"]),
+      cpuFeatures: readStrings(machine["cpuFeatures"]),
       tscFrequency: parseTscFrequency(machine["tscFrequency"]),
     },
     inSyncTerm: typeof term === "number" ? term : undefined,
@@ -106,23 +106,23 @@ export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
     quorumAt: readText(parsed, "quorumAt"),
     turnAt: readText(parsed, "turnAt"),
     startAt: readText(parsed, "startAt"),
-    drained: readTexts(readPath(parsed, "drained")),
+    drained: readStrings(readPath(parsed, "drained")),
     group: parseGroup(parsed),
     virtualMachineUid: readText(parsed, "virtualMachineUid"),
     claims: parseClaims(readObject(parsed, "claims")),
     launcherPods: parseLauncherPods(readPath(parsed, "launcherPods")),
     isPending: readPath(parsed, "isPending") === true || undefined,
     takeover: parseTakeover(parsed),
-    fled: parseFled(readObject(parsed, "fled")),
-    unfetched: readTexts(readPath(parsed, "unfetched")),
-    blank: readTexts(readPath(parsed, "blank")),
+    fled: parseEvacuations(readObject(parsed, "fled")),
+    unfetched: readStrings(readPath(parsed, "unfetched")),
+    blank: readStrings(readPath(parsed, "blank")),
     migration: parseMigrationNote(readPath(parsed, "migration")),
     running: parseRunningNote(readPath(parsed, "running")),
   };
 }
 
 /** The latest term in which the VM is known to have had data on both sides or to have moved; 0 if there is none. */
-export function readNotedTerm(notes: GuestNotes | undefined): number {
+export function readRecordedTerm(notes: GuestNotes | undefined): number {
   const { owner, inSyncTerm = 0, takeover } = notes ?? {};
   return owner?.term ?? Math.max(inSyncTerm, takeover?.term ?? 0);
 }
@@ -131,7 +131,7 @@ export const isPairPending = (notes: GuestNotes | undefined): boolean => notes?.
 
 const parseLauncherPods = (pods: unknown): GuestNotes["launcherPods"] =>
   isJson(pods)
-    ? Object.fromEntries(Object.entries(pods).map(([node, uids]) => [node, readTexts(uids) ?? []]))
+    ? Object.fromEntries(Object.entries(pods).map(([node, uids]) => [node, readStrings(uids) ?? []]))
     : undefined;
 
 function parseOwner(parsed: unknown): GuestNotes["owner"] {
@@ -144,7 +144,7 @@ function parseTakeover(parsed: unknown): GuestNotes["takeover"] {
   return typeof term === "number" && seenAt !== undefined ? { term, seenAt } : undefined;
 }
 
-function parseFled(fled: Json): GuestNotes["fled"] {
+function parseEvacuations(fled: Json): GuestNotes["fled"] {
   const entries = Object.entries(fled).filter((entry): entry is [string, string] => typeof entry[1] === "string");
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
@@ -161,11 +161,11 @@ function parseClaims(claims: Json): GuestNotes["claims"] {
 }
 
 function parseGroup(parsed: unknown): GroupNote | undefined {
-  const [node, guests] = [readText(parsed, "group", "node"), readTexts(readPath(parsed, "group", "guests"))];
+  const [node, guests] = [readText(parsed, "group", "node"), readStrings(readPath(parsed, "group", "guests"))];
   return node === undefined || guests === undefined ? undefined : { node, guests };
 }
 
-const readTexts = (list: unknown): readonly string[] | undefined =>
+const readStrings = (list: unknown): readonly string[] | undefined =>
   Array.isArray(list) ? list.filter((text): text is string => typeof text === "string") : undefined;
 
 function parseJson(text: string): unknown {

@@ -13,9 +13,9 @@ export const readMemorySize = (instanceSpec: Json): string | undefined =>
 
 export function readSockets(instanceSpec: Json): number {
   const cpu = readObject(instanceSpec, "domain", "cpu");
-  const isLeftOut = (part: string): boolean => (cpu[part] ?? 0) === 0;
-  if (!["sockets", "cores", "threads"].every(isLeftOut)) {
-    return isLeftOut("sockets") ? 1 : Number(cpu["sockets"]);
+  const isUnset = (part: string): boolean => (cpu[part] ?? 0) === 0;
+  if (!["sockets", "cores", "threads"].every(isUnset)) {
+    return isUnset("sockets") ? 1 : Number(cpu["sockets"]);
   }
   const given =
     readQuantity(instanceSpec, "domain", "resources", "limits", "cpu") ??

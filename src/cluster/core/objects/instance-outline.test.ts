@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type ClusterNode } from "./cluster-objects.ts";
-import { canBe, readRunningModel, refineRunningModel } from "./common-machine.ts";
+import { supportsMachine, readRunningModel, refineRunningModel } from "./common-machine.ts";
 import { outlineInstance } from "./instance-outline.ts";
 
 function nodeWith(...labels: readonly string[]): ClusterNode {
@@ -22,7 +22,7 @@ test.each([
   { when: "only a later machine type", labels: ["machine-type/pc-q35-10.0"], fits: false },
   { when: "no labels of KubeVirt", labels: [], fits: true },
 ])("compatibility of a host-model guest with a node with $when", ({ labels, fits }) => {
-  expect(canBe(nodeWith(...labels), machineOf("host-model"))).toBe(fits);
+  expect(supportsMachine(nodeWith(...labels), machineOf("host-model"))).toBe(fits);
 });
 
 test("a guest with a named model keeps it, and needs no host features", () => {
@@ -32,6 +32,6 @@ test("a guest with a named model keeps it, and needs no host features", () => {
 test("a guest that KubeVirt has migrated from an older node needs only what it runs with", () => {
   const running = { type: "pc-q35-9.2", cpuModel: "Haswell", cpuFeatures: ["avx", "hypervisor"], facts: {} };
   const machine = refineRunningModel(machineOf("host-model"), running, source);
-  expect(canBe(nodeWith("cpu-model/Haswell", "cpu-feature/avx"), machine)).toBe(true);
-  expect(canBe(nodeWith("cpu-model/Haswell", "cpu-feature/sse"), machine)).toBe(false);
+  expect(supportsMachine(nodeWith("cpu-model/Haswell", "cpu-feature/avx"), machine)).toBe(true);
+  expect(supportsMachine(nodeWith("cpu-model/Haswell", "cpu-feature/sse"), machine)).toBe(false);
 });

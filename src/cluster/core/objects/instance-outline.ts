@@ -32,8 +32,8 @@ export const readPluggableParts = (spec: Json): PluggableParts => ({
   sockets: readSockets(spec),
   threadsPerSocket: countInCpu(spec, "cores") * countInCpu(spec, "threads"),
   memoryBytes: parseQuantity(readMemorySize(spec) ?? ""),
-  volumes: readObjects(spec, "volumes").map(nameVolume),
-  interfaces: readObjects(spec, "domain", "devices", "interfaces").map((each) => nameInterface(each, spec)),
+  volumes: readObjects(spec, "volumes").map(formatVolume),
+  interfaces: readObjects(spec, "domain", "devices", "interfaces").map((each) => formatInterface(each, spec)),
 });
 
 /** KubeVirt takes 1 for a count that is absent or 0. */
@@ -41,20 +41,20 @@ const countInCpu = (spec: Json, field: string): number =>
   Math.max(1, Number(readPath(spec, "domain", "cpu", field) ?? 1));
 
 /** Returns a fingerprint that changes whenever a volume or interface is hotplugged or unplugged. */
-export const nameDevices = ({ volumes, interfaces }: PluggableParts): string =>
+export const fingerprintDevices = ({ volumes, interfaces }: PluggableParts): string =>
   `${volumes.toSorted().join(", ")}; ${interfaces.toSorted().join(", ")}`;
 
-function nameVolume(volume: Json): string {
+function formatVolume(volume: Json): string {
   const claim = readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
-  return nameWith(volume, claim ?? readText(volume, "containerDisk", "image"));
+  return formatWithOrigin(volume, claim ?? readText(volume, "containerDisk", "image"));
 }
 
-function nameInterface(device: Json, spec: Json): string {
+function formatInterface(device: Json, spec: Json): string {
   const network = readObjects(spec, "networks").find(({ name }) => name === device["name"]);
-  return nameWith(device, readText(network, "multus", "networkName"));
+  return formatWithOrigin(device, readText(network, "multus", "networkName"));
 }
 
-const nameWith = (part: Json, origin: string | undefined): string =>
+const formatWithOrigin = (part: Json, origin: string | undefined): string =>
   `${readText(part, "name") ?? ""}${origin === undefined ? "" : ` (${origin})`}`;
 
 /** `spec` and `status` are those of a VirtualMachineInstance, as the API server gives them. */

@@ -5,7 +5,7 @@
  */
 import { isJson, type Json, readPath } from "../../../lib/json-merge.ts";
 import { type KubeVirt } from "./object-views.ts";
-import { findGitTool } from "./owners.ts";
+import { findGitOpsTool } from "./gitops-tools.ts";
 
 /** `at` is below spec.configuration. */
 export type KubeVirtChange =
@@ -27,10 +27,10 @@ export function adviseChange(kubevirt: KubeVirt, change: KubeVirtChange): string
     );
   }
   const patch = JSON.stringify({ spec: { configuration: encodeMerge(kubevirt, change) } });
-  const keeper = owner === undefined ? findGitTool(kubevirt.metadata) : `${owner.kind} ${owner.name}`;
-  return keeper === undefined
+  const manager = owner === undefined ? findGitOpsTool(kubevirt.metadata) : `${owner.kind} ${owner.name}`;
+  return manager === undefined
     ? `kubectl -n ${namespace} patch kubevirt ${name} --type=merge -p '${patch}'`
-    : `${keeper} owns KubeVirt ${name} and would revert a patch; set this there: ${patch}`;
+    : `${manager} owns KubeVirt ${name} and would revert a patch; set this there: ${patch}`;
 }
 
 export const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
@@ -57,12 +57,12 @@ function encodeMerge(kubevirt: KubeVirt, change: KubeVirtChange): unknown {
 function encodeOperation(kubevirt: KubeVirt, change: KubeVirtChange): Json {
   const missingAt = change.at.findIndex((_, index) => read(kubevirt, change.at.slice(0, index + 1)) === undefined);
   const depth = missingAt < 0 ? change.at.length : missingAt + 1;
-  const place = ["", "spec", "configuration", ...change.at.slice(0, depth)].join("/");
+  const pointer = ["", "spec", "configuration", ...change.at.slice(0, depth)].join("/");
   const below = change.at.slice(depth);
   if ("value" in change) {
-    return { op: "add", path: place, value: nest(below, change.value) };
+    return { op: "add", path: pointer, value: nest(below, change.value) };
   }
   return missingAt < 0
-    ? { op: "add", path: `${place}/-`, value: change.member }
-    : { op: "add", path: place, value: nest(below, [change.member]) };
+    ? { op: "add", path: `${pointer}/-`, value: change.member }
+    : { op: "add", path: pointer, value: nest(below, [change.member]) };
 }

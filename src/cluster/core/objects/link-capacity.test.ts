@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type ClusterNode } from "./cluster-objects.ts";
-import { type PairTraffic, listFullLinks, readLinkCapacity } from "./link-capacity.ts";
+import { type PairTraffic, listSaturatedLinks, readLinkCapacity } from "./link-capacity.ts";
 
 const use = (mibPerSecond: number, difference: Partial<PairTraffic> = {}): PairTraffic => ({
   guest: `guest-${mibPerSecond}`,
@@ -14,7 +14,7 @@ const use = (mibPerSecond: number, difference: Partial<PairTraffic> = {}): PairT
 const isFull = (uses: readonly PairTraffic[], declared?: string): boolean => {
   const annotations = declared === undefined ? {} : { "twinrun.dev/replication-mib-per-second": declared };
   const node: ClusterNode = { apiVersion: "v1", kind: "Node", metadata: { name: "node-a", annotations } };
-  return listFullLinks(uses, [node]).has("node-a");
+  return listSaturatedLinks(uses, [node]).has("node-a");
 };
 
 test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readonly declared?: string }>([

@@ -11,7 +11,7 @@
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
 import { listNodesOf } from "./neighbours.ts";
-import { listLatest, type PairLike } from "./pair-brief.ts";
+import { listLatestReports, type PairLike } from "./pair-summary.ts";
 
 /** A guest's link usage, from its GuestPair. */
 export type PairTraffic = {
@@ -28,11 +28,11 @@ export type PairTraffic = {
 const SHARE_FOR_CHECKPOINTS = 0.7;
 
 /** Lists only pairs whose traffic was measured. If a thousand guests are created at once, none of them is. */
-export const listLinkUses = (pairs: readonly PairLike[]): readonly PairTraffic[] =>
-  pairs.filter(({ status }) => status?.sides?.some(({ traffic }) => traffic !== undefined) === true).map(readLinkUse);
+export const listLinkUsage = (pairs: readonly PairLike[]): readonly PairTraffic[] =>
+  pairs.filter(({ status }) => status?.sides?.some(({ traffic }) => traffic !== undefined) === true).map(readLinkUsage);
 
-function readLinkUse(pair: PairLike): PairTraffic {
-  const primary = listLatest(pair).find(({ role }) => role === "primary");
+function readLinkUsage(pair: PairLike): PairTraffic {
+  const primary = listLatestReports(pair).find(({ role }) => role === "primary");
   const peaks = (pair.status?.sides ?? []).flatMap(({ node, traffic }) =>
     traffic === undefined ? [] : [[node, traffic.nodePeakMiBPerSecond] as const],
   );
@@ -47,34 +47,34 @@ function readLinkUse(pair: PairLike): PairTraffic {
 }
 
 /** Returns the problem and its remedy for each node whose links are saturated. */
-export function listFullLinks(
+export function listSaturatedLinks(
   uses: readonly PairTraffic[],
   nodes: readonly ClusterNode[],
 ): ReadonlyMap<string, string> {
   const found = nodes.flatMap((node) => {
-    const says = sayFull(
+    const message = describeSaturation(
       uses.filter((use) => use.nodes.includes(node.metadata.name)),
       node,
     );
-    return says === undefined ? [] : [[node.metadata.name, says] as const];
+    return message === undefined ? [] : [[node.metadata.name, message] as const];
   });
   return new Map(found);
 }
 
-function sayFull(uses: readonly PairTraffic[], node: ClusterNode): string | undefined {
+function describeSaturation(uses: readonly PairTraffic[], node: ClusterNode): string | undefined {
   const declared = readLinkCapacity(node);
   const capacity = declared ?? Math.max(0, ...uses.flatMap(({ peaks }) => peaks.get(node.metadata.name) ?? []));
   const late = uses.find(({ isLate }) => isLate);
-  const taken = uses.reduce((sum, { mibPerSecond }) => sum + mibPerSecond, 0);
-  const isMeasuredFull = declared === undefined && late === undefined;
-  if (capacity === 0 || isMeasuredFull || taken <= SHARE_FOR_CHECKPOINTS * capacity) {
+  const used = uses.reduce((sum, { mibPerSecond }) => sum + mibPerSecond, 0);
+  const isUnproven = declared === undefined && late === undefined;
+  if (capacity === 0 || isUnproven || used <= SHARE_FOR_CHECKPOINTS * capacity) {
     return undefined;
   }
-  const [loudest] = uses.toSorted((one, other) => other.mibPerSecond - one.mibPerSecond);
-  const whence = declared === undefined ? "measured peak" : "declared";
+  const [busiest] = uses.toSorted((one, other) => other.mibPerSecond - one.mibPerSecond);
+  const basis = declared === undefined ? "measured peak" : "declared";
   // The message does not contain the used bandwidth, because that changes all the time.
   return (
-    `its links (${Math.round(capacity)} MiB/s, ${whence}) are saturated by checkpoints, mainly from ${loudest?.guest ?? ""}: ` +
+    `its links (${Math.round(capacity)} MiB/s, ${basis}) are saturated by checkpoints, mainly from ${busiest?.guest ?? ""}: ` +
     `move VMs away, reduce that VM's writes, or add bandwidth and declare it (annotation ${LINK_CAPACITY_ANNOTATION} of ` +
     "the node)"
   );

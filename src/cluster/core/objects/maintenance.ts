@@ -23,7 +23,7 @@ export function findMaintenance(node: Pick<ClusterObject, "metadata"> | undefine
   if (text === undefined) {
     return undefined;
   }
-  const parsed = parseMark(text);
+  const parsed = parseAnnotation(text);
   return {
     by: readText(parsed, "by") ?? "",
     since: readText(parsed, "since") ?? "",
@@ -32,7 +32,7 @@ export function findMaintenance(node: Pick<ClusterObject, "metadata"> | undefine
   };
 }
 
-function parseMark(text: string): unknown {
+function parseAnnotation(text: string): unknown {
   try {
     const parsed: unknown = JSON.parse(text);
     return isJson(parsed) ? parsed : undefined;
@@ -42,4 +42,4 @@ function parseMark(text: string): unknown {
 }
 
 /** Identifies one maintenance window, so that reports about an earlier one are ignored. */
-export const nameMaintenance = (node: string, { since }: Maintenance): string => `${node}@${since}`;
+export const maintenanceIdOf = (node: string, { since }: Maintenance): string => `${node}@${since}`;

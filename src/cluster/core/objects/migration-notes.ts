@@ -3,17 +3,17 @@ import { type LiveProtectionReason, LIVE_PROTECTION_REASONS } from "../../../api
 import { isJson, type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
 
 /** The reason why live protection is impossible or an attempt failed. */
-export type Hindrance = {
+export type LiveProtectionBlocker = {
   readonly reason: LiveProtectionReason;
   /** The cause, and any remedy other than a restart. */
   readonly message: string;
   readonly neededPauseMs?: number | undefined;
 };
 
-const SEQUELS = ["retry", "beginAnew", "refuse"] as const;
+const NEXT_STEPS = ["retry", "beginAnew", "refuse"] as const;
 
 /** `sequel` is the next step: retry on the same nodes, re-evaluate the guest and the nodes (`beginAnew`), or refuse. */
-export type Setback = Hindrance & { readonly sequel: (typeof SEQUELS)[number] };
+export type AttemptFailure = LiveProtectionBlocker & { readonly sequel: (typeof NEXT_STEPS)[number] };
 
 /** The attempt in progress. Removed when the migration completes, or with the pair. */
 export type MigrationNote = {
@@ -24,15 +24,15 @@ export type MigrationNote = {
   readonly since: string;
   /** The UID of the original VMI. */
   readonly instanceUid: string;
-  /** The volumes and interfaces that the instance had when the pair was created; see `nameDevices`. */
+  /** The volumes and interfaces that the instance had when the pair was created; see `fingerprintDevices`. */
   readonly devices?: string | undefined;
   /** The ProtectedVM's generation when the attempt began. */
   readonly generation: number;
   readonly maxPauseMs: number;
   /** The reason why the operator cancelled the attempt. */
-  readonly callOff?: Setback | undefined;
+  readonly callOff?: AttemptFailure | undefined;
   /** The reason why the pair is being torn down. Set only once the guest is known to have stayed at the source. */
-  readonly end?: Setback | undefined;
+  readonly end?: AttemptFailure | undefined;
 };
 
 /** The guest's machine in its original VMI. Empty once the guest has shut down. */
@@ -57,7 +57,7 @@ export function parseMigrationNote(value: unknown): MigrationNote | undefined {
   if (attempt === undefined || since === undefined || instanceUid === undefined) {
     return undefined;
   }
-  const [callOff, end] = ["callOff", "end"].map((field) => parseSetback(readPath(value, field)));
+  const [callOff, end] = ["callOff", "end"].map((field) => parseAttemptFailure(readPath(value, field)));
   return number === undefined || generation === undefined || maxPauseMs === undefined
     ? undefined
     : {
@@ -73,9 +73,9 @@ export function parseMigrationNote(value: unknown): MigrationNote | undefined {
       };
 }
 
-function parseSetback(value: unknown): Setback | undefined {
+function parseAttemptFailure(value: unknown): AttemptFailure | undefined {
   const reason = LIVE_PROTECTION_REASONS.find((each) => each === readText(value, "reason"));
-  const sequel = SEQUELS.find((each) => each === readText(value, "sequel"));
+  const sequel = NEXT_STEPS.find((each) => each === readText(value, "sequel"));
   const message = readText(value, "message");
   return reason === undefined || sequel === undefined || message === undefined
     ? undefined

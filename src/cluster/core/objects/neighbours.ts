@@ -5,7 +5,7 @@
 import { type ObjectMeta } from "../../../api/object-meta.ts";
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { type Labels } from "./placement-rule.ts";
-import { type PairLike } from "./pair-brief.ts";
+import { type PairLike } from "./pair-summary.ts";
 
 export type NeighbourVm = {
   readonly metadata: ObjectMeta;

@@ -9,16 +9,16 @@ import { HARDWARE_CODES, isIgnoredPart, rankHardwareFaults } from "../faults/har
 import { type ClusterNode } from "./cluster-objects.ts";
 
 /** The kernel hangs, or the firmware reports a fatal error: neither clears by itself. */
-const PREDICTING = ["KernelDeadlock", "CperHardwareErrorFatal"];
+const PREDICTIVE_CONDITIONS = ["KernelDeadlock", "CperHardwareErrorFatal"];
 /** These are set for any mount, also for the volume of another pod, and stay set. */
-const OF_ANY_MOUNT = ["ReadonlyFilesystem", "XfsShutdown"];
+const MOUNT_CONDITIONS = ["ReadonlyFilesystem", "XfsShutdown"];
 /** The detector's other conditions, and those of plugins that are named in the same way. */
-const OTHERS = /^(Frequent|Corrupt)\w{1,80}$|^\w{1,80}(Problem|Unhealthy)$/;
+const OTHER_CONDITIONS = /^(Frequent|Corrupt)\w{1,80}$|^\w{1,80}(Problem|Unhealthy)$/;
 
 const IGNORED_MAX = 32;
 
 export const isNodeProblem = ({ type, status }: { readonly type: string; readonly status: string }): boolean =>
-  status === "True" && (PREDICTING.includes(type) || OF_ANY_MOUNT.includes(type) || OTHERS.test(type));
+  status === "True" && (PREDICTIVE_CONDITIONS.includes(type) || MOUNT_CONDITIONS.includes(type) || OTHER_CONDITIONS.test(type));
 
 export function readIgnoredParts(node: Pick<ClusterNode, "metadata"> | undefined): readonly string[] {
   const names = (node?.metadata.annotations?.[IGNORE_HARDWARE_ANNOTATION] ?? "").split(",").map((name) => name.trim());
@@ -37,7 +37,7 @@ export function listNodeFaults(
 
 function listProblems({ metadata, status }: ClusterNode): readonly HardwareFault[] {
   return (status?.conditions ?? []).filter(isNodeProblem).map(({ type, lastTransitionTime }) => {
-    const code = PREDICTING.includes(type) ? "NodeFailing" : "NodeProblem";
+    const code = PREDICTIVE_CONDITIONS.includes(type) ? "NodeFailing" : "NodeProblem";
     const sinceMs = Date.parse(lastTransitionTime ?? "");
     return {
       node: metadata.name,

@@ -18,7 +18,7 @@ export function findNodeReport(node: string, agents: readonly Pod[]): NodeReport
  * dirty log has no node requirements. Nor does an error under a seccomp filter, because engines are privileged and run
  * without it.
  */
-export function findProbeObstacle(node: string, agents: readonly Pod[]): string | undefined {
+export function findProbeBlocker(node: string, agents: readonly Pod[]): string | undefined {
   const report = findNodeReport(node, agents);
   return report?.shim.error === undefined || report.hasSeccompFilter
     ? undefined

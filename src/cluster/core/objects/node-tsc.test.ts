@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type ClusterNode } from "./cluster-objects.ts";
-import { canFollow, chooseMachine, refineRunningModel } from "./common-machine.ts";
+import { canHostStandby, chooseMachine, refineRunningModel } from "./common-machine.ts";
 
 function node(mhz: number, isScalable = false): ClusterNode {
   const labels = {
@@ -24,12 +24,12 @@ test.each([
   ["a missing CPU feature", requiring("avx2"), node(2000), node(2000), false],
 ])("placement with %s", (...[, domain, first, second, fits]) => {
   expect(chooseMachine({ domain }, first, second).tag).toBe(fits ? "chosen" : "none");
-  expect(canFollow(second, first, { domain }, {})).toBe(fits);
+  expect(canHostStandby(second, first, { domain }, {})).toBe(fits);
 });
 
 test("a VM that was protected live needs nodes for the frequency in its description", () => {
   const facts = { clock: [{ timer: [{ "@name": "tsc", "@frequency": "2000000000" }] }] };
   const machine = refineRunningModel({}, { type: "q35", cpuModel: undefined, cpuFeatures: [], facts }, undefined);
   const nodes = [node(1999.75), node(3000, true), node(3000), node(1000, true)];
-  expect(nodes.map((each) => canFollow(each, undefined, {}, machine))).toEqual([true, true, false, false]);
+  expect(nodes.map((each) => canHostStandby(each, undefined, {}, machine))).toEqual([true, true, false, false]);
 });

@@ -30,12 +30,12 @@ export type Node = ObjectHead & {
   };
 };
 
-export type ShownSites = ObjectHead & {
+export type SplitSitePairView = ObjectHead & {
   readonly spec?: Partial<SplitSitePair["spec"]>;
   readonly status?: Partial<SplitSitePairStatus>;
 };
 
-export type ShownPolicy = ObjectHead & {
+export type DrPolicyView = ObjectHead & {
   readonly spec?: Partial<DrPolicy["spec"]>;
   readonly status?: Partial<DrPolicyStatus>;
 };
@@ -62,7 +62,7 @@ export type KubeVirt = ObjectHead & {
   readonly status?: { readonly observedKubeVirtVersion?: string; readonly phase?: string };
 };
 
-export type ShownVmi = ObjectHead & {
+export type VmiView = ObjectHead & {
   readonly spec?: Json;
   readonly status?: {
     readonly phase?: string;
@@ -71,7 +71,7 @@ export type ShownVmi = ObjectHead & {
   };
 };
 
-export type ShownVirtualMachine = ObjectHead & {
+export type VirtualMachineView = ObjectHead & {
   readonly spec?: {
     readonly runStrategy?: string;
     readonly running?: boolean;

@@ -5,7 +5,7 @@
 import { type Condition } from "../../../api/conditions.ts";
 import { OPERATOR_LEASE } from "../../../api/custom-resource.ts";
 import { type DisasterRecoveryStatus } from "../../../api/recovery-schemas.ts";
-import { type ShownVm } from "./vm-views.ts";
+import { type ProtectedVmView } from "./vm-views.ts";
 
 export type OperatorHealth =
   | { readonly tag: "alive" }
@@ -14,15 +14,15 @@ export type OperatorHealth =
 
 export type OperatorOutage = { readonly message: string; readonly since?: string };
 
-type Conditioned = { readonly status?: { readonly conditions?: readonly Condition[] | undefined } };
+type WithConditions = { readonly status?: { readonly conditions?: readonly Condition[] | undefined } };
 
 const REASON = "OperatorUnavailable";
 
 /** A tenant need not know where Twinrun is installed. Undefined with an operator of version 0.1. */
-export const findOperatorNamespace = (vms: readonly ShownVm[]): string | undefined =>
+export const findOperatorNamespace = (vms: readonly ProtectedVmView[]): string | undefined =>
   vms.find(({ status }) => status?.operatorNamespace !== undefined)?.status?.operatorNamespace;
 
-export function findOperatorOutage(health: OperatorHealth, vms: readonly ShownVm[]): OperatorOutage | undefined {
+export function findOperatorOutage(health: OperatorHealth, vms: readonly ProtectedVmView[]): OperatorOutage | undefined {
   if (health.tag === "expired") {
     const message = `no operator has updated the status since ${health.renewedAt}; check the pods of twinrun-operator and their nodes`;
     return { message, since: health.renewedAt };
@@ -40,14 +40,14 @@ export function findOperatorOutage(health: OperatorHealth, vms: readonly ShownVm
 }
 
 /** The message of the outage with which the object was masked. */
-export const readOutageMessage = ({ status }: Conditioned): string | undefined =>
+export const readOutageMessage = ({ status }: WithConditions): string | undefined =>
   status?.conditions?.find(({ reason }) => reason === REASON)?.message;
 
 /** Conditions that report a problem stay, because they are the best hint at what happened. */
 const needsOperator = ({ type, status }: Condition): boolean =>
   type === "Ready" || type === "Running" || (status === "True" && type !== "Stalled" && type !== "CertificateExpiring");
 
-export function maskConditions<T extends Conditioned>(object: T, outage: OperatorOutage | undefined): T {
+export function maskConditions<T extends WithConditions>(object: T, outage: OperatorOutage | undefined): T {
   if (outage === undefined || object.status?.conditions === undefined) {
     return object;
   }
@@ -61,7 +61,7 @@ export function maskConditions<T extends Conditioned>(object: T, outage: Operato
 }
 
 /** The outage also counts as protected in neither the history nor the recovery report. The result of a recovery test stays valid. */
-export function maskVm(vm: ShownVm, outage: OperatorOutage | undefined): ShownVm {
+export function maskVm(vm: ProtectedVmView, outage: OperatorOutage | undefined): ProtectedVmView {
   if (outage === undefined || vm.spec?.recoverFrom?.use === "Test") {
     return vm;
   }

@@ -10,8 +10,8 @@ export type Sites = readonly Site[];
 export type PlacementRule =
   | { readonly tag: "nodes"; readonly names: readonly string[] }
   | { readonly tag: "labels"; readonly nodeSelector: Labels }
-  /** `tooFar` explains why new guests are refused. Existing guests stay. */
-  | { readonly tag: "sites"; readonly sites: Sites; readonly tooFar?: string | undefined }
+  /** `latencyProblem` explains why new guests are refused. Existing guests stay. */
+  | { readonly tag: "sites"; readonly sites: Sites; readonly latencyProblem?: string | undefined }
   /** The rule cannot be resolved at the moment. Existing sides stay where they are. */
   | { readonly tag: "unknown"; readonly pair: string };
 
@@ -23,12 +23,12 @@ export function resolvePlacement(
     const pair = splitSitePairRef.name;
     return splitSitePair === undefined
       ? { tag: "unknown", pair }
-      : { tag: "sites", sites: splitSitePair.spec.sites, tooFar: findDistance(splitSitePair) };
+      : { tag: "sites", sites: splitSitePair.spec.sites, latencyProblem: findLatencyProblem(splitSitePair) };
   }
   return nodes === undefined ? { tag: "labels", nodeSelector: nodeSelector ?? {} } : { tag: "nodes", names: nodes };
 }
 
-function findDistance({ metadata, spec, status }: SplitSitePair): string | undefined {
+function findLatencyProblem({ metadata, spec, status }: SplitSitePair): string | undefined {
   const found = status?.conditions?.find(({ type }) => type === "RoundTripWithinBound");
   return found?.status === "False"
     ? `the round trip between the sites of ${metadata.name} is longer than the ${spec.maxRoundTripMs} ms it allows, for the ` +
@@ -36,8 +36,8 @@ function findDistance({ metadata, spec, status }: SplitSitePair): string | undef
     : undefined;
 }
 
-export const hasLabels = ({ metadata }: Pick<ClusterNode, "metadata">, wanted: Labels): boolean =>
-  Object.entries(wanted).every(([label, value]) => metadata.labels?.[label] === value);
+export const hasLabels = ({ metadata }: Pick<ClusterNode, "metadata">, selector: Labels): boolean =>
+  Object.entries(selector).every(([label, value]) => metadata.labels?.[label] === value);
 
 /** A node with the labels of both sites belongs to neither: its failure domain is ambiguous. */
 export function findSite(node: ClusterNode, sites: Sites): Site | undefined {
@@ -55,7 +55,7 @@ export function canPair(rule: PlacementRule, one: ClusterNode, other: ClusterNod
 }
 
 /** False if the rule excludes the side's node. A missing Node object is assumed to match the selectors. */
-export function isMeant(
+export function satisfiesPlacement(
   rule: PlacementRule,
   side: { readonly name: string; readonly node: ClusterNode | undefined },
   peer: ClusterNode | undefined,

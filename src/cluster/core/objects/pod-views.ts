@@ -10,7 +10,7 @@ export type Container = {
   readonly command?: readonly string[];
 };
 
-export type ShownPod = Omit<ClusterObject, "spec"> & {
+export type PodView = Omit<ClusterObject, "spec"> & {
   readonly spec?: {
     readonly nodeName?: string;
     readonly containers?: readonly Container[];

@@ -27,9 +27,9 @@ export function listQuorumEndpoints(slices: readonly EndpointSlice[]): readonly 
   );
   const found = slices
     .filter(({ addressType }) => addressType === (isIpv4Only ? "IPv4" : "IPv6"))
-    .flatMap((slice) => listOfSlice(slice));
-  const staying = found.filter(({ rank }) => rank < 2);
-  const sorted = (staying.length > 0 ? staying : found).sort(
+    .flatMap((slice) => listSliceEndpoints(slice));
+  const live = found.filter(({ rank }) => rank < 2);
+  const sorted = (live.length > 0 ? live : found).sort(
     (one, other) => one.rank - other.rank || compare(one.host, other.host) || one.port - other.port,
   );
   const byKey = new Map(sorted.map(({ host, port }) => [`${host} ${port}`, { host, port }]));
@@ -37,7 +37,7 @@ export function listQuorumEndpoints(slices: readonly EndpointSlice[]): readonly 
 }
 
 /** `rank` is 0 for a ready replica, 1 for one that is not ready, 2 for one that terminates. */
-function listOfSlice({ endpoints, ports }: EndpointSlice): (QuorumAddress & { readonly rank: number })[] {
+function listSliceEndpoints({ endpoints, ports }: EndpointSlice): (QuorumAddress & { readonly rank: number })[] {
   const port = ((ports ?? []).find(({ name }) => name === portName) ?? ports?.[0])?.port;
   return (endpoints ?? []).flatMap(({ addresses = [], conditions = {} }) => {
     const rank = conditions.terminating === true ? 2 : conditions.ready === false ? 1 : 0;

@@ -21,13 +21,13 @@ const IN_CREDENTIALS: typeof IN_VOLUMES = [
 const IN_SPEC: typeof IN_VOLUMES = [
   { kind: "Secret", path: ["domain", "firmware", "kernelBoot", "container", "imagePullSecret"] },
 ];
-const PLACES = [
+const REFERENCE_LISTS = [
   { list: "volumes", paths: IN_VOLUMES },
   { list: "accessCredentials", paths: IN_CREDENTIALS },
 ];
 
 export function listReferences(spec: Json): readonly Reference[] {
-  const inLists = PLACES.flatMap(({ list, paths }) => readObjects(spec, list).flatMap((item) => listAt(item, paths)));
+  const inLists = REFERENCE_LISTS.flatMap(({ list, paths }) => readObjects(spec, list).flatMap((item) => listAt(item, paths)));
   const found = [...inLists, ...listAt(spec, IN_SPEC)];
   return found.filter(
     ({ kind, name }, index) => found.findIndex((each) => each.kind === kind && each.name === name) === index,
@@ -42,7 +42,7 @@ const listAt = (item: Json, paths: typeof IN_VOLUMES): readonly Reference[] =>
 
 /** Returns the spec with all references renamed. */
 export function renameReferences(spec: Json, rename: (name: string) => string): Json {
-  const lists = PLACES.filter(({ list }) => Array.isArray(spec[list])).map(({ list, paths }) => {
+  const lists = REFERENCE_LISTS.filter(({ list }) => Array.isArray(spec[list])).map(({ list, paths }) => {
     const items = readObjects(spec, list).map((item) =>
       paths.reduce((at, { path }) => renameAt(at, path, rename), item),
     );

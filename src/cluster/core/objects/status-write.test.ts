@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
-import { buildShownVm, buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
+import { buildVmView, buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { decideStatusWrite, type StatusWrite, withoutFigures } from "./status-write.ts";
+import { decideStatusWrite, type StatusWrite, withoutMetrics } from "./status-write.ts";
 
 const waitingFor = (what: string, status: "True" | "False" = "False"): Partial<ProtectedVmStatus> => ({
   conditions: [buildCondition("Ready", status, "Unprotected", `waiting for ${what}`)],
@@ -30,11 +30,11 @@ test.each<{
   { what: "a figure in words", from: late("4 ms"), to: late("5 ms"), ageMs: 1_000, does: later(9_000) },
   { what: "a figure after ten seconds", from: synced(1), to: synced(2), ageMs: 10_000, does: write },
 ])("$what", ({ from, to, ageMs, does }) => {
-  const status = (part: Partial<ProtectedVmStatus>): ProtectedVmStatus => ({ ...buildShownVm().status, ...part });
+  const status = (part: Partial<ProtectedVmStatus>): ProtectedVmStatus => ({ ...buildVmView().status, ...part });
   const nowMs = 60_000;
   const written = {
     status: from === undefined ? undefined : status(from),
     atMs: ageMs === undefined ? undefined : nowMs - ageMs,
   };
-  expect(decideStatusWrite(written, status(to), { withoutFigures, nowMs })).toEqual(does);
+  expect(decideStatusWrite(written, status(to), { withoutMetrics, nowMs })).toEqual(does);
 });

@@ -7,10 +7,10 @@ import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-const FIGURES_INTERVAL_MS = 10_000;
-const WORDS_INTERVAL_MS = 1_000;
+const METRICS_INTERVAL_MS = 10_000;
+const MESSAGES_INTERVAL_MS = 1_000;
 
-type Worded = { readonly conditions?: readonly { readonly message: string }[] | undefined };
+type WithMessages = { readonly conditions?: readonly { readonly message: string }[] | undefined };
 
 export type WrittenStatus<Status> = { readonly status: Status | undefined; readonly atMs: number | undefined };
 
@@ -19,33 +19,33 @@ export type StatusWrite =
 
 export type StatusWriteContext<Status> = {
   /** The part of a status whose changes are written at once. */
-  readonly withoutFigures: (status: Status) => unknown;
+  readonly withoutMetrics: (status: Status) => unknown;
   readonly nowMs: number;
 };
 
-export function decideStatusWrite<Status extends Worded>(
+export function decideStatusWrite<Status extends WithMessages>(
   { status, atMs }: WrittenStatus<Status>,
   next: Status,
-  { withoutFigures, nowMs }: StatusWriteContext<Status>,
+  { withoutMetrics, nowMs }: StatusWriteContext<Status>,
 ): StatusWrite {
-  if (status === undefined || !isSameJson(withoutFigures(withoutWords(status)), withoutFigures(withoutWords(next)))) {
+  if (status === undefined || !isSameJson(withoutMetrics(withoutMessages(status)), withoutMetrics(withoutMessages(next)))) {
     return { tag: "write" };
   }
   if (isSameJson(status, next)) {
     return { tag: "keep" };
   }
-  const isFigure = isSameJson(withoutFigures(status), withoutFigures(next));
-  const intervalMs = isFigure ? FIGURES_INTERVAL_MS : WORDS_INTERVAL_MS;
+  const isMetricsOnly = isSameJson(withoutMetrics(status), withoutMetrics(next));
+  const intervalMs = isMetricsOnly ? METRICS_INTERVAL_MS : MESSAGES_INTERVAL_MS;
   const ageMs = atMs === undefined ? intervalMs : elapsedSince(atMs, nowMs);
   return ageMs >= intervalMs ? { tag: "write" } : { tag: "later", afterMs: intervalMs - ageMs };
 }
 
-const withoutWords = <Status extends Worded>(status: Status): Status => ({
+const withoutMessages = <Status extends WithMessages>(status: Status): Status => ({
   ...status,
   conditions: status.conditions?.map((condition) => ({ ...condition, message: "" })),
 });
 
-export function withoutFigures(status: ProtectedVmStatus): unknown {
+export function withoutMetrics(status: ProtectedVmStatus): unknown {
   const { checkpoint, standby, links, disks, conditions, faults, disasterRecovery, recovery, ...others } = status;
   const { policy, objectiveSeconds, countedSince, lapses } = disasterRecovery ?? {};
   return {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { listCrowdedNodes, readPodClaim, type RequestingPod } from "./surge-capacity.ts";
+import { listNodesWithoutSurgeCapacity, readPodRequests, type RequestingPod } from "./surge-capacity.ts";
 
 const wanted = { cpu: 0.1, memory: 256 * 2 ** 20, pods: 1 };
 const node = { metadata: { name: "node-a" }, status: { allocatable: { cpu: "2", memory: "4Gi", pods: "4" } } };
@@ -16,7 +16,7 @@ const agent = pod(
   { containers: [requesting("100m", "256Mi")], initContainers: [requesting("100m", "256Mi")] },
   "agent",
 );
-const crowded = (...pods: readonly RequestingPod[]) => listCrowdedNodes([node], pods.map(readPodClaim), wanted);
+const crowded = (...pods: readonly RequestingPod[]) => listNodesWithoutSurgeCapacity([node], pods.map(readPodRequests), wanted);
 
 test("capacity is counted to the last millicore and byte", () => {
   expect(crowded(agent, guest("1800m", "3584Mi"))).toEqual([]);
@@ -30,12 +30,12 @@ test("a full node without an agent gets no second one", () => {
 });
 
 test("the preflight pod and the successor of an earlier upgrade are not counted", () => {
-  const asking = pod({ containers: [requesting("50m", "96Mi")] }, "upgrade");
-  expect(crowded(agent, agent, asking, guest("1800m", "3584Mi"))).toEqual([]);
+  const preflight = pod({ containers: [requesting("50m", "96Mi")] }, "upgrade");
+  expect(crowded(agent, agent, preflight, guest("1800m", "3584Mi"))).toEqual([]);
 });
 
 test("sidecars and overhead add to a pod, and other init containers count only if they need more", () => {
   const sidecar = { ...requesting("200m", "1Mi"), restartPolicy: "Always" };
   const spec = { containers: [requesting("1", "1Mi")], initContainers: [sidecar, requesting("1", "8Mi")] };
-  expect(readPodClaim(pod({ ...spec, overhead: { cpu: "300m" } }))).toMatchObject({ cpu: 1.5, memory: 8 * 2 ** 20 });
+  expect(readPodRequests(pod({ ...spec, overhead: { cpu: "300m" } }))).toMatchObject({ cpu: 1.5, memory: 8 * 2 ** 20 });
 });

@@ -19,7 +19,7 @@ export type RequestingPod = {
   };
 };
 
-export type OfferingNode = {
+export type AllocatableNode = {
   readonly metadata: { readonly name: string };
   readonly status?: { readonly allocatable?: Quantities };
 };
@@ -28,16 +28,16 @@ const RESOURCES = ["cpu", "memory", "pods"] as const;
 type Resource = (typeof RESOURCES)[number];
 
 /** Cores, bytes, and a number of pods. */
-export type Amounts = Readonly<Record<Resource, number>>;
+export type ResourceAmounts = Readonly<Record<Resource, number>>;
 
 /** Compact summary of a pod's requests. */
-export type PodClaim = Amounts & { readonly node: string; readonly component: string | undefined };
+export type PodRequests = ResourceAmounts & { readonly node: string; readonly component: string | undefined };
 
 const readAmount = (quantities: Quantities | undefined, resource: Resource): number =>
   parseQuantity(quantities?.[resource] ?? "") ?? 0;
 
 /** Sums the requests as the scheduler does. */
-export function readPodClaim({ metadata: { labels = {} }, spec = {} }: RequestingPod): PodClaim {
+export function readPodRequests({ metadata: { labels = {} }, spec = {} }: RequestingPod): PodRequests {
   const { nodeName = "", containers = [], initContainers = [], overhead, resources } = spec;
   const isSidecar = ({ restartPolicy }: Container): boolean => restartPolicy === "Always";
   const count = (resource: Resource): number => {
@@ -51,25 +51,25 @@ export function readPodClaim({ metadata: { labels = {} }, spec = {} }: Requestin
 }
 
 /**
- * Lists the nodes whose agent leaves no capacity for `wanted`, with the insufficient resources. `claims` excludes
+ * Lists the nodes whose agent leaves no capacity for `requested`, with the insufficient resources. `pods` excludes
  * completed pods.
  */
-export function listCrowdedNodes(
-  nodes: readonly OfferingNode[],
-  claims: readonly PodClaim[],
-  wanted: Amounts,
+export function listNodesWithoutSurgeCapacity(
+  nodes: readonly AllocatableNode[],
+  pods: readonly PodRequests[],
+  requested: ResourceAmounts,
 ): readonly string[] {
-  const byNode = Map.groupBy(claims, ({ node }) => node);
+  const byNode = Map.groupBy(pods, ({ node }) => node);
   return nodes.flatMap(({ metadata: { name }, status }) => {
-    const there = byNode.get(name) ?? [];
-    const agent = there.find(({ component }) => component === "agent");
+    const nodePods = byNode.get(name) ?? [];
+    const agent = nodePods.find(({ component }) => component === "agent");
     // The pod that runs this check exits first, as does the successor of an earlier upgrade.
-    const staying = there.filter((claim) => claim === agent || !["agent", "upgrade"].includes(claim.component ?? ""));
-    const lacking = RESOURCES.filter((resource) => {
-      const needed = staying.reduce((sum, claim) => sum + claim[resource], wanted[resource]);
+    const remaining = nodePods.filter((pod) => pod === agent || !["agent", "upgrade"].includes(pod.component ?? ""));
+    const insufficient = RESOURCES.filter((resource) => {
+      const needed = remaining.reduce((sum, pod) => sum + pod[resource], requested[resource]);
       // In thousandths, as Kubernetes counts: sums of tenths of a core are not exact.
       return Math.round((needed - readAmount(status?.allocatable, resource)) * 1_000) > 0;
     });
-    return agent === undefined || lacking.length === 0 ? [] : [`${name} (${lacking.join(", ")})`];
+    return agent === undefined || insufficient.length === 0 ? [] : [`${name} (${insufficient.join(", ")})`];
   });
 }

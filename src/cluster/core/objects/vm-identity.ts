@@ -4,7 +4,7 @@
  *
  * The GuestPair decides, because tenants cannot write it, and because a manifest may come from Git without an id or be a copy.
  */
-import { guestNameOf, isOfSide, sideMark } from "../../../api/guest-names.ts";
+import { guestNameOf, hasSideSuffix, sideSuffix } from "../../../api/guest-names.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type ObjectMeta } from "../../../api/object-meta.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
@@ -45,7 +45,7 @@ export function findVmId(pair: GuestPair | undefined, vm: ObjectMeta): string | 
   }
   const { guest, sides, recovery } = pair.spec;
   const matches = (id = ""): boolean =>
-    guestNameOf(vm.name, id) === guest && sides.some(({ node, vmi }) => isOfSide(vmi.name, sideMark(id, node)));
+    guestNameOf(vm.name, id) === guest && sides.some(({ node, vmi }) => hasSideSuffix(vmi.name, sideSuffix(id, node)));
   return parseNotes(pair)?.id ?? [recovery?.guest.uid, readAnnotatedId(vm)].find(matches);
 }
 

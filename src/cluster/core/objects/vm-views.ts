@@ -7,32 +7,32 @@ import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ClusterObject } from "./cluster-objects.ts";
 import { type KubeCondition } from "./object-views.ts";
 
-export type ShownVm = Omit<ClusterObject, "spec"> & {
+export type ProtectedVmView = Omit<ClusterObject, "spec"> & {
   readonly spec?: Partial<ProtectedVmSpec>;
   readonly status?: Partial<ProtectedVmStatus>;
 };
-export type ShownPair = Omit<ClusterObject, "spec"> & {
+export type GuestPairView = Omit<ClusterObject, "spec"> & {
   readonly spec?: Partial<GuestPairSpec>;
   readonly status?: Partial<GuestPairStatus>;
 };
-export type ShownSide = NonNullable<GuestPairStatus["sides"]>[number];
+export type SideStatusView = NonNullable<GuestPairStatus["sides"]>[number];
 
-export function findVmCondition(vm: ShownVm, type: ProtectedVmConditionType): KubeCondition | undefined {
+export function findVmCondition(vm: ProtectedVmView, type: ProtectedVmConditionType): KubeCondition | undefined {
   return vm.status?.conditions?.find((each) => each.type === type);
 }
 
 /** True if the status describes an earlier generation of the spec. */
-export const isStatusBehind = ({ metadata, status }: ShownVm): boolean =>
+export const isStatusBehind = ({ metadata, status }: ProtectedVmView): boolean =>
   status?.observedGeneration !== undefined && status.observedGeneration !== metadata.generation;
 
 /** Returns the live protection in progress, or undefined once it has completed or was refused. */
-export function findMigration({ status }: ShownVm): LiveProtectionStatus | undefined {
+export function findMigration({ status }: ProtectedVmView): LiveProtectionStatus | undefined {
   const live = status?.liveProtection;
   return live?.phase === "Moved" || live?.phase === "Refused" ? undefined : live;
 }
 
 /** Returns the progress of the current migration or resync, or else of the disk that is furthest behind. */
-export function findSyncPercent(vm: ShownVm): number | undefined {
+export function findSyncPercent(vm: ProtectedVmView): number | undefined {
   const { disks = [], resync } = vm.status ?? {};
   const copy = findMigration(vm) ?? resync;
   if (copy !== undefined) {
@@ -42,19 +42,19 @@ export function findSyncPercent(vm: ShownVm): number | undefined {
 }
 
 /** Lists the actual nodes, falling back to the requested ones. */
-export function listNodes(vm: ShownVm): readonly string[] {
+export function listNodes(vm: ProtectedVmView): readonly string[] {
   const actual = listActualNodes(vm).filter((node) => node !== undefined);
   return actual.length === 2 ? actual : (vm.spec?.placement?.nodes ?? actual);
 }
 
-function listActualNodes(vm: ShownVm): readonly (string | undefined)[] {
+function listActualNodes(vm: ProtectedVmView): readonly (string | undefined)[] {
   const migration = findMigration(vm);
   const { primary, standby } = vm.status ?? {};
   return migration === undefined ? [primary?.node, standby?.node] : [migration.sourceNode, migration.targetNode];
 }
 
 /** True for a guest whose VirtualMachine exists independently of its protection. */
-export const isAdopted = (vm: ShownVm): boolean => machineNameOf(vm) !== undefined;
+export const isAdopted = (vm: ProtectedVmView): boolean => machineNameOf(vm) !== undefined;
 
 /** Status of a replication link, as reported by the operator. */
 export type SideLink = {
@@ -63,17 +63,17 @@ export type SideLink = {
   readonly carriesData?: boolean | undefined;
   readonly rttMs?: number | undefined;
 };
-export type BetweenSides = {
+export type ReplicationSummary = {
   readonly links: readonly SideLink[];
   readonly epoch: number | undefined;
   readonly lagMs: number | undefined;
 };
 
-export function findBetweenSides({ status }: ShownVm): BetweenSides {
-  const told = (status ?? {}) as {
+export function readReplicationSummary({ status }: ProtectedVmView): ReplicationSummary {
+  const reported = (status ?? {}) as {
     readonly links?: readonly SideLink[];
     readonly checkpoint?: { readonly epoch?: number };
     readonly standby?: { readonly lagMs?: number };
   };
-  return { links: told.links ?? [], epoch: told.checkpoint?.epoch, lagMs: told.standby?.lagMs };
+  return { links: reported.links ?? [], epoch: reported.checkpoint?.epoch, lagMs: reported.standby?.lagMs };
 }

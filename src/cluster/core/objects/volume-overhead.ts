@@ -5,8 +5,8 @@ const MIB = 2 ** 20;
 const FILE_SYSTEM_SHARE = 0.06;
 /** Below half a gibibyte ext4 allocates more inodes, and needs about a tenth. */
 const SMALL_BYTES = 512 * MIB;
-const ROOM_OF_SMALL_BYTES = 20 * MIB;
+const SMALL_VOLUME_EXTRA_BYTES = 20 * MIB;
 
 /** Returns the volume size needed for a disk image of `bytes`. */
-export const addRoom = (bytes: number): number =>
-  Math.ceil((bytes * (1 + FILE_SYSTEM_SHARE) + (bytes < SMALL_BYTES ? ROOM_OF_SMALL_BYTES : 0)) / MIB) * MIB;
+export const addFileSystemOverhead = (bytes: number): number =>
+  Math.ceil((bytes * (1 + FILE_SYSTEM_SHARE) + (bytes < SMALL_BYTES ? SMALL_VOLUME_EXTRA_BYTES : 0)) / MIB) * MIB;

@@ -10,14 +10,14 @@ export const componentOf = ({ metadata }: { readonly metadata: ObjectMeta }): st
 
 /** The values that the containers of a component were given as `--FLAG=VALUE` or `--FLAG VALUE`. */
 export function listFlagValues(workloads: readonly Workload[], component: string, flag: string): readonly string[] {
-  const words = workloads
+  const argv = workloads
     .filter((each) => componentOf(each) === component)
     .flatMap(({ spec }) => spec?.template?.spec?.containers ?? [])
     .flatMap(({ command = [], args = [] }) => [...command, ...args]);
-  return words.flatMap((word, index) => {
-    if (word === `--${flag}`) {
-      return words.slice(index + 1, index + 2);
+  return argv.flatMap((arg, index) => {
+    if (arg === `--${flag}`) {
+      return argv.slice(index + 1, index + 2);
     }
-    return word.startsWith(`--${flag}=`) ? [word.slice(flag.length + 3)] : [];
+    return arg.startsWith(`--${flag}=`) ? [arg.slice(flag.length + 3)] : [];
   });
 }

@@ -3,24 +3,24 @@
  * does not matter. If two guests share a node after a label or spec change, the younger one moves as soon as a node is
  * available.
  */
-import { isGoing } from "../objects/cluster-objects.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
 import { compareAge, listNodesOf, type Neighbour, type NeighbourVm } from "../objects/neighbours.ts";
 import { type Labels } from "../objects/placement-rule.ts";
 import { type Observed } from "../guest/plan-types.ts";
 
 /** The nodes to avoid, each with the ProtectedVM that is there. */
-export type Avoided = ReadonlyMap<string, string>;
+export type AvoidedNodes = ReadonlyMap<string, string>;
 
-export const listAvoided = (observed: Observed): Avoided => encode(listOthers(observed));
+export const listAvoidedNodes = (observed: Observed): AvoidedNodes => encode(listOthers(observed));
 
 /** Lists the nodes to avoid because of older guests. */
-export const listAvoidedElders = (observed: Observed): Avoided =>
+export const listNodesAvoidedForOlderVms = (observed: Observed): AvoidedNodes =>
   encode(listOthers(observed).filter((other) => compareAge(other.protectedVm, observed.protectedVm) < 0));
 
 function listOthers({ protectedVm, neighbours }: Observed): readonly Neighbour[] {
   return neighbours.filter(
     (other) =>
-      !isGoing(other.protectedVm) && (avoids(protectedVm, other.protectedVm) || avoids(other.protectedVm, protectedVm)),
+      !isTerminating(other.protectedVm) && (avoids(protectedVm, other.protectedVm) || avoids(other.protectedVm, protectedVm)),
   );
 }
 
@@ -29,7 +29,7 @@ function avoids({ spec }: NeighbourVm, { metadata }: NeighbourVm): boolean {
   return labels.length > 0 && labels.every(([name, value]) => metadata.labels?.[name] === value);
 }
 
-const encode = (others: readonly Neighbour[]): Avoided =>
+const encode = (others: readonly Neighbour[]): AvoidedNodes =>
   new Map(
     others.flatMap(({ protectedVm, pair }) =>
       listNodesOf(pair).map((node) => [node, protectedVm.metadata.name] as const),

@@ -8,7 +8,7 @@
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { type GuestNotes } from "../objects/guest-notes.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
-import { NO_RETURN_MS, sayPart } from "../faults/hardware-faults.ts";
+import { EVACUATION_COOLDOWN_MS, formatHardwarePart } from "../faults/hardware-faults.ts";
 import { listSideHardware, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
 import { type RolePlan } from "./pair-roles.ts";
@@ -16,39 +16,39 @@ import { type RolePlan } from "./pair-roles.ts";
 const findPrediction = (side: PairSide): HardwareFault | undefined =>
   listSideHardware(side).find(({ predictsLoss }) => predictsLoss);
 
-function findWhyWorse({ settings }: Observed, side: PairSide, other: PairSide): HardwareFault | undefined {
+function findOneSidedFault({ settings }: Observed, side: PairSide, other: PairSide): HardwareFault | undefined {
   return settings.hardwarePolicy === "Move" && findPrediction(other) === undefined ? findPrediction(side) : undefined;
 }
 
-const hasFled = ({ nowMs }: Observed, { notes }: PairView, node: string): boolean =>
-  Math.abs(nowMs - Date.parse(notes.fled?.[node] ?? "")) < NO_RETURN_MS;
+const isInCooldown = ({ nowMs }: Observed, { notes }: PairView, node: string): boolean =>
+  Math.abs(nowMs - Date.parse(notes.fled?.[node] ?? "")) < EVACUATION_COOLDOWN_MS;
 
 /** Returns the reason for a switchover, if any. A node that is being drained is never the target. */
-export function findWhyToFlee(observed: Observed, view: PairView): string | undefined {
+export function findEvacuationReason(observed: Observed, view: PairView): string | undefined {
   const { primary } = view;
   if (primary === undefined) {
     return undefined;
   }
   const standby = peerOf(view, primary);
-  const isOpen = standby.state.obstacle === undefined && !standby.isEvacuated && !hasFled(observed, view, standby.node);
-  const fault = isOpen ? findWhyWorse(observed, primary, standby) : undefined;
-  return fault && `${sayPart(fault.part)} of ${fault.node} predicts a failure (${fault.code})`;
+  const isEligible = standby.state.blocker === undefined && !standby.isEvacuated && !isInCooldown(observed, view, standby.node);
+  const fault = isEligible ? findOneSidedFault(observed, primary, standby) : undefined;
+  return fault && `${formatHardwarePart(fault.part)} of ${fault.node} predicts a failure (${fault.code})`;
 }
 
 /** True if a switchover would move the guest to a node that it must leave again. */
-export function isStandbyShunned(observed: Observed, view: PairView): boolean {
+export function shouldAvoidStandby(observed: Observed, view: PairView): boolean {
   const { primary } = view;
-  return primary !== undefined && findWhyWorse(observed, peerOf(view, primary), primary) !== undefined;
+  return primary !== undefined && findOneSidedFault(observed, peerOf(view, primary), primary) !== undefined;
 }
 
-export const isAilingSide = ({ settings }: Observed, side: PairSide): boolean =>
+export const isDegradedSide = ({ settings }: Observed, side: PairSide): boolean =>
   settings.hardwarePolicy === "Move" && findPrediction(side) !== undefined;
 
 /**
  * Lists the nodes that should not get a standby. A node's hardware is reported only while it hosts a side, so nodes
  * that this guest recently left count too. Otherwise two degraded nodes would replace each other forever.
  */
-export function listAilingNodes(observed: Observed, view: PairView): readonly string[] {
+export function listDegradedNodes(observed: Observed, view: PairView): readonly string[] {
   const { settings, nodes, others } = observed;
   const reported = others.flatMap(({ hardwareFaults = [] }) => hardwareFaults);
   return (settings.hardwarePolicy === "Move" ? nodes : []).flatMap((node) => {
@@ -57,24 +57,24 @@ export function listAilingNodes(observed: Observed, view: PairView): readonly st
       node,
       reported.filter((fault) => fault.node === name),
     );
-    return hasFled(observed, view, name) || faults.some(({ predictsLoss }) => predictsLoss) ? [name] : [];
+    return isInCooldown(observed, view, name) || faults.some(({ predictsLoss }) => predictsLoss) ? [name] : [];
   });
 }
 
 /** Records the degraded node that the guest is leaving, for any reason, and the one whose side is `replaced`. */
-export function planFledNote(
+export function planEvacuationNote(
   observed: Observed,
   view: PairView,
   { roles, rolesAt }: RolePlan,
   replaced: PairSide | undefined,
 ): GuestNotes["fled"] {
   const { primary, notes } = view;
-  const noteOf = (side: PairSide | undefined, at: string | undefined): readonly (readonly [string, string])[] =>
-    side !== undefined && at !== undefined && isAilingSide(observed, side) ? [[side.node, at]] : [];
+  const entryOf = (side: PairSide | undefined, at: string | undefined): readonly (readonly [string, string])[] =>
+    side !== undefined && at !== undefined && isDegradedSide(observed, side) ? [[side.node, at]] : [];
   const entries = [
-    ...Object.entries(notes.fled ?? {}).filter(([node]) => hasFled(observed, view, node)),
-    ...noteOf(roles.primary === primary?.node ? undefined : primary, rolesAt),
-    ...noteOf(replaced, new Date(observed.nowMs).toISOString()),
+    ...Object.entries(notes.fled ?? {}).filter(([node]) => isInCooldown(observed, view, node)),
+    ...entryOf(roles.primary === primary?.node ? undefined : primary, rolesAt),
+    ...entryOf(replaced, new Date(observed.nowMs).toISOString()),
   ];
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }

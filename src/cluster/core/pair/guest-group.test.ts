@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { listNodesBeside, planGroupNote, viewGroup } from "./guest-group.ts";
+import { listGroupReplacementNodes, planGroupNote, viewGroup } from "./guest-group.ts";
 import { type GroupNote } from "../objects/guest-notes.ts";
 import { type Observed } from "../guest/plan-types.ts";
 
@@ -13,7 +13,7 @@ type Member = {
 const [a, b, c] = ["node-a", "node-b", "node-c"];
 
 /** `members` are oldest first. The observer is the last one unless `by` is given. */
-function see(members: readonly Member[], by = members.length - 1): Observed {
+function observe(members: readonly Member[], by = members.length - 1): Observed {
   const all = members.map(({ name, runsOn, nodes = ["node-a", "node-b"], note }, age) => ({
     protectedVm: {
       metadata: { name, uid: name, creationTimestamp: `2026-11-27T12:00:0${age}Z` },
@@ -76,23 +76,23 @@ test.each<{ readonly when: string; readonly members: readonly Member[]; readonly
     node: b,
   },
 ])("$when: the group is on $node, for every member", ({ members, node }) => {
-  expect(members.map((_, by) => viewGroup(see(members, by))?.node)).toEqual(members.map(() => node));
+  expect(members.map((_, by) => viewGroup(observe(members, by))?.node)).toEqual(members.map(() => node));
 });
 
 test("the oldest member records the group's node, and retains a member that is switching over", () => {
   const note = settledOn(a, "db", "web");
-  const between = viewGroup(see([{ name: "db", runsOn: a, note }, { name: "web" }]));
+  const between = viewGroup(observe([{ name: "db", runsOn: a, note }, { name: "web" }]));
   expect(planGroupNote(between, "db")).toEqual(note);
   expect(planGroupNote(between, "web")).toBeUndefined();
   const scattered = viewGroup(
-    see([
+    observe([
       { name: "db", runsOn: a, note },
       { name: "web", runsOn: b },
     ]),
   );
   expect(planGroupNote(scattered, "db")).toEqual(note);
   const moved = viewGroup(
-    see([
+    observe([
       { name: "db", runsOn: b, note },
       { name: "web", runsOn: b },
     ]),
@@ -101,20 +101,20 @@ test("the oldest member records the group's node, and retains a member that is s
 });
 
 test("the first that loses a side chooses where the group goes", () => {
-  const places = { lost: "node-b", stays: "node-a" };
+  const places = { lost: "node-b", survivor: "node-a" };
   const first = viewGroup(
-    see([
+    observe([
       { name: "db", runsOn: a },
       { name: "web", runsOn: a },
     ]),
   );
-  expect(listNodesBeside(first, "web", places)).toBeUndefined();
+  expect(listGroupReplacementNodes(first, "web", places)).toBeUndefined();
   const nodes = ["node-a", "node-c"];
   const second = viewGroup(
-    see([
+    observe([
       { name: "db", runsOn: a, nodes },
       { name: "web", runsOn: a },
     ]),
   );
-  expect(listNodesBeside(second, "web", places)).toEqual([c]);
+  expect(listGroupReplacementNodes(second, "web", places)).toEqual([c]);
 });

@@ -13,11 +13,11 @@
  *   together on A --one member moves to B--> scattered --the others switch over--> together on B
  */
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { isGoing } from "../objects/cluster-objects.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
 import { type GroupNote, parseNotes } from "../objects/guest-notes.ts";
 import { compareAge, listNodesOf, type Neighbour } from "../objects/neighbours.ts";
-import { summarizePair } from "../objects/pair-brief.ts";
-import { isMaintained, type PairView, peerOf } from "../guest/pair-view.ts";
+import { summarizePair } from "../objects/pair-summary.ts";
+import { isSideInMaintenance, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
 
 type Member = {
@@ -47,7 +47,7 @@ export function viewGroup(observed: Observed): Group | undefined {
   }
   const others = observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === name);
   const members = [{ protectedVm, pair }, ...others]
-    .filter((each) => !isGoing(each.protectedVm))
+    .filter((each) => !isTerminating(each.protectedVm))
     .sort((one, other) => compareAge(one.protectedVm, other.protectedVm))
     .flatMap(viewMember);
   const running = members.filter(({ primary }) => primary !== undefined);
@@ -94,11 +94,11 @@ function findMostCommon<Value>(values: readonly Value[]): Value | undefined {
 
 /** Plans the oldest member's group note. The previous note is retained until the group is co-located. */
 export function planGroupNote(group: Group | undefined, guest: string): GroupNote | undefined {
-  const [keeper] = group?.members ?? [];
-  return group === undefined || keeper?.guest !== guest ? undefined : noteTogether(group, keeper.note);
+  const [oldest] = group?.members ?? [];
+  return group === undefined || oldest?.guest !== guest ? undefined : recordColocation(group, oldest.note);
 }
 
-function noteTogether({ members, node }: Group, note: GroupNote | undefined): GroupNote | undefined {
+function recordColocation({ members, node }: Group, note: GroupNote | undefined): GroupNote | undefined {
   const running = members.filter(({ primary }) => primary !== undefined);
   if (node === undefined || running.length === 0 || running.some(({ primary }) => primary !== node)) {
     return note;
@@ -110,33 +110,33 @@ function noteTogether({ members, node }: Group, note: GroupNote | undefined): Gr
 }
 
 /** Returns the reason for a switchover, or undefined if the guest is with its group or cannot join it. */
-export function findWhyToFollow(group: Group | undefined, view: PairView): string | undefined {
+export function findGroupSwitchoverReason(group: Group | undefined, view: PairView): string | undefined {
   const { primary } = view;
   if (group?.node === undefined || primary === undefined || primary.node === group.node) {
     return undefined;
   }
   const peer = peerOf(view, primary);
-  return peer.node === group.node && !isMaintained(peer) ? `its group ${group.name} is on ${group.node}` : undefined;
+  return peer.node === group.node && !isSideInMaintenance(peer) ? `its group ${group.name} is on ${group.node}` : undefined;
 }
 
 /** Lists the nodes that may replace a side. Undefined means any node. */
-export function listNodesBeside(
+export function listGroupReplacementNodes(
   group: Group | undefined,
   guest: string,
-  { lost, stays }: { readonly lost: string; readonly stays: string },
+  { lost, survivor }: { readonly lost: string; readonly survivor: string },
 ): readonly string[] | undefined {
   const others = (group?.members ?? []).filter((member) => member.guest !== guest && member.primary !== undefined);
-  const places = others.filter(({ nodes }) => nodes.includes(stays)).flatMap(({ nodes }) => nodes);
-  const beside = places.filter((node) => node !== stays && node !== lost);
-  if (beside.length > 0) {
-    return beside;
+  const memberNodes = others.filter(({ nodes }) => nodes.includes(survivor)).flatMap(({ nodes }) => nodes);
+  const candidates = memberNodes.filter((node) => node !== survivor && node !== lost);
+  if (candidates.length > 0) {
+    return candidates;
   }
   // No guest of the group is where this one could stay, so it moves to the nodes of the others.
-  return others.length > 0 && places.length === 0 ? group?.nodes?.filter((node) => node !== lost) : undefined;
+  return others.length > 0 && memberNodes.length === 0 ? group?.nodes?.filter((node) => node !== lost) : undefined;
 }
 
 /** Returns the reason to move the standby, or undefined if it is on one of the group's nodes. */
-export function findWhyToJoin(group: Group | undefined, view: PairView): string | undefined {
+export function findGroupRelocationReason(group: Group | undefined, view: PairView): string | undefined {
   const { primary } = view;
   if (group?.nodes === undefined || primary === undefined || group.nodes.includes(peerOf(view, primary).node)) {
     return undefined;
@@ -145,7 +145,7 @@ export function findWhyToJoin(group: Group | undefined, view: PairView): string 
 }
 
 /** Undefined while the guest is with its group, or has no nodes yet. */
-export function sayScattered(group: Group | undefined, view: PairView): string | undefined {
+export function describeScatteredGroup(group: Group | undefined, view: PairView): string | undefined {
   const { nodes, node, name } = group ?? {};
   if (nodes === undefined || node === undefined || name === undefined) {
     return undefined;
@@ -163,7 +163,7 @@ export function sayScattered(group: Group | undefined, view: PairView): string |
     : `group ${name} is on ${node}, this VM still runs on ${where}: it follows as soon as its standby is in sync`;
 }
 
-const SHOWN_MAX = 64;
+const STATUS_MEMBERS_MAX = 64;
 
 export function encodeGroup(group: Group | undefined): ProtectedVmStatus["group"] {
   if (group === undefined || group.members.length === 0) {
@@ -174,7 +174,7 @@ export function encodeGroup(group: Group | undefined): ProtectedVmStatus["group"
     name,
     ...(node === undefined ? {} : { node }),
     members: members
-      .slice(0, SHOWN_MAX)
+      .slice(0, STATUS_MEMBERS_MAX)
       .map((member) => ({ name: member.name, ...(member.primary === undefined ? {} : { primary: member.primary }) })),
   };
 }

@@ -7,10 +7,10 @@ import { type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
 
-type AdmissionHold = { readonly tag: "noPod" } | { readonly tag: "nodeFull"; readonly message: string };
+type AdmissionBlocker = { readonly tag: "noPod" } | { readonly tag: "nodeFull"; readonly message: string };
 
 /** Undefined for a pair that is admitted, or can be now. */
-export function findAdmissionHold(observed: Observed, view: PairView): AdmissionHold | undefined {
+export function findAdmissionBlocker(observed: Observed, view: PairView): AdmissionBlocker | undefined {
   // Agents of earlier releases start engines at once; the VM is not new any more when they report.
   if (view.notes.isPending !== true || !view.isNew) {
     return undefined;

@@ -1,14 +1,14 @@
 /**
  * Dedicated quorums of a guest, from its SplitSitePair. A guest keeps its initial quorums, because they hold its
  * record. The operator only selects the desired active quorum; agents that reach both move the record
- * (replication/core/quorum-seat.ts).
+ * (replication/core/active-quorum.ts).
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type SplitSitePair } from "../../../api/split-site-pair.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
-import { chooseSeat, type SeatSight } from "../../../replication/core/quorum-seat.ts";
-import { type QuorumSeat } from "../../../replication/core/quorum-record.ts";
+import { chooseActiveQuorum, type QuorumReachability } from "../../../replication/core/active-quorum.ts";
+import { type QuorumName } from "../../../replication/core/quorum-record.ts";
 import { type PairReport } from "../objects/cluster-objects.ts";
 import { type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
@@ -55,9 +55,9 @@ export function planQuorum({ splitSitePair, nowMs }: Observed, { pair, sides, no
     return { quorum: undefined, quorumAt: undefined };
   }
   const present = { ...known, ...findAlternate(known, planNewQuorum(splitSitePair)) };
-  const sights = sides.flatMap(({ report, isSilent }) => (report === undefined || isSilent ? [] : [readSight(report)]));
+  const reachability = sides.flatMap(({ report, isUnresponsive: isSilent }) => (report === undefined || isSilent ? [] : [readReachability(report)]));
   const settledForMs = notes.quorumAt === undefined ? Infinity : elapsedSince(Date.parse(notes.quorumAt), nowMs);
-  const inForce = chooseSeat(present.inForce, sights, settledForMs);
+  const inForce = chooseActiveQuorum(present.inForce, reachability, settledForMs);
   return inForce === present.inForce
     ? { quorum: present, quorumAt: notes.quorumAt }
     : { quorum: { ...present, inForce }, quorumAt: new Date(nowMs).toISOString() };
@@ -69,8 +69,8 @@ function findAlternate(known: PairQuorum, given: PairQuorum | undefined): Pick<P
   return known.alternate === undefined && isSame ? encodeAlternate(given?.alternate) : {};
 }
 
-function readSight({ quorums = [] }: PairReport): SeatSight {
-  const find = (seat: QuorumSeat): boolean | undefined => quorums.find((each) => each.seat === seat)?.reachable;
+function readReachability({ quorums = [] }: PairReport): QuorumReachability {
+  const find = (role: QuorumName): boolean | undefined => quorums.find((each) => each.seat === role)?.reachable;
   return { preferred: find("preferred"), alternate: find("alternate") };
 }
 

@@ -4,11 +4,11 @@
  */
 import { isTrue } from "../../../api/conditions.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
-import { RETURN_POLICY } from "../../../api/return-order.ts";
+import { FAILBACK_POLICY } from "../../../api/failback-order.ts";
 import { present } from "../../../lib/assert.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
-import { isGoing } from "../objects/cluster-objects.ts";
-import { findReturnOrder } from "../guest/courier-view.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import { findFailbackSpec } from "../guest/courier-view.ts";
 import { type GuestSource } from "../guest/guest-source.ts";
 import { type Observed } from "../guest/plan-types.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
@@ -19,24 +19,24 @@ import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
 
 /** A longer RPO leaves more data to send after the guest is stopped for failback. */
-const RETURN_OBJECTIVE_SECONDS = 30;
+const FAILBACK_RPO_SECONDS = 30;
 
 export const planPairRecovery = (
   observed: Observed,
   source: GuestSource,
   identity: GuestIdentity,
 ): PairRecovery | undefined =>
-  planReturnOrder(observed, source, identity) ?? planPolicyOrder(observed, source, identity);
+  planFailbackSpec(observed, source, identity) ?? planPolicySpec(observed, source, identity);
 
-/** A guest sends to only one vault, so a failback (plan-return.ts) takes precedence over a DRPolicy. */
-function planReturnOrder(
+/** A guest sends to only one vault, so a failback (plan-failback.ts) takes precedence over a DRPolicy. */
+function planFailbackSpec(
   { previous, pair }: Observed,
   source: GuestSource,
   identity: GuestIdentity,
 ): PairRecovery | undefined {
-  const [status, order] = [previous?.recovery?.return, findReturnOrder(pair)];
-  if (order !== undefined && order.guest.uid !== status?.id) {
-    return order;
+  const [status, current] = [previous?.recovery?.return, findFailbackSpec(pair)];
+  if (current !== undefined && current.guest.uid !== status?.id) {
+    return current;
   }
   if (status?.vault === undefined || status.phase === "CalledOff") {
     return undefined;
@@ -44,22 +44,22 @@ function planReturnOrder(
   // The vault keeps the machine as the former site has described it.
   const { name, machine } = encodeRecoveredGuest(source, identity);
   return {
-    policy: RETURN_POLICY,
+    policy: FAILBACK_POLICY,
     vault: status.vault,
-    objectiveSeconds: RETURN_OBJECTIVE_SECONDS,
+    objectiveSeconds: FAILBACK_RPO_SECONDS,
     whenSuperseded: "Stop",
     guest: { uid: status.id, name, machine },
   };
 }
 
-function planPolicyOrder(observed: Observed, source: GuestSource, identity: GuestIdentity): PairRecovery | undefined {
+function planPolicySpec(observed: Observed, source: GuestSource, identity: GuestIdentity): PairRecovery | undefined {
   const { protectedVm, drPolicy } = observed;
   const policy = protectedVm.spec.disasterRecovery?.policyRef.name;
-  const known = findKnown(observed, policy);
+  const known = findCurrentSpec(observed, policy);
   if (policy === undefined || drPolicy === undefined) {
     return known;
   }
-  if (known === undefined && !mayBegin(observed)) {
+  if (known === undefined && !canStart(observed)) {
     return undefined;
   }
   const { target, recoveryPointObjectiveSeconds } = drPolicy.spec;
@@ -76,18 +76,18 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
 }
 
 /** After cancelling a failback, a deletion would mistake its last report for one from the DRPolicy's vault. */
-const mayBegin = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
+const canStart = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
   drPolicy !== undefined &&
   allowsNamespace(drPolicy, protectedVm.metadata.namespace) &&
   isTrue(drPolicy.status?.conditions, "Ready") &&
-  !(isGoing(protectedVm) && previous?.recovery?.return !== undefined);
+  !(isTerminating(protectedVm) && previous?.recovery?.return !== undefined);
 
 function encodeGroup({ metadata, spec }: Observed["protectedVm"]): Pick<PairRecovery, "group"> {
   const { group } = spec.failover;
   return group === undefined ? {} : { group: `${metadata.namespace}/${group}` };
 }
 
-function findKnown({ pair }: Observed, policy: string | undefined): PairRecovery | undefined {
+function findCurrentSpec({ pair }: Observed, policy: string | undefined): PairRecovery | undefined {
   const recovery = pair?.spec.recovery;
   return recovery?.policy === policy ? recovery : undefined;
 }

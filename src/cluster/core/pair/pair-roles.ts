@@ -17,8 +17,8 @@ import {
   requestAnnotations,
 } from "../../../api/requests.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
-import { findLack } from "../objects/hand-over-needs.ts";
-import { findMoveLack, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
+import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
+import { findSwitchoverBlocker, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Action, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
@@ -31,27 +31,27 @@ export type RolePlan = {
   /** The node to fail over from. */
   readonly failoverFrom: string | undefined;
   /** Requests a restart of a guest that shut itself down. */
-  readonly isStartAsked: boolean;
+  readonly isStartRequested: boolean;
   /** The override that the agent of its node is to carry out. */
   readonly override?: OverrideRequest | undefined;
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
   /** Progress message, if an operation is under way. */
-  readonly says: string | undefined;
+  readonly message: string | undefined;
 };
 
-const REQUEST_LIMIT_MS = 120_000;
+const REQUEST_TIMEOUT_MS = 120_000;
 
-export type RoleNeeds = {
+export type RoleConstraints = {
   /** The node that has to run the guest before the pair can be released. */
   readonly handBackTo?: string | undefined;
   /** The reason for a switchover that is now possible. */
-  readonly leaves?: Leaving | undefined;
+  readonly switchover?: PlannedSwitchover | undefined;
 };
 
-export type Leaving = { readonly why: string; readonly reason: "Evacuating" | "Following" };
+export type PlannedSwitchover = { readonly cause: string; readonly reason: "Evacuating" | "Following" };
 
-export function planRoles(observed: Observed, view: PairView, { handBackTo, leaves }: RoleNeeds = {}): RolePlan {
+export function planRoles(observed: Observed, view: PairView, { handBackTo, switchover }: RoleConstraints = {}): RolePlan {
   const annotations = observed.protectedVm.metadata.annotations ?? {};
   const [target, lost] = [annotations[requestAnnotations.switchoverTo], annotations[requestAnnotations.failoverFrom]];
   if (annotations[requestAnnotations.forceOwner] !== undefined) {
@@ -60,7 +60,7 @@ export function planRoles(observed: Observed, view: PairView, { handBackTo, leav
   if (annotations[requestAnnotations.start] !== undefined) {
     return planStart(view);
   }
-  if (isMovingAsAsked(view)) {
+  if (isRequestInProgress(view)) {
     return awaitMove(view);
   }
   if (handBackTo !== undefined) {
@@ -69,32 +69,32 @@ export function planRoles(observed: Observed, view: PairView, { handBackTo, leav
   if (target !== undefined) {
     return planSwitchover(observed, view, target);
   }
-  return lost === undefined ? planEvacuation(observed, view, leaves) : planFailover(observed, view, lost);
+  return lost === undefined ? planEvacuation(observed, view, switchover) : planFailover(observed, view, lost);
 }
 
 /** Requests no role change. One that has started continues. */
-export function keepRoles(view: PairView): RolePlan {
+export function retainRoles(view: PairView): RolePlan {
   const { pair, notes } = view;
-  const kept = isMovingAsAsked(view)
+  const retained = isRequestInProgress(view)
     ? { roles: pair.spec.roles, rolesAt: notes.rolesAt }
-    : { roles: takeBack(view), rolesAt: undefined };
-  return { ...kept, failoverFrom: undefined, isStartAsked: false, says: undefined, actions: [], events: [] };
+    : { roles: withdrawRoles(view), rolesAt: undefined };
+  return { ...retained, failoverFrom: undefined, isStartRequested: false, message: undefined, actions: [], events: [] };
 }
 
-function takeBack({ pair: { spec }, primary, term }: PairView): Roles {
+function withdrawRoles({ pair: { spec }, primary, term }: PairView): Roles {
   const { roles } = spec;
   return primary !== undefined && roles.primary !== primary.node && roles.term > term
     ? { term: roles.term + 1, primary: primary.node }
     : roles;
 }
 
-const isMovingAsAsked = ({ pair: { spec }, primary, term }: PairView): boolean =>
+const isRequestInProgress = ({ pair: { spec }, primary, term }: PairView): boolean =>
   primary !== undefined && isHandingOver(primary) && spec.roles.primary !== primary.node && spec.roles.term > term;
 
 /** A change that has begun cannot be cancelled. In HighAvailability the memory is copied first, which may take long. */
 const awaitMove = (view: PairView): RolePlan => ({
-  ...keepRoles(view),
-  says: `the VM is moving to ${view.pair.spec.roles.primary}`,
+  ...retainRoles(view),
+  message: `the VM is moving to ${view.pair.spec.roles.primary}`,
 });
 
 /**
@@ -103,31 +103,31 @@ const awaitMove = (view: PairView): RolePlan => ({
  */
 function planStart(view: PairView): RolePlan {
   const { primary, sides } = view;
-  const isResting = sides.some(({ report }) => report?.role === "ended");
-  return primary === undefined || isCold(primary) || isResting
-    ? { ...keepRoles(view), isStartAsked: true, says: "the VM is being restarted" }
+  const isStopped = sides.some(({ report }) => report?.role === "ended");
+  return primary === undefined || isCold(primary) || isStopped
+    ? { ...retainRoles(view), isStartRequested: true, message: "the VM is being restarted" }
     : closeRequest(view, "start", { type: "Normal", reason: "Started", message: `the VM runs on ${primary.node}` });
 }
 
 function planHandBack(observed: Observed, view: PairView, node: string): RolePlan {
-  const { primary, isWhole } = view;
+  const { primary, isRedundant: isWhole } = view;
   // The guest is about to be deleted, so it needs no clients on the other node.
-  const lack =
-    observed.protectedVm.spec.virtualMachineRef === undefined ? findLack(primary?.report) : findMoveLack(view);
-  const isPossible = primary !== undefined && primary.node !== node && isWhole && lack === undefined;
-  return isPossible ? askFor(observed, view, node) : keepRoles(view);
+  const unmet =
+    observed.protectedVm.spec.virtualMachineRef === undefined ? findUnmetFailoverCondition(primary?.report) : findSwitchoverBlocker(view);
+  const isPossible = primary !== undefined && primary.node !== node && isWhole && unmet === undefined;
+  return isPossible ? requestSwitchover(observed, view, node) : retainRoles(view);
 }
 
 /** Requests a switchover, and repeats the request after a timeout. */
-function askFor({ nowMs }: Observed, view: PairView, primary: string): RolePlan {
-  const kept = keepRoles(view);
+function requestSwitchover({ nowMs }: Observed, view: PairView, primary: string): RolePlan {
+  const retained = retainRoles(view);
   const { roles } = view.pair.spec;
-  const says = `the VM is moving to ${primary}`;
+  const message = `the VM is moving to ${primary}`;
   if (isPending(view, primary) && !isExpired(view, nowMs)) {
-    return { ...kept, roles, rolesAt: view.notes.rolesAt, says };
+    return { ...retained, roles, rolesAt: view.notes.rolesAt, message };
   }
   const term = Math.max(view.term, roles.term) + 1;
-  return { ...kept, roles: { term, primary }, rolesAt: new Date(nowMs).toISOString(), says };
+  return { ...retained, roles: { term, primary }, rolesAt: new Date(nowMs).toISOString(), message };
 }
 
 /** True while a switchover is pending, including when neither side reports being primary. */
@@ -135,7 +135,7 @@ const isPending = ({ pair: { spec }, notes, term, primary: present }: PairView, 
   notes.rolesAt !== undefined && spec.roles.primary === primary && (spec.roles.term > term || present === undefined);
 
 const isExpired = ({ notes }: PairView, nowMs: number): boolean =>
-  notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_LIMIT_MS;
+  notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_TIMEOUT_MS;
 
 type RequestName = keyof typeof requestAnnotations;
 
@@ -144,10 +144,10 @@ function closeRequest(
   view: PairView,
   request: RequestName,
   event: PlannedEvent,
-  leaves?: Readonly<Record<string, string>>,
+  resultAnnotations?: Readonly<Record<string, string>>,
 ): RolePlan {
-  const clear: Action = { tag: "clearRequest", annotation: requestAnnotations[request], leaves };
-  return { ...keepRoles(view), actions: [clear], events: [event] };
+  const clear: Action = { tag: "clearRequest", annotation: requestAnnotations[request], resultAnnotations };
+  return { ...retainRoles(view), actions: [clear], events: [event] };
 }
 
 /**
@@ -160,32 +160,32 @@ function planOverride(observed: Observed, view: PairView, override: OverrideRequ
       "the request must specify the user, node, reason and time; use kubectl twinrun failover --force-owner";
     return closeRequest(view, "forceOwner", refused("OverrideRefused", message));
   }
-  const { node, who, why } = override;
+  const { node, who, why: cause } = override;
   if (view.sides.some(({ report }) => report?.override?.at === override.at)) {
-    const message = `${who} made ${node} the owner of the VM: ${why}`;
-    const leaves = { [LAST_OVERRIDE_ANNOTATION]: encodeOverrideRequest(override) };
-    return closeRequest(view, "forceOwner", { type: "Warning", reason: "OwnerForced", message }, leaves);
+    const message = `${who} made ${node} the owner of the VM: ${cause}`;
+    const resultAnnotations = { [LAST_OVERRIDE_ANNOTATION]: encodeOverrideRequest(override) };
+    return closeRequest(view, "forceOwner", { type: "Warning", reason: "OwnerForced", message }, resultAnnotations);
   }
   // The operator's own clock decides, because the clock of the requester may be wrong.
-  const isAsked = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] === encodeOverrideRequest(override);
-  const rolesAt = isAsked ? view.notes.rolesAt : new Date(observed.nowMs).toISOString();
-  const obstacle = findOverrideObstacle(view, override, isAsked && isExpired(view, observed.nowMs));
-  return obstacle === undefined
-    ? { ...keepRoles(view), rolesAt, override, says: `making ${node} the owner of the VM, as requested by ${who}` }
-    : closeRequest(view, "forceOwner", refused("OverrideRefused", obstacle));
+  const isRequested = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] === encodeOverrideRequest(override);
+  const rolesAt = isRequested ? view.notes.rolesAt : new Date(observed.nowMs).toISOString();
+  const blocker = findOverrideBlocker(view, override, isRequested && isExpired(view, observed.nowMs));
+  return blocker === undefined
+    ? { ...retainRoles(view), rolesAt, override, message: `making ${node} the owner of the VM, as requested by ${who}` }
+    : closeRequest(view, "forceOwner", refused("OverrideRefused", blocker));
 }
 
-function findOverrideObstacle({ sides }: PairView, override: OverrideRequest, isLate: boolean): string | undefined {
+function findOverrideBlocker({ sides }: PairView, override: OverrideRequest, isTimedOut: boolean): string | undefined {
   const side = sides.find(({ node }) => node === override.node);
   const other = sides.find(({ node }) => node !== override.node);
   if (side === undefined || other === undefined) {
     return `${override.node} has no replica of the VM; its replicas are on ${sides.map(({ node }) => node).join(" and ")}`;
   }
-  if (isLate) {
-    return `${override.node} did not apply the override within ${REQUEST_LIMIT_MS / 1000} s; check its agent's log and retry`;
+  if (isTimedOut) {
+    return `${override.node} did not apply the override within ${REQUEST_TIMEOUT_MS / 1000} s; check its agent's log and retry`;
   }
-  const isThere = other.state.awaySinceMs === undefined || !other.isSilent;
-  return isThere && !override.isCertain
+  const isAlive = other.state.unavailableSinceMs === undefined || !other.isUnresponsive;
+  return isAlive && !override.isCertain
     ? `${other.node} may still run the VM, because its node or agent is up: power it off first, or confirm that it is down`
     : undefined;
 }
@@ -205,14 +205,14 @@ function planSwitchover(observed: Observed, view: PairView, target: string): Rol
     return close({ type: "Normal", reason: "SwitchedOver", message: `the VM runs on ${target}` });
   }
   if (isPending(view, target)) {
-    const trouble = findTrouble(view, observed.nowMs);
-    return trouble === undefined ? askFor(observed, view, target) : close(refused("SwitchoverRefused", trouble));
+    const error = findSwitchoverError(view, observed.nowMs);
+    return error === undefined ? requestSwitchover(observed, view, target) : close(refused("SwitchoverRefused", error));
   }
-  const obstacle = findSwitchObstacle(view, target);
-  return obstacle === undefined ? askFor(observed, view, target) : close(refused("SwitchoverRefused", obstacle));
+  const blocker = validateSwitchover(view, target);
+  return blocker === undefined ? requestSwitchover(observed, view, target) : close(refused("SwitchoverRefused", blocker));
 }
 
-function findSwitchObstacle(view: PairView, target: string): string | undefined {
+function validateSwitchover(view: PairView, target: string): string | undefined {
   const { sides, primary, isInSync } = view;
   if (!sides.some(({ node }) => node === target)) {
     return `${target} has no replica of the VM; its replicas are on ${sides.map(({ node }) => node).join(" and ")}`;
@@ -223,47 +223,47 @@ function findSwitchObstacle(view: PairView, target: string): string | undefined 
   if (!isInSync) {
     return "the standby is not in sync; wait until condition InSync is True";
   }
-  return findObstacleInSync(view, target);
+  return findStandbyBlocker(view, target);
 }
 
-function findObstacleInSync(view: PairView, standby: string): string | undefined {
-  const lack = findMoveLack(view);
-  if (!view.isWhole) {
+function findStandbyBlocker(view: PairView, standby: string): string | undefined {
+  const unmet = findSwitchoverBlocker(view);
+  if (!view.isRedundant) {
     return `the VMI on ${standby} is terminating; wait until its replacement is in sync`;
   }
-  return lack === undefined ? undefined : `the VM has to wait for ${lack}`;
+  return unmet === undefined ? undefined : `the VM has to wait for ${unmet}`;
 }
 
-function findTrouble({ pair, primary, notes }: PairView, nowMs: number): string | undefined {
+function findSwitchoverError({ pair, primary, notes }: PairView, nowMs: number): string | undefined {
   const report = primary?.report;
-  const hasSeenIt = report !== undefined && report.observedGeneration >= (pair.metadata.generation ?? 0);
-  if (hasSeenIt && report.trouble !== undefined) {
+  const isObserved = report !== undefined && report.observedGeneration >= (pair.metadata.generation ?? 0);
+  if (isObserved && report.trouble !== undefined) {
     return report.trouble;
   }
-  const isLate = notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_LIMIT_MS;
-  return isLate ? `the VM did not move within ${REQUEST_LIMIT_MS / 1000} s; check its conditions` : undefined;
+  const isTimedOut = notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_TIMEOUT_MS;
+  return isTimedOut ? `the VM did not move within ${REQUEST_TIMEOUT_MS / 1000} s; check its conditions` : undefined;
 }
 
 function planFailover(observed: Observed, view: PairView, node: string): RolePlan {
   const close = (event: PlannedEvent): RolePlan => closeRequest(view, "failoverFrom", event);
-  const isAsked = view.pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node;
-  if (isAsked && view.primary !== undefined && view.primary.node !== node) {
+  const isRequested = view.pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node;
+  if (isRequested && view.primary !== undefined && view.primary.node !== node) {
     return close({ type: "Normal", reason: "FailedOver", message: `the VM failed over to ${view.primary.node}` });
   }
-  if (isAsked) {
+  if (isRequested) {
     return isExpired(view, observed.nowMs)
-      ? close(refused("FailoverRefused", `the VM did not fail over within ${REQUEST_LIMIT_MS / 1000} s`))
-      : { ...keepRoles(view), rolesAt: view.notes.rolesAt, failoverFrom: node, says: `failing over from ${node}` };
+      ? close(refused("FailoverRefused", `the VM did not fail over within ${REQUEST_TIMEOUT_MS / 1000} s`))
+      : { ...retainRoles(view), rolesAt: view.notes.rolesAt, failoverFrom: node, message: `failing over from ${node}` };
   }
-  const obstacle = findFailoverObstacle(view, node);
-  if (obstacle !== undefined) {
-    return close(refused("FailoverRefused", obstacle));
+  const blocker = validateFailover(view, node);
+  if (blocker !== undefined) {
+    return close(refused("FailoverRefused", blocker));
   }
   const rolesAt = new Date(observed.nowMs).toISOString();
-  return { ...keepRoles(view), rolesAt, failoverFrom: node, says: `failing over from ${node}` };
+  return { ...retainRoles(view), rolesAt, failoverFrom: node, message: `failing over from ${node}` };
 }
 
-function findFailoverObstacle(view: PairView, node: string): string | undefined {
+function validateFailover(view: PairView, node: string): string | undefined {
   const { primary, isInSync } = view;
   if (primary?.node !== node) {
     return `${node} does not run the VM; ${primary === undefined ? "no replica does" : `${primary.node} does`}`;
@@ -271,30 +271,30 @@ function findFailoverObstacle(view: PairView, node: string): string | undefined 
   if (!isInSync) {
     return "the standby is not in sync, so the VM would be lost";
   }
-  return findObstacleInSync(view, peerOf(view, primary).node);
+  return findStandbyBlocker(view, peerOf(view, primary).node);
 }
 
 /** Plans a switchover for a drain, which KubeVirt delegates to Twinrun, or for planned work. */
-function planEvacuation(observed: Observed, view: PairView, leaves: Leaving | undefined): RolePlan {
+function planEvacuation(observed: Observed, view: PairView, switchover: PlannedSwitchover | undefined): RolePlan {
   const { primary } = view;
-  const drained: Leaving = { why: `${primary?.node ?? ""} is being drained`, reason: "Evacuating" };
-  const leaving = primary?.isEvacuated === true ? drained : leaves;
-  return primary === undefined || leaving === undefined || !view.isWhole || peerOf(view, primary).isEvacuated
-    ? keepRoles(view)
-    : planLeaving(observed, view, { ...leaving, target: peerOf(view, primary).node });
+  const drained: PlannedSwitchover = { cause: `${primary?.node ?? ""} is being drained`, reason: "Evacuating" };
+  const planned = primary?.isEvacuated === true ? drained : switchover;
+  return primary === undefined || planned === undefined || !view.isRedundant || peerOf(view, primary).isEvacuated
+    ? retainRoles(view)
+    : planAutomaticSwitchover(observed, view, { ...planned, target: peerOf(view, primary).node });
 }
 
-function planLeaving(
+function planAutomaticSwitchover(
   observed: Observed,
   view: PairView,
-  { why, reason, target }: Leaving & { readonly target: string },
+  { cause, reason, target }: PlannedSwitchover & { readonly target: string },
 ): RolePlan {
-  const lack = findMoveLack(view);
-  if (lack !== undefined) {
-    return { ...keepRoles(view), says: `${why}; the VM waits for ${lack}` };
+  const unmet = findSwitchoverBlocker(view);
+  if (unmet !== undefined) {
+    return { ...retainRoles(view), message: `${cause}; the VM waits for ${unmet}` };
   }
-  const plan = askFor(observed, view, target);
-  const message = `${why}: the VM is moving to ${target}`;
+  const plan = requestSwitchover(observed, view, target);
+  const message = `${cause}: the VM is moving to ${target}`;
   const isFirst = plan.roles !== view.pair.spec.roles;
   return { ...plan, events: isFirst ? [{ type: "Normal", reason, message }] : [] };
 }

@@ -13,68 +13,68 @@ import { hasJson, isSameJson, readObjects } from "../../../lib/json-merge.ts";
 import { type ClusterNode } from "../objects/cluster-objects.ts";
 import { listIsolatedLinks } from "../faults/component-faults.ts";
 import { findFreePort } from "../objects/engine-ports.ts";
-import { planFledNote } from "./degraded-nodes.ts";
+import { planEvacuationNote } from "./degraded-nodes.ts";
 import { planGroupNote, viewGroup } from "./guest-group.ts";
 import { type GuestNotes, encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
-import { sideMark, sideName } from "../../../api/guest-names.ts";
-import { type GuestSource, listCopiedDisks } from "../guest/guest-source.ts";
+import { sideSuffix, sideName } from "../../../api/guest-names.ts";
+import { type GuestSource, listReplicatedDisks } from "../guest/guest-source.ts";
 import { readLinkCapacity } from "../objects/link-capacity.ts";
-import { type NodeLink, pairLinks, readUplinkAnnotation } from "../objects/node-fitness.ts";
+import { type NodeLink, pairLinks, readUplinkAnnotation } from "../objects/node-eligibility.ts";
 import { type RolePlan } from "./pair-roles.ts";
 import { planNewQuorum, planQuorum } from "./pair-quorum.ts";
 import { planPairRecovery } from "./pair-recovery.ts";
 import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
 import { type Placement } from "./placement.ts";
-import { type Work } from "./planned-work.ts";
+import { type WorkPlan } from "./planned-work.ts";
 import { type DesiredPair, type Observed } from "../guest/plan-types.ts";
 import { planFetchNotes } from "../guest/fetch-notes.ts";
 import { planMachineNotes } from "../guest/running-twin.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-order.ts";
-import { encodeMarks, type GuestIdentity, macAddressOf } from "../guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity, macAddressOf } from "../guest/twin-template.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
-import { findAdmissionHold } from "./pair-admission.ts";
+import { findAdmissionBlocker } from "./pair-admission.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
 import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
-import { isBridged } from "../../../api/guest-obstacles.ts";
+import { isBridged } from "../../../api/guest-blockers.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
 type Intent = PairSpec["intent"];
 
-export type Subject = {
+export type GuestContext = {
   readonly observed: Observed;
   readonly source: GuestSource;
   readonly identity: GuestIdentity;
 };
 
-type Frame = {
+type PairFields = {
   readonly roles: PairSpec["roles"];
   readonly sides: readonly SpecSide[];
   readonly intent: Intent;
   readonly port: number;
   readonly notes: GuestNotes;
   readonly failoverFrom: string | undefined;
-  readonly isStartAsked: boolean;
+  readonly isStartRequested: boolean;
   readonly quorum: PairSpec["quorum"];
   readonly override?: OverrideRequest | undefined;
   readonly settledFor?: string | undefined;
 };
 
-function encodeFrame({ observed, source, identity }: Subject, frame: Frame): DesiredPair {
+function buildPair({ observed, source, identity }: GuestContext, fields: PairFields): DesiredPair {
   const { spec, metadata } = observed.protectedVm;
-  const { labels, annotations } = encodeMarks(identity);
-  const disks = listCopiedDisks(source);
-  const podDisks = disks.filter(({ isOfPod }) => isOfPod).map(({ name }) => name);
+  const { labels, annotations } = encodeGuestMetadata(identity);
+  const disks = listReplicatedDisks(source);
+  const podDisks = disks.filter(({ isPodLocal }) => isPodLocal).map(({ name }) => name);
   const recovery = planPairRecovery(observed, source, identity);
   const bridged = readObjects(source.spec, "domain", "devices", "interfaces").filter(isBridged);
   const macs = encodeMacAddresses(bridged.map((device) => macAddressOf(device, identity.uid)));
   const requests = {
-    ...(frame.failoverFrom === undefined ? {} : { [requestAnnotations.failoverFrom]: frame.failoverFrom }),
-    ...(frame.isStartAsked ? { [requestAnnotations.start]: "true" } : {}),
-    ...(frame.override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(frame.override) }),
-    ...(frame.settledFor === undefined ? {} : { [SETTLED_ANNOTATION]: frame.settledFor }),
+    ...(fields.failoverFrom === undefined ? {} : { [requestAnnotations.failoverFrom]: fields.failoverFrom }),
+    ...(fields.isStartRequested ? { [requestAnnotations.start]: "true" } : {}),
+    ...(fields.override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(fields.override) }),
+    ...(fields.settledFor === undefined ? {} : { [SETTLED_ANNOTATION]: fields.settledFor }),
   };
   return {
     apiVersion: "twinrun.dev/v1alpha1",
@@ -83,35 +83,35 @@ function encodeFrame({ observed, source, identity }: Subject, frame: Frame): Des
       name: identity.guest,
       namespace: observed.settings.namespace,
       labels,
-      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(frame.notes), ...macs, ...requests },
+      annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(fields.notes), ...macs, ...requests },
     },
     spec: {
       guest: identity.guest,
       mode: spec.mode,
-      roles: frame.roles,
-      sides: frame.sides.map((side) => ({ ...side, ...encodeNodeOf(observed, side) })),
-      intent: frame.intent,
+      roles: fields.roles,
+      sides: fields.sides.map((side) => ({ ...side, ...encodeNodeSettings(observed, side) })),
+      intent: fields.intent,
       disks: disks.map(({ name }) => name),
       ...(podDisks.length === 0 ? {} : { podDisks }),
-      port: frame.port,
-      ...(frame.quorum === undefined ? {} : { quorum: frame.quorum }),
+      port: fields.port,
+      ...(fields.quorum === undefined ? {} : { quorum: fields.quorum }),
       checkpoint: spec.checkpoint,
       failover: { detectionTimeoutMs: decideDetectionMs(spec) },
-      ...encodeWishes(metadata.annotations ?? {}),
+      ...encodeRequests(metadata.annotations ?? {}),
       ...(recovery === undefined ? {} : { recovery }),
     },
   };
 }
 
 /** Annotations whose values are passed on; the agents act when a value changes. */
-function encodeWishes(annotations: Readonly<Record<string, string>>): Pick<PairSpec, "fullResync" | "verify"> {
+function encodeRequests(annotations: Readonly<Record<string, string>>): Pick<PairSpec, "fullResync" | "verify"> {
   const fullResync = annotations[FULL_RESYNC_ANNOTATION]?.slice(0, 253);
   const verify = annotations[VERIFY_ANNOTATION]?.slice(0, 253) ?? "";
   return { ...(fullResync === undefined ? {} : { fullResync }), ...(verify === "" ? {} : { verify }) };
 }
 
 /** Reads settings from the node's annotations, which may change at any time. */
-function encodeNodeOf({ nodes }: Observed, side: SpecSide): Pick<SpecSide, "uplinks" | "linkMiBPerSecond"> {
+function encodeNodeSettings({ nodes }: Observed, side: SpecSide): Pick<SpecSide, "uplinks" | "linkMiBPerSecond"> {
   const node = nodes.find(({ metadata }) => metadata.name === side.node);
   const uplinks = readUplinkAnnotation(node);
   const linkMiBPerSecond = readLinkCapacity(node);
@@ -124,39 +124,39 @@ function encodeNodeOf({ nodes }: Observed, side: SpecSide): Pick<SpecSide, "upli
 export type Placed = Extract<Placement, { tag: "placed" }>;
 
 /** The GuestPair of a new guest; undefined when no port is free on both nodes. */
-export function encodeNewPair(subject: Subject, { first, second, machine }: Placed): DesiredPair | undefined {
-  const { observed } = subject;
+export function encodeNewPair(context: GuestContext, { first, second, machine }: Placed): DesiredPair | undefined {
+  const { observed } = context;
   const nodes = [first.metadata.name, second.metadata.name] as const;
   const port = findFreePort(observed.settings.ports, observed.usedPorts, nodes);
   if (port === undefined) {
     return undefined;
   }
-  const [ofFirst, ofSecond] = pairLinks(first, second);
-  return encodeFrame(subject, {
+  const [firstLinks, secondLinks] = pairLinks(first, second);
+  return buildPair(context, {
     roles: { term: 1, primary: nodes[0] },
     sides: [
-      encodeSide(subject, { node: nodes[0], links: ofFirst, isOrigin: true }),
-      encodeSide(subject, { node: nodes[1], links: ofSecond, isOrigin: false }),
+      encodeSide(context, { node: nodes[0], links: firstLinks, isOrigin: true }),
+      encodeSide(context, { node: nodes[1], links: secondLinks, isOrigin: false }),
     ],
     intent: "Protect",
     port,
     notes: {
-      id: subject.identity.uid,
+      id: context.identity.uid,
       first: nodes[0],
       origin: nodes[0],
       port,
       machine,
-      virtualMachineUid: readMachineUid(subject),
+      virtualMachineUid: readMachineUid(context),
       launcherPods: {},
       isPending: true,
     },
     failoverFrom: undefined,
-    isStartAsked: false,
+    isStartRequested: false,
     quorum: planNewQuorum(observed.splitSitePair),
   });
 }
 
-const readMachineUid = ({ source }: Subject): string | undefined => source.virtualMachine?.metadata.uid;
+const readMachineUid = ({ source }: GuestContext): string | undefined => source.virtualMachine?.metadata.uid;
 
 type NewSide = Pick<PairSide, "node" | "isOrigin"> & {
   readonly links: readonly NodeLink[];
@@ -164,13 +164,13 @@ type NewSide = Pick<PairSide, "node" | "isOrigin"> & {
 };
 
 function encodeSide(
-  { source, identity }: Subject,
+  { source, identity }: GuestContext,
   { node, links, isOrigin, namespace = identity.namespace }: NewSide,
 ): SpecSide {
   const own = isOrigin ? source.virtualMachine?.metadata.name : undefined;
   const vmi = {
     namespace,
-    name: own ?? sideName(identity.name, sideMark(identity.uid, node)),
+    name: own ?? sideName(identity.name, sideSuffix(identity.uid, node)),
   };
   return { node, vmi, links: [...links] };
 }
@@ -189,44 +189,44 @@ export type PairChange = {
   readonly replacement: Replacement | undefined;
   /** A replica that takes the place of the one on its node. */
   readonly moved?: PairSide | undefined;
-  readonly work: Work;
+  readonly work: WorkPlan;
   readonly claims: GuestNotes["claims"];
 };
 
 /** Encodes the update of an existing pair. */
-export function encodePair(subject: Subject, view: PairView, change: PairChange): DesiredPair {
+export function encodePair(context: GuestContext, view: PairView, change: PairChange): DesiredPair {
   const { rolePlan, intent, replacement, work, claims } = change;
   const { notes } = view;
-  const sides = encodeSides(subject, view, change);
+  const sides = encodeSides(context, view, change);
   const port = replacement?.port ?? ownPort(view);
-  const { quorum, quorumAt } = planQuorum(subject.observed, view);
-  return encodeFrame(subject, {
+  const { quorum, quorumAt } = planQuorum(context.observed, view);
+  return buildPair(context, {
     roles: moveRoles(rolePlan.roles, view, sides),
     sides,
     intent,
     port,
     notes: {
-      ...planIdentityNotes(subject, view),
-      first: replacement?.lost.place === "first" ? replacement.node.metadata.name : notes.first,
+      ...planIdentityNotes(context, view),
+      first: replacement?.lost.slot === "first" ? replacement.node.metadata.name : notes.first,
       origin: replacement?.lost.isOrigin === true ? undefined : notes.origin,
       port,
-      ...planMachineNotes(subject.source, view),
+      ...planMachineNotes(context.source, view),
       inSyncTerm: view.isInSync ? view.term : notes.inSyncTerm,
       rolesAt: rolePlan.rolesAt,
       quorumAt,
       turnAt: work.turnAt,
-      startAt: planStartAt(subject.observed, view),
+      startAt: planStartAt(context.observed, view),
       drained: listDrained(view),
-      group: planGroupNote(viewGroup(subject.observed), view.pair.metadata.name),
-      virtualMachineUid: readMachineUid(subject),
+      group: planGroupNote(viewGroup(context.observed), view.pair.metadata.name),
+      virtualMachineUid: readMachineUid(context),
       claims,
-      ...planLauncherNotes(subject, view, rolePlan),
-      takeover: planTakeoverNote(view, subject.observed.nowMs),
-      fled: planFledNote(subject.observed, view, rolePlan, replacement?.lost),
-      ...planFetchNotes(subject.observed, subject.source, view),
+      ...planLauncherNotes(context, view, rolePlan),
+      takeover: planTakeoverNote(view, context.observed.nowMs),
+      fled: planEvacuationNote(context.observed, view, rolePlan, replacement?.lost),
+      ...planFetchNotes(context.observed, context.source, view),
     },
     failoverFrom: rolePlan.failoverFrom,
-    isStartAsked: rolePlan.isStartAsked,
+    isStartRequested: rolePlan.isStartRequested,
     quorum,
     override: rolePlan.override,
     settledFor: work.settledFor,
@@ -234,19 +234,19 @@ export function encodePair(subject: Subject, view: PairView, change: PairChange)
 }
 
 function planLauncherNotes(
-  { observed }: Subject,
+  { observed }: GuestContext,
   view: PairView,
   { override }: RolePlan,
 ): Pick<GuestNotes, "launcherPods" | "isPending"> {
   // A restored VM gets no pod before an engine has carried out the override that confirms the restore.
   const isConfirmed = override !== undefined && awaitsResume(view.pair, observed.protectedVm.metadata);
-  const isPending = !isConfirmed && findAdmissionHold(observed, view) !== undefined;
+  const isPending = !isConfirmed && findAdmissionBlocker(observed, view) !== undefined;
   return { launcherPods: planLauncherPods(view), isPending: isPending || undefined };
 }
 
 /** Plans the notes that a restore needs. */
 function planIdentityNotes(
-  { identity, observed }: Subject,
+  { identity, observed }: GuestContext,
   view: PairView,
 ): Pick<GuestNotes, "id" | "series" | "resumedBy" | "owner" | "recovered"> {
   const { resumedBy, recovered } = view.notes;
@@ -283,14 +283,14 @@ function moveRoles(
     : { term: Math.max(term, roles.term + 1), primary: primary.node };
 }
 
-function encodeSides(subject: Subject, view: PairView, { replacement, moved }: PairChange): readonly SpecSide[] {
-  const { nodes } = subject.observed;
+function encodeSides(context: GuestContext, view: PairView, { replacement, moved }: PairChange): readonly SpecSide[] {
+  const { nodes } = context.observed;
   const current = view.sides.map((side) => (side.node === moved?.node ? moved : side));
   const sides = current.map((side): SpecSide => {
     const known = view.pair.spec.sides.find(({ node }) => node === side.node);
     const links = known?.links ?? [];
     return replacement?.lost.node === side.node
-      ? encodeSide(subject, {
+      ? encodeSide(context, {
           node: replacement.node.metadata.name,
           namespace: replacement.namespace,
           links: [],
@@ -303,22 +303,22 @@ function encodeSides(subject: Subject, view: PairView, { replacement, moved }: P
   if (first === undefined || second === undefined) {
     return sides;
   }
-  const links = pairLinks(first, second).map((all) => leaveOutIsolated(all, listIsolatedLinks(view.faults)));
+  const links = pairLinks(first, second).map((all) => excludeIsolated(all, listIsolatedLinks(view.faults)));
   return sides.map((side, index) => ({ ...side, links: [...(links[index] ?? side.links)] }));
 }
 
 /** A bad link is better than none. */
-function leaveOutIsolated(links: readonly NodeLink[], isolated: readonly string[]): readonly NodeLink[] {
+function excludeIsolated(links: readonly NodeLink[], isolated: readonly string[]): readonly NodeLink[] {
   const others = links.filter(({ name }) => !isolated.includes(name));
   return others.length === 0 ? links : others;
 }
 
 /** True if the stored pair matches the desired one. */
 export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
-  const isAsked = (name: string): boolean => desired.metadata.annotations?.[name] !== undefined;
+  const isDesired = (name: string): boolean => desired.metadata.annotations?.[name] !== undefined;
   const { failoverFrom, start, forceOwner } = requestAnnotations;
   const hasLeftover = [failoverFrom, start, forceOwner, SETTLED_ANNOTATION].some(
-    (request) => pair.metadata.annotations?.[request] !== undefined && !isAsked(request),
+    (request) => pair.metadata.annotations?.[request] !== undefined && !isDesired(request),
   );
   return (
     !hasLeftover &&
@@ -334,15 +334,15 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
  * Finds a side to replace: its peer runs the guest, and it is lost or no longer desired. The target of a switchover
  * never qualifies: the primary does not report InSync then, but still needs it.
  */
-export function findReplaceable(view: PairView, isGivenUp: (side: PairSide) => boolean): PairSide | undefined {
+export function findReplaceable(view: PairView, shouldReplace: (side: PairSide) => boolean): PairSide | undefined {
   const { primary } = view;
   const peer = primary === undefined || isHandingOver(primary) ? undefined : peerOf(view, primary);
-  return peer !== undefined && !peer.isVirtualMachine && isGivenUp(peer) ? peer : undefined;
+  return peer !== undefined && !peer.isVirtualMachine && shouldReplace(peer) ? peer : undefined;
 }
 
 /** Explains why {@link encodeNewPair} returned no pair. */
-export function sayNoPort(
-  { observed }: Subject,
+export function describePortExhaustion(
+  { observed }: GuestContext,
   { first, second }: Placed,
 ): { readonly reason: "PortsMissing"; readonly message: string } {
   const { low, high } = observed.settings.ports;

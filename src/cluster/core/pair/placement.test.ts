@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { buildNode, buildPod } from "../../../../test/fixtures/ui/doctor-facts.ts";
-import { keepNode } from "../../informers/cache-transforms.ts";
+import { trimNode } from "../../informers/cache-transforms.ts";
 import { decidePlacement } from "./placement.ts";
 
 test("a VM with huge pages is placed by the nodes' huge pages, not by their other memory", () => {
@@ -15,7 +15,7 @@ test("a VM with huge pages is placed by the nodes' huge pages, not by their othe
     nodes: Object.entries(allocatable).map(([name, resources]) => {
       const node = buildNode(name);
       const given = { ...node, apiVersion: "v1", kind: "Node", status: { ...node.status, allocatable: resources } };
-      return keepNode(given);
+      return trimNode(given);
     }),
     agents: Object.keys(allocatable).map((name) => buildPod("agent", name)),
     load: new Map(),
@@ -24,7 +24,7 @@ test("a VM with huge pages is placed by the nodes' huge pages, not by their othe
     current: undefined,
     unreachable: new Map(),
     avoided: new Map(),
-    fullLinks: new Map(),
+    saturatedLinks: new Map(),
   });
   expect(placement).toMatchObject({
     first: { metadata: { name: "node-b" } },

@@ -7,10 +7,10 @@
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type Json, readText } from "../../../lib/json-merge.ts";
 import { type ClusterNode, type Pod } from "../objects/cluster-objects.ts";
-import { canFollow, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
+import { canHostStandby, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
 import { readMemorySize } from "../objects/guest-size.ts";
-import { type NodeState, readNodeState } from "../objects/node-fitness.ts";
-import { findProbeObstacle } from "../objects/node-reports.ts";
+import { type NodeState, readNodeState } from "../objects/node-eligibility.ts";
+import { findProbeBlocker } from "../objects/node-reports.ts";
 import {
   canPair,
   findSite,
@@ -20,7 +20,7 @@ import {
   type Sites,
 } from "../objects/placement-rule.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
-import { MOVE_REMEDY } from "./volume-places.ts";
+import { MOVE_REMEDY } from "./volume-affinity.ts";
 
 export type PlacementInput = {
   readonly rule: PlacementRule;
@@ -40,7 +40,7 @@ export type PlacementInput = {
   /** ProtectedVMs that no node may be shared with, by node. */
   readonly avoided: ReadonlyMap<string, string>;
   /** Nodes with saturated links, each with a message. */
-  readonly fullLinks: ReadonlyMap<string, string>;
+  readonly saturatedLinks: ReadonlyMap<string, string>;
   /** Nodes at their replica limit, each with a message. */
   readonly fullNodes?: ReadonlyMap<string, string>;
   /** Restricts placement to the group's nodes, with the primary on `first`. */
@@ -59,27 +59,27 @@ export type Placement =
 export function decidePlacement(input: PlacementInput): Placement {
   const { rule } = input;
   if (rule.tag === "unknown") {
-    return { tag: "stalled", ...sayPairUnknown(rule.pair) };
+    return { tag: "stalled", ...describeMissingSitePair(rule.pair) };
   }
-  if (rule.tag === "sites" && rule.tooFar !== undefined) {
-    return { tag: "stalled", reason: "SitesTooFar", message: rule.tooFar };
+  if (rule.tag === "sites" && rule.latencyProblem !== undefined) {
+    return { tag: "stalled", reason: "SitesTooFar", message: rule.latencyProblem };
   }
   const candidates = listCandidates(input);
-  const fit = candidates.filter(({ obstacle }) => obstacle === undefined);
-  const nodes = fit.flatMap(({ node }) => (node === undefined ? [] : [node]));
+  const eligible = candidates.filter(({ blocker: obstacle }) => obstacle === undefined);
+  const nodes = eligible.flatMap(({ node }) => (node === undefined ? [] : [node]));
   if (!nodes.some((one) => nodes.some((other) => one !== other && canPair(rule, one, other)))) {
-    return { tag: "stalled", ...sayWhyNot(input, candidates, fit) };
+    return { tag: "stalled", ...explainUnplaceable(input, candidates, eligible) };
   }
   return decidePair(input, nodes);
 }
 
-function sayWhyNot(
-  { rule, group, fullLinks }: PlacementInput,
+function explainUnplaceable(
+  { rule, group, saturatedLinks }: PlacementInput,
   candidates: readonly Candidate[],
-  fit: readonly Candidate[],
+  eligible: readonly Candidate[],
 ): { readonly reason: StalledReason; readonly message: string } {
-  const missing = sayMissing(rule, candidates, fit);
-  if (candidates.some(({ name, obstacle }) => obstacle !== undefined && obstacle === fullLinks.get(name))) {
+  const missing = formatMissingNodes(rule, candidates, eligible);
+  if (candidates.some(({ name, blocker: obstacle }) => obstacle !== undefined && obstacle === saturatedLinks.get(name))) {
     return { reason: "LinkFull", message: missing };
   }
   if (group === undefined) {
@@ -91,7 +91,7 @@ function sayWhyNot(
   return { reason: "GroupElsewhere", message };
 }
 
-export const sayPairUnknown = (pair: string): { readonly reason: StalledReason; readonly message: string } => ({
+export const describeMissingSitePair = (pair: string): { readonly reason: StalledReason; readonly message: string } => ({
   reason: "SplitSitePairNotFound",
   message: `there is no SplitSitePair ${pair}: create it, or reference another one in spec.placement.splitSitePairRef`,
 });
@@ -99,49 +99,49 @@ export const sayPairUnknown = (pair: string): { readonly reason: StalledReason; 
 /** Selects the first two nodes with a common machine model, preferring the guest's current node as primary. */
 function decidePair(
   { rule, instanceSpec, current, group, unreachable }: PlacementInput,
-  fit: readonly ClusterNode[],
+  eligible: readonly ClusterNode[],
 ): Placement {
-  const starts = fit.filter(({ metadata }) => !unreachable.has(metadata.name));
-  if (starts.length === 0) {
-    return { tag: "stalled", reason: "StorageUnusable", message: sayOutOfReach(unreachable, fit) };
+  const bootable = eligible.filter(({ metadata }) => !unreachable.has(metadata.name));
+  if (bootable.length === 0) {
+    return { tag: "stalled", reason: "StorageUnusable", message: formatUnreachable(unreachable, eligible) };
   }
-  const own = starts.find(({ metadata }) => metadata.name === (group?.first ?? current));
+  const own = bootable.find(({ metadata }) => metadata.name === (group?.first ?? current));
   const differences: string[] = [];
-  const firsts = own === undefined ? starts : [own];
+  const firsts = own === undefined ? bootable : [own];
   for (const [index, first] of firsts.entries()) {
     const tried = firsts.slice(0, index + 1);
-    for (const second of fit.filter((other) => !tried.includes(other) && canPair(rule, first, other))) {
+    for (const second of eligible.filter((other) => !tried.includes(other) && canPair(rule, first, other))) {
       const choice = chooseMachine(instanceSpec, first, second);
       if (choice.tag === "chosen") {
         return { tag: "placed", first, second, machine: choice.machine };
       }
-      differences.push(choice.says);
+      differences.push(choice.message);
     }
   }
-  const says = [...new Set(differences)].slice(0, 3).join("; ");
+  const message = [...new Set(differences)].slice(0, 3).join("; ");
   const remedy = "choose similar nodes, or set an older CPU model or machine type in the VM's spec";
-  return { tag: "stalled", reason: "NodesDiffer", message: `${says}: ${remedy}` };
+  return { tag: "stalled", reason: "NodesDiffer", message: `${message}: ${remedy}` };
 }
 
-function sayOutOfReach(unreachable: ReadonlyMap<string, string>, fit: readonly ClusterNode[]): string {
-  const says = new Set(fit.flatMap(({ metadata }) => unreachable.get(metadata.name) ?? []));
-  const names = fit.map(({ metadata }) => metadata.name).join(" or ");
-  return `${[...says].join("; ")}, and the VM cannot be started on ${names}: ${MOVE_REMEDY}`;
+function formatUnreachable(unreachable: ReadonlyMap<string, string>, eligible: readonly ClusterNode[]): string {
+  const message = new Set(eligible.flatMap(({ metadata }) => unreachable.get(metadata.name) ?? []));
+  const names = eligible.map(({ metadata }) => metadata.name).join(" or ");
+  return `${[...message].join("; ")}, and the VM cannot be started on ${names}: ${MOVE_REMEDY}`;
 }
 
 /** Finds a node for a lost side; the other side stays on its node. */
 export function decideReplacement(
   input: PlacementInput,
-  { lost, stays }: { readonly lost: string; readonly stays: string },
+  { lost, survivor }: { readonly lost: string; readonly survivor: string },
   machine: MachineModel,
-  shunned: readonly string[] = [],
+  excluded: readonly string[] = [],
 ): ClusterNode | undefined {
   const { rule, nodes } = input;
-  const peer = nodes.find(({ metadata }) => metadata.name === stays);
+  const peer = nodes.find(({ metadata }) => metadata.name === survivor);
   return listCandidates(input)
-    .filter(({ obstacle, name }) => obstacle === undefined && ![lost, stays, ...shunned].includes(name))
+    .filter(({ blocker: obstacle, name }) => obstacle === undefined && ![lost, survivor, ...excluded].includes(name))
     .flatMap(({ node }) => (node === undefined ? [] : [node]))
-    .filter((node) => canFollow(node, peer, input.instanceSpec, machine))
+    .filter((node) => canHostStandby(node, peer, input.instanceSpec, machine))
     .find((node) => (peer === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)));
 }
 
@@ -153,19 +153,19 @@ function listCandidates(input: PlacementInput): readonly Candidate[] {
     const state = readNodeState(name, nodes, agents);
     return {
       ...state,
-      obstacle:
-        state.obstacle ??
-        findProbeObstacle(name, agents) ??
-        sayIsolation(input, name) ??
-        sayCompany(input, name) ??
-        input.fullLinks.get(name) ??
+      blocker:
+        state.blocker ??
+        findProbeBlocker(name, agents) ??
+        findIsolationBlocker(input, name) ??
+        findAffinityBlocker(input, name) ??
+        input.saturatedLinks.get(name) ??
         input.fullNodes?.get(name) ??
-        findLackOfRoom(state.node, instanceSpec),
+        findMemoryBlocker(state.node, instanceSpec),
     };
   });
 }
 
-function sayCompany({ avoided, group }: PlacementInput, name: string): string | undefined {
+function findAffinityBlocker({ avoided, group }: PlacementInput, name: string): string | undefined {
   const other = avoided.get(name);
   if (other !== undefined) {
     return `it hosts ${other}, which must not share a node with this VM (placement.apartFrom)`;
@@ -174,15 +174,15 @@ function sayCompany({ avoided, group }: PlacementInput, name: string): string | 
 }
 
 /** If the user names the two nodes, faults that they had with other guests do not count. */
-function sayIsolation({ rule, isolated, isolatedForOthers }: PlacementInput, name: string): string | undefined {
-  const isOut = isolated.has(name) || (rule.tag !== "nodes" && isolatedForOthers.has(name));
-  return isOut ? "it is isolated after repeated faults (kubectl twinrun faults -A)" : undefined;
+function findIsolationBlocker({ rule, isolated, isolatedForOthers }: PlacementInput, name: string): string | undefined {
+  const isIsolated = isolated.has(name) || (rule.tag !== "nodes" && isolatedForOthers.has(name));
+  return isIsolated ? "it is isolated after repeated faults (kubectl twinrun faults -A)" : undefined;
 }
 
 function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
-  const list = (isWanted: (node: ClusterNode) => boolean): readonly string[] =>
+  const list = (matches: (node: ClusterNode) => boolean): readonly string[] =>
     nodes
-      .filter(isWanted)
+      .filter(matches)
       .map(({ metadata }) => metadata.name)
       .sort((one, other) => (load.get(one) ?? 0) - (load.get(other) ?? 0) || one.localeCompare(other));
   switch (rule.tag) {
@@ -199,41 +199,41 @@ function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
 }
 
 /** Checks only allocatable memory. Current free capacity is left to the scheduler. */
-function findLackOfRoom(node: ClusterNode | undefined, instanceSpec: Json): string | undefined {
+function findMemoryBlocker(node: ClusterNode | undefined, instanceSpec: Json): string | undefined {
   const needed = readMemorySize(instanceSpec) ?? "";
   // Kubernetes counts huge pages apart from a node's other memory.
   const pageSize = readText(instanceSpec, "domain", "memory", "hugepages", "pageSize");
   const resource = pageSize === undefined ? "memory" : `hugepages-${pageSize}`;
-  const has = readText(node?.status, "allocatable", resource) ?? "";
-  const isTooLittle = (parseQuantity(needed) ?? 0) > (parseQuantity(has) ?? Infinity);
-  return isTooLittle ? `its ${has} of ${resource} are less than the VM's ${needed}` : undefined;
+  const allocatable = readText(node?.status, "allocatable", resource) ?? "";
+  const isInsufficient = (parseQuantity(needed) ?? 0) > (parseQuantity(allocatable) ?? Infinity);
+  return isInsufficient ? `its ${allocatable} of ${resource} are less than the VM's ${needed}` : undefined;
 }
 
-function sayMissing(rule: PlacementRule, candidates: readonly Candidate[], fit: readonly Candidate[]): string {
-  const obstacles = candidates.flatMap(({ name, obstacle }) =>
+function formatMissingNodes(rule: PlacementRule, candidates: readonly Candidate[], eligible: readonly Candidate[]): string {
+  const blockers = candidates.flatMap(({ name, blocker: obstacle }) =>
     obstacle === undefined ? [] : [`${name}: ${obstacle}`],
   );
-  const shown = obstacles.length > 4 ? [...obstacles.slice(0, 4), `and ${obstacles.length - 4} more`] : obstacles;
-  const why = shown.length === 0 ? "label more nodes" : shown.join("; ");
+  const listed = blockers.length > 4 ? [...blockers.slice(0, 4), `and ${blockers.length - 4} more`] : blockers;
+  const details = listed.length === 0 ? "label more nodes" : listed.join("; ");
   switch (rule.tag) {
     case "nodes":
-      return `the VM needs both of its nodes: ${why}`;
+      return `the VM needs both of its nodes: ${details}`;
     case "labels":
-      return `${fit.length} of the nodes with ${sayLabels(rule.nodeSelector)} can host a replica, but two are needed: ${why}`;
+      return `${eligible.length} of the nodes with ${formatLabels(rule.nodeSelector)} can host a replica, but two are needed: ${details}`;
     case "sites":
-      return `no node of ${sayEmptySites(rule.sites, fit)} can host a replica: ${why}`;
+      return `no node of ${formatEmptySites(rule.sites, eligible)} can host a replica: ${details}`;
     case "unknown":
-      return sayPairUnknown(rule.pair).message;
+      return describeMissingSitePair(rule.pair).message;
   }
 }
 
-const sayLabels = (labels: Labels): string =>
+const formatLabels = (labels: Labels): string =>
   Object.entries(labels)
     .map(([name, value]) => `${name}=${value}`)
     .join(", ");
 
-const sayEmptySites = (sites: Sites, fit: readonly Candidate[]): string =>
+const formatEmptySites = (sites: Sites, eligible: readonly Candidate[]): string =>
   sites
-    .filter((site) => !fit.some(({ node }) => node !== undefined && findSite(node, sites) === site))
-    .map(({ name, nodeSelector }) => `site ${name} (${sayLabels(nodeSelector)})`)
+    .filter((site) => !eligible.some(({ node }) => node !== undefined && findSite(node, sites) === site))
+    .map(({ name, nodeSelector }) => `site ${name} (${formatLabels(nodeSelector)})`)
     .join(" and of ");

@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeMaintenance } from "../objects/maintenance.ts";
 import { type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
-import { type PairBrief } from "../objects/pair-brief.ts";
+import { type PairSummary } from "../objects/pair-summary.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { planWork } from "./planned-work.ts";
 import { type Observed } from "../guest/plan-types.ts";
@@ -20,7 +20,7 @@ type Case = {
   readonly isGoing?: boolean;
   readonly runsOn?: string | undefined;
   readonly turnAgoMs?: number;
-  readonly others?: readonly Partial<PairBrief>[];
+  readonly others?: readonly Partial<PairSummary>[];
   /** A node that has been down for a long time. */
   readonly lost?: string;
   readonly isQuorumAway?: boolean;
@@ -47,7 +47,7 @@ function plan(given: Omit<Case, "when">) {
     vmi: { metadata: { name: node } } as Vmi,
     state: {
       node: nodes.find(({ metadata }) => metadata.name === node),
-      obstacle: maintained.includes(node) ? "in maintenance" : undefined,
+      blocker: maintained.includes(node) ? "in maintenance" : undefined,
     },
     report: {
       conditions: [{ type: "QuorumReachable", status: given.isQuorumAway === true ? "False" : "True" }],
@@ -59,21 +59,21 @@ function plan(given: Omit<Case, "when">) {
     pair: { metadata: { name: "web" } },
     notes: { turnAt },
     sides,
-    hasEnded: false,
+    hasShutDown: false,
     isInSync,
-    isWhole: isInSync && !isGoing,
+    isRedundant: isInSync && !isGoing,
     primary: sides.find(({ node }) => node === runsOn),
   } as unknown as PairView;
-  const briefs = others.map((other): PairBrief => ({
+  const briefs = others.map((other): PairSummary => ({
     guest: "other",
     nodes: ["node-a", "node-b"],
     primary: "node-a",
-    isWhole: true,
-    isDivided: false,
+    isRedundant: true,
+    hasProtocolSkew: false,
     turnAt: undefined,
     syncChangedAt: at(60_000),
-    lacks: undefined,
-    lacksToMove: undefined,
+    failoverBlocker: undefined,
+    switchoverBlocker: undefined,
     ...other,
   }));
   const observed = {
@@ -87,7 +87,7 @@ function plan(given: Omit<Case, "when">) {
     substitute: given.substitute === true ? nodes[2] : undefined,
     misplaced: undefined,
   });
-  return { wish: work.wish?.tag, turn: work.turnAt, says: work.says, settledFor: work.settledFor };
+  return { wish: work.request?.tag, turn: work.turnAt, says: work.message, settledFor: work.settledFor };
 }
 
 const nothing = { wish: undefined, turn: undefined, says: undefined, settledFor: undefined };
@@ -181,20 +181,20 @@ describe("outdated launchers", () => {
     {
       when: "while another guest is not whole",
       ...both,
-      others: [{ isWhole: false }],
+      others: [{ isRedundant: false }],
       is: { wish: undefined, turn: undefined },
     },
     {
       when: "though another guest has not become whole for ten minutes",
       ...both,
-      others: [{ isWhole: false, syncChangedAt: at(600_000) }],
+      others: [{ isRedundant: false, syncChangedAt: at(600_000) }],
       is: { wish: "renew" },
     },
     {
       when: "though another guest is not whole, whose node is lost",
       ...both,
       lost: "node-c",
-      others: [{ isWhole: false, nodes: ["node-a", "node-c"] }],
+      others: [{ isRedundant: false, nodes: ["node-a", "node-c"] }],
       is: { wish: "renew" },
     },
     {

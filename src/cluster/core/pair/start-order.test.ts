@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
-import { findStartHold, planStartAt } from "./start-order.ts";
+import { findStartBlocker, planStartAt } from "./start-order.ts";
 
 const at = (second: number): string => new Date(Date.UTC(2026, 10, 27, 12, 0, second)).toISOString();
 
@@ -18,7 +18,7 @@ type Case = {
 };
 
 /** One guest is before this one; its agent started in second 10, and now is second 60. */
-function ask(given: Partial<Case>): string | undefined {
+function findBlocker(given: Partial<Case>): string | undefined {
   const { reportedAt = at(20), state = "protected", role = "primary", ready, order = 0, waitSeconds = 300 } = given;
   const running = { state: { running: { startedAt: at(10) } } };
   const agent = {
@@ -41,7 +41,7 @@ function ask(given: Partial<Case>): string | undefined {
     findVmi: () => ({ status: { conditions: ready === undefined ? [] : [{ type: "Ready", status: ready }] } }),
     neighbours: [{ protectedVm: { metadata: { name: "db" }, spec: { start: { order } } }, pair }],
   } as unknown as Observed;
-  return findStartHold(observed, { notes: { startAt: given.startAt } } as PairView);
+  return findStartBlocker(observed, { notes: { startAt: given.startAt } } as PairView);
 }
 
 test.each<Case>([
@@ -52,7 +52,7 @@ test.each<Case>([
   { when: "this one has waited for long enough", role: "starting", startAt: at(0), waitSeconds: 60 },
   { when: "this one waits for nobody", role: "starting", waitSeconds: 0 },
 ])("starts: $when", (given) => {
-  expect(ask(given)).toBeUndefined();
+  expect(findBlocker(given)).toBeUndefined();
 });
 
 test.each<Case>([
@@ -62,7 +62,7 @@ test.each<Case>([
   { when: "what it says is from before its node went down", reportedAt: at(9) },
   { when: "this one waits not long enough", role: "starting", startAt: at(1), waitSeconds: 60 },
 ])("waits: $when", (given) => {
-  expect(ask(given)).toEqual(textWith("db", "spec.start"));
+  expect(findBlocker(given)).toEqual(textWith("db", "spec.start"));
 });
 
 test("startAt is set when the guest is due to start, and cleared when the wait ends", () => {

@@ -6,9 +6,9 @@
  * probe), or until a timeout. The start of the wait is recorded in its pair's notes (startAt).
  */
 import { isTrue } from "../../../api/conditions.ts";
-import { findCondition, isGoing, type Pod } from "../objects/cluster-objects.ts";
-import { isWorkingAgent } from "../objects/node-fitness.ts";
-import { listLatest } from "../objects/pair-brief.ts";
+import { findCondition, isTerminating, type Pod } from "../objects/cluster-objects.ts";
+import { isWorkingAgent } from "../objects/node-eligibility.ts";
+import { listLatestReports } from "../objects/pair-summary.ts";
 import { type Neighbour, type NeighbourVm } from "../objects/neighbours.ts";
 import { isColdState, type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
@@ -26,15 +26,15 @@ const isStarting = ({ isNew, sides }: PairView): boolean =>
   isNew || sides.some(({ report }) => report?.wantedShape === "primary");
 
 /** Describes the guests that must start first. Returns undefined if this one may start. */
-export function findStartHold(observed: Observed, view: PairView): string | undefined {
+export function findStartBlocker(observed: Observed, view: PairView): string | undefined {
   const { order, waitSeconds } = observed.protectedVm.spec.start;
   const { startAt } = view.notes;
-  const isOver = startAt !== undefined && elapsedSince(Date.parse(startAt), observed.nowMs) >= waitSeconds * 1_000;
-  if (isOver || waitSeconds === 0) {
+  const isTimedOut = startAt !== undefined && elapsedSince(Date.parse(startAt), observed.nowMs) >= waitSeconds * 1_000;
+  if (isTimedOut || waitSeconds === 0) {
     return undefined;
   }
   const earlier = observed.neighbours.filter(
-    ({ protectedVm }) => (protectedVm.spec?.start?.order ?? 0) < order && !isGoing(protectedVm),
+    ({ protectedVm }) => (protectedVm.spec?.start?.order ?? 0) < order && !isTerminating(protectedVm),
   );
   const [awaited, ...more] = earlier.filter((each) => !hasStarted(observed, each));
   const others = more.length === 0 ? ", which starts" : ` and ${more.length} more, which start`;
@@ -46,12 +46,12 @@ function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boole
   if (pair === undefined) {
     return isStalled(protectedVm);
   }
-  const reports = listLatest(pair).filter(({ node, reportedAt }) => isOfNow(observed.agents, node, reportedAt));
+  const reports = listLatestReports(pair).filter(({ node, reportedAt }) => isFromCurrentAgent(observed.agents, node, reportedAt));
   if (reports.some(({ role }) => role === "ended" || role === "released")) {
     return true;
   }
-  const runs = reports.find(({ role, state }) => role === "primary" && !isColdState(state));
-  const name = pair.spec?.sides?.find(({ node }) => node === runs?.node)?.vmi;
+  const primary = reports.find(({ role, state }) => role === "primary" && !isColdState(state));
+  const name = pair.spec?.sides?.find(({ node }) => node === primary?.node)?.vmi;
   const vmi = name === undefined ? undefined : observed.findVmi(name);
   return vmi !== undefined && findCondition(vmi, "Ready")?.status !== "False";
 }
@@ -59,7 +59,7 @@ function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boole
 const isStalled = ({ status }: NeighbourVm): boolean => isTrue(status?.conditions, "Stalled");
 
 /** A report from before the node went down is still there when the node comes back, and does not count. */
-function isOfNow(agents: readonly Pod[], node: string, reportedAt: string): boolean {
+function isFromCurrentAgent(agents: readonly Pod[], node: string, reportedAt: string): boolean {
   const agent = agents.find((pod) => pod.spec?.nodeName === node && isWorkingAgent(pod));
   const ready = agent === undefined ? undefined : findCondition(agent, "Ready");
   if (agent === undefined || ready === undefined) {

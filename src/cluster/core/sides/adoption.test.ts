@@ -4,18 +4,18 @@ import { findAnySource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
-import { type Subject } from "../pair/pair-spec.ts";
-import { planAdoptedInstance, planReturn } from "./adoption.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
+import { planAdoptedInstance, planVmRestore } from "./adoption.ts";
 
 /** Returns the patch that restores a VirtualMachine with this `original` annotation. */
-function returned(original: unknown): unknown {
+function restored(original: unknown): unknown {
   const virtualMachine = {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachine",
     spec: {},
     metadata: { name: "db", namespace: "shop", annotations: { [ORIGINAL_ANNOTATION]: JSON.stringify(original) } },
   };
-  const [action] = planReturn({ virtualMachine, vmis: [] } as unknown as Observed, "db-0a1b2c3d");
+  const [action] = planVmRestore({ virtualMachine, vmis: [] } as unknown as Observed, "db-0a1b2c3d");
   return action?.tag === "patchObject" ? action.patch["spec"] : undefined;
 }
 
@@ -34,21 +34,21 @@ test("an adopted VirtualMachine loses the hook of the mode that Twinrun was inst
   };
   const observed = {
     virtualMachine,
-    rivals: [],
+    conflictingVms: [],
     settings: { hookImage: "twinrun/hook:2", hookMode: "NetworkBinding" },
     protectedVm: { metadata: { name: "db", namespace: "shop" }, spec: { virtualMachineRef: { name: "db" } } },
   } as unknown as Observed;
   const choice = findAnySource(observed);
   expect(choice.tag).toBe("found");
-  const subject = {
+  const context = {
     observed,
     source: choice.tag === "found" ? choice.source : undefined,
     identity: { guest: "db-1", uid: "uid-1", name: "db", namespace: "shop" },
-  } as unknown as Subject;
-  const side = { node: "node-a", vmiName: { namespace: "shop", name: "db" }, mark: "a", state: {} };
+  } as unknown as GuestContext;
+  const side = { node: "node-a", vmiName: { namespace: "shop", name: "db" }, suffix: "a", state: {} };
   const view = { notes: { first: "node-a", machine: {} } } as unknown as PairView;
   const adopted = { side: side as unknown as PairSide, shape: undefined };
-  const [action] = planAdoptedInstance(subject, view, adopted).actions;
+  const [action] = planAdoptedInstance(context, view, adopted).actions;
   const patch = action?.tag === "patchObject" ? action.patch : {};
   expect(readPath(patch, "spec", "template", "metadata", "annotations")).toMatchObject({
     "hooks.kubevirt.io/hookSidecars": null,
@@ -63,12 +63,12 @@ describe("a VirtualMachine that is released", () => {
       runStrategy: "Always",
       template: { metadata: { labels: null, annotations: { "twinrun.dev/guest": null } } },
     };
-    expect(returned(original)).toEqual(original);
+    expect(restored(original)).toEqual(original);
   });
 
   test("cannot become a side of another guest through a forged annotation", () => {
     const marks = { "twinrun.dev/guest": "victim-0a1b2c3d", "twinrun.dev/started-as": "standby", note: "mine" };
-    const spec = returned({ template: { metadata: { labels: marks, annotations: marks }, spec: { hostname: "db" } } });
+    const spec = restored({ template: { metadata: { labels: marks, annotations: marks }, spec: { hostname: "db" } } });
     const left = { "twinrun.dev/guest": null, "twinrun.dev/started-as": null, note: "mine" };
     expect(spec).toEqual({ template: { metadata: { labels: left, annotations: left }, spec: { hostname: "db" } } });
   });

@@ -12,13 +12,13 @@
 import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { diffJson, isJson, isSameJson, type Json, mergeJson, readObject, readText } from "../../../lib/json-merge.ts";
-import { isFinal, isGoing, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
+import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { type GuestSource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
-import { encodeRecipe, encodeTwinSide, type SidePlan, type Trouble } from "./side-template.ts";
+import { buildTwinTemplate, encodeTwinSide, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/twin-template.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
@@ -28,15 +28,15 @@ const HALTED_ANNOTATION = "twinrun.dev/halted";
 const SETTLE_MS = 3_000;
 
 /** True for a VMI that was created from the user's original template, without Twinrun's annotations. */
-export const isStranger = ({ metadata }: Vmi, guest: string): boolean =>
+export const isUnmanagedVmi = ({ metadata }: Vmi, guest: string): boolean =>
   metadata.annotations?.[vmiAnnotations.guest] !== guest;
 
 /** Finds an instance of the VirtualMachine that runs, but not as a side of the guest. */
-export function findStranger({ vmis, protectedVm }: Observed, source: GuestSource, guest: string): Vmi | undefined {
+export function findUnmanagedVmi({ vmis, protectedVm }: Observed, source: GuestSource, guest: string): Vmi | undefined {
   const name = source.virtualMachine?.metadata.name;
   const { namespace } = protectedVm.metadata;
   return vmis.find(
-    (vmi) => vmi.metadata.name === name && vmi.metadata.namespace === namespace && isStranger(vmi, guest),
+    (vmi) => vmi.metadata.name === name && vmi.metadata.namespace === namespace && isUnmanagedVmi(vmi, guest),
   );
 }
 
@@ -44,7 +44,7 @@ export function mayRestart({ protectedVm }: Observed): boolean {
   return protectedVm.metadata.annotations?.[ALLOW_RESTART_ANNOTATION] === "true";
 }
 
-export function sayRestart({ metadata }: Vmi): Trouble {
+export function describeRestartNeeded({ metadata }: Vmi): StalledProblem {
   const message =
     `${metadata.name} runs without Twinrun's hook and has to be restarted once: shut it down, or annotate the ` +
     `ProtectedVM with ${ALLOW_RESTART_ANNOTATION}=true`;
@@ -66,19 +66,19 @@ export type Reservation = SidePlan & { readonly settlesInMs?: number };
 export function planReservation(
   { nowMs }: Observed,
   { virtualMachine }: GuestSource,
-  stranger: Vmi | undefined,
+  unmanaged: Vmi | undefined,
 ): Reservation {
-  if (virtualMachine === undefined || (stranger !== undefined && mayHaveGuest(stranger))) {
+  if (virtualMachine === undefined || (unmanaged !== undefined && mayHaveGuest(unmanaged))) {
     return { actions: [] };
   }
   const { metadata } = virtualMachine;
-  const reserving = planStartsReserved(virtualMachine, nowMs);
-  if (stranger !== undefined) {
-    const why = "it is not running and must be started with Twinrun's hook";
-    const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, why, stranger.metadata.resourceVersion)];
+  const reserving = planAutoStartDisabled(virtualMachine, nowMs);
+  if (unmanaged !== undefined) {
+    const reason = "it is not running and must be started with Twinrun's hook";
+    const deletions = isTerminating(unmanaged) ? [] : [deleteInstance(unmanaged, reason, unmanaged.metadata.resourceVersion)];
     return {
-      actions: [...reserving, ...ends],
-      waitsFor: `the deletion of ${stranger.metadata.name}, which is not running`,
+      actions: [...reserving, ...deletions],
+      waitsFor: `the deletion of ${unmanaged.metadata.name}, which is not running`,
     };
   }
   if (reserving.length > 0) {
@@ -94,19 +94,19 @@ function planSettling({ name, annotations }: VirtualMachine["metadata"], nowMs: 
     : { actions: [] };
 }
 
-function planStartsReserved(virtualMachine: VirtualMachine, nowMs: number): readonly Action[] {
+function planAutoStartDisabled(virtualMachine: VirtualMachine, nowMs: number): readonly Action[] {
   const { spec = {} } = virtualMachine;
-  const patch = startsByItself(spec) ? planPatch(virtualMachine, leaveRunning(spec), "Manual") : undefined;
+  const patch = autoStarts(spec) ? planPatch(virtualMachine, omitRunning(spec), "Manual") : undefined;
   const annotations = { [RESERVED_ANNOTATION]: new Date(nowMs).toISOString() };
   // No resourceVersion precondition: it would conflict with KubeVirt, which writes often while it starts a VMI.
   return patch === undefined ? [] : [patchAnyVersion(virtualMachine, mergeJson(patch, { metadata: { annotations } }))];
 }
 
 /** Changes nothing but the strategy, so that KubeVirt starts no other instance when the present one ends; empty when that is done. */
-export function planHold(virtualMachine: VirtualMachine): readonly Action[] {
+export function planManualStrategy(virtualMachine: VirtualMachine): readonly Action[] {
   const unreserve = { metadata: { annotations: { [RESERVED_ANNOTATION]: null } } };
   const patch =
-    planPatch(virtualMachine, leaveRunning(virtualMachine.spec ?? {}), "Manual") ??
+    planPatch(virtualMachine, omitRunning(virtualMachine.spec ?? {}), "Manual") ??
     (isReserved({ virtualMachine }) ? unreserve : undefined);
   return patch === undefined ? [] : [patchAnyVersion(virtualMachine, patch)];
 }
@@ -115,27 +115,27 @@ export const isReserved = ({ virtualMachine }: Pick<GuestSource, "virtualMachine
   virtualMachine?.metadata.annotations?.[RESERVED_ANNOTATION] !== undefined;
 
 /** Reserves an adopted VirtualMachine for a new placement. Returns undefined if it is already reserved. */
-export function planReservationAgain({ nowMs }: Observed, source: GuestSource): Action | undefined {
+export function planReservationRenewal({ nowMs }: Observed, source: GuestSource): Action | undefined {
   const annotations = { [RESERVED_ANNOTATION]: new Date(nowMs).toISOString() };
   return source.virtualMachine === undefined || isReserved(source)
     ? undefined
     : patchAnyVersion(source.virtualMachine, { metadata: { annotations }, spec: { runStrategy: "Manual" } });
 }
 
-const startsByItself = (spec: Json): boolean =>
+const autoStarts = (spec: Json): boolean =>
   spec["running"] === true || ["Always", "RerunOnFailure", "Once"].includes(readText(spec, "runStrategy") ?? "");
 
 type Adopted = { readonly side: PairSide; readonly shape: VmiShape | undefined };
 
 /** `shape` is undefined if the VMI exists, in which case no start is requested. */
-export function planAdoptedInstance(subject: Subject, view: PairView, { side, shape }: Adopted): SidePlan {
-  const { virtualMachine } = subject.source;
+export function planAdoptedInstance(context: GuestContext, view: PairView, { side, shape }: Adopted): SidePlan {
+  const { virtualMachine } = context.source;
   if (virtualMachine === undefined) {
     return { actions: [] };
   }
   const startedAs = readText(virtualMachine.spec, "template", "metadata", "annotations", vmiAnnotations.startedAs);
-  const kept = startedAs === "standby" ? "standby" : "primary";
-  const desired = encodeAdopted(subject, view, { side, shape: shape ?? kept });
+  const currentShape = startedAs === "standby" ? "standby" : "primary";
+  const desired = encodeAdopted(context, view, { side, shape: shape ?? currentShape });
   const patch = planPatch(virtualMachine, desired, shape === undefined ? "Manual" : "Once");
   return {
     actions: patch === undefined ? [] : [patchMachine(virtualMachine, patch)],
@@ -150,26 +150,26 @@ function describeFailure({ status }: VirtualMachine): string {
 }
 
 /** Patches the VirtualMachine before the unmanaged VMI terminates, so that it is not restarted. */
-export function planAdoption(subject: Subject, view: PairView): readonly Action[] {
+export function planAdoption(context: GuestContext, view: PairView): readonly Action[] {
   const [first] = view.sides;
-  return planAdoptedInstance(subject, view, { side: first, shape: undefined }).actions;
+  return planAdoptedInstance(context, view, { side: first, shape: undefined }).actions;
 }
 
-function encodeAdopted(subject: Subject, view: PairView, adopted: { side: PairSide; shape: VmiShape }): Json {
-  const spec = subject.source.virtualMachine?.spec ?? {};
+function encodeAdopted(context: GuestContext, view: PairView, adopted: { side: PairSide; shape: VmiShape }): Json {
+  const spec = context.source.virtualMachine?.spec ?? {};
   const {
     labels,
     annotations,
     spec: instance,
-  } = encodeInstance(encodeRecipe(subject, view), encodeTwinSide(adopted, new Map()));
+  } = encodeInstance(buildTwinTemplate(context, view), encodeTwinSide(adopted, new Map()));
   const template = readObject(spec, "template");
   // These maps replace the template's, so that removed keys stay removed.
   const metadata = { ...readObject(template, "metadata"), labels, annotations };
-  return { ...leaveRunning(spec), template: { ...template, metadata, spec: instance } };
+  return { ...omitRunning(spec), template: { ...template, metadata, spec: instance } };
 }
 
 /** The deprecated field `running` and runStrategy are mutually exclusive. */
-const leaveRunning = (spec: Json): Json =>
+const omitRunning = (spec: Json): Json =>
   Object.fromEntries(Object.entries(spec).filter(([field]) => field !== "running"));
 
 function planPatch({ spec = {}, metadata }: VirtualMachine, desired: Json, runStrategy: string): Json | undefined {
@@ -189,13 +189,13 @@ function planPatch({ spec = {}, metadata }: VirtualMachine, desired: Json, runSt
 function encodeOriginal(spec: Json, desired: Json, known: string | undefined): Json {
   const undo = known === undefined ? undefined : parseOriginal(known);
   const before =
-    undo === undefined ? keepRunning(spec) : mergeJson({ ...leaveRunning(spec), runStrategy: "Manual" }, undo);
+    undo === undefined ? avoidHalt(spec) : mergeJson({ ...omitRunning(spec), runStrategy: "Manual" }, undo);
   const original = diffJson({ ...desired, runStrategy: "Manual" }, before);
   return isSameJson(undo, original) ? {} : { [ORIGINAL_ANNOTATION]: JSON.stringify(original) };
 }
 
 /** A VirtualMachine that was stopped at adoption is running when it is released, and Halted would stop it. */
-function keepRunning(spec: Json): Json {
+function avoidHalt(spec: Json): Json {
   const { running, ...others } = spec;
   const wasStopped = running === false || others["runStrategy"] === "Halted";
   return wasStopped ? { ...others, runStrategy: "Manual" } : spec;
@@ -221,14 +221,14 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
 }
 
 /** True once {@link planHalt} has begun. */
-export const isToBeHalted = ({ virtualMachine }: Observed): boolean =>
+export const isMarkedForHalt = ({ virtualMachine }: Observed): boolean =>
   virtualMachine?.metadata.annotations?.[HALTED_ANNOTATION] !== undefined;
 
 /**
  * Halts an adopted VirtualMachine that must not run from its own disks. Returns no actions once done. The halt is
  * written into the undo patch, because its reason is no longer known once the pair is deleted.
  */
-export function planHalt(observed: Observed, why: string): readonly Action[] {
+export function planHalt(observed: Observed, reason: string): readonly Action[] {
   const { virtualMachine, findVmi } = observed;
   const original = virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION];
   if (virtualMachine === undefined || original === undefined) {
@@ -236,25 +236,25 @@ export function planHalt(observed: Observed, why: string): readonly Action[] {
   }
   const halted = { runStrategy: "Halted" };
   const annotations = {
-    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...leaveRunning(parseOriginal(original)), ...halted }),
+    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(parseOriginal(original)), ...halted }),
     [HALTED_ANNOTATION]: "true",
   };
   const { namespace = "", name } = virtualMachine.metadata;
   const vmi = findVmi({ namespace, name });
   return [
-    ...(isToBeHalted(observed) ? [] : [patchMachine(virtualMachine, { metadata: { annotations }, spec: halted })]),
-    ...(vmi === undefined || isGoing(vmi) ? [] : [deleteInstance(vmi, why)]),
+    ...(isMarkedForHalt(observed) ? [] : [patchMachine(virtualMachine, { metadata: { annotations }, spec: halted })]),
+    ...(vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)]),
   ];
 }
 
 /** Restores the original VirtualMachine and leaves its VMI running. Returns no actions once done. */
-export function planReturn({ virtualMachine, vmis }: Observed, guest: string): readonly Action[] {
+export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string): readonly Action[] {
   if (virtualMachine === undefined) {
     return [];
   }
   const { metadata } = virtualMachine;
   const original = metadata.annotations?.[ORIGINAL_ANNOTATION];
-  const spec = dropMarks(parseOriginal(original));
+  const spec = dropTwinrunKeys(parseOriginal(original));
   const own: readonly Action[] =
     original === undefined
       ? []
@@ -269,13 +269,13 @@ export function planReturn({ virtualMachine, vmis }: Observed, guest: string): r
   const instance = vmis.find(
     (vmi) => vmi.metadata.name === metadata.name && vmi.metadata.namespace === metadata.namespace,
   );
-  return [...own, ...(instance === undefined ? [] : stripMarks(instance, guest))];
+  return [...own, ...(instance === undefined ? [] : stripGuestMetadata(instance, guest))];
 }
 
 /**
  * Users control the annotation, but the operator applies it with its own permissions, so it must not set Twinrun's keys.
  */
-function dropMarks(patch: Json): Json {
+function dropTwinrunKeys(patch: Json): Json {
   const metadata = readObject(patch, "template", "metadata");
   const dropped = Object.entries(metadata).map(([field, values]) => {
     const names = isJson(values) ? Object.keys(values).filter((name) => name.startsWith("twinrun.dev/")) : [];
@@ -287,7 +287,7 @@ function dropMarks(patch: Json): Json {
 }
 
 /** The shape and the hook's label stay: the hook runs again on the target of a live migration, and has to refuse it. */
-function stripMarks({ metadata }: Vmi, guest: string): readonly Action[] {
+function stripGuestMetadata({ metadata }: Vmi, guest: string): readonly Action[] {
   if (metadata.labels?.["twinrun.dev/guest"] !== guest) {
     return [];
   }

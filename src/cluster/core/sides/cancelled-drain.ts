@@ -7,9 +7,9 @@ import { type PairSide } from "../guest/pair-view.ts";
 import { type Action } from "../guest/plan-types.ts";
 
 /** Clears the request, as `virtctl evacuate-cancel` does. */
-export const WITHOUT_REQUEST: Json = { status: { evacuationNodeName: null } };
+export const CANCEL_EVACUATION_PATCH: Json = { status: { evacuationNodeName: null } };
 
 export const planDrainCancelled = ({ isDrainCancelled, vmiName }: PairSide): readonly Action[] =>
   isDrainCancelled
-    ? [{ tag: "patchObject", kind: "VirtualMachineInstance", name: vmiName, patch: WITHOUT_REQUEST }]
+    ? [{ tag: "patchObject", kind: "VirtualMachineInstance", name: vmiName, patch: CANCEL_EVACUATION_PATCH }]
     : [];

@@ -1,6 +1,6 @@
 /** Replacement of a volume whose import failed (cluster/core/guest/fetch-notes.ts) with an empty one. */
-import { isGoing } from "../objects/cluster-objects.ts";
-import { isOfSide } from "../../../api/guest-names.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import { hasSideSuffix } from "../../../api/guest-names.ts";
 import { hasFetchFailed } from "../guest/fetch-notes.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
 import { deleteInstance, type Observed } from "../guest/plan-types.ts";
@@ -9,9 +9,9 @@ import { deleteVolume } from "./volumes.ts";
 
 /** Returns undefined unless an import was abandoned. The side's VMI is deleted first, because it holds the claim. */
 export function planFailedFetch(observed: Observed, { notes }: PairView, side: PairSide): SidePlan | undefined {
-  const { vmi, vmiName, mark } = side;
+  const { vmi, vmiName, suffix: mark } = side;
   const failed = (notes.unfetched ?? [])
-    .filter((name) => isOfSide(name, mark))
+    .filter((name) => hasSideSuffix(name, mark))
     .flatMap((name) => observed.findDataVolume({ namespace: vmiName.namespace, name }) ?? [])
     .find((dataVolume) => hasFetchFailed(dataVolume, observed.nowMs));
   if (failed === undefined || vmi?.status?.phase === "Running") {
@@ -19,5 +19,5 @@ export function planFailedFetch(observed: Observed, { notes }: PairView, side: P
   }
   const why = `volume ${failed.metadata.name} cannot be fetched from its URL and is recreated empty`;
   const action = vmi === undefined ? deleteVolume(failed, why) : deleteInstance(vmi, why);
-  return { actions: isGoing(vmi ?? failed) ? [] : [action], waitsFor: `a new volume: ${why}` };
+  return { actions: isTerminating(vmi ?? failed) ? [] : [action], waitsFor: `a new volume: ${why}` };
 }

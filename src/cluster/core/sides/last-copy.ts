@@ -3,13 +3,13 @@
  * the only current data.
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
-import { isOtherMachine } from "../guest/other-machine.ts";
+import { isVmReplaced } from "../guest/replaced-vm.ts";
 import { type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
-import { isGoing } from "../objects/cluster-objects.ts";
-import { readNotedTerm } from "../objects/guest-notes.ts";
-import { type Subject } from "../pair/pair-spec.ts";
-import { listWrittenClaims } from "./owner-volumes.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import { readRecordedTerm } from "../objects/guest-notes.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
+import { listWritableClaims } from "./owner-volumes.ts";
 import { listOwnedVolumes } from "./volumes.ts";
 import { findGenerationConflict } from "../guest/replica-conflict.ts";
 
@@ -17,17 +17,17 @@ import { findGenerationConflict } from "../guest/replica-conflict.ts";
 export function findMissingOriginal(
   observed: Observed,
   view: PairView,
-  subject: Subject | undefined,
+  context: GuestContext | undefined,
 ): string | undefined {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
   if (own === undefined || !hasSecondCopy(view)) {
     return undefined;
   }
   const { virtualMachine } = observed;
-  if (virtualMachine === undefined || isGoing(virtualMachine) || isOtherMachine(observed)) {
+  if (virtualMachine === undefined || isTerminating(virtualMachine) || isVmReplaced(observed)) {
     return `VirtualMachine ${own.vmiName.name} was deleted`;
   }
-  const lost = subject && listWrittenClaims(subject, own).find(({ uid }) => uid === undefined);
+  const lost = context && listWritableClaims(context, own).find(({ uid }) => uid === undefined);
   return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
 }
 
@@ -35,7 +35,7 @@ const isReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => 
 
 /** The second replica was complete once, and the VM has not been released from it. */
 const hasSecondCopy = (view: PairView): boolean =>
-  (view.isInSync || view.term > 1 || readNotedTerm(view.notes) > 0) && !isReleased(view);
+  (view.isInSync || view.term > 1 || readRecordedTerm(view.notes) > 0) && !isReleased(view);
 
 /** A quorum that was lost or restored may name the stale replica as the owner. Agents keep reporting the highest term then. */
 export function findOutdatedRecord(view: PairView): string | undefined {
@@ -44,7 +44,7 @@ export function findOutdatedRecord(view: PairView): string | undefined {
   const namesOther = sides.some(
     ({ report }) => owner?.term === term && report?.term === term && (report.primaryNode ?? owner.node) !== owner.node,
   );
-  const isOutdated = term < readNotedTerm(notes) || namesOther || findGenerationConflict(view) !== undefined;
+  const isOutdated = term < readRecordedTerm(notes) || namesOther || findGenerationConflict(view) !== undefined;
   return isOutdated && !isInSync && !isReleased(view)
     ? "the quorum's record of the VM is missing or outdated"
     : undefined;
@@ -58,15 +58,15 @@ export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView
     : `the VM was started at another site, and its last writes here may be on ${last.node} only`;
 }
 
-export function sayLastCopy(
+export function describeLastCopy(
   observed: Observed,
-  why: string,
+  cause: string,
 ): { readonly reason: "LastCopy"; readonly message: string } {
   const names = new Set(
     listOwnedVolumes(observed).map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
   );
   const message =
-    `${why}, so the deletion may destroy the last copy of the VM's disks (${[...names].join(", ") || "in its pod"}). Copy ` +
+    `${cause}, so the deletion may destroy the last copy of the VM's disks (${[...names].join(", ") || "in its pod"}). Copy ` +
     `what you need, then annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, which stops the VM and deletes them`;
   return { reason: "LastCopy", message };
 }

@@ -9,15 +9,15 @@
  * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
  */
 import { sideName } from "../../../api/guest-names.ts";
-import { hasPodNetwork } from "../../../api/network-obstacles.ts";
+import { hasPodNetwork } from "../../../api/network-blockers.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import { isMaintained, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { isSideInMaintenance, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
-import { isFinal, isGoing, REVISION_LABEL, VERSION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
-import { isNodeReady } from "../objects/node-fitness.ts";
-import { type Subject } from "../pair/pair-spec.ts";
-import { type Wish } from "../pair/planned-work.ts";
+import { isFinal, isTerminating, REVISION_LABEL, VERSION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
+import { isNodeReady } from "../objects/node-eligibility.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
+import { type WorkRequest } from "../pair/planned-work.ts";
 import { planSideInstance } from "./side-instance.ts";
 
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
@@ -30,7 +30,7 @@ export type NamespaceMove = {
   /** The future replica, whose instance and volumes are not garbage. */
   readonly successor?: PairSide;
   /** The next step, if it needs the VM's turn. */
-  readonly wish?: Wish;
+  readonly request?: WorkRequest;
   readonly actions?: readonly Action[];
   /** The node whose old replica gets no new instance. */
   readonly retiredNode?: string;
@@ -42,31 +42,31 @@ export type NamespaceMove = {
 
 type Replicas = { readonly old: PairSide; readonly successor: PairSide };
 
-export function planNamespaceMove(subject: Subject, view: PairView): NamespaceMove {
-  const { observed, identity } = subject;
+export function planNamespaceMove(context: GuestContext, view: PairView): NamespaceMove {
+  const { observed, identity } = context;
   const old = view.sides.find(({ vmiName }) => vmiName.namespace !== identity.namespace);
   if (old === undefined || !observed.settings.movesReplicas) {
     return {};
   }
-  const successor = viewSuccessor(subject, old);
-  const obstacle = findMoveObstacle(observed, view, { old, successor });
-  if (obstacle !== undefined) {
-    return defer(old, obstacle);
+  const successor = viewSuccessor(context, old);
+  const blocker = findMoveBlocker(observed, view, { old, successor });
+  if (blocker !== undefined) {
+    return defer(old, blocker);
   }
-  const step = view.isWhole
-    ? planProtected(subject, view, { old, successor })
-    : planUnprotected(subject, view, { old, successor });
+  const step = view.isRedundant
+    ? planProtected(context, view, { old, successor })
+    : planUnprotected(context, view, { old, successor });
   return { successor, ...step };
 }
 
 /** A replica that changes nodes stays in the shared namespace if the VM might otherwise lose its protection for good. */
-export function chooseReplacementNamespace(subject: Subject, view: PairView, lost: PairSide): string {
-  const { vmi } = viewSuccessor(subject, lost);
-  const stays = view.isInSync || !subject.observed.settings.movesReplicas || (vmi !== undefined && !isRunning(vmi));
-  return stays ? lost.vmiName.namespace : subject.identity.namespace;
+export function chooseReplacementNamespace(context: GuestContext, view: PairView, lost: PairSide): string {
+  const { vmi } = viewSuccessor(context, lost);
+  const stays = view.isInSync || !context.observed.settings.movesReplicas || (vmi !== undefined && !isRunning(vmi));
+  return stays ? lost.vmiName.namespace : context.identity.namespace;
 }
 
-function viewSuccessor({ observed, identity }: Subject, old: PairSide): PairSide {
+function viewSuccessor({ observed, identity }: GuestContext, old: PairSide): PairSide {
   const vmiName = { namespace: identity.namespace, name: old.vmiName.name };
   const vmi = observed.findVmi(vmiName);
   const isEvacuated = (vmi?.status?.evacuationNodeName ?? "") !== "";
@@ -76,7 +76,7 @@ function viewSuccessor({ observed, identity }: Subject, old: PairSide): PairSide
 /** A user's instance of the same name lacks the annotation, and no agent would accept it. */
 const isRunning = (vmi: Vmi | undefined): boolean =>
   vmi?.status?.phase === "Running" &&
-  !isGoing(vmi) &&
+  !isTerminating(vmi) &&
   vmi.metadata.annotations?.[vmiAnnotations.startedAs] === "standby";
 
 const ageOf = ({ metadata }: Vmi, nowMs: number): number =>
@@ -88,9 +88,9 @@ const describeMove = ({ node, vmiName }: PairSide): string =>
 const defer = (old: PairSide, until: string): NamespaceMove => ({ deferred: `${describeMove(old)}: ${until}` });
 
 /** A blocked move gets no successor, which would hold memory and block a drain. */
-function findMoveObstacle(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
+function findMoveBlocker(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
   const { metadata, spec } = observed.protectedVm;
-  if (view.hasEnded) {
+  if (view.hasShutDown) {
     return "waiting for the VM's next start";
   }
   if (spec.failover.reprotect === "Manual") {
@@ -99,7 +99,7 @@ function findMoveObstacle(observed: Observed, view: PairView, { old, successor }
   if (areAgentsUpgrading(observed)) {
     return "waiting for the upgrade of the agents";
   }
-  const drained = [...view.sides, successor].find((side) => isMaintained(side) || side.isEvacuated);
+  const drained = [...view.sides, successor].find((side) => isSideInMaintenance(side) || side.isEvacuated);
   if (drained !== undefined) {
     return `waiting for the end of the maintenance of ${drained.node}`;
   }
@@ -119,20 +119,20 @@ function groupHasPodNetwork(observed: Observed, { pair }: PairView): boolean {
     .some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec));
 }
 
-function planProtected(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
-  const unfit = view.sides.find(({ state }) => state.obstacle !== undefined);
-  if (unfit !== undefined) {
-    return defer(old, `waiting for node ${unfit.node}: ${unfit.state.obstacle ?? ""}`);
+function planProtected(context: GuestContext, view: PairView, { old, successor }: Replicas): NamespaceMove {
+  const ineligible = view.sides.find(({ state }) => state.blocker !== undefined);
+  if (ineligible !== undefined) {
+    return defer(old, `waiting for node ${ineligible.node}: ${ineligible.state.blocker ?? ""}`);
   }
   if (!isRunning(successor.vmi)) {
-    return planSuccessor(subject, view, { old, successor });
+    return planSuccessor(context, view, { old, successor });
   }
-  const why = describeMove(old);
+  const reason = describeMove(old);
   if (view.primary === old) {
-    return { wish: { tag: "leave", why } };
+    return { request: { tag: "leave", reason } };
   }
   // The primary's report may not show yet that the old standby has ended.
-  return old.vmi === undefined ? { retiredNode: old.node } : { wish: { tag: "renew", why, vmi: old.vmi } };
+  return old.vmi === undefined ? { retiredNode: old.node } : { request: { tag: "renew", reason, vmi: old.vmi } };
 }
 
 /** The agent of a node that is down is not replaced, and does not count. */
@@ -146,22 +146,22 @@ function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
 }
 
 function planSuccessorInstance(
-  subject: Subject,
+  context: GuestContext,
   view: PairView,
   successor: PairSide,
 ): { readonly actions: readonly Action[]; readonly progress: string } {
   // A CD that the old replica could not fetch must not block the move.
-  const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => sideName(disk, successor.mark)) };
-  const { actions, waitsFor = "its successor", trouble } = planSideInstance(subject, { ...view, notes }, successor);
-  return { actions, progress: trouble?.message ?? `waiting for ${waitsFor}` };
+  const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => sideName(disk, successor.suffix)) };
+  const { actions, waitsFor = "its successor", problem } = planSideInstance(context, { ...view, notes }, successor);
+  return { actions, progress: problem?.message ?? `waiting for ${waitsFor}` };
 }
 
-function planSuccessor(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
-  const { nowMs, refusal } = subject.observed;
+function planSuccessor(context: GuestContext, view: PairView, { old, successor }: Replicas): NamespaceMove {
+  const { nowMs, refusal } = context.observed;
   const { vmi } = successor;
-  const { actions, progress } = planSuccessorInstance(subject, view, successor);
+  const { actions, progress } = planSuccessorInstance(context, view, successor);
   const waiting = defer(old, progress);
-  const starting: NamespaceMove = { wish: { tag: "prepare", why: describeMove(old), actions } };
+  const starting: NamespaceMove = { request: { tag: "prepare", reason: describeMove(old), actions } };
   if (vmi === undefined) {
     return actions.length > 0 && refusal === undefined ? starting : { ...waiting, actions };
   }
@@ -173,23 +173,23 @@ function planSuccessor(subject: Subject, view: PairView, { old, successor }: Rep
 }
 
 /** Needs no turn, because the VM is unprotected already. */
-function planUnprotected(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {
-  const runsOnPeer = view.primary === peerOf(view, old) || view.isBetween;
+function planUnprotected(context: GuestContext, view: PairView, { old, successor }: Replicas): NamespaceMove {
+  const runsOnPeer = view.primary === peerOf(view, old) || view.isInTransition;
   if (!runsOnPeer || old.report?.wantedShape !== "standby") {
     return {};
   }
   if (isRunning(successor.vmi)) {
     return planRetirement(view, { old, successor });
   }
-  return cannotStart(subject, view, old) ? { actions: planSuccessorInstance(subject, view, successor).actions } : {};
+  return cannotStart(context, view, old) ? { actions: planSuccessorInstance(context, view, successor).actions } : {};
 }
 
 /** The shared namespace itself may be the cause, as with Multus's namespace isolation. Then only the move protects the VM. */
-function cannotStart(subject: Subject, view: PairView, old: PairSide): boolean {
+function cannotStart(context: GuestContext, view: PairView, old: PairSide): boolean {
   const { vmi } = old;
-  const isOverdue = vmi === undefined || isFinal(vmi) || ageOf(vmi, subject.observed.nowMs) >= START_TIMEOUT_MS;
-  const isEnding = vmi !== undefined && (isGoing(vmi) || vmi.status?.phase === "Running");
-  return isOverdue && !isEnding && planSideInstance(subject, view, old).actions.length === 0;
+  const isOverdue = vmi === undefined || isFinal(vmi) || ageOf(vmi, context.observed.nowMs) >= START_TIMEOUT_MS;
+  const isStopping = vmi !== undefined && (isTerminating(vmi) || vmi.status?.phase === "Running");
+  return isOverdue && !isStopping && planSideInstance(context, view, old).actions.length === 0;
 }
 
 function planRetirement({ primary }: PairView, { old, successor }: Replicas): NamespaceMove {
@@ -200,5 +200,5 @@ function planRetirement({ primary }: PairView, { old, successor }: Replicas): Na
   if (old.vmi === undefined || isFinal(old.vmi)) {
     return { retiredNode, moved: successor };
   }
-  return { retiredNode, actions: isGoing(old.vmi) ? [] : [deleteInstance(old.vmi, describeMove(old))] };
+  return { retiredNode, actions: isTerminating(old.vmi) ? [] : [deleteInstance(old.vmi, describeMove(old))] };
 }

@@ -4,32 +4,32 @@
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { hasJson } from "../../../lib/json-merge.ts";
-import { type Claim, type DataVolume, isGoing, type Vmi } from "../objects/cluster-objects.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { type Claim, type DataVolume, isTerminating, type Vmi } from "../objects/cluster-objects.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { type PairSide } from "../guest/pair-view.ts";
 import { type Action, type Observed } from "../guest/plan-types.ts";
-import { encodeMarks } from "../guest/twin-template.ts";
+import { encodeGuestMetadata } from "../guest/twin-template.ts";
 import { listSideVolumes } from "./volumes.ts";
 
-export function planMarks(subject: Subject, side: PairSide): readonly Action[] {
-  const { guest } = subject.identity;
-  const { labels, annotations } = encodeMarks(subject.identity);
+export function planMetadataRepair(context: GuestContext, side: PairSide): readonly Action[] {
+  const { guest } = context.identity;
+  const { labels, annotations } = encodeGuestMetadata(context.identity);
   const { vmi } = side;
   // A VMI from before the adoption is not a side of the guest.
-  const isStranger = side.isVirtualMachine && vmi?.metadata.annotations?.[vmiAnnotations.guest] !== guest;
+  const isUnmanaged = side.isVirtualMachine && vmi?.metadata.annotations?.[vmiAnnotations.guest] !== guest;
   return [
-    ...(vmi === undefined || isStranger
+    ...(vmi === undefined || isUnmanaged
       ? []
       : planPatch(vmi, { labels, annotations: { ...annotations, [vmiAnnotations.guest]: guest } })),
-    ...listOwnVolumes(subject, side).flatMap((volume) => [
-      ...planDisowning(volume),
+    ...listOwnVolumes(context, side).flatMap((volume) => [
+      ...planOwnerRemoval(volume),
       ...planPatch(volume, { labels, annotations }),
     ]),
   ];
 }
 
 /** Earlier releases made the ProtectedVM the owner of its volumes, which lets the garbage collector delete the last copy. */
-function planDisowning(volume: DataVolume | Claim): readonly Action[] {
+function planOwnerRemoval(volume: DataVolume | Claim): readonly Action[] {
   const { namespace = "", name, ownerReferences: owners = [] } = volume.metadata;
   const ownerReferences = owners.filter(({ kind }) => kind !== "ProtectedVM");
   const kind = volume.kind as "DataVolume" | "PersistentVolumeClaim";
@@ -38,9 +38,9 @@ function planDisowning(volume: DataVolume | Claim): readonly Action[] {
     : [{ tag: "patchObject", kind, name: { namespace, name }, patch: { metadata: { ownerReferences } } }];
 }
 
-function listOwnVolumes({ observed, source, identity }: Subject, side: PairSide): readonly (DataVolume | Claim)[] {
+function listOwnVolumes({ observed, source, identity }: GuestContext, side: PairSide): readonly (DataVolume | Claim)[] {
   return listSideVolumes(source, side, identity.namespace)
-    .filter(({ isOurs }) => isOurs)
+    .filter(({ isManaged }) => isManaged)
     .flatMap(({ claim }) => findVolume(observed, claim) ?? []);
 }
 
@@ -48,11 +48,11 @@ function listOwnVolumes({ observed, source, identity }: Subject, side: PairSide)
 const findVolume = (observed: Observed, name: Parameters<Observed["findClaim"]>[0]): DataVolume | Claim | undefined =>
   observed.findDataVolume(name) ?? observed.findClaim(name);
 
-function planPatch(object: Vmi | DataVolume | Claim, marks: ReturnType<typeof encodeMarks>): readonly Action[] {
+function planPatch(object: Vmi | DataVolume | Claim, desired: ReturnType<typeof encodeGuestMetadata>): readonly Action[] {
   const { namespace = "", name, labels = {}, annotations = {} } = object.metadata;
-  if (isGoing(object) || hasJson({ labels, annotations }, marks)) {
+  if (isTerminating(object) || hasJson({ labels, annotations }, desired)) {
     return [];
   }
   const kind = object.kind as "VirtualMachineInstance" | "DataVolume" | "PersistentVolumeClaim";
-  return [{ tag: "patchObject", kind, name: { namespace, name }, patch: { metadata: marks } }];
+  return [{ tag: "patchObject", kind, name: { namespace, name }, patch: { metadata: desired } }];
 }

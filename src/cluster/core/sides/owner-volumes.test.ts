@@ -1,25 +1,25 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 
 const spec = {
   volumes: [{ name: "data", persistentVolumeClaim: { claimName: "data" } }],
   domain: { devices: { disks: [{ name: "data" }] } },
 };
-const subject = {
+const context = {
   observed: { findClaim: () => undefined },
   source: { spec, dataVolumeTemplates: [] },
   identity: { name: "web", namespace: "shop" },
-} as unknown as Subject;
-const side = { node: "node-a", mark: "a", isOrigin: true, vmiName: { namespace: "shop" } } as unknown as PairSide;
+} as unknown as GuestContext;
+const side = { node: "node-a", suffix: "a", isOrigin: true, vmiName: { namespace: "shop" } } as unknown as PairSide;
 
 test.each([
   ["that it has written to", { "node-a": { data: "uid-1" } }, textWith("shop/data")],
   ["of which an earlier release has noted nothing", undefined, textWith("shop/data")],
   ["that is the first of a guest that had none", { "node-a": {} }, undefined],
-])("a guest is to boot without a claim %s", (_what, claims, says) => {
+])("a guest is to boot without a claim %s", (_what, claims, message) => {
   const view = { term: 1, notes: { inSyncTerm: 1, claims }, sides: [side, { node: "node-b" }] } as unknown as PairView;
-  expect(findLostVolume(subject, view, side)).toEqual(says);
+  expect(findLostVolume(context, view, side)).toEqual(message);
 });

@@ -3,77 +3,77 @@
  * recreated volume would also destroy the last good copy. Names are not enough, because KubeVirt and CDI recreate
  * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
-import { isGoing } from "../objects/cluster-objects.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
 import { type GuestNotes } from "../objects/guest-notes.ts";
-import { listWrittenVolumes } from "../guest/guest-source.ts";
-import { isCold, isCopyWhole, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { listWritableVolumes } from "../guest/guest-source.ts";
+import { isCold, isCurrentStandbyInSync, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { readText } from "../../../lib/json-merge.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "./volumes.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
-type WrittenClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
+type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
 
-export function listWrittenClaims({ observed, source, identity }: Subject, side: PairSide): readonly WrittenClaim[] {
-  const written = listWrittenVolumes(source).map((volume) => readText(volume, "name"));
+export function listWritableClaims({ observed, source, identity }: GuestContext, side: PairSide): readonly WritableClaim[] {
+  const written = listWritableVolumes(source).map((volume) => readText(volume, "name"));
   return listSideVolumes(source, side, identity.namespace)
     .filter(({ volume }) => written.includes(volume))
     .map(({ volume, claim: name }) => {
       const claim = observed.findClaim(name);
-      const isThere = claim !== undefined && !isGoing(claim) && claim.status?.phase !== "Lost";
-      return { volume, name: `${name.namespace}/${name.name}`, uid: isThere ? claim.metadata.uid : undefined };
+      const exists = claim !== undefined && !isTerminating(claim) && claim.status?.phase !== "Lost";
+      return { volume, name: `${name.namespace}/${name.name}`, uid: exists ? claim.metadata.uid : undefined };
     });
 }
 
 /** Records the claims of each side that is known to hold the guest's data, starting with the first sync or migration. */
-export function planClaimNotes(subject: Subject, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
+export function planClaimNotes(context: GuestContext, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
   const { notes, primary } = view;
   if (notes.inSyncTerm === undefined && !view.isInSync && notes.running === undefined) {
     return undefined;
   }
   const entries = sides.flatMap((side) => {
-    const hasData = side === primary ? !isCold(side) : isCopyWhole(view);
-    const uids = (hasData ? readUids(subject, side) : undefined) ?? notes.claims?.[side.node];
+    const hasData = side === primary ? !isCold(side) : isCurrentStandbyInSync(view);
+    const uids = (hasData ? readUids(context, side) : undefined) ?? notes.claims?.[side.node];
     return uids === undefined ? [] : [[side.node, uids] as const];
   });
   return Object.fromEntries(entries);
 }
 
 /** Undefined unless an instance runs from all of them. */
-function readUids(subject: Subject, side: PairSide): Readonly<Record<string, string>> | undefined {
-  const claims = listWrittenClaims(subject, side);
+function readUids(context: GuestContext, side: PairSide): Readonly<Record<string, string>> | undefined {
+  const claims = listWritableClaims(context, side);
   const uids = claims.flatMap(({ volume, uid }) => (uid === undefined ? [] : [[volume, uid] as const]));
   return side.vmi?.status?.phase === "Running" && uids.length === claims.length ? Object.fromEntries(uids) : undefined;
 }
 
 /** Explains why the guest must not boot on this side, with remedies. Returns undefined if it may. */
-export function findLostVolume(subject: Subject, view: PairView, side: PairSide): string | undefined {
+export function findLostVolume(context: GuestContext, view: PairView, side: PairSide): string | undefined {
   if (view.notes.inSyncTerm === undefined && view.term <= 1) {
     return undefined;
   }
-  const noted = view.notes.claims?.[side.node];
-  const all = listWrittenClaims(subject, side);
-  const known = all.filter(({ volume }) => noted?.[volume] !== undefined);
+  const recorded = view.notes.claims?.[side.node];
+  const all = listWritableClaims(context, side);
+  const known = all.filter(({ volume }) => recorded?.[volume] !== undefined);
   // A disk that was added to the guest since has nothing to lose.
-  const claims = known.length === 0 && !hadNoClaim(noted) ? all : known;
-  const force = (node: string): string => sayForceOwner(subject.identity, node);
+  const claims = known.length === 0 && !hadNoClaim(recorded) ? all : known;
+  const force = (node: string): string => formatForceOwnerCommand(context.identity, node);
   const { node: peer } = peerOf(view, side);
   const elsewhere = `run it from the copy on ${peer}, which may be older (${force(peer)})`;
-  const gone = claims.find(({ uid }) => uid === undefined);
-  if (gone !== undefined) {
-    return `volume ${gone.name}, which the VM needs to boot on ${side.node}, is lost: ${elsewhere}, or restore the claim`;
+  const missing = claims.find(({ uid }) => uid === undefined);
+  if (missing !== undefined) {
+    return `volume ${missing.name}, which the VM needs to boot on ${side.node}, is lost: ${elsewhere}, or restore the claim`;
   }
-  const other = noted && claims.find(({ volume, uid }) => uid !== noted[volume]);
+  const other = recorded && claims.find(({ volume, uid }) => uid !== recorded[volume]);
   return other === undefined || isForced(view, side)
     ? undefined
     : `volume ${other.name} is not the one that the VM wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
         `volume, which overwrites that copy (${force(side.node)})`;
 }
 
-export const sayForceOwner = ({ name, namespace }: Subject["identity"], node: string): string =>
+export const formatForceOwnerCommand = ({ name, namespace }: GuestContext["identity"], node: string): string =>
   `kubectl twinrun failover ${name} -n ${namespace} --force-owner ${node} --reason TEXT --i-know-the-other-side-is-down`;
 
-const hadNoClaim = (noted: object | undefined): boolean => noted !== undefined && Object.keys(noted).length === 0;
+const hadNoClaim = (recorded: object | undefined): boolean => recorded !== undefined && Object.keys(recorded).length === 0;
 
 /** True if a user has accepted this side's disks with an override. The override expires with the next sync. */
 const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>

@@ -14,137 +14,137 @@
  * Each pass deletes one object, and the next pass waits until it is gone.
  */
 import { DISCARD_DISKS_ANNOTATION, requestAnnotations, parseOverrideRequest } from "../../../api/requests.ts";
-import { isStranger, isToBeHalted, mayHaveGuest, planHalt, planNoRestart, planReturn, isReserved } from "./adoption.ts";
-import { isGoing, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
-import { findAnySource, listWrittenVolumes } from "../guest/guest-source.ts";
-import { findCourier, findReturnOrder, isSuperseded } from "../guest/courier-view.ts";
-import { hasJustLostPair, isPairLost, sayPairLost, wasStalled } from "../guest/lost-pair.ts";
-import { isOtherMachine, readAdoptingGuest } from "../guest/other-machine.ts";
+import { isUnmanagedVmi, isMarkedForHalt, mayHaveGuest, planHalt, planNoRestart, planVmRestore, isReserved } from "./adoption.ts";
+import { isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
+import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
+import { findCourier, findFailbackSpec, isSuperseded } from "../guest/courier-view.ts";
+import { hasJustLostPair, isPairLost, describePairLoss, wasStalled } from "../guest/lost-pair.ts";
+import { isVmReplaced, readAdoptingGuest } from "../guest/replaced-vm.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
-import { LOSS_GRACE_MS, readNodeState } from "../objects/node-fitness.ts";
-import { findMoveLack, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
+import { LOSS_GRACE_MS, readNodeState } from "../objects/node-eligibility.ts";
+import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
-import { listOriginalClaims } from "../pair/volume-places.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { listOriginalClaims } from "../pair/volume-affinity.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
 import { type StalledReason } from "../../../api/conditions.ts";
-import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, sayLastCopy } from "./last-copy.ts";
+import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, describeLastCopy } from "./last-copy.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
 
 export type DeletionStep =
   /** The guest must first move back to its own side. The pair is reconciled until then. */
-  | { readonly tag: "handBack"; readonly node: string; readonly says: string }
+  | { readonly tag: "handBack"; readonly node: string; readonly message: string }
   /** The owner's engine releases the guest. */
-  | { readonly tag: "release"; readonly says: string }
+  | { readonly tag: "release"; readonly message: string }
   | {
       readonly tag: "remove";
       readonly actions: readonly Action[];
-      readonly says: string;
+      readonly message: string;
       readonly events?: readonly PlannedEvent[];
       readonly stalled?: { readonly reason: StalledReason; readonly message: string };
     };
 
-/** `subject` is undefined if the guest's source no longer exists. */
+/** `context` is undefined if the guest's source no longer exists. */
 export function planDeletion(
   observed: Observed,
   guest: string,
   view: PairView | undefined,
-  subject: Subject | undefined,
+  context: GuestContext | undefined,
 ): DeletionStep {
   if (view === undefined) {
-    return planWithLostPair(observed, guest) ?? planRemovalAndReturn(observed, guest);
+    return planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest);
   }
-  if (isToBeHalted(observed) && mayDiscard(observed)) {
-    return giveUp(observed, view);
+  if (isMarkedForHalt(observed) && mayDiscard(observed)) {
+    return planDiscard(observed, view);
   }
-  if (hasLeftInReturn(observed) || runsAtOtherSite(view) || isToBeHalted(observed)) {
-    return keepUncopiedWrites(observed, view) ?? planSuperseded(observed, view);
+  if (hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed)) {
+    return guardUncopiedWrites(observed, view) ?? planSuperseded(observed, view);
   }
-  return planLastCopy(observed, view, subject) ?? planWayBack(observed, guest, view);
+  return planLastCopy(observed, view, context) ?? planHandBack(observed, guest, view);
 }
 
-function awaitConsent(observed: Observed, why: string): DeletionStep {
-  const stalled = sayLastCopy(observed, why);
-  return { tag: "remove", actions: [], says: stalled.message, stalled };
+function awaitConsent(observed: Observed, reason: string): DeletionStep {
+  const stalled = describeLastCopy(observed, reason);
+  return { tag: "remove", actions: [], message: stalled.message, stalled };
 }
 
-function keepUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
+function guardUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
   const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || mayDiscard(observed);
-  const why = isSafe || isToBeHalted(observed) || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
-  return why === undefined ? undefined : awaitConsent(observed, why);
+  const reason = isSafe || isMarkedForHalt(observed) || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
+  return reason === undefined ? undefined : awaitConsent(observed, reason);
 }
 
 /** Undefined if the disks that stay have the guest's data, or can receive it. */
-function planLastCopy(observed: Observed, view: PairView, subject: Subject | undefined): DeletionStep | undefined {
-  const kept = subject && keepOnlyCopy(subject, view);
-  const why =
-    findMissingOriginal(observed, view, subject) ?? (hasOwnDisks(observed) ? findOutdatedRecord(view) : undefined);
-  if (kept !== undefined || why === undefined) {
-    return kept;
+function planLastCopy(observed: Observed, view: PairView, context: GuestContext | undefined): DeletionStep | undefined {
+  const vmDetail = context && guardOnlyCopy(context, view);
+  const reason =
+    findMissingOriginal(observed, view, context) ?? (hasOwnDisks(observed) ? findOutdatedRecord(view) : undefined);
+  if (vmDetail !== undefined || reason === undefined) {
+    return vmDetail;
   }
   if (mayDiscard(observed)) {
-    return giveUp(observed, view);
+    return planDiscard(observed, view);
   }
   // A user who names the owner repairs the record.
   const forced = parseOverrideRequest(observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
-  return forced === undefined ? awaitConsent(observed, why) : { tag: "handBack", node: forced.node, says: why };
+  return forced === undefined ? awaitConsent(observed, reason) : { tag: "handBack", node: forced.node, message: reason };
 }
 
 /** The VirtualMachine must not boot from disks that are stale, or that KubeVirt recreates. */
-function giveUp(observed: Observed, view: PairView): DeletionStep {
-  const says = "the VM's newest disks are discarded";
-  const actions = isOtherMachine(observed) ? [] : planHalt(observed, says);
-  return { tag: "remove", actions: actions.length === 0 ? [deletePair(view)] : actions, says };
+function planDiscard(observed: Observed, view: PairView): DeletionStep {
+  const message = "the VM's newest disks are discarded";
+  const actions = isVmReplaced(observed) ? [] : planHalt(observed, message);
+  return { tag: "remove", actions: actions.length === 0 ? [deletePair(view)] : actions, message };
 }
 
 /** If the retained disks were lost or replaced, the other side's volumes are the only copy. */
-function keepOnlyCopy(subject: Subject, view: PairView): DeletionStep | undefined {
-  const { observed } = subject;
-  const { hasEnded, sides } = view;
+function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | undefined {
+  const { observed } = context;
+  const { hasShutDown: hasEnded, sides } = view;
   const own = sides.find(({ isOrigin }) => isOrigin);
-  if (own === undefined || !isToBoot(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
+  if (own === undefined || !bootsNext(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
     return undefined;
   }
   const start = hasEnded ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
-  const says =
+  const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
-  return findLostVolume(subject, view, own) === undefined ? undefined : { tag: "handBack", node: own.node, says };
+  return findLostVolume(context, view, own) === undefined ? undefined : { tag: "handBack", node: own.node, message };
 }
 
-const isToBoot = (view: PairView, side: PairSide): boolean =>
-  view.hasEnded ? findLastOwner(view) === side.node : view.primary === side && isCold(side);
+const bootsNext = (view: PairView, side: PairSide): boolean =>
+  view.hasShutDown ? findLastOwner(view) === side.node : view.primary === side && isCold(side);
 
 const hasOwnDisks = (observed: Observed): boolean =>
-  observed.virtualMachine !== undefined || listKeptClaims(observed).length > 0;
+  observed.virtualMachine !== undefined || listRetainedClaims(observed).length > 0;
 
-function planWayBack(observed: Observed, guest: string, view: PairView): DeletionStep {
+function planHandBack(observed: Observed, guest: string, view: PairView): DeletionStep {
   return observed.protectedVm.spec.virtualMachineTemplate === undefined
-    ? planReturnToMachine(observed, guest, view)
-    : (planReturnToClaims(observed, view) ?? letGo(view));
+    ? planHandBackToVm(observed, guest, view)
+    : (planHandBackToClaims(observed, view) ?? planPairDeletion(view));
 }
 
-const hasLeftInReturn = ({ previous }: Observed): boolean =>
+const hasFailedBack = ({ previous }: Observed): boolean =>
   ["Returned", "Overtaken"].includes(previous?.recovery?.return?.phase ?? "");
 
 /** A report may still show Superseded after a user removed disasterRecovery to resume here, or cancelled a failback. */
 function runsAtOtherSite(view: PairView): boolean {
   const courier = findCourier(view);
-  const hasPolicy = view.pair.spec.recovery !== undefined && findReturnOrder(view.pair) === undefined;
+  const hasPolicy = view.pair.spec.recovery !== undefined && findFailbackSpec(view.pair) === undefined;
   return hasPolicy && courier !== undefined && isSuperseded(courier);
 }
 
 function planSuperseded(observed: Observed, view: PairView): DeletionStep {
-  const why = "the VM runs at another site";
-  const machine = isOtherMachine(observed) ? undefined : observed.virtualMachine;
-  const halting = machine === undefined ? [] : planHalt(observed, why);
-  const kept =
+  const reason = "the VM runs at another site";
+  const machine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
+  const halting = machine === undefined ? [] : planHalt(observed, reason);
+  const vmDetail =
     machine === undefined ? "" : `; VirtualMachine ${machine.metadata.name} is released as Halted, with stale disks`;
-  const says = `${why}, so it is stopped here${kept}`;
+  const message = `${reason}, so it is stopped here${vmDetail}`;
   const actions = halting.length === 0 ? [deletePair(view)] : halting;
-  return { tag: "remove", actions, says, events: [{ type: "Warning", reason: "Superseded", message: says }] };
+  return { tag: "remove", actions, message, events: [{ type: "Warning", reason: "Superseded", message: message }] };
 }
 
 /**
@@ -155,13 +155,13 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
   if (!isPairLost(observed, guest) && !isPairDeletedByOther(observed, guest)) {
     return undefined;
   }
-  const stalled = sayPairLost(observed, guest);
+  const stalled = describePairLoss(observed, guest);
   if (!mayDiscard(observed)) {
-    return { tag: "remove", actions: [], says: stalled.message, stalled };
+    return { tag: "remove", actions: [], message: stalled.message, stalled };
   }
-  const actions = hasNeverLeft(observed) ? [] : planHalt(observed, "its GuestPair was deleted");
-  const says = "the VirtualMachine is released as Halted, because its disks may be stale";
-  return actions.length === 0 ? undefined : { tag: "remove", actions, says, stalled };
+  const actions = isStillAtSource(observed) ? [] : planHalt(observed, "its GuestPair was deleted");
+  const message = "the VirtualMachine is released as Halted, because its disks may be stale";
+  return actions.length === 0 ? undefined : { tag: "remove", actions, message, stalled };
 }
 
 /** The operator deletes the pair only after the status shows Deleting, and never while it waits for consent. */
@@ -173,11 +173,11 @@ function isPairDeletedByOther(observed: Observed, guest: string): boolean {
 }
 
 /** True if the migration's source is the only running VMI, so its disks are current. */
-function hasNeverLeft(observed: Observed): boolean {
+function isStillAtSource(observed: Observed): boolean {
   const { phase, instanceUid } = observed.previous?.liveProtection ?? {};
   const [only, ...others] = observed.vmis.filter(mayHaveGuest);
   const isSource = only !== undefined && instanceUid !== undefined && only.metadata.uid === instanceUid;
-  return isSource && others.length === 0 && phase !== "Moved" && !isToBeHalted(observed);
+  return isSource && others.length === 0 && phase !== "Moved" && !isMarkedForHalt(observed);
 }
 
 export const isDiscarded = ({ protectedVm }: Observed): boolean =>
@@ -187,43 +187,43 @@ export const isDiscarded = ({ protectedVm }: Observed): boolean =>
 function mayDiscard(observed: Observed): boolean {
   const { virtualMachine, vmis } = observed;
   const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
-  return isDiscarded(observed) || (objects.every((object) => isGoing(object)) && listKeptClaims(observed).length === 0);
+  return isDiscarded(observed) || (objects.every((object) => isTerminating(object)) && listRetainedClaims(observed).length === 0);
 }
 
-function planReturnToMachine(observed: Observed, guest: string, view: PairView): DeletionStep {
+function planHandBackToVm(observed: Observed, guest: string, view: PairView): DeletionStep {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
-  const machine = isOtherMachine(observed) ? undefined : observed.virtualMachine;
+  const machine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
   if (own === undefined || machine === undefined || own.report?.role === "released") {
-    return letGo(view);
+    return planPairDeletion(view);
   }
-  if (view.hasEnded) {
+  if (view.hasShutDown) {
     const last = findLastOwner(view);
-    return last === own.node ? letGo(view) : keepNewerDisks(observed, view, own);
+    return last === own.node ? planPairDeletion(view) : guardNewerDisks(observed, view, own);
   }
   return view.isNew || isUnstarted(view, own) ? planUnstarted(machine, view, { own, guest }) : planRelease(view, own);
 }
 
-const letGo = (view: PairView): DeletionStep => ({
+const planPairDeletion = (view: PairView): DeletionStep => ({
   tag: "remove",
   actions: [deletePair(view)],
-  says: "the agents are releasing the VM",
+  message: "the agents are releasing the VM",
 });
 
 /** Moves the guest back to the user's claims. Returns undefined if they are current or the data may be discarded. */
-function planReturnToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
+function planHandBackToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
   const last = view.primary?.node ?? findLastOwner(view);
   const origin = view.sides.find(({ isOrigin }) => isOrigin)?.node;
   if (last === undefined || last === origin || mayDiscard(observed)) {
     return undefined;
   }
-  const claims = listKeptClaims(observed);
-  const says =
+  const claims = listRetainedClaims(observed);
+  const message =
     `data that the VM wrote on ${last} is not in PersistentVolumeClaim ${claims.join(", ")}, which is retained: ` +
-    `${sayWayBack(view, origin)}; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the data`;
-  return claims.length === 0 ? undefined : { tag: "handBack", node: origin ?? last, says };
+    `${formatHandBackHint(view, origin)}; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the data`;
+  return claims.length === 0 ? undefined : { tag: "handBack", node: origin ?? last, message };
 }
 
-function sayWayBack({ hasEnded }: PairView, origin: string | undefined): string {
+function formatHandBackHint({ hasShutDown: hasEnded }: PairView, origin: string | undefined): string {
   if (origin === undefined) {
     return "the node that had it was replaced, so copy the disks yourself (kubectl twinrun export)";
   }
@@ -233,11 +233,11 @@ function sayWayBack({ hasEnded }: PairView, origin: string | undefined): string 
 }
 
 /** Lists the pre-existing writable claims that are not being deleted. */
-function listKeptClaims(observed: Observed): readonly string[] {
+function listRetainedClaims(observed: Observed): readonly string[] {
   const choice = findAnySource(observed);
   const claims =
-    choice.tag === "found" ? listOriginalClaims(observed, choice.source, listWrittenVolumes(choice.source)) : [];
-  return claims.filter((claim) => !isGoing(claim)).map(({ metadata }) => metadata.name);
+    choice.tag === "found" ? listOriginalClaims(observed, choice.source, listWritableVolumes(choice.source)) : [];
+  return claims.filter((claim) => !isTerminating(claim)).map(({ metadata }) => metadata.name);
 }
 
 /** The last owner, by the quorum's record as it was last read. */
@@ -245,36 +245,36 @@ const findLastOwner = ({ sides, term }: PairView): string | undefined =>
   sides.find(({ report }) => report?.term === term)?.report?.primaryNode;
 
 /** The guest ran on without its VirtualMachine's own side, so deleting the other side's volumes would lose what it wrote. */
-function keepNewerDisks(observed: Observed, view: PairView, own: PairSide): DeletionStep {
+function guardNewerDisks(observed: Observed, view: PairView, own: PairSide): DeletionStep {
   if (mayDiscard(observed)) {
-    return giveUp(observed, view);
+    return planDiscard(observed, view);
   }
   const last = findLastOwner(view) ?? "the other node";
-  const says =
+  const message =
     `the VM shut itself down on ${last}, whose disks may be newer than those of its VirtualMachine: annotate the ` +
     `ProtectedVM with ${requestAnnotations.start}=true to move it back, or with ${DISCARD_DISKS_ANNOTATION}=true to discard them`;
-  return { tag: "handBack", node: own.node, says };
+  return { tag: "handBack", node: own.node, message };
 }
 
 function planRelease(view: PairView, own: PairSide): DeletionStep {
   const { primary, pair } = view;
   if (primary === own) {
-    return { tag: "release", says: "the VM is being released from protection" };
+    return { tag: "release", message: "the VM is being released from protection" };
   }
   const where = primary === undefined ? "the VM is not running" : `the VM runs on ${primary.node}`;
-  const says = `${where} and must move back to ${own.node}, where its VirtualMachine is${sayMeanwhile(view)}`;
+  const message = `${where} and must move back to ${own.node}, where its VirtualMachine is${formatWaitSuffix(view)}`;
   // The owner may have been told to release the guest, and may have moved since.
   return pair.spec.intent === "Release" && primary === undefined
-    ? { tag: "release", says }
-    : { tag: "handBack", node: own.node, says };
+    ? { tag: "release", message }
+    : { tag: "handBack", node: own.node, message };
 }
 
-function sayMeanwhile(view: PairView): string {
+function formatWaitSuffix(view: PairView): string {
   if (view.primary === undefined) {
     return "";
   }
-  const lack = findMoveLack(view);
-  const waits = lack === undefined ? "" : `; it waits for ${lack}`;
+  const unmet = findSwitchoverBlocker(view);
+  const waits = unmet === undefined ? "" : `; it waits for ${unmet}`;
   return view.isInSync ? waits : "; that replica has to be in sync first";
 }
 
@@ -288,37 +288,37 @@ function planUnstarted(
   view: PairView,
   { own: { vmi }, guest }: { readonly own: PairSide; readonly guest: string },
 ): DeletionStep {
-  const says = "deleting the objects created so far";
-  const rest = planNoRestart(machine);
-  if (rest !== undefined) {
-    return { tag: "remove", actions: [rest], says };
+  const message = "deleting the objects created so far";
+  const noRestart = planNoRestart(machine);
+  if (noRestart !== undefined) {
+    return { tag: "remove", actions: [noRestart], message };
   }
-  const isOurs = vmi !== undefined && !isGoing(vmi) && !isStranger(vmi, guest);
-  return remove(isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view), says);
+  const isOurs = vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
+  return remove(isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view), message);
 }
 
 const DELETED = "the ProtectedVM is being deleted";
 
 /** Deletes only the observed resourceVersion, because the roles may have changed since. */
-export function deletePair({ pair: { metadata } }: PairView, why = DELETED): Action {
+export function deletePair({ pair: { metadata } }: PairView, reason = DELETED): Action {
   return {
     tag: "deleteObject",
     kind: "GuestPair",
     name: { namespace: metadata.namespace ?? "", name: metadata.name },
     uid: metadata.uid,
     resourceVersion: metadata.resourceVersion,
-    why,
+    reason,
   };
 }
 
 /** Restores the VirtualMachine immediately, because a standby's QEMU that never ran may take half a minute to exit. */
-export function planRemovalAndReturn(observed: Observed, guest: string): Removal {
+export function planRemovalAndRestore(observed: Observed, guest: string): Removal {
   // A copied or half-restored ProtectedVM must not release the VirtualMachine of another guest, which would boot stale disks.
   const isAdopted = (readAdoptingGuest(observed.virtualMachine) ?? guest) === guest;
-  const returned =
-    isAdopted || (isToBeHalted(observed) && observed.rivals.length === 0) ? planReturn(observed, guest) : [];
-  const { actions, says } = planRemoval(observed, guest);
-  return { tag: "remove", actions: [...returned, ...actions], says };
+  const restoring =
+    isAdopted || (isMarkedForHalt(observed) && observed.conflictingVms.length === 0) ? planVmRestore(observed, guest) : [];
+  const { actions, message } = planRemoval(observed, guest);
+  return { tag: "remove", actions: [...restoring, ...actions], message };
 }
 
 type Removal = Extract<DeletionStep, { readonly tag: "remove" }>;
@@ -329,33 +329,33 @@ function planRemoval(observed: Observed, guest: string): Removal {
     { tag: "deleteRecord", guest, quorums: listOwnQuorums(observed) },
     { tag: "removeFinalizer" },
   ];
-  return planClearance(observed) ?? { tag: "remove", actions: rest, says: "removing the remaining objects" };
+  return planObjectCleanup(observed) ?? { tag: "remove", actions: rest, message: "removing the remaining objects" };
 }
 
 /** Deletes the guest's VMIs and volumes one at a time. Returns undefined when none are left. */
-export function planClearance(observed: Observed, why = DELETED): Removal | undefined {
+export function planObjectCleanup(observed: Observed, reason = DELETED): Removal | undefined {
   const own = observed.protectedVm.spec.virtualMachineRef?.name;
   const instances = observed.vmis.filter((vmi) => !isOwn(vmi, observed, own));
-  const [instance] = instances.filter((vmi) => !isGoing(vmi));
+  const [instance] = instances.filter((vmi) => !isTerminating(vmi));
   if (instance !== undefined) {
-    return remove(deleteInstance(instance, why), `deleting VMI ${instance.metadata.name}`);
+    return remove(deleteInstance(instance, reason), `deleting VMI ${instance.metadata.name}`);
   }
   // Objects on a node that is down are deleted when the node comes back or is removed.
-  const awaited = instances.find((vmi) => !isAway(vmi, observed));
+  const awaited = instances.find((vmi) => !isOnLostNode(vmi, observed));
   if (awaited !== undefined) {
-    return { tag: "remove", actions: [], says: `waiting for VMI ${awaited.metadata.name} to terminate` };
+    return { tag: "remove", actions: [], message: `waiting for VMI ${awaited.metadata.name} to terminate` };
   }
-  const [volume] = listOwnedVolumes(observed).filter((object) => !isGoing(object));
+  const [volume] = listOwnedVolumes(observed).filter((object) => !isTerminating(object));
   return volume === undefined ? undefined : remove(deleteVolume(volume), `deleting volume ${volume.metadata.name}`);
 }
 
-const remove = (action: Action, says: string): Removal => ({ tag: "remove", actions: [action], says });
+const remove = (action: Action, message: string): Removal => ({ tag: "remove", actions: [action], message });
 
 const isOwn = ({ metadata }: Vmi, { protectedVm }: Observed, name: string | undefined): boolean =>
   name !== undefined && metadata.name === name && metadata.namespace === protectedVm.metadata.namespace;
 
-function isAway({ status }: Vmi, { nodes, agents, nowMs }: Observed): boolean {
+function isOnLostNode({ status }: Vmi, { nodes, agents, nowMs }: Observed): boolean {
   const node = status?.nodeName;
-  const sinceMs = node === undefined ? undefined : readNodeState(node, nodes, agents).awaySinceMs;
+  const sinceMs = node === undefined ? undefined : readNodeState(node, nodes, agents).unavailableSinceMs;
   return sinceMs !== undefined && nowMs - sinceMs >= LOSS_GRACE_MS;
 }

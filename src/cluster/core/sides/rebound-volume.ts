@@ -6,55 +6,55 @@
  *
  *   pair --reserved again--> own VMI deleted --> pair deleted --> the other side's objects deleted --> creation.ts
  */
-import { isReserved, planReservationAgain } from "./adoption.ts";
-import { isGoing } from "../objects/cluster-objects.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { isReserved, planReservationRenewal } from "./adoption.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
-import { deletePair, isUnstarted, planClearance } from "./protected-vm-deletion.ts";
+import { deletePair, isUnstarted, planObjectCleanup } from "./protected-vm-deletion.ts";
 import { type Action, deleteInstance } from "../guest/plan-types.ts";
-import { findUnreachable, listOriginalClaims } from "../pair/volume-places.ts";
-import { readNotedTerm } from "../objects/guest-notes.ts";
+import { findUnreachable, listOriginalClaims } from "../pair/volume-affinity.ts";
+import { readRecordedTerm } from "../objects/guest-notes.ts";
 
 type Step = { readonly actions: readonly Action[]; readonly waitsFor: string };
 
-function findMisplacedVolume({ observed, source }: Subject, { isOrigin, state, vmi }: PairSide): string | undefined {
+function findMisplacedVolume({ observed, source }: GuestContext, { isOrigin, state, vmi }: PairSide): string | undefined {
   const isPlaced = vmi?.status?.nodeName !== undefined;
   const claims = isOrigin && !isPlaced ? listOriginalClaims(observed, source) : [];
   return state.node === undefined ? undefined : findUnreachable(observed, claims, state.node);
 }
 
 /** Describes the problem for a guest that has already run and so cannot be placed again. */
-export function sayMisplacedVolume(subject: Subject, side: PairSide): string | undefined {
-  const why = findMisplacedVolume(subject, side);
-  return why === undefined
+export function describeMisplacedVolume(context: GuestContext, side: PairSide): string | undefined {
+  const reason = findMisplacedVolume(context, side);
+  return reason === undefined
     ? undefined
-    : `${why}, but the VM must start on ${side.node}: move the volume there, or delete the ProtectedVM and apply it again`;
+    : `${reason}, but the VM must start on ${side.node}: move the volume there, or delete the ProtectedVM and apply it again`;
 }
 
 /** Returns undefined if no teardown is needed. */
-export function planGivingUp(subject: Subject, view: PairView): Step | undefined {
+export function planPairTeardown(context: GuestContext, view: PairView): Step | undefined {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
-  const why = own === undefined ? undefined : findMisplacedVolume(subject, own);
-  if (own === undefined || why === undefined || !hasNeverRun(view, own)) {
+  const reason = own === undefined ? undefined : findMisplacedVolume(context, own);
+  if (own === undefined || reason === undefined || !hasNeverRun(view, own)) {
     return undefined;
   }
   const { vmi } = own;
-  const waitsFor = `a new placement of the VM: ${why}`;
-  const reserving = planReservationAgain(subject.observed, subject.source);
+  const waitsFor = `a new placement of the VM: ${reason}`;
+  const reserving = planReservationRenewal(context.observed, context.source);
   if (reserving !== undefined) {
     return { actions: [reserving], waitsFor };
   }
   if (vmi === undefined) {
-    return { actions: [deletePair(view, why)], waitsFor };
+    return { actions: [deletePair(view, reason)], waitsFor };
   }
-  return { actions: isGoing(vmi) ? [] : [deleteInstance(vmi, why)], waitsFor };
+  return { actions: isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)], waitsFor };
 }
 
 const hasNeverRun = (view: PairView, own: PairSide): boolean =>
-  (view.isNew || isUnstarted(view, own)) && view.term <= 1 && readNotedTerm(view.notes) === 0;
+  (view.isNew || isUnstarted(view, own)) && view.term <= 1 && readRecordedTerm(view.notes) === 0;
 
 /** Removes the leftovers of a teardown. They are known to be unused only while the VirtualMachine is reserved. */
-export function planRemains({ observed, source }: Subject): Step | undefined {
-  const clearance = isReserved(source) ? planClearance(observed, "it was placed elsewhere") : undefined;
-  return clearance && { actions: clearance.actions, waitsFor: clearance.says };
+export function planLeftoverCleanup({ observed, source }: GuestContext): Step | undefined {
+  const cleanup = isReserved(source) ? planObjectCleanup(observed, "it was placed elsewhere") : undefined;
+  return cleanup && { actions: cleanup.actions, waitsFor: cleanup.message };
 }

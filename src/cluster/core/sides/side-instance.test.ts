@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeOwnSidecar, HOOK_ANNOTATION } from "../objects/hook-sidecars.ts";
 import { type PairSide, type PairView } from "../guest/pair-view.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { planSideInstance } from "./side-instance.ts";
 
 const hookImage = "registry.example/twinrun-hook:2";
@@ -21,8 +21,8 @@ test.each([
   { when: "one without an image", sidecars: [{ args: [] }], says: blame("KubeVirt") },
 ])(
   "[foreign-sidecar-named] a hook sidecar that may have undone the edit of the domain is named: $when",
-  ({ sidecars, says }) => {
-    const subject = {
+  ({ sidecars, says: message }) => {
+    const context = {
       observed: { launchers: [], settings: { hookImage } },
       source: { annotations: { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }, spec: {} },
     };
@@ -35,10 +35,10 @@ test.each([
     };
     const view = { faults: [], notes: {} };
     const plan = planSideInstance(
-      subject as unknown as Subject,
+      context as unknown as GuestContext,
       view as unknown as PairView,
       side as unknown as PairSide,
     );
-    expect(plan).toMatchObject({ actions: [], waitsFor: says });
+    expect(plan).toMatchObject({ actions: [], waitsFor: message });
   },
 );

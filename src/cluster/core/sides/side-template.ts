@@ -1,29 +1,29 @@
 /** Inputs for a side's VMI: the guest's shared template and the per-side settings. */
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type VmiShape } from "../../../api/vmi-contract.ts";
-import { type Subject } from "../pair/pair-spec.ts";
+import { type GuestContext } from "../pair/pair-spec.ts";
 import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action } from "../guest/plan-types.ts";
 import { type TwinTemplate, type TwinSide } from "../guest/twin-template.ts";
 
 /** A problem that needs user action. */
-export type Trouble = { readonly reason: StalledReason; readonly message: string };
+export type StalledProblem = { readonly reason: StalledReason; readonly message: string };
 
 export type SidePlan = {
   readonly actions: readonly Action[];
   /** Human-readable description of what the operator is waiting for. */
   readonly waitsFor?: string | undefined;
-  readonly trouble?: Trouble | undefined;
+  readonly problem?: StalledProblem | undefined;
 };
 
-export type Missing = { readonly side: PairSide; readonly shape: VmiShape };
+export type MissingVmi = { readonly side: PairSide; readonly shape: VmiShape };
 
-export function encodeRecipe({ observed, source, identity }: Subject, { notes }: PairView): TwinTemplate {
+export function buildTwinTemplate({ observed, source, identity }: GuestContext, { notes }: PairView): TwinTemplate {
   const { hookImage, hookMode } = observed.settings;
   return { source, identity, machine: notes.machine, hook: { image: hookImage, mode: hookMode } };
 }
 
-export function encodeTwinSide({ side, shape }: Missing, volumes: TwinSide["volumes"]): TwinSide {
+export function encodeTwinSide({ side, shape }: MissingVmi, volumes: TwinSide["volumes"]): TwinSide {
   const hostname = side.state.node?.metadata.labels?.["kubernetes.io/hostname"] ?? side.node;
-  return { vmi: side.vmiName, isSecond: side.place === "second", mark: side.mark, hostname, shape, volumes };
+  return { vmi: side.vmiName, isSecond: side.slot === "second", suffix: side.suffix, hostname, shape, volumes };
 }

@@ -5,7 +5,7 @@ import { type ContainerStatus, type LauncherPod, type Vmi } from "../objects/clu
 export type StartFailure = {
   readonly message: string;
   /** Exit time of a container that failed to start. Undefined if the kubelet is retrying or QEMU may have run. */
-  readonly gaveUpAtMs: number | undefined;
+  readonly failedAtMs: number | undefined;
 };
 
 /** The reasons for which every container waits at first. */
@@ -32,40 +32,40 @@ export function findStartFailure(launchers: readonly LauncherPod[], { metadata }
 function readRejection({ metadata, status }: LauncherPod): StartFailure | undefined {
   const { reason = "", message = "" } = status ?? {};
   return REJECTION.test(reason)
-    ? { message: `its pod: ${reason}: ${message}`, gaveUpAtMs: Date.parse(metadata.creationTimestamp ?? "") || 0 }
+    ? { message: `its pod: ${reason}: ${message}`, failedAtMs: Date.parse(metadata.creationTimestamp ?? "") || 0 }
     : undefined;
 }
 
 /** An event outlives its cause. Once a container has started, the sandbox and the volumes are there. */
 const readWarning = (warning: string | undefined, containers: readonly ContainerStatus[]): StartFailure | undefined =>
   warning !== undefined && containers.every(({ state }) => state?.waiting !== undefined)
-    ? { message: `its pod: ${warning}`, gaveUpAtMs: undefined }
+    ? { message: `its pod: ${warning}`, failedAtMs: undefined }
     : undefined;
 
 function readFailure({ name, state }: ContainerStatus, isInit: boolean): StartFailure | undefined {
   const { waiting, terminated } = state ?? {};
   if (terminated !== undefined && terminated.exitCode !== 0) {
-    return readEnd(name, terminated, isInit);
+    return readTermination(name, terminated, isInit);
   }
   const { reason = "", message = "" } = waiting ?? {};
   return reason === "" || USUAL_REASONS.includes(reason)
     ? undefined
-    : { message: sayContainer(name, reason, message), gaveUpAtMs: undefined };
+    : { message: formatContainerError(name, reason, message), failedAtMs: undefined };
 }
 
-type End = NonNullable<NonNullable<ContainerStatus["state"]>["terminated"]>;
+type Termination = NonNullable<NonNullable<ContainerStatus["state"]>["terminated"]>;
 
-function readEnd(
+function readTermination(
   name: string,
-  { exitCode, reason = "Error", message, finishedAt }: End,
+  { exitCode, reason = "Error", message, finishedAt }: Termination,
   isInit: boolean,
 ): StartFailure {
   const hasNeverWorked = isInit || START_REASONS.includes(reason);
   return {
-    message: sayContainer(name, reason, message ?? `it exited with status ${exitCode}`),
-    gaveUpAtMs: hasNeverWorked ? Date.parse(finishedAt ?? "") || 0 : undefined,
+    message: formatContainerError(name, reason, message ?? `it exited with status ${exitCode}`),
+    failedAtMs: hasNeverWorked ? Date.parse(finishedAt ?? "") || 0 : undefined,
   };
 }
 
-const sayContainer = (name: string, reason: string, message: string): string =>
+const formatContainerError = (name: string, reason: string, message: string): string =>
   `container ${name} of its pod: ${[reason, message.trim()].filter((part) => part !== "").join(": ")}`;

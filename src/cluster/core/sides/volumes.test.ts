@@ -40,7 +40,7 @@ function planReceiver(
 }
 
 const block = { volumeMode: "Block", accessModes: ["ReadWriteMany"], storageClassName: "fast" };
-const room = {
+const claimSpec = {
   volumeMode: "Block",
   accessModes: ["ReadWriteOnce"],
   storageClassName: "fast",
@@ -48,11 +48,11 @@ const room = {
 };
 
 test("the copy of a block volume is a block volume, of the same size and class, for one node", () => {
-  expect(planReceiver(block, false)).toEqual({ kind: "PersistentVolumeClaim", spec: room });
+  expect(planReceiver(block, false)).toEqual({ kind: "PersistentVolumeClaim", spec: claimSpec });
 });
 
 test("with CDI it is a blank one", () => {
-  expect(planReceiver(block, true)).toEqual({ kind: "DataVolume", spec: { source: { blank: {} }, pvc: room } });
+  expect(planReceiver(block, true)).toEqual({ kind: "DataVolume", spec: { source: { blank: {} }, pvc: claimSpec } });
 });
 
 test("it has one access mode, because CDI rejects several under pvc", () => {

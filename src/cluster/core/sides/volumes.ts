@@ -11,23 +11,23 @@ import {
   type Claim,
   type ClusterObject,
   type DataVolume,
-  isGoing,
+  isTerminating,
   type ObjectName,
 } from "../objects/cluster-objects.ts";
-import { isOfSide, sideName, readSideMark } from "../../../api/guest-names.ts";
+import { hasSideSuffix, sideName, parseSideSuffix } from "../../../api/guest-names.ts";
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { FETCHED_ANNOTATION } from "../guest/fetch-notes.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import { type PairSide } from "../guest/pair-view.ts";
 import { type Action, type Observed } from "../guest/plan-types.ts";
-import { encodeMarks, type GuestIdentity } from "../guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../guest/twin-template.ts";
 import { isCreatedFor } from "../objects/vm-identity.ts";
 
 export type SideVolume = {
   readonly volume: string;
   readonly claim: ObjectName;
   /** True if the operator creates and deletes the volume. */
-  readonly isOurs: boolean;
+  readonly isManaged: boolean;
   /** The DataVolume template. Undefined for a pre-existing or replicated volume. */
   readonly template: Json | undefined;
   /** The source of its DataVolume, if it receives no copy and is not on the origin. */
@@ -39,7 +39,7 @@ export type VolumePlan = {
   /** A prerequisite for creating the VMI. */
   readonly waitsFor: string | undefined;
   /** A problem that needs user action. */
-  readonly trouble: string | undefined;
+  readonly problem: string | undefined;
   /** The source of each volume in the instance's spec, by the name of the volume. */
   readonly sources: ReadonlyMap<string, Json>;
 };
@@ -48,16 +48,16 @@ export function listSideVolumes(source: GuestSource, side: PairSide, namespace: 
   const fetched = listFetchedDisks(source);
   return listClaimVolumes(source).map((volume) => {
     const name = present(readText(volume, "name"), "a volume has a name");
-    const own = { namespace: side.vmiName.namespace, name: sideName(name, side.mark) };
+    const own = { namespace: side.vmiName.namespace, name: sideName(name, side.suffix) };
     const given = claimNameOf(volume) ?? "";
     const template = source.dataVolumeTemplates.find((each) => readText(each, "metadata", "name") === given);
     if (!side.isOrigin) {
-      return { volume: name, claim: own, isOurs: true, template: undefined, fetchedFrom: fetched.get(name) };
+      return { volume: name, claim: own, isManaged: true, template: undefined, fetchedFrom: fetched.get(name) };
     }
     // The DataVolumes of a VirtualMachine are created by KubeVirt, under the names in its templates.
     return template === undefined || source.virtualMachine !== undefined
-      ? { volume: name, claim: { namespace, name: given }, isOurs: false, template: undefined }
-      : { volume: name, claim: own, isOurs: true, template };
+      ? { volume: name, claim: { namespace, name: given }, isManaged: false, template: undefined }
+      : { volume: name, claim: own, isManaged: true, template };
   });
 }
 
@@ -79,7 +79,7 @@ export function planVolumes(observed: Observed, input: VolumeInput): VolumePlan 
   return {
     actions: parts.flatMap(({ action }) => (action === undefined ? [] : [action])),
     waitsFor: parts.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
-    trouble: parts.find(({ trouble }) => trouble !== undefined)?.trouble,
+    problem: parts.find(({ problem }) => problem !== undefined)?.problem,
     sources: new Map(parts.map(({ volume, source: given }) => [volume, given])),
   };
 }
@@ -89,71 +89,71 @@ type VolumePart = {
   readonly source: Json;
   readonly action?: Action;
   readonly waitsFor?: string;
-  readonly trouble?: string;
+  readonly problem?: string;
 };
 type OneVolume = { readonly volume: SideVolume; readonly original: SideVolume | undefined };
 
 function planVolume(observed: Observed, input: VolumeInput, { volume, original }: OneVolume): VolumePart {
-  const { claim: name, isOurs } = volume;
+  const { claim: name, isManaged } = volume;
   const present = observed.findDataVolume(name) ?? observed.findClaim(name);
-  const usesDataVolume = present === undefined ? isOurs && observed.hasDataVolumes : present.kind === "DataVolume";
+  const usesDataVolume = present === undefined ? isManaged && observed.hasDataVolumes : present.kind === "DataVolume";
   const part = {
     volume: volume.volume,
     source: usesDataVolume ? { dataVolume: { name: name.name } } : { persistentVolumeClaim: { claimName: name.name } },
   };
   if (present !== undefined) {
-    return { ...part, ...checkPresent(present), ...(isOurs ? checkOwn(observed, present, input) : {}) };
+    return { ...part, ...checkPresent(present), ...(isManaged ? checkOwn(observed, present, input) : {}) };
   }
-  return isOurs
+  return isManaged
     ? { ...part, ...planMissing(observed, input, { volume, original }) }
     : { ...part, ...missingOriginal(input, name) };
 }
 
-function checkPresent({ metadata, status }: DataVolume | Claim): Pick<VolumePart, "trouble"> {
+function checkPresent({ metadata, status }: DataVolume | Claim): Pick<VolumePart, "problem"> {
   const phase = status?.phase;
   return phase === "Failed" || phase === "Lost"
-    ? { trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} is ${phase}; check its events, then delete it` }
+    ? { problem: `volume ${metadata.namespace ?? ""}/${metadata.name} is ${phase}; check its events, then delete it` }
     : {};
 }
 
 /** A VMI that is created while its volume is being deleted would wait for that volume forever. */
 function checkOwn(observed: Observed, present: DataVolume | Claim, input: VolumeInput): Partial<VolumePart> {
-  const isEnding = isGoing(present) || (observed.hasDataVolumes && isLeftOfFetch(present, input));
+  const isBeingDeleted = isTerminating(present) || (observed.hasDataVolumes && isAbandonedImport(present, input));
   return {
-    ...(isEnding ? { waitsFor: `the deletion of volume ${present.metadata.name}` } : {}),
+    ...(isBeingDeleted ? { waitsFor: `the deletion of volume ${present.metadata.name}` } : {}),
     ...checkOwner(present, input),
   };
 }
 
 /** The claim of an abandoned DataVolume looks healthy until it is garbage-collected. */
-const isLeftOfFetch = ({ kind, metadata }: DataVolume | Claim, { unfetched = [] }: VolumeInput): boolean =>
+const isAbandonedImport = ({ kind, metadata }: DataVolume | Claim, { unfetched = [] }: VolumeInput): boolean =>
   kind !== "DataVolume" && unfetched.includes(metadata.name);
 
 /** Names derive from tenant input, and two VMs may get the same suffix. */
-function checkOwner({ metadata }: DataVolume | Claim, { identity }: VolumeInput): Pick<VolumePart, "trouble"> {
+function checkOwner({ metadata }: DataVolume | Claim, { identity }: VolumeInput): Pick<VolumePart, "problem"> {
   const guest = metadata.labels?.[GUEST_LABEL] ?? identity.guest;
   return guest === identity.guest
     ? {}
     : {
-        trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} belongs to another VM; rename this VM's volume`,
+        problem: `volume ${metadata.namespace ?? ""}/${metadata.name} belongs to another VM; rename this VM's volume`,
       };
 }
 
 /** KubeVirt creates the DataVolumes of a VirtualMachine when that is started. */
-function missingOriginal({ source }: VolumeInput, { namespace, name }: ObjectName): Pick<VolumePart, "trouble"> {
-  const isMade = source.dataVolumeTemplates.some((each) => readText(each, "metadata", "name") === name);
-  return isMade
+function missingOriginal({ source }: VolumeInput, { namespace, name }: ObjectName): Pick<VolumePart, "problem"> {
+  const hasTemplate = source.dataVolumeTemplates.some((each) => readText(each, "metadata", "name") === name);
+  return hasTemplate
     ? {}
-    : { trouble: `there is no PersistentVolumeClaim ${namespace}/${name}, which the VM's spec references` };
+    : { problem: `there is no PersistentVolumeClaim ${namespace}/${name}, which the VM's spec references` };
 }
 
 function planMissing(observed: Observed, input: VolumeInput, { volume, original }: OneVolume): Partial<VolumePart> {
   const { side, identity } = input;
-  const storage = observed.protectedVm.spec.storage[side.place];
+  const storage = observed.protectedVm.spec.storage[side.slot];
   if (volume.template !== undefined) {
     return observed.hasDataVolumes
-      ? { action: { tag: "createObject", object: encodeFilled(volume, storage, identity) } }
-      : { trouble: "the VM has dataVolumeTemplates, but the cluster has no DataVolumes; install CDI" };
+      ? { action: { tag: "createObject", object: encodeFromTemplate(volume, storage, identity) } }
+      : { problem: "the VM has dataVolumeTemplates, but the cluster has no DataVolumes; install CDI" };
   }
   const claim = original === undefined ? undefined : observed.findClaim(original.claim);
   const size = claim === undefined ? undefined : readSize(claim, storage.sizePolicy);
@@ -162,8 +162,8 @@ function planMissing(observed: Observed, input: VolumeInput, { volume, original 
       waitsFor: `the size of ${original?.claim.name ?? volume.volume}, which volume ${volume.claim.name} must match`,
     };
   }
-  const receiver = { volume, storage, size, like: claim };
-  const object = observed.hasDataVolumes ? encodeDataVolume(receiver, input) : encodeClaim(receiver, identity);
+  const replica = { volume, storage, size, sourceClaim: claim };
+  const object = observed.hasDataVolumes ? encodeDataVolume(replica, input) : encodeClaim(replica, identity);
   return { action: { tag: "createObject", object } };
 }
 
@@ -186,10 +186,10 @@ type SideStorage = ProtectedVmSpec["storage"]["first"];
 
 /** No owner reference: in a foreground deletion the garbage collector would not wait for the finalizer. */
 function encodeMetadata({ claim }: SideVolume, identity: GuestIdentity): ClusterObject["metadata"] {
-  return { ...claim, ...encodeMarks(identity) };
+  return { ...claim, ...encodeGuestMetadata(identity) };
 }
 
-function encodeFilled(volume: SideVolume, storage: SideStorage, identity: GuestIdentity): ClusterObject {
+function encodeFromTemplate(volume: SideVolume, storage: SideStorage, identity: GuestIdentity): ClusterObject {
   const spec = readObject(volume.template, "spec");
   const field = isJson(spec["pvc"]) ? "pvc" : "storage";
   const { labels, annotations, ...metadata } = encodeMetadata(volume, identity);
@@ -213,19 +213,19 @@ function encodeFilled(volume: SideVolume, storage: SideStorage, identity: GuestI
   };
 }
 
-type Receiver = {
+type ReplicaVolume = {
   readonly volume: SideVolume;
   readonly storage: SideStorage;
   readonly size: string;
-  readonly like: Claim;
+  readonly sourceClaim: Claim;
 };
 
-function encodeRoom({ storage, size, like }: Receiver): Json {
+function encodeClaimSpec({ storage, size, sourceClaim }: ReplicaVolume): Json {
   return {
     accessModes: storage.accessModes,
-    volumeMode: readPath(like.spec, "volumeMode") ?? "Filesystem",
+    volumeMode: readPath(sourceClaim.spec, "volumeMode") ?? "Filesystem",
     resources: { requests: { storage: size } },
-    ...(storage.storageClassName === undefined ? readClass(like) : { storageClassName: storage.storageClassName }),
+    ...(storage.storageClassName === undefined ? readClass(sourceClaim) : { storageClassName: storage.storageClassName }),
   };
 }
 
@@ -235,29 +235,29 @@ function readClass({ spec }: Claim): Json {
   return name === undefined ? {} : { storageClassName: name };
 }
 
-function encodeDataVolume(receiver: Receiver, { identity, unfetched = [] }: VolumeInput): ClusterObject {
-  const { claim, fetchedFrom } = receiver.volume;
+function encodeDataVolume(replica: ReplicaVolume, { identity, unfetched = [] }: VolumeInput): ClusterObject {
+  const { claim, fetchedFrom } = replica.volume;
   const source = unfetched.includes(claim.name) ? undefined : fetchedFrom;
-  const metadata = encodeMetadata(receiver.volume, identity);
-  const mark = source === undefined ? {} : { [FETCHED_ANNOTATION]: "true" };
+  const metadata = encodeMetadata(replica.volume, identity);
+  const fetchedAnnotation = source === undefined ? {} : { [FETCHED_ANNOTATION]: "true" };
   return {
     apiVersion: "cdi.kubevirt.io/v1beta1",
     kind: "DataVolume",
-    metadata: { ...metadata, annotations: { ...metadata.annotations, ...mark } },
+    metadata: { ...metadata, annotations: { ...metadata.annotations, ...fetchedAnnotation } },
     // Under `storage`, CDI would add the file system's overhead to a size that includes it already.
     spec: {
       source: source ?? { blank: {} },
-      pvc: { ...encodeRoom(receiver), accessModes: chooseAccessModes(receiver.storage) },
+      pvc: { ...encodeClaimSpec(replica), accessModes: chooseAccessModes(replica.storage) },
     },
   };
 }
 
-function encodeClaim(receiver: Receiver, identity: GuestIdentity): ClusterObject {
+function encodeClaim(replica: ReplicaVolume, identity: GuestIdentity): ClusterObject {
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
-    metadata: encodeMetadata(receiver.volume, identity),
-    spec: encodeRoom(receiver),
+    metadata: encodeMetadata(replica.volume, identity),
+    spec: encodeClaimSpec(replica),
   };
 }
 
@@ -266,17 +266,17 @@ function encodeClaim(receiver: Receiver, identity: GuestIdentity): ClusterObject
  * template may have changed while the guest still uses its earlier volumes.
  */
 export function planVolumeGarbage(observed: Observed, sides: readonly PairSide[]): readonly Action[] {
-  const isKept = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
-    sides.some(({ vmiName, mark }) => vmiName.namespace === namespace && isOfSide(name, mark));
+  const isInUse = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
+    sides.some(({ vmiName, suffix: fetchedAnnotation }) => vmiName.namespace === namespace && hasSideSuffix(name, fetchedAnnotation));
   return listOwnedVolumes(observed)
-    .filter((object) => !isKept(object) && object.metadata.deletionTimestamp === undefined)
+    .filter((object) => !isInUse(object) && object.metadata.deletionTimestamp === undefined)
     .map((object) => deleteVolume(object));
 }
 
 /** True if the name and the namespace are those of a side's volume. */
 export const isReplicaVolume = ({ protectedVm, settings }: Observed, { metadata }: ClusterObject): boolean =>
   [protectedVm.metadata.namespace, settings.guestsNamespace].includes(metadata.namespace) &&
-  readSideMark(metadata.name) !== undefined;
+  parseSideSuffix(metadata.name) !== undefined;
 
 /**
  * The volumes that the operator may delete. The label alone is no proof: a clone, or a backup that is restored into another
@@ -286,17 +286,17 @@ export function listOwnedVolumes(observed: Observed): readonly (DataVolume | Cla
   const { dataVolumes, claims, protectedVm, settings } = observed;
   return [...dataVolumes, ...claims].filter((volume) => {
     const { namespace, annotations = {} } = volume.metadata;
-    const isOfOther = vmiAnnotations.protectedVm in annotations && !isCreatedFor(volume, protectedVm.metadata);
-    return !isOfOther && (namespace === settings.namespace || isReplicaVolume(observed, volume));
+    const belongsToOtherVm = vmiAnnotations.protectedVm in annotations && !isCreatedFor(volume, protectedVm.metadata);
+    return !belongsToOtherVm && (namespace === settings.namespace || isReplicaVolume(observed, volume));
   });
 }
 
-export function deleteVolume({ kind, metadata }: ClusterObject, why = "no replica uses it any more"): Action {
+export function deleteVolume({ kind, metadata }: ClusterObject, reason = "no replica uses it any more"): Action {
   return {
     tag: "deleteObject",
     kind: kind === "DataVolume" ? "DataVolume" : "PersistentVolumeClaim",
     name: { namespace: metadata.namespace ?? "", name: metadata.name },
     uid: metadata.uid,
-    why,
+    reason,
   };
 }

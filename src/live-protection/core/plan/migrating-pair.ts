@@ -5,7 +5,7 @@ import { encodeNotes, type GuestNotes, NOTES_ANNOTATION } from "../../../cluster
 import { type MigrationNote } from "../../../cluster/core/objects/migration-notes.ts";
 import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { type Action, type DesiredPair, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { encodeMarks, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { isApplied } from "../../../cluster/core/pair/pair-spec.ts";
 import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 
@@ -38,11 +38,11 @@ export function encodeMigratingPair(
 ): DesiredPair {
   const { attempt, maxPauseMs, callOff, end } = notes.migration;
   const { apiVersion, kind, metadata, spec } = pair;
-  const { labels, annotations } = encodeMarks(identity);
+  const { labels, annotations } = encodeGuestMetadata(identity);
   const force = override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(override) };
   const calledOff = (callOff ?? end) === undefined ? {} : { calledOff: true };
   const macs = encodeMacAddresses(Object.values(notes.running?.macs ?? {}));
-  const kept = Object.entries(spec).filter(([field]) => field !== "recovery");
+  const retained = Object.entries(spec).filter(([field]) => field !== "recovery");
   return {
     apiVersion,
     kind,
@@ -53,7 +53,7 @@ export function encodeMigratingPair(
       annotations: { ...annotations, [NOTES_ANNOTATION]: encodeNotes(notes), ...macs, ...force },
     },
     spec: {
-      ...(Object.fromEntries(kept) as typeof spec),
+      ...(Object.fromEntries(retained) as typeof spec),
       liveProtection: { attempt, sourceNode: notes.first, maxPauseMs, ...calledOff },
     },
   };

@@ -2,25 +2,25 @@
  * Cleanup after a failed migration. The pair is retried with a new target VMI, or torn down. The pair is deleted last
  * because its notes record the reason, so an operator that restarts meanwhile can resume.
  */
-import { isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type Setback } from "../../../cluster/core/objects/migration-notes.ts";
+import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
-import { planReturn } from "../../../cluster/core/sides/adoption.ts";
-import { deletePair, planClearance } from "../../../cluster/core/sides/protected-vm-deletion.ts";
-import { encodeLiveStatus, type LivePlan, nameAttempt, reportPreparing, reportRefusal } from "./live-status.ts";
+import { planVmRestore } from "../../../cluster/core/sides/adoption.ts";
+import { deletePair, planObjectCleanup } from "../../../cluster/core/sides/protected-vm-deletion.ts";
+import { encodeLiveStatus, type LivePlan, attemptFieldsOf, reportPreparing, reportRefusal } from "./live-status.ts";
 import { encodeAttempt, planMigratingPair } from "./migrating-pair.ts";
 import { type Migration } from "./migration-view.ts";
 
-export type Migrating = {
+export type MigrationContext = {
   readonly observed: Observed;
   readonly identity: GuestIdentity;
   readonly migration: Migration;
 };
 
 /** Deletes the previous VMI first: the target's agent would mistake its QEMU for the new one. */
-export function planRetry({ observed, identity, migration }: Migrating, { message }: Setback): LivePlan {
+export function planRetry({ observed, identity, migration }: MigrationContext, { message }: AttemptFailure): LivePlan {
   const { view, note, target } = migration;
   const { vmi } = target;
   const notes = {
@@ -28,18 +28,18 @@ export function planRetry({ observed, identity, migration }: Migrating, { messag
     running: { ...view.notes.running, description: undefined },
     migration: encodeAttempt(observed, note, note.number + 1),
   };
-  const ends = vmi === undefined || isGoing(vmi) ? [] : [deleteInstance(vmi, "the next attempt needs a new one")];
+  const deletions = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, "the next attempt needs a new one")];
   const waitsFor = `another attempt, because ${message}`;
-  const status = { phase: "Preparing", ...nameAttempt(migration), message: `waiting for ${waitsFor}` } as const;
+  const status = { phase: "Preparing", ...attemptFieldsOf(migration), message: `waiting for ${waitsFor}` } as const;
   return {
-    actions: vmi === undefined ? planMigratingPair(identity, view, { notes }) : ends,
+    actions: vmi === undefined ? planMigratingPair(identity, view, { notes }) : deletions,
     findings: { waitsFor, liveProtection: encodeLiveStatus(observed, status) },
     events: [],
   };
 }
 
 /** Nothing is removed before `end` is in the notes. */
-export function planDismantling({ observed, identity, migration }: Migrating, end: Setback): LivePlan {
+export function planMigrationTeardown({ observed, identity, migration }: MigrationContext, end: AttemptFailure): LivePlan {
   const { view, note } = migration;
   const about = { instanceUid: note.instanceUid, attempt: note.number };
   const findings =
@@ -58,6 +58,6 @@ export function planDismantling({ observed, identity, migration }: Migrating, en
     deletePair(view, why),
   ];
   // A VirtualMachine that is still to be protected keeps Manual, or KubeVirt would start it without the hook.
-  const returned = end.sequel === "refuse" || isGoing(observed.protectedVm) ? planReturn(observed, guest) : [];
-  return { actions: [...returned, ...(planClearance(observed, why)?.actions ?? rest)], findings, events: [] };
+  const restoreActions = end.sequel === "refuse" || isTerminating(observed.protectedVm) ? planVmRestore(observed, guest) : [];
+  return { actions: [...restoreActions, ...(planObjectCleanup(observed, why)?.actions ?? rest)], findings, events: [] };
 }

@@ -2,46 +2,46 @@
 import { LAST_OVERRIDE_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { planRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
-import { isAway, isOwnedElsewhere, isTargetHolding, type Migration } from "./migration-view.ts";
+import { isSideUnavailable, isOwnedElsewhere, hasTargetFullCopy, type Migration } from "./migration-view.ts";
 
-export type RequestAnswers = Pick<RolePlan, "actions" | "events" | "override" | "rolesAt">;
+export type RequestResponses = Pick<RolePlan, "actions" | "events" | "override" | "rolesAt">;
 
 /** Before the switch the target's copy is incomplete, and a queued override would apply to the next attempt. */
-export function planAnswers(observed: Observed, migration: Migration): RequestAnswers {
+export function planResponses(observed: Observed, migration: Migration): RequestResponses {
   const request = observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner];
-  const { source, ofSource } = migration;
-  const isUndecided = isAway(source)
-    ? ofSource?.phase !== "Stayed" && isTargetHolding(migration)
-    : ofSource?.phase === "Switch";
+  const { source, sourceReport } = migration;
+  const isUndecided = isSideUnavailable(source)
+    ? sourceReport?.phase !== "Stayed" && hasTargetFullCopy(migration)
+    : sourceReport?.phase === "Switch";
   return request === undefined || isUndecided
     ? planRoles(observed, migration.view)
-    : answerOverride(migration, request);
+    : respondToOverride(migration, request);
 }
 
 /**
  * The target has reported that the guest has moved, but a frozen source may still be given the guest back. Undefined if there is no
  * override to pass on or to take back; other requests wait until the guest has arrived.
  */
-export function planLateAnswers(observed: Observed, { view, ofSource }: Migration): RequestAnswers | undefined {
-  const [isAsked, wasAsked] = [observed.protectedVm, view.pair].map(
+export function planLateResponses(observed: Observed, { view, sourceReport }: Migration): RequestResponses | undefined {
+  const [isRequested, wasRequested] = [observed.protectedVm, view.pair].map(
     ({ metadata }) => metadata.annotations?.[requestAnnotations.forceOwner] !== undefined,
   );
-  if (ofSource?.phase !== "Switch") {
+  if (sourceReport?.phase !== "Switch") {
     return undefined;
   }
-  const takenBack = wasAsked === true ? { actions: [], events: [], rolesAt: undefined } : undefined;
-  return isAsked === true ? planRoles(observed, view) : takenBack;
+  const withdrawn = wasRequested === true ? { actions: [], events: [], rolesAt: undefined } : undefined;
+  return isRequested === true ? planRoles(observed, view) : withdrawn;
 }
 
-function answerOverride(migration: Migration, request: string): RequestAnswers {
-  const { view, source, target, ofSource } = migration;
+function respondToOverride(migration: Migration, request: string): RequestResponses {
+  const { view, source, target, sourceReport } = migration;
   if (isOwnedElsewhere(migration)) {
     const message = `the quorum's record gives the VM to ${target.node}, and the migration has ended on ${source.node}`;
     return close({ type: "Warning", reason: "OverrideRefused", message });
   }
-  const wasAsked = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined;
+  const wasRequested = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined;
   const override = parseOverrideRequest(request);
-  if (wasAsked && ofSource?.phase === "Stayed" && override?.node === source.node) {
+  if (wasRequested && sourceReport?.phase === "Stayed" && override?.node === source.node) {
     const message = `${override.who} made ${source.node} the owner of the VM: ${override.why}`;
     return close({ type: "Warning", reason: "OwnerForced", message }, { [LAST_OVERRIDE_ANNOTATION]: request });
   }
@@ -49,8 +49,8 @@ function answerOverride(migration: Migration, request: string): RequestAnswers {
   return close({ type: "Warning", reason: "OverrideRefused", message });
 }
 
-const close = (event: PlannedEvent, leaves?: Readonly<Record<string, string>>): RequestAnswers => ({
-  actions: [{ tag: "clearRequest", annotation: requestAnnotations.forceOwner, leaves }],
+const close = (event: PlannedEvent, leaves?: Readonly<Record<string, string>>): RequestResponses => ({
+  actions: [{ tag: "clearRequest", annotation: requestAnnotations.forceOwner, resultAnnotations: leaves }],
   events: [event],
   rolesAt: undefined,
 });

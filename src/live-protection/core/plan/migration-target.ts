@@ -1,32 +1,32 @@
 /** The target VMI of a migration. It is created once the source's agent has described the running VM. */
 import { listFacts, readFact } from "../../../api/machine-facts.ts";
 import { parseRunningMachine, type RunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
-import { canBe, refineRunningModel } from "../../../cluster/core/objects/common-machine.ts";
+import { supportsMachine, refineRunningModel } from "../../../cluster/core/objects/common-machine.ts";
 import { type GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
-import { type Setback } from "../../../cluster/core/objects/migration-notes.ts";
-import { type Subject } from "../../../cluster/core/pair/pair-spec.ts";
-import { planMarks } from "../../../cluster/core/sides/object-labels.ts";
+import { type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
+import { type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { planMetadataRepair } from "../../../cluster/core/sides/object-labels.ts";
 import { planSideInstance } from "../../../cluster/core/sides/side-instance.ts";
 import { type SidePlan } from "../../../cluster/core/sides/side-template.ts";
-import { sayNoTarget } from "./live-beginning.ts";
-import { knowsMigrations, type Migration } from "./migration-view.ts";
+import { noTargetBlocker } from "./live-start.ts";
+import { supportsMigration, type Migration } from "./migration-view.ts";
 
-export type Description = { readonly notes?: Pick<GuestNotes, "machine" | "running">; readonly setback?: Setback };
+export type Description = { readonly notes?: Pick<GuestNotes, "machine" | "running">; readonly failure?: AttemptFailure };
 
 /** Records the description that the source reported; empty if there is none or it is already recorded. */
-export function decideDescription({ view: { notes }, source, target, ofSource }: Migration): Description {
-  const description = ofSource?.machine;
+export function decideDescription({ view: { notes }, source, target, sourceReport }: Migration): Description {
+  const description = sourceReport?.machine;
   if (description === undefined || notes.running?.description !== undefined) {
     return {};
   }
   const described = readDescription(description);
   if (typeof described === "string") {
-    return { setback: { reason: "MachineDiffers", message: described, sequel: "refuse" } };
+    return { failure: { reason: "MachineDiffers", message: described, sequel: "refuse" } };
   }
   const machine = refineRunningModel(notes.machine, described, source.state.node);
-  return target.state.node === undefined || canBe(target.state.node, machine)
+  return target.state.node === undefined || supportsMachine(target.state.node, machine)
     ? { notes: { machine, running: { ...notes.running, description, macs: listMacs(described) } } }
-    : { setback: { ...sayNoTarget(machine), sequel: "refuse" } };
+    : { failure: { ...noTargetBlocker(machine), sequel: "refuse" } };
 }
 
 /** The text comes from a tenant's pod. Returns what is wrong with it, if it is not a description. */
@@ -52,15 +52,15 @@ function listMacs({ facts }: RunningMachine): Readonly<Record<string, string>> {
 }
 
 /** Plans the time before the first byte is copied. An instance that has ended is not replaced within an attempt. */
-export function planTargetInstance(subject: Subject, { view, source, target, ofSource }: Migration): SidePlan {
+export function planTargetInstance(subject: GuestContext, { view, source, target, sourceReport }: Migration): SidePlan {
   if (view.notes.running?.description === undefined) {
-    const says = ofSource?.message ?? source.report?.trouble;
-    const why = says === undefined ? "" : `: ${says}`;
+    const message = sourceReport?.message ?? source.report?.trouble;
+    const why = message === undefined ? "" : `: ${message}`;
     return { actions: [], waitsFor: `the agent on ${source.node} to describe the running VM${why}` };
   }
-  if (!knowsMigrations(target)) {
+  if (!supportsMigration(target)) {
     return { actions: [], waitsFor: `the agent on ${target.node}` };
   }
-  const { actions, waitsFor, trouble } = planSideInstance(subject, view, target);
-  return { actions: target.vmi === undefined ? actions : planMarks(subject, target), waitsFor, trouble };
+  const { actions, waitsFor, problem } = planSideInstance(subject, view, target);
+  return { actions: target.vmi === undefined ? actions : planMetadataRepair(subject, target), waitsFor, problem };
 }

@@ -1,7 +1,7 @@
 /** View of a migration, built from the pair's notes and the agents' reports. */
 import { type SideLiveProtection } from "../../../api/live-protection.ts";
 import { isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type MigrationNote, type Setback } from "../../../cluster/core/objects/migration-notes.ts";
+import { type MigrationNote, type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { isLost, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 
 export type Migration = {
@@ -10,35 +10,35 @@ export type Migration = {
   readonly source: PairSide;
   readonly target: PairSide;
   /** Each side's report for this attempt. */
-  readonly ofSource: SideLiveProtection | undefined;
-  readonly ofTarget: SideLiveProtection | undefined;
+  readonly sourceReport: SideLiveProtection | undefined;
+  readonly targetReport: SideLiveProtection | undefined;
   /** The source VMI; undefined once it has terminated. */
   readonly instance: Vmi | undefined;
 };
 
 /** Undefined for a guest that has arrived long ago, or never migrated. */
 export function viewMigration(view: PairView): Migration | undefined {
-  const note = view.notes.migration ?? guessNote(view);
+  const note = view.notes.migration ?? reconstructNote(view);
   if (note === undefined) {
     return undefined;
   }
   const [source, target] = view.sides;
-  const [ofSource, ofTarget] = view.sides.map(({ report }) =>
+  const [sourceReport, targetReport] = view.sides.map(({ report }) =>
     report?.liveProtection?.attempt === note.attempt ? report.liveProtection : undefined,
   );
   const { vmi } = source;
   const isRunning = vmi?.metadata.uid === note.instanceUid && !isFinal(vmi);
-  return { view, note, source, target, ofSource, ofTarget, instance: isRunning ? vmi : undefined };
+  return { view, note, source, target, sourceReport, targetReport, instance: isRunning ? vmi : undefined };
 }
 
-const NOTES_DAMAGED: Setback = {
+const NOTES_DAMAGED: AttemptFailure = {
   reason: "Interrupted",
   message: "the notes of its GuestPair were damaged",
   sequel: "beginAnew",
 };
 
 /** An attempt whose note is missing is cancelled, and its outcome is awaited as usual. */
-function guessNote({ pair: { spec, metadata }, sides: [source] }: PairView): MigrationNote | undefined {
+function reconstructNote({ pair: { spec, metadata }, sides: [source] }: PairView): MigrationNote | undefined {
   if (spec.liveProtection === undefined) {
     return undefined;
   }
@@ -52,10 +52,10 @@ function guessNote({ pair: { spec, metadata }, sides: [source] }: PairView): Mig
  * it after the last report of a target that is now silent.
  */
 export function hasMoved(migration: Migration): boolean {
-  const { view, note, target, ofSource, ofTarget } = migration;
-  const isKept = ofSource?.phase === "Stayed" && !isOwnedElsewhere(migration);
-  const isThere = ofSource?.phase === "Moved" || ofTarget?.phase === "Moved" || view.primary === target;
-  return isThere && !isKept && note.end === undefined;
+  const { view, note, target, sourceReport, targetReport } = migration;
+  const isOnSource = sourceReport?.phase === "Stayed" && !isOwnedElsewhere(migration);
+  const isOnTarget = sourceReport?.phase === "Moved" || targetReport?.phase === "Moved" || view.primary === target;
+  return isOnTarget && !isOnSource && note.end === undefined;
 }
 
 /**
@@ -63,27 +63,27 @@ export function hasMoved(migration: Migration): boolean {
  * term is treated as a new guest, and a source that no longer needs its migrator.
  */
 export function hasArrived(migration: Migration): boolean {
-  const { view, source, target, ofSource } = migration;
-  const hasRun = view.primary === target || view.hasEnded;
-  const isSourceDone = ofSource?.phase === "Moved" || (hasRun && (isAway(source) || isOwnedElsewhere(migration)));
-  const isTakenUp = [view.primary !== undefined, view.hasEnded, isAway(target)].includes(true);
-  return hasMoved(migration) && view.term > 0 && isSourceDone && isTakenUp;
+  const { view, source, target, sourceReport } = migration;
+  const hasRun = view.primary === target || view.hasShutDown;
+  const isSourceDone = sourceReport?.phase === "Moved" || (hasRun && (isSideUnavailable(source) || isOwnedElsewhere(migration)));
+  const isAttached = [view.primary !== undefined, view.hasShutDown, isSideUnavailable(target)].includes(true);
+  return hasMoved(migration) && view.term > 0 && isSourceDone && isAttached;
 }
 
 /** The source has aborted because the record names the target. Then the target may have the newest copy of the guest. */
-export const isOwnedElsewhere = ({ ofSource }: Migration): boolean =>
-  ofSource?.phase === "Stayed" && ofSource.reason === "OwnedElsewhere";
+export const isOwnedElsewhere = ({ sourceReport }: Migration): boolean =>
+  sourceReport?.phase === "Stayed" && sourceReport.reason === "OwnedElsewhere";
 
-export const isAway = ({ state }: PairSide): boolean => state.awaySinceMs !== undefined;
+export const isSideUnavailable = ({ state }: PairSide): boolean => state.unavailableSinceMs !== undefined;
 
 /** An agent of an earlier release starts an engine in place of a migrator. */
-export const knowsMigrations = ({ report }: PairSide): boolean =>
+export const supportsMigration = ({ report }: PairSide): boolean =>
   report?.liveProtection !== undefined || report?.state === "migrating";
 
 /** Whether it is certain that the source is not frozen, and that the target will never run the guest. */
 export function hasStayed(migration: Migration, nowMs: number): boolean {
-  const { view, note, source, target, ofSource, instance } = migration;
-  if (ofSource?.phase === "Stayed") {
+  const { view, note, source, target, sourceReport, instance } = migration;
+  if (sourceReport?.phase === "Stayed") {
     return !isOwnedElsewhere(migration);
   }
   if (note.callOff === undefined) {
@@ -91,14 +91,14 @@ export function hasStayed(migration: Migration, nowMs: number): boolean {
   }
   const hadNoTarget = view.notes.running?.description === undefined && target.vmi === undefined;
   if (hadNoTarget) {
-    return !knowsMigrations(source) || isLost(source, nowMs);
+    return !supportsMigration(source) || isLost(source, nowMs);
   }
-  return instance === undefined && isLost(source, nowMs) && lacksGuest(migration);
+  return instance === undefined && isLost(source, nowMs) && hasTargetAborted(migration);
 }
 
 /** A target whose source is gone aborts when the attempt is cancelled. */
-const lacksGuest = ({ ofTarget }: Migration): boolean => ofTarget?.phase === "Stayed";
+const hasTargetAborted = ({ targetReport }: Migration): boolean => targetReport?.phase === "Stayed";
 
 /** The source is unavailable and the target reports a complete copy, which a user can resume. */
-export const isTargetHolding = ({ source, ofTarget }: Migration): boolean =>
-  isAway(source) && ofTarget?.phase === "Switch";
+export const hasTargetFullCopy = ({ source, targetReport }: Migration): boolean =>
+  isSideUnavailable(source) && targetReport?.phase === "Switch";

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
-import { choosePauseMs, type CopySample, type CopyTrack, judgeCopy, tellProgress, trackCopy } from "./progress.ts";
+import { choosePauseMs, type CopySample, type CopyTrack, evaluateConvergence, estimateProgress, trackCopy } from "./progress.ts";
 
 const MIB = 2 ** 20;
 const totalBytes = 1_000 * MIB;
@@ -12,13 +12,13 @@ function follow(seconds: number, sampleAt: (second: number) => Omit<CopySample, 
   const pausesMs: number[] = [];
   for (let second = 0; second <= seconds; second += 1) {
     track = trackCopy(track, { atMs: second * 1_000, totalBytes, ...sampleAt(second) });
-    if (judgeCopy(track) !== undefined) {
+    if (evaluateConvergence(track) !== undefined) {
       break;
     }
     pausesMs.push(choosePauseMs(track, 300));
   }
   const last = present(track, "a track");
-  return { second: last.last.atMs / 1_000, verdict: judgeCopy(last), progress: tellProgress(last), pausesMs };
+  return { second: last.last.atMs / 1_000, verdict: evaluateConvergence(last), progress: estimateProgress(last), pausesMs };
 }
 
 test("the estimate is what is left at the speed of the last seconds", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { listBlockers, takesSwitchoverAck } from "./qemu-releases.ts";
+import { listBlockers, supportsSwitchoverAck } from "./qemu-releases.ts";
 
 const releases = ["7.2", "8.0", "8.1", "9.0", "10.1", "11.0"];
 
@@ -9,7 +9,7 @@ function parseVersion(release: string) {
 }
 
 test("only a QEMU that is known to wait for one is sent SWITCHOVER_ACK", () => {
-  expect(releases.filter((release) => takesSwitchoverAck(parseVersion(release)))).toEqual(["8.1", "9.0", "10.1"]);
+  expect(releases.filter((release) => supportsSwitchoverAck(parseVersion(release)))).toEqual(["8.1", "9.0", "10.1"]);
 });
 
 test.each([

@@ -9,7 +9,7 @@ export type SourceFacts = {
 };
 
 /** Added in 8.1. Releases after 10 may count these messages per device, and fail on an unexpected one. */
-export const takesSwitchoverAck = ({ major, minor }: QemuVersion): boolean =>
+export const supportsSwitchoverAck = ({ major, minor }: QemuVersion): boolean =>
   (major === 8 && minor >= 1) || major === 9 || major === 10;
 
 /**
@@ -19,7 +19,7 @@ export const takesSwitchoverAck = ({ major, minor }: QemuVersion): boolean =>
 const missesWrites = ({ version, isEmulated }: SourceFacts): boolean => isEmulated && version.major < 9;
 
 /** Without the configuration section QEMU 10.0 fails an assertion when it completes the stream (qobject/json-writer.c). */
-const abortsInTheEnd = ({ commandLine }: SourceFacts): boolean =>
+const abortsOnCompletion = ({ commandLine }: SourceFacts): boolean =>
   /send-configuration=(off|false|no?)\b/.test(commandLine);
 
 /** Lists user-facing reasons why a migration is unsafe although QEMU would start it. */
@@ -27,5 +27,5 @@ export function listBlockers(source: SourceFacts): readonly string[] {
   const { major, minor } = source.version;
   const missing = `QEMU ${major}.${minor} without KVM misses writes to memory in a migration, which is fixed in 9.0`;
   const aborting = "its QEMU was started with migration.send-configuration=off, with which a migration would crash it";
-  return [...(missesWrites(source) ? [missing] : []), ...(abortsInTheEnd(source) ? [aborting] : [])];
+  return [...(missesWrites(source) ? [missing] : []), ...(abortsOnCompletion(source) ? [aborting] : [])];
 }

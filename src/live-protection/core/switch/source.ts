@@ -11,10 +11,10 @@
  */
 import { unreachable } from "../../../lib/assert.ts";
 import { type QuorumChange, type QuorumOutcome, type QuorumRecord } from "../../../replication/core/quorum-record.ts";
-import { type Stay } from "../../../replication/core/migration-order.ts";
+import { type MigrationAbort } from "../../../replication/core/migration-spec.ts";
 import {
-  askOn,
-  findGivingChange,
+  requestRecordChange,
+  findHandOverChange,
   isPastMigration,
   type QuorumEffect,
   type QuorumEvent,
@@ -36,7 +36,7 @@ export type MigrationSource = {
   readonly record: QuorumRecord | undefined;
   readonly hasQemu: boolean;
   /** The first failure. */
-  readonly stay: Stay | undefined;
+  readonly failure: MigrationAbort | undefined;
 };
 
 export type SourceEvent =
@@ -46,7 +46,7 @@ export type SourceEvent =
   /** QEMU is frozen, and has not run since the target got its state. */
   | { readonly tag: "frozen" }
   /** The copy has failed, the link to the target is lost, or the migration is cancelled. */
-  | { readonly tag: "failed"; readonly stay: Stay }
+  | { readonly tag: "failed"; readonly failure: MigrationAbort }
   | { readonly tag: "qemuDied" }
   /** The target reports that the guest runs and its output is open. */
   | { readonly tag: "targetRuns" }
@@ -64,16 +64,16 @@ export type SourceEffect =
   | { readonly tag: "hangUp" }
   /** Resumes the guest and rolls back the migration in its QEMU; answered by `restored`. */
   | { readonly tag: "restore" }
-  | { readonly tag: "endStayed"; readonly stay: Stay }
+  | { readonly tag: "endStayed"; readonly failure: MigrationAbort }
   /** Kills the source's QEMU, and ends. */
   | { readonly tag: "endMoved" };
 
 export type SourceStep = { readonly source: MigrationSource; readonly effects: readonly SourceEffect[] };
 
-const INTERRUPTED: Stay = { reason: "Interrupted", message: "the agent of the VM's node was restarted" };
-const UNDECIDED: Stay = { reason: "Interrupted", message: "the quorum did not give the VM to the other node" };
-const HANDED_BACK: Stay = { reason: "TargetLost", message: "the QEMU of the other node ended before it ran the VM" };
-const GONE: Stay = { reason: "SourceNotFound", message: "the VMI has no QEMU on its node" };
+const INTERRUPTED: MigrationAbort = { reason: "Interrupted", message: "the agent of the VM's node was restarted" };
+const UNDECIDED: MigrationAbort = { reason: "Interrupted", message: "the quorum did not give the VM to the other node" };
+const HANDED_BACK: MigrationAbort = { reason: "TargetLost", message: "the QEMU of the other node ended before it ran the VM" };
+const GONE: MigrationAbort = { reason: "SourceNotFound", message: "the VMI has no QEMU on its node" };
 
 export function startSource(identity: SwitchIdentity, found: FoundSource): SourceStep {
   const source = {
@@ -81,17 +81,17 @@ export function startSource(identity: SwitchIdentity, found: FoundSource): Sourc
     phase: "claiming",
     record: undefined,
     hasQemu: found !== "gone",
-    stay: undefined,
+    failure: undefined,
   } as const;
   if (found === "untouched") {
     return { source, effects: [READ_NOW] };
   }
-  const noted = { ...source, stay: found === "gone" ? GONE : INTERRUPTED };
-  return found === "begun" ? restore(noted) : go(noted, "settling", READ_NOW);
+  const interrupted = { ...source, failure: found === "gone" ? GONE : INTERRUPTED };
+  return found === "begun" ? restore(interrupted) : transition(interrupted, "settling", READ_NOW);
 }
 
 export function stepSource(before: MigrationSource, event: SourceEvent): SourceStep {
-  const source = noteTrouble(before, event);
+  const source = recordFailure(before, event);
   switch (source.phase) {
     case "claiming":
       return whileClaiming(source, event);
@@ -99,124 +99,124 @@ export function stepSource(before: MigrationSource, event: SourceEvent): SourceS
     case "freezing":
       return whileCopying(source, event);
     case "declaring":
-      return event.tag === "answered" ? whenDeclared(source, event.answer) : rest(source);
+      return event.tag === "answered" ? onDeclared(source, event.response) : unchanged(source);
     case "handingOver":
     case "settling":
-      return event.tag === "targetRuns" ? go(source, "ended", { tag: "endMoved" }) : whileFrozen(source, event);
+      return event.tag === "targetRuns" ? transition(source, "ended", { tag: "endMoved" }) : whileFrozen(source, event);
     case "restoring":
-      return event.tag === "restored" ? endStayed(source) : rest(source);
+      return event.tag === "restored" ? endStayed(source) : unchanged(source);
     case "ended":
-      return rest(source);
+      return unchanged(source);
     default:
       return unreachable(source.phase);
   }
 }
 
-function noteTrouble(source: MigrationSource, event: SourceEvent): MigrationSource {
+function recordFailure(source: MigrationSource, event: SourceEvent): MigrationSource {
   if (event.tag === "qemuDied") {
-    return { ...source, hasQemu: false, stay: GONE };
+    return { ...source, hasQemu: false, failure: GONE };
   }
-  return event.tag === "failed" ? { ...source, stay: source.stay ?? event.stay } : source;
+  return event.tag === "failed" ? { ...source, failure: source.failure ?? event.failure } : source;
 }
 
-const rest = (source: MigrationSource): SourceStep => ({ source, effects: [] });
+const unchanged = (source: MigrationSource): SourceStep => ({ source, effects: [] });
 
-const go = (source: MigrationSource, phase: SourcePhase, ...effects: readonly SourceEffect[]): SourceStep => ({
+const transition = (source: MigrationSource, phase: SourcePhase, ...effects: readonly SourceEffect[]): SourceStep => ({
   source: { ...source, phase },
   effects,
 });
 
-const restore = (source: MigrationSource): SourceStep => go(source, "restoring", { tag: "hangUp" }, { tag: "restore" });
+const restore = (source: MigrationSource): SourceStep => transition(source, "restoring", { tag: "hangUp" }, { tag: "restore" });
 
 const endStayed = (source: MigrationSource): SourceStep =>
-  go(source, "ended", { tag: "endStayed", stay: source.stay ?? UNDECIDED });
+  transition(source, "ended", { tag: "endStayed", failure: source.failure ?? UNDECIDED });
 
 /** The change by which an owner invalidates all earlier requests. */
-const findKeepingChange = ({ identity: { peer } }: MigrationSource, record: QuorumRecord): QuorumChange =>
+const findRetainChange = ({ identity: { peer } }: MigrationSource, record: QuorumRecord): QuorumChange =>
   record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer };
 
 function whileClaiming(source: MigrationSource, event: SourceEvent): SourceStep {
-  if (source.stay !== undefined) {
+  if (source.failure !== undefined) {
     return endStayed(source);
   }
   if (event.tag === "recordRead") {
     return claim(source, event.record);
   }
-  if (event.tag === "answered" && event.answer.tag === "granted") {
-    return go({ ...source, record: event.answer.record }, "copying", { tag: "copy" });
+  if (event.tag === "answered" && event.response.tag === "granted") {
+    return transition({ ...source, record: event.response.record }, "copying", { tag: "copy" });
   }
-  return event.tag === "answered" || event.tag === "recordUnread" ? go(source, "claiming", READ_LATER) : rest(source);
+  return event.tag === "answered" || event.tag === "recordUnread" ? transition(source, "claiming", READ_LATER) : unchanged(source);
 }
 
 function claim(source: MigrationSource, record: QuorumRecord | undefined): SourceStep {
   const { identity } = source;
   if (record !== undefined && record.owner !== identity.node) {
     const message = `the quorum's record gives the VM to ${record.owner}`;
-    return endStayed({ ...source, stay: { reason: "OwnedElsewhere", message } });
+    return endStayed({ ...source, failure: { reason: "OwnedElsewhere", message } });
   }
   const change: QuorumChange =
-    record === undefined ? { tag: "create", peer: identity.peer } : findKeepingChange(source, record);
-  return go(source, "claiming", askOn(identity, record, change));
+    record === undefined ? { tag: "create", peer: identity.peer } : findRetainChange(source, record);
+  return transition(source, "claiming", requestRecordChange(identity, record, change));
 }
 
 function whileCopying(source: MigrationSource, event: SourceEvent): SourceStep {
-  if (source.stay !== undefined) {
+  if (source.failure !== undefined) {
     return restore(source);
   }
   if (event.tag === "loaded" && source.phase === "copying") {
-    return go(source, "freezing", { tag: "freeze" });
+    return transition(source, "freezing", { tag: "freeze" });
   }
   return event.tag === "frozen" && source.phase === "freezing"
-    ? go(source, "declaring", askOn(source.identity, source.record, { tag: "declareInSync", epoch: 0 }))
-    : rest(source);
+    ? transition(source, "declaring", requestRecordChange(source.identity, source.record, { tag: "declareInSync", epoch: 0 }))
+    : unchanged(source);
 }
 
-function whenDeclared(source: MigrationSource, answer: QuorumOutcome): SourceStep {
-  if (answer.tag === "unreachable") {
+function onDeclared(source: MigrationSource, response: QuorumOutcome): SourceStep {
+  if (response.tag === "unreachable") {
     return restore(source);
   }
-  if (answer.tag !== "granted" || source.stay !== undefined) {
-    return go(source, "settling", { tag: "hangUp" }, READ_NOW);
+  if (response.tag !== "granted" || source.failure !== undefined) {
+    return transition(source, "settling", { tag: "hangUp" }, READ_NOW);
   }
-  const { record } = answer;
-  return go({ ...source, record }, "handingOver", askOn(source.identity, record, findGivingChange(record)));
+  const { record } = response;
+  return transition({ ...source, record }, "handingOver", requestRecordChange(source.identity, record, findHandOverChange(record)));
 }
 
 function whileFrozen(source: MigrationSource, event: SourceEvent): SourceStep {
   switch (event.tag) {
     case "answered":
-      return source.phase === "handingOver" ? whenHandedOver(source, event.answer) : whenSettled(source, event.answer);
+      return source.phase === "handingOver" ? onHandedOver(source, event.response) : onSettled(source, event.response);
     case "recordRead":
       return settle(source, event.record);
     case "recordUnread":
-      return go(source, "settling", READ_LATER);
+      return transition(source, "settling", READ_LATER);
     default:
-      return rest(source);
+      return unchanged(source);
   }
 }
 
-function whenHandedOver(source: MigrationSource, answer: QuorumOutcome): SourceStep {
-  return answer.tag === "granted"
-    ? go({ ...source, record: answer.record, stay: HANDED_BACK }, "settling", { tag: "tellGranted" }, READ_LATER)
-    : go(source, "settling", { tag: "hangUp" }, READ_NOW);
+function onHandedOver(source: MigrationSource, response: QuorumOutcome): SourceStep {
+  return response.tag === "granted"
+    ? transition({ ...source, record: response.record, failure: HANDED_BACK }, "settling", { tag: "tellGranted" }, READ_LATER)
+    : transition(source, "settling", { tag: "hangUp" }, READ_NOW);
 }
 
-function whenSettled(source: MigrationSource, answer: QuorumOutcome): SourceStep {
-  const isKept = answer.tag === "granted" && answer.record.owner === source.identity.node;
-  return isKept ? restore(source) : go(source, "settling", READ_LATER);
+function onSettled(source: MigrationSource, response: QuorumOutcome): SourceStep {
+  const isStillOwner = response.tag === "granted" && response.record.owner === source.identity.node;
+  return isStillOwner ? restore(source) : transition(source, "settling", READ_LATER);
 }
 
 function settle(source: MigrationSource, record: QuorumRecord | undefined): SourceStep {
   const { identity, hasQemu } = source;
   if (record === undefined) {
     // A record that was lost may have named the target, so a frozen guest waits for an override.
-    return hasQemu ? go(source, "settling", READ_LATER) : endStayed(source);
+    return hasQemu ? transition(source, "settling", READ_LATER) : endStayed(source);
   }
   if (record.owner !== identity.node) {
-    return isPastMigration(record) ? go(source, "ended", { tag: "endMoved" }) : go(source, "settling", READ_LATER);
+    return isPastMigration(record) ? transition(source, "ended", { tag: "endMoved" }) : transition(source, "settling", READ_LATER);
   }
   // With the source's QEMU gone, only the target still has the guest's memory.
-  const isBetterThere = !hasQemu && record.peerState === "InSync";
-  const change = isBetterThere ? findGivingChange(record) : findKeepingChange(source, record);
-  return go(source, "settling", askOn(identity, record, change));
+  const prefersTarget = !hasQemu && record.peerState === "InSync";
+  const change = prefersTarget ? findHandOverChange(record) : findRetainChange(source, record);
+  return transition(source, "settling", requestRecordChange(identity, record, change));
 }

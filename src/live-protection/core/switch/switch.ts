@@ -28,21 +28,21 @@ export type SwitchIdentity = {
 export type QuorumEvent =
   | { readonly tag: "recordRead"; readonly record: QuorumRecord | undefined }
   | { readonly tag: "recordUnread" }
-  | { readonly tag: "answered"; readonly answer: QuorumOutcome };
+  | { readonly tag: "answered"; readonly response: QuorumOutcome };
 
 export type QuorumEffect =
-  /** Answered by `recordRead` or `recordUnread`. With `isLater` the shell waits a moment first. */
-  | { readonly tag: "readRecord"; readonly isLater: boolean }
+  /** Answered by `recordRead` or `recordUnread`. With `isDelayed` the shell waits a moment first. */
+  | { readonly tag: "readRecord"; readonly isDelayed: boolean }
   /** Answered by `answered`. */
   | { readonly tag: "ask"; readonly request: QuorumRequest };
 
-export const READ_NOW: QuorumEffect = { tag: "readRecord", isLater: false };
-export const READ_LATER: QuorumEffect = { tag: "readRecord", isLater: true };
+export const READ_NOW: QuorumEffect = { tag: "readRecord", isDelayed: false };
+export const READ_LATER: QuorumEffect = { tag: "readRecord", isDelayed: true };
 
 const REQUEST_PREFIX = "migration-";
 
 /** A process sends at most one request per change and record version, so these form its ID and retries are idempotent. */
-export function askOn(
+export function requestRecordChange(
   { guest, node, nonce }: SwitchIdentity,
   record: QuorumRecord | undefined,
   change: QuorumChange,
@@ -56,7 +56,7 @@ export function askOn(
 export const isPastMigration = ({ lastRequestId }: QuorumRecord): boolean => !lastRequestId.startsWith(REQUEST_PREFIX);
 
 /** The next step by which an owner gives the guest to its peer. */
-export const findGivingChange = ({ peerState }: QuorumRecord): QuorumChange => ({
+export const findHandOverChange = ({ peerState }: QuorumRecord): QuorumChange => ({
   tag: peerState === "InSync" ? "handOver" : "declareInSync",
   epoch: 0,
 });

@@ -15,8 +15,8 @@
 import { unreachable } from "../../../lib/assert.ts";
 import { type QuorumRecord } from "../../../replication/core/quorum-record.ts";
 import {
-  askOn,
-  findGivingChange,
+  requestRecordChange,
+  findHandOverChange,
   isPastMigration,
   type QuorumEffect,
   type QuorumEvent,
@@ -37,9 +37,9 @@ export type MigrationTarget = {
   /** True while the source is connected. */
   readonly isLinked: boolean;
   /** True while a quorum request is in flight. */
-  readonly isAsking: boolean;
+  readonly hasPendingRequest: boolean;
   /** `seen`: cancelled before the pending request was sent, so its response is newer. */
-  readonly callOff: "no" | "asked" | "seen";
+  readonly cancellation: "no" | "asked" | "seen";
 };
 
 export type TargetEvent =
@@ -76,14 +76,14 @@ export type TargetEffect =
 export type TargetStep = { readonly target: MigrationTarget; readonly effects: readonly TargetEffect[] };
 
 export function startTarget(identity: SwitchIdentity, stage: TargetStage, hasQemu: boolean): TargetStep {
-  const target = { identity, phase: "looking", hasQemu, isLinked: false, isAsking: false, callOff: "no" } as const;
+  const target = { identity, phase: "looking", hasQemu, isLinked: false, hasPendingRequest: false, cancellation: "no" } as const;
   switch (stage) {
     case "none":
-      return ask(target, READ_NOW);
+      return sendRequest(target, READ_NOW);
     case "receiving":
       return end(target, "endDropped");
     case "loaded":
-      return ask({ ...target, phase: "holding" }, READ_NOW);
+      return sendRequest({ ...target, phase: "holding" }, READ_NOW);
     case "arrived":
       return end(target, "endArrived");
     default:
@@ -92,7 +92,7 @@ export function startTarget(identity: SwitchIdentity, stage: TargetStage, hasQem
 }
 
 export function stepTarget(before: MigrationTarget, event: TargetEvent): TargetStep {
-  const target = noteEvent(before, event);
+  const target = applyEvent(before, event);
   switch (target.phase) {
     case "looking":
       return whileLooking(target, event);
@@ -109,18 +109,18 @@ export function stepTarget(before: MigrationTarget, event: TargetEvent): TargetS
   }
 }
 
-function noteEvent(target: MigrationTarget, { tag }: TargetEvent): MigrationTarget {
+function applyEvent(target: MigrationTarget, { tag }: TargetEvent): MigrationTarget {
   switch (tag) {
     case "recordRead":
     case "recordUnread":
     case "answered":
-      return { ...target, isAsking: false };
+      return { ...target, hasPendingRequest: false };
     case "linkLost":
       return { ...target, isLinked: false };
     case "qemuDied":
       return { ...target, hasQemu: false, isLinked: false };
     case "calledOff":
-      return target.callOff === "no" ? { ...target, callOff: "asked" } : target;
+      return target.cancellation === "no" ? { ...target, cancellation: "asked" } : target;
     default:
       return target;
   }
@@ -132,42 +132,42 @@ const end = (target: MigrationTarget, tag: "endArrived" | "endDropped"): TargetS
 });
 
 /** Sends a quorum request unless one is in flight, whose response then triggers the next. */
-function ask(target: MigrationTarget, question: QuorumEffect): TargetStep {
-  const callOff = target.callOff === "no" ? "no" : "seen";
-  return target.isAsking
+function sendRequest(target: MigrationTarget, request: QuorumEffect): TargetStep {
+  const cancellation = target.cancellation === "no" ? "no" : "seen";
+  return target.hasPendingRequest
     ? { target, effects: [] }
-    : { target: { ...target, isAsking: true, callOff }, effects: [question] };
+    : { target: { ...target, hasPendingRequest: true, cancellation }, effects: [request] };
 }
 
 function whileLooking(target: MigrationTarget, event: TargetEvent): TargetStep {
-  if (event.tag === "answered" && event.answer.tag === "granted") {
+  if (event.tag === "answered" && event.response.tag === "granted") {
     return end(target, "endArrived");
   }
   if (event.tag !== "recordRead") {
-    return ask(target, READ_LATER);
+    return sendRequest(target, READ_LATER);
   }
   const { record } = event;
   if (record?.owner === target.identity.node) {
-    return whenFoundOwner(target, record);
+    return onFoundOwner(target, record);
   }
-  if (target.callOff !== "no") {
+  if (target.cancellation !== "no") {
     return end(target, "endDropped");
   }
-  const step = ask({ ...target, phase: "receiving", hasQemu: true, isLinked: true }, READ_LATER);
+  const step = sendRequest({ ...target, phase: "receiving", hasQemu: true, isLinked: true }, READ_LATER);
   return { ...step, effects: [{ tag: "receive" }, ...step.effects] };
 }
 
 /**
  * This host lost power after the switch. Its disks are complete, and only a hand-back proves that no client saw its guest.
  */
-function whenFoundOwner(target: MigrationTarget, record: QuorumRecord): TargetStep {
+function onFoundOwner(target: MigrationTarget, record: QuorumRecord): TargetStep {
   if (isPastMigration(record)) {
     return end(target, "endArrived");
   }
   // The first request of a hand-back may still be in flight; runAlone invalidates it.
   return record.peerState === "InSync"
     ? handBack(target, record)
-    : ask(target, askOn(target.identity, record, { tag: "runAlone" }));
+    : sendRequest(target, requestRecordChange(target.identity, record, { tag: "runAlone" }));
 }
 
 /** A QEMU that this side may have now is not the one that got the guest. */
@@ -175,7 +175,7 @@ const handBack = (target: MigrationTarget, record: QuorumRecord): TargetStep =>
   decideOn({ ...target, phase: "holding", hasQemu: false, isLinked: false }, record);
 
 function whileReceiving(target: MigrationTarget, event: TargetEvent): TargetStep {
-  if (!target.isLinked || target.callOff !== "no") {
+  if (!target.isLinked || target.cancellation !== "no") {
     return end(target, "endDropped");
   }
   if (event.tag === "recordRead" && event.record?.owner === target.identity.node) {
@@ -183,28 +183,28 @@ function whileReceiving(target: MigrationTarget, event: TargetEvent): TargetStep
   }
   return event.tag === "loaded"
     ? { target: { ...target, phase: "holding" }, effects: [{ tag: "tellLoaded" }, { tag: "runAhead" }] }
-    : ask(target, READ_LATER);
+    : sendRequest(target, READ_LATER);
 }
 
 function whileHolding(target: MigrationTarget, event: TargetEvent): TargetStep {
   switch (event.tag) {
     case "granted":
-      return target.hasQemu ? start(target) : ask(target, READ_NOW);
+      return target.hasQemu ? start(target) : sendRequest(target, READ_NOW);
     case "recordRead":
       return decideOn(target, event.record);
     case "answered":
-      return event.answer.tag === "granted" ? decideOn(target, event.answer.record) : ask(target, READ_LATER);
+      return event.response.tag === "granted" ? decideOn(target, event.response.record) : sendRequest(target, READ_LATER);
     case "recordUnread":
-      return ask(target, READ_LATER);
+      return sendRequest(target, READ_LATER);
     case "qemuDied":
-      return hangUp(target);
+      return disconnect(target);
     default:
-      return ask(target, READ_NOW);
+      return sendRequest(target, READ_NOW);
   }
 }
 
-function hangUp(target: MigrationTarget): TargetStep {
-  const step = ask({ ...target, phase: "holding" }, READ_NOW);
+function disconnect(target: MigrationTarget): TargetStep {
+  const step = sendRequest({ ...target, phase: "holding" }, READ_NOW);
   return { ...step, effects: [{ tag: "hangUp" }, ...step.effects] };
 }
 
@@ -214,19 +214,19 @@ const start = (target: MigrationTarget): TargetStep => ({
 });
 
 function decideOn(target: MigrationTarget, record: QuorumRecord | undefined): TargetStep {
-  const { identity, hasQemu, isLinked, callOff } = target;
+  const { identity, hasQemu, isLinked, cancellation } = target;
   if (record?.owner === identity.node) {
-    return hasQemu ? start(target) : ask(target, askOn(identity, record, findGivingChange(record)));
+    return hasQemu ? start(target) : sendRequest(target, requestRecordChange(identity, record, findHandOverChange(record)));
   }
   if (record?.peerState === "InSync" && record.peer === identity.node && hasQemu) {
-    return ask(target, isLinked ? READ_LATER : askOn(identity, record, { tag: "takeOver" }));
+    return sendRequest(target, isLinked ? READ_LATER : requestRecordChange(identity, record, { tag: "takeOver" }));
   }
-  return callOff === "seen" ? end(target, "endDropped") : ask(target, READ_LATER);
+  return cancellation === "seen" ? end(target, "endDropped") : sendRequest(target, READ_LATER);
 }
 
 function whileStarting(target: MigrationTarget, event: TargetEvent): TargetStep {
   if (!target.hasQemu) {
-    return hangUp(target);
+    return disconnect(target);
   }
   return event.tag === "started" ? end(target, "endArrived") : { target, effects: [] };
 }

@@ -1,14 +1,14 @@
 /** Builds one guest's round from the responses of its prober and its two nodes. Only its assigned targets are used. */
 import { type NodeStats } from "../../api/node-stats.ts";
-import { type ProbeOrder, type ProbeResults, type ProbeSample, SAMPLES_MAX } from "../../api/prober-protocol.ts";
+import { type ProbeAssignment, type ProbeResults, type ProbeSample, SAMPLES_MAX } from "../../api/prober-protocol.ts";
 import { isSameJson, readObjects, readPath } from "../../../lib/json-merge.ts";
 import { type MeasuredSide, type MonitoringRound } from "../slowdown/monitoring-round.ts";
 import { type ProbedGuest, type ProbedSide } from "./probed-guest.ts";
-import { nameProbeTarget, nameServiceTarget, type Vantage } from "./round-plan.ts";
+import { formatProbeTargetId, formatServiceTargetId, type ProbeSource } from "./round-plan.ts";
 import { listServices, type ServiceAddress } from "./service-address.ts";
 
 /** A prober's response and its arrival time, or the error. */
-export type ProberAnswer = { readonly atMs: number } & (
+export type ProberResponse = { readonly atMs: number } & (
   { readonly results: ProbeResults } | { readonly error: string }
 );
 
@@ -19,10 +19,10 @@ export type RoundSetting = {
   readonly from: string | undefined;
 };
 
-export type GuestAnswers = {
+export type GuestResponses = {
   readonly guest: ProbedGuest;
-  readonly vantage: Vantage;
-  readonly answer: ProberAnswer;
+  readonly source: ProbeSource;
+  readonly response: ProberResponse;
   readonly primary: NodeStats | undefined;
   readonly standby: NodeStats | undefined;
   readonly dependencies: MonitoringRound["dependencies"];
@@ -31,69 +31,69 @@ export type GuestAnswers = {
 };
 
 /** Maximum length of a problem message in the status. */
-const TROUBLE_LENGTH_MAX = 512;
+const PROBLEM_LENGTH_MAX = 512;
 
-const cutTrouble = (text: string): string =>
-  text.length <= TROUBLE_LENGTH_MAX ? text : `${text.slice(0, TROUBLE_LENGTH_MAX - 3).toWellFormed()}...`;
+const truncateProblem = (text: string): string =>
+  text.length <= PROBLEM_LENGTH_MAX ? text : `${text.slice(0, PROBLEM_LENGTH_MAX - 3).toWellFormed()}...`;
 
 /**
  * Reduces a prober's unvalidated response to the assigned targets, so that the assignment bounds the cost of validation.
  */
-export function keepOrdered(answer: unknown, order: ProbeOrder): unknown {
-  const keep = (list: string, [key, figures]: readonly [string, string], ordered: readonly string[]): unknown => {
-    const given = new Map(readObjects(answer, list).map((entry) => [entry[key], entry[figures]]));
-    return ordered.flatMap((id) => {
+export function filterAssigned(response: unknown, assignment: ProbeAssignment): unknown {
+  const filter = (list: string, [key, samplesKey]: readonly [string, string], assigned: readonly string[]): unknown => {
+    const given = new Map(readObjects(response, list).map((entry) => [entry[key], entry[samplesKey]]));
+    return assigned.flatMap((id) => {
       const own = given.get(id);
-      return own === undefined ? [] : [{ [key]: id, [figures]: Array.isArray(own) ? own.slice(-SAMPLES_MAX) : own }];
+      return own === undefined ? [] : [{ [key]: id, [samplesKey]: Array.isArray(own) ? own.slice(-SAMPLES_MAX) : own }];
     });
   };
-  const ids = order.targets.map(({ id }) => id);
+  const ids = assignment.targets.map(({ id }) => id);
   const [targets, paths] = [
-    keep("targets", ["id", "samples"], ids),
-    keep("paths", ["address", "roundTripsMs"], order.paths),
+    filter("targets", ["id", "samples"], ids),
+    filter("paths", ["address", "roundTripsMs"], assignment.paths),
   ];
-  return Array.isArray(readPath(answer, "targets")) ? { targets, paths, own: readPath(answer, "own") } : undefined;
+  return Array.isArray(readPath(response, "targets")) ? { targets, paths, own: readPath(response, "own") } : undefined;
 }
 
-export function encodeGuestRound(answers: GuestAnswers): MonitoringRound {
-  const { guest, answer, dependencies, findService, changes } = answers;
+export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
+  const { guest, response, dependencies, findService, changes } = responses;
   const { namespace, name, mode, spec, isInSync } = guest;
-  const troubles = listServices(guest).flatMap((service) => {
+  const problems = listServices(guest).flatMap((service) => {
     const found = findService(service);
-    return "trouble" in found ? [[service, cutTrouble(found.trouble)] as const] : [];
+    return "problem" in found ? [[service, truncateProblem(found.problem)] as const] : [];
   });
   return {
-    atMs: answer.atMs,
+    atMs: response.atMs,
     namespace,
     name,
     mode,
     spec,
-    probed: encodeProbed(answers),
-    primary: encodeMeasured(guest, guest.primary, answers.primary),
-    standby: encodeMeasured(guest, guest.standby, answers.standby),
+    probed: encodeProbed(responses),
+    primary: encodeMeasured(guest, guest.primary, responses.primary),
+    standby: encodeMeasured(guest, guest.standby, responses.standby),
     isInSync,
     dependencies,
-    serviceTroubles: Object.fromEntries(troubles),
+    serviceProblems: Object.fromEntries(problems),
     changes,
   };
 }
 
-function encodeProbed({ guest, vantage, answer, findService }: GuestAnswers): MonitoringRound["probed"] {
-  if ("trouble" in vantage) {
-    return { trouble: cutTrouble(vantage.trouble) };
+function encodeProbed({ guest, source, response, findService }: GuestResponses): MonitoringRound["probed"] {
+  if ("problem" in source) {
+    return { problem: truncateProblem(source.problem) };
   }
-  if ("error" in answer) {
-    const { node, name } = vantage.prober;
+  if ("error" in response) {
+    const { node, name } = source.prober;
     const remedy = `a NetworkPolicy of the namespace must allow Twinrun's operator to reach pod ${name}`;
-    return { trouble: cutTrouble(`the prober on ${node} does not respond; ${remedy}: ${answer.error}`) };
+    return { problem: truncateProblem(`the prober on ${node} does not respond; ${remedy}: ${response.error}`) };
   }
-  const { targets, paths, own } = answer.results;
+  const { targets, paths, own } = response.results;
   const find = (id: string): readonly ProbeSample[] => targets.find((target) => target.id === id)?.samples ?? [];
-  const services = listServices(guest).filter((name) => !("trouble" in findService(name)));
+  const services = listServices(guest).filter((name) => !("problem" in findService(name)));
   return {
-    probes: Object.fromEntries((guest.spec.probes ?? []).map(({ name }) => [name, find(nameProbeTarget(guest, name))])),
-    services: Object.fromEntries(services.map((name) => [name, find(nameServiceTarget(name))])),
-    pathMs: paths.find(({ address }) => address === vantage.path)?.roundTripsMs ?? [],
+    probes: Object.fromEntries((guest.spec.probes ?? []).map(({ name }) => [name, find(formatProbeTargetId(guest, name))])),
+    services: Object.fromEntries(services.map((name) => [name, find(formatServiceTargetId(name))])),
+    pathMs: paths.find(({ address }) => address === source.path)?.roundTripsMs ?? [],
     own,
   };
 }
@@ -101,12 +101,12 @@ function encodeProbed({ guest, vantage, answer, findService }: GuestAnswers): Mo
 function encodeMeasured(
   { guest }: ProbedGuest,
   probed: ProbedSide | undefined,
-  figures: NodeStats | undefined,
+  stats: NodeStats | undefined,
 ): MeasuredSide | undefined {
-  if (probed === undefined || figures === undefined) {
+  if (probed === undefined || stats === undefined) {
     return undefined;
   }
-  const { guests, ...node } = figures;
+  const { guests, ...node } = stats;
   const side = guests.find((each) => each.guest === guest);
   // Agents may name a disk by QEMU's device.
   const volumes = (side?.disks ?? []).flatMap(({ id }) => {

@@ -8,7 +8,7 @@ import { type ProtectedVm } from "../../../api/protected-vm.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import {
-  isGoing,
+  isTerminating,
   type ObjectName,
   type Vmi,
   type VmiInterface,
@@ -49,7 +49,7 @@ export type ProbedGuest = {
   /** The last known address; it is kept also while the guest is not probed. */
   readonly target: ProbeTarget | undefined;
   /** The reason that the guest is not being probed, with the remedy. */
-  readonly trouble: string | undefined;
+  readonly problem: string | undefined;
 };
 
 export type ProbedVm = Pick<ProtectedVm, "spec" | "status"> & { readonly metadata: ObjectMeta };
@@ -80,16 +80,16 @@ export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
     primary: primary && encodeProbedSide(primary),
     standby: standby && encodeProbedSide(standby),
     isInSync: isTrue(status.conditions, "InSync"),
-    ...viewReach(facts, primary, sides),
+    ...viewConnectivity(facts, primary, sides),
   };
 }
 
 /** Derives network and address from the guest's VMIs. The primary's VMI takes precedence. */
-function viewReach(
+function viewConnectivity(
   facts: ProbedFacts,
   primary: Side | undefined,
   sides: readonly Side[],
-): Pick<ProbedGuest, "network" | "tolerations" | "target" | "trouble"> {
+): Pick<ProbedGuest, "network" | "tolerations" | "target" | "problem"> {
   const { protectedVm } = facts;
   const instances = [primary, ...sides].flatMap((side) => side?.vmi ?? []);
   const given = findNetwork(protectedVm, instances[0]);
@@ -98,7 +98,7 @@ function viewReach(
     network: given && encodeNetwork(protectedVm, given),
     tolerations: readObjects(instances[0]?.spec, "tolerations"),
     target: instances.length === 0 ? facts.known : target,
-    trouble: explainRest(protectedVm, primary) ?? explainTarget(protectedVm, given, target),
+    problem: explainInactive(protectedVm, primary) ?? explainTarget(protectedVm, given, target),
   };
 }
 
@@ -106,7 +106,7 @@ type Side = { readonly node: string; readonly vmi: Vmi | undefined };
 
 /** The guest of a recovery test has the address of the real one in its memory and on its disks, so it never gets a prober. */
 function listSides({ protectedVm, pair, findVmi }: ProbedFacts): readonly Side[] {
-  const sides = isGoing(protectedVm) || isRecoveryTest(protectedVm) ? [] : (pair?.spec.sides ?? []);
+  const sides = isTerminating(protectedVm) || isRecoveryTest(protectedVm) ? [] : (pair?.spec.sides ?? []);
   return sides.map(({ node, vmi }) => ({ node, vmi: findVmi(vmi) }));
 }
 
@@ -121,8 +121,8 @@ function encodeProbedSide({ node, vmi }: Side): ProbedSide {
 }
 
 function findNetwork({ spec }: ProbedVm, vmi: Vmi | undefined): Json | undefined {
-  const wanted = spec.monitoring?.network?.name;
-  return readObjects(vmi?.spec, "networks").find((each) => wanted === undefined || each["name"] === wanted);
+  const desired = spec.monitoring?.network?.name;
+  return readObjects(vmi?.spec, "networks").find((each) => desired === undefined || each["name"] === desired);
 }
 
 function encodeNetwork({ metadata, spec }: ProbedVm, network: Json): ProbedNetwork {
@@ -141,9 +141,9 @@ function findTarget(facts: ProbedFacts, given: Json, { running, instances }: Ins
     return reported === undefined ? undefined : { network, address: reported };
   }
   const known = facts.known?.network === network ? facts.known.address : undefined;
-  const ofOthers = instances.map((vmi) => findInterface(vmi, network)?.ipAddress);
+  const otherAddresses = instances.map((vmi) => findInterface(vmi, network)?.ipAddress);
   const preferred = hasForeignAddress(facts.protectedVm, running, network) ? [known, reported] : [reported, known];
-  const address = [...preferred, ...ofOthers].find((each) => each !== undefined);
+  const address = [...preferred, ...otherAddresses].find((each) => each !== undefined);
   return address === undefined ? undefined : { network, address };
 }
 
@@ -158,9 +158,9 @@ const hasForeignAddress = ({ spec }: ProbedVm, vmi: Vmi | undefined, network: st
   vmi?.metadata.annotations?.[vmiAnnotations.startedAs] === "standby" &&
   findInterface(vmi, network)?.infoSource?.includes("guest-agent") !== true;
 
-function explainRest(protectedVm: ProbedVm, primary: Side | undefined): string | undefined {
+function explainInactive(protectedVm: ProbedVm, primary: Side | undefined): string | undefined {
   const { guestState, conditions = [] } = protectedVm.status ?? {};
-  if (isGoing(protectedVm)) {
+  if (isTerminating(protectedVm)) {
     return "the ProtectedVM is being deleted";
   }
   if (isRecoveryTest(protectedVm)) {
@@ -178,11 +178,11 @@ function explainTarget(
   network: Json | undefined,
   target: ProbeTarget | undefined,
 ): string | undefined {
-  const wanted = spec.monitoring?.network?.name;
+  const desired = spec.monitoring?.network?.name;
   if (network === undefined) {
-    return wanted === undefined
+    return desired === undefined
       ? "the VM has no network"
-      : `the VM has no network ${wanted}: set spec.monitoring.network.name to one of its networks`;
+      : `the VM has no network ${desired}: set spec.monitoring.network.name to one of its networks`;
   }
   return target === undefined
     ? `KubeVirt reports no address of the VM on network ${readText(network, "name") ?? ""}: run qemu-guest-agent in the guest`

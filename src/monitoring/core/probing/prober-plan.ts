@@ -1,11 +1,11 @@
 /** Reconciliation plan for the prober pods of a namespace: which to create, which to delete, and which are usable. */
 import { isTrue } from "../../../api/conditions.ts";
-import { type ClusterNode, isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
-import { PROBER_PREFIX, type ProberPod, type WantedProber } from "./prober-pod.ts";
+import { type ClusterNode, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
+import { PROBER_PREFIX, type ProberPod, type DesiredProber } from "./prober-pod.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Recent consecutive attempts to create one pod. */
-export type ProberTries = {
+export type ProberAttempts = {
   readonly count: number;
   readonly atMs: number;
   /** The API server's error for the last attempt. */
@@ -13,43 +13,43 @@ export type ProberTries = {
 };
 
 export type ProberFacts = {
-  readonly wanted: readonly WantedProber[];
+  readonly desired: readonly DesiredProber[];
   /** The pods of the namespace that have the labels of a prober. */
   readonly pods: readonly ProberPod[];
   /** By the name of the pod. */
-  readonly tries: ReadonlyMap<string, ProberTries>;
+  readonly attempts: ReadonlyMap<string, ProberAttempts>;
   readonly findNode: (name: string) => ClusterNode | undefined;
   readonly nowMs: number;
 };
 
-export type ProberPlan = { readonly create: readonly WantedProber[]; readonly remove: readonly ProberPod[] };
+export type ProberPlan = { readonly create: readonly DesiredProber[]; readonly remove: readonly ProberPod[] };
 
-const PAUSE_MIN_MS = 5_000;
-const PAUSE_MAX_MS = 300_000;
+const BACKOFF_MIN_MS = 5_000;
+const BACKOFF_MAX_MS = 300_000;
 /** A pod that has lasted this long was a success. */
-const TRIES_KEPT_MS = 2 * PAUSE_MAX_MS;
+const BACKOFF_RESET_MS = 2 * BACKOFF_MAX_MS;
 
-export function countTry(before: ProberTries | undefined, nowMs: number): ProberTries {
-  const isRecent = before !== undefined && elapsedSince(before.atMs, nowMs) < TRIES_KEPT_MS;
+export function countProberAttempt(before: ProberAttempts | undefined, nowMs: number): ProberAttempts {
+  const isRecent = before !== undefined && elapsedSince(before.atMs, nowMs) < BACKOFF_RESET_MS;
   return { count: isRecent ? before.count + 1 : 1, atMs: nowMs };
 }
 
 /** Exponential backoff prevents a hot loop when something rejects, terminates or deletes the pod. */
-const isTimeToTry = (tries: ProberTries | undefined, nowMs: number): boolean =>
-  tries === undefined ||
-  elapsedSince(tries.atMs, nowMs) >= Math.min(PAUSE_MIN_MS * 2 ** (tries.count - 1), PAUSE_MAX_MS);
+const isRetryDue = (attempts: ProberAttempts | undefined, nowMs: number): boolean =>
+  attempts === undefined ||
+  elapsedSince(attempts.atMs, nowMs) >= Math.min(BACKOFF_MIN_MS * 2 ** (attempts.count - 1), BACKOFF_MAX_MS);
 
 /** A failed pod stays until the next attempt, so that its error can be read. A tenant's pod of another name is left alone. */
-export function planProbers({ wanted, pods, tries, findNode, nowMs }: ProberFacts): ProberPlan {
-  const isDue = ({ name, node }: WantedProber): boolean =>
-    explainNode(findNode(node)) === undefined && isTimeToTry(tries.get(name), nowMs);
-  const isToGo = (pod: ProberPod): boolean => {
-    const own = wanted.find(({ name }) => name === pod.metadata.name);
-    return own === undefined || ((pod.hasEnded || pod.recipe !== own.recipe) && isDue(own));
+export function planProbers({ desired, pods, attempts, findNode, nowMs }: ProberFacts): ProberPlan {
+  const isDue = ({ name, node }: DesiredProber): boolean =>
+    explainNode(findNode(node)) === undefined && isRetryDue(attempts.get(name), nowMs);
+  const shouldDelete = (pod: ProberPod): boolean => {
+    const own = desired.find(({ name }) => name === pod.metadata.name);
+    return own === undefined || ((pod.hasEnded || pod.specHash !== own.specHash) && isDue(own));
   };
   return {
-    create: wanted.filter((each) => isDue(each) && !pods.some(({ metadata }) => metadata.name === each.name)),
-    remove: pods.filter((pod) => pod.metadata.name.startsWith(PROBER_PREFIX) && !isGoing(pod) && isToGo(pod)),
+    create: desired.filter((each) => isDue(each) && !pods.some(({ metadata }) => metadata.name === each.name)),
+    remove: pods.filter((pod) => pod.metadata.name.startsWith(PROBER_PREFIX) && !isTerminating(pod) && shouldDelete(pod)),
   };
 }
 
@@ -61,7 +61,7 @@ function explainNode(node: ClusterNode | undefined): string | undefined {
   return node?.spec?.unschedulable === true ? "is cordoned" : undefined;
 }
 
-export type ProberState = Pick<WantedProber, "namespace" | "name" | "node" | "attachment"> &
+export type ProberState = Pick<DesiredProber, "namespace" | "name" | "node" | "attachment"> &
   (
     | {
         readonly tag: "ready";
@@ -70,55 +70,55 @@ export type ProberState = Pick<WantedProber, "namespace" | "name" | "node" | "at
         /** Its address in the guests' network. */
         readonly address: string | undefined;
       }
-    | { readonly tag: "unusable"; readonly trouble: string }
+    | { readonly tag: "unusable"; readonly problem: string }
   );
 
 export function listProberStates(facts: ProberFacts): readonly ProberState[] {
-  return facts.wanted.map((wanted) => {
-    const { namespace, name, node, attachment } = wanted;
-    const place = { namespace, name, node, attachment };
+  return facts.desired.map((desired) => {
+    const { namespace, name, node, attachment } = desired;
+    const identity = { namespace, name, node, attachment };
     const pod = facts.pods.find(({ metadata }) => metadata.name === name);
-    const trouble = pod === undefined ? explainAbsence(wanted, facts) : explainPod(wanted, pod, facts);
-    return trouble === undefined && pod?.host !== undefined
-      ? { ...place, tag: "ready", host: pod.host, address: pod.addresses?.[attachment ?? ""] }
-      : { ...place, tag: "unusable", trouble: trouble ?? sayStarting(wanted) };
+    const problem = pod === undefined ? explainAbsence(desired, facts) : explainPod(desired, pod, facts);
+    return problem === undefined && pod?.host !== undefined
+      ? { ...identity, tag: "ready", host: pod.host, address: pod.addresses?.[attachment ?? ""] }
+      : { ...identity, tag: "unusable", problem: problem ?? formatStarting(desired) };
   });
 }
 
-const sayLook = ({ namespace, name }: WantedProber): string => `see kubectl describe pod ${name} -n ${namespace}`;
+const formatDescribeHint = ({ namespace, name }: DesiredProber): string => `see kubectl describe pod ${name} -n ${namespace}`;
 
 /** Network setup errors appear only in the pod's events, which the operator has no permission to read. */
-function sayStarting(wanted: WantedProber): string {
-  const { node, attachment } = wanted;
+function formatStarting(desired: DesiredProber): string {
+  const { node, attachment } = desired;
   const check =
     attachment === undefined ? "" : `check that attachment ${attachment} exists and has a free address, and `;
-  return `the prober on ${node} is not ready yet; if this persists, ${check}${sayLook(wanted)}`;
+  return `the prober on ${node} is not ready yet; if this persists, ${check}${formatDescribeHint(desired)}`;
 }
 
 /** The remedy precedes the external error text, because the message may be truncated. */
-function explainAbsence({ name, node }: WantedProber, { tries, findNode }: ProberFacts): string {
-  const ofNode = explainNode(findNode(node));
-  if (ofNode !== undefined) {
-    return `there is no prober on ${node}, which ${ofNode}`;
+function explainAbsence({ name, node }: DesiredProber, { attempts, findNode }: ProberFacts): string {
+  const nodeProblem = explainNode(findNode(node));
+  if (nodeProblem !== undefined) {
+    return `there is no prober on ${node}, which ${nodeProblem}`;
   }
-  const refusal = tries.get(name)?.refusal;
+  const refusal = attempts.get(name)?.refusal;
   return refusal === undefined
     ? `the prober on ${node} is being created`
     : `the prober on ${node} cannot be created; check that the namespace's quota and policies admit it: ${refusal}`;
 }
 
-const sayReplaced = (node: string, ofNode: string | undefined): string =>
-  `the prober on ${node} is being replaced${ofNode === undefined ? "" : `, and its node ${ofNode}`}`;
+const formatReplaced = (node: string, nodeProblem: string | undefined): string =>
+  `the prober on ${node} is being replaced${nodeProblem === undefined ? "" : `, and its node ${nodeProblem}`}`;
 
-function explainPod(wanted: WantedProber, pod: ProberPod, { findNode }: ProberFacts): string | undefined {
-  const { node, attachment } = wanted;
-  if (isGoing(pod) || pod.recipe !== wanted.recipe) {
-    return sayReplaced(node, explainNode(findNode(node)));
+function explainPod(desired: DesiredProber, pod: ProberPod, { findNode }: ProberFacts): string | undefined {
+  const { node, attachment } = desired;
+  if (isTerminating(pod) || pod.specHash !== desired.specHash) {
+    return formatReplaced(node, explainNode(findNode(node)));
   }
   if (pod.host === undefined) {
     return pod.error === undefined
       ? undefined
-      : `the prober on ${node} is not running; ${sayLook(wanted)}: ${pod.error}`;
+      : `the prober on ${node} is not running; ${formatDescribeHint(desired)}: ${pod.error}`;
   }
   return attachment !== undefined && pod.addresses !== undefined && pod.addresses[attachment] === undefined
     ? `the prober gets no address in network ${attachment}: put a NetworkAttachmentDefinition of the same network ` +

@@ -19,12 +19,12 @@ export const PROBER_SECRET = "twinrun-prober-tls";
 export const PROBER_PREFIX = "twinrun-prober-";
 export const PROBER_LABELS = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "prober" };
 /** Hash of the pod's immutable fields. */
-export const RECIPE_ANNOTATION = "twinrun.dev/recipe";
+export const SPEC_HASH_ANNOTATION = "twinrun.dev/recipe";
 
 /** Cached fields of a pod with prober labels. A tenant can write all of them. */
 export type ProberPod = {
   readonly metadata: ObjectMeta;
-  readonly recipe: string | undefined;
+  readonly specHash: string | undefined;
   readonly hasEnded: boolean;
   /** The address on the pod network, while the pod is ready. */
   readonly host: string | undefined;
@@ -34,7 +34,7 @@ export type ProberPod = {
   readonly error: string | undefined;
 };
 
-export type WantedProber = {
+export type DesiredProber = {
   readonly namespace: string;
   readonly name: string;
   readonly node: string;
@@ -42,15 +42,15 @@ export type WantedProber = {
   /** The Secrets of all guests in the network, so that any of its probers can take over any of them. */
   readonly secrets: readonly string[];
   readonly tolerations: readonly Json[];
-  readonly recipe: string;
+  readonly specHash: string;
 };
 
 /** `guests` are those of one namespace. */
-export function listWantedProbers(guests: readonly ProbedGuest[], settings: ProberSettings): readonly WantedProber[] {
+export function listDesiredProbers(guests: readonly ProbedGuest[], settings: ProberSettings): readonly DesiredProber[] {
   const connected = guests.filter(({ network }) => network !== undefined);
   return [...Map.groupBy(connected, ({ network }) => network?.attachment)].flatMap(([attachment, members]) => {
     const secrets = [...new Set(members.flatMap(listCredentials))].sort();
-    const recipe = sha256(JSON.stringify([encodeProberSpec(settings, secrets), attachment])).slice(0, 16);
+    const specHash = sha256(JSON.stringify([encodeProberSpec(settings, secrets), attachment])).slice(0, 16);
     const tolerations = new Map(members.flatMap((each) => each.tolerations).map((one) => [JSON.stringify(one), one]));
     return [...new Set(members.flatMap(({ nodes }) => nodes))].sort().map((node) => ({
       namespace: members[0]?.namespace ?? "",
@@ -59,7 +59,7 @@ export function listWantedProbers(guests: readonly ProbedGuest[], settings: Prob
       attachment,
       secrets,
       tolerations: [...tolerations.values()],
-      recipe,
+      specHash,
     }));
   });
 }
@@ -79,10 +79,10 @@ export const listSecretOwners = (guests: readonly ProbedGuest[]): readonly Owner
     .slice(0, OWNERS_MAX);
 
 /** The pod is bound to its node without the scheduler, so only taints that evict need the tolerations of the guests. */
-export function encodeProberPod(wanted: WantedProber, settings: ProberSettings, secretUid: string): ClusterObject {
-  const { namespace, name, node, attachment, secrets, tolerations, recipe } = wanted;
-  const [place, network] = attachment?.split("/") ?? [];
-  const networks = JSON.stringify([{ name: network, namespace: place }]);
+export function encodeProberPod(desired: DesiredProber, settings: ProberSettings, secretUid: string): ClusterObject {
+  const { namespace, name, node, attachment, secrets, tolerations, specHash } = desired;
+  const [networkNamespace, network] = attachment?.split("/") ?? [];
+  const networks = JSON.stringify([{ name: network, namespace: networkNamespace }]);
   return {
     apiVersion: "v1",
     kind: "Pod",
@@ -92,7 +92,7 @@ export function encodeProberPod(wanted: WantedProber, settings: ProberSettings, 
       // A service mesh proxy would accept connections instead of the guest.
       labels: { ...PROBER_LABELS, "sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none" },
       annotations: {
-        [RECIPE_ANNOTATION]: recipe,
+        [SPEC_HASH_ANNOTATION]: specHash,
         "linkerd.io/inject": "disabled",
         "cluster-autoscaler.kubernetes.io/safe-to-evict": "true",
         ...(attachment === undefined ? {} : { "k8s.v1.cni.cncf.io/networks": networks }),

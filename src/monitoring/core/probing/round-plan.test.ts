@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildShopNode, viewShop } from "../../../../test/fixtures/monitoring/probed-shop.ts";
-import { parseProbeOrder, parseProbeResults, SAMPLES_MAX } from "../../api/prober-protocol.ts";
-import { keepOrdered, sortDependenciesFirst } from "./guest-round.ts";
+import { parseProbeAssignment, parseProbeResults, SAMPLES_MAX } from "../../api/prober-protocol.ts";
+import { filterAssigned, sortDependenciesFirst } from "./guest-round.ts";
 import { type ProbedGuest } from "./probed-guest.ts";
 import { planProbing, type ReadyProber } from "./round-plan.ts";
 import { findServiceAddress } from "./service-address.ts";
@@ -21,8 +21,8 @@ const plan = (guests: readonly ProbedGuest[], probers: readonly ReadyProber[]) =
   planProbing({
     guests,
     probers,
-    isSilent: () => false,
-    findService: () => ({ trouble: "" }),
+    isUnresponsive: () => false,
+    findService: () => ({ problem: "" }),
     findNode: buildShopNode,
   });
 
@@ -32,17 +32,17 @@ test("a guest on the pod network is probed from that network, and its path leads
     buildProber("node-a", undefined),
     buildProber("node-c", undefined),
   ];
-  const { vantages } = plan([viewShop({ networks: [{ name: "lan", pod: {} }] })], probers);
-  expect([...vantages.values()]).toEqual([{ prober: probers[2], path: "198.51.100.1" }]);
+  const { sources } = plan([viewShop({ networks: [{ name: "lan", pod: {} }] })], probers);
+  expect([...sources.values()]).toEqual([{ prober: probers[2], path: "198.51.100.1" }]);
 });
 
 test("no prober is assigned more targets than its limit", () => {
   const probes = Array.from({ length: 8 }, (_none, index) => ({ name: `p${index}`, port: 80 }));
   const one = viewShop({ monitoring: { probes } });
   const guests = Array.from({ length: 257 }, (_none, index) => ({ ...one, uid: `uid-${index}` }));
-  const { orders, vantages } = plan(guests, [buildProber("node-a", "shop/lan"), buildProber("node-b", "shop/lan")]);
-  expect([...orders.values()].map((order) => parseProbeOrder(order).targets.length)).toEqual([1_024, 1_024]);
-  expect([...vantages.values()].filter((each) => "trouble" in each)).toEqual([{ trouble: textWith("1024") }]);
+  const { assignments, sources } = plan(guests, [buildProber("node-a", "shop/lan"), buildProber("node-b", "shop/lan")]);
+  expect([...assignments.values()].map((order) => parseProbeAssignment(order).targets.length)).toEqual([1_024, 1_024]);
+  expect([...sources.values()].filter((each) => "problem" in each)).toEqual([{ problem: textWith("1024") }]);
 });
 
 test("only the assigned targets of a response are read", () => {
@@ -52,11 +52,11 @@ test("only the assigned targets of a response are read", () => {
   };
   const sample = { ageMs: 0, ms: 1, phases: {}, roundTripsCount: 1 };
   const samples = [...Array.from({ length: 1_000 }, () => 0), ...Array.from({ length: SAMPLES_MAX }, () => sample)];
-  const answer = {
+  const response = {
     targets: [{ id: "other", samples: 0 }, 0, { id: "own", samples }],
     paths: [{ address: "192.0.2.1" }],
   };
-  expect(parseProbeResults(keepOrdered(answer, order), "it")).toEqual({
+  expect(parseProbeResults(filterAssigned(response, order), "it")).toEqual({
     targets: [{ id: "own", samples: samples.slice(1_000) }],
     paths: [],
   });
@@ -75,10 +75,10 @@ test.each([
     { clusterIP: "10.96.0.9", ports: [{ port: 53, protocol: "UDP" }, { port: 443 }] },
     { address: "10.96.0.9", port: 443 },
   ],
-  [{ clusterIP: "10.96.0.9", ports: [{ port: 53, protocol: "UDP" }] }, { trouble: textWith("TCP") }],
-  [{ clusterIP: "None", ports: [{ port: 443 }] }, { trouble: textWith("IP") }],
-  [{ externalName: "bank.example", ports: [{ port: 443 }] }, { trouble: textWith("IP") }],
-  [undefined, { trouble: textWith("payments") }],
+  [{ clusterIP: "10.96.0.9", ports: [{ port: 53, protocol: "UDP" }] }, { problem: textWith("TCP") }],
+  [{ clusterIP: "None", ports: [{ port: 443 }] }, { problem: textWith("IP") }],
+  [{ externalName: "bank.example", ports: [{ port: 443 }] }, { problem: textWith("IP") }],
+  [undefined, { problem: textWith("payments") }],
 ])("the address of a Service with %j", (spec, found) => {
   expect(findServiceAddress("payments", spec)).toEqual(found);
 });

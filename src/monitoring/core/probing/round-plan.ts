@@ -1,6 +1,6 @@
 /** Plan of one round: an assignment for each prober, and the guests whose stats are requested from each node. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
-import { type ProbeOrder, TARGETS_MAX } from "../../api/prober-protocol.ts";
+import { type ProbeAssignment, TARGETS_MAX } from "../../api/prober-protocol.ts";
 import { type ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type ProbedGuest } from "./probed-guest.ts";
 import { type ProberState } from "./prober-plan.ts";
@@ -12,32 +12,32 @@ export type NamespaceFacts = {
   readonly guests: readonly ProbedGuest[];
   readonly probers: readonly ProberState[];
   /** True if the prober did not respond in the previous round. */
-  readonly isSilent: (prober: ReadyProber) => boolean;
+  readonly isUnresponsive: (prober: ReadyProber) => boolean;
   readonly findService: (name: string) => ServiceAddress;
   readonly findNode: (name: string) => ClusterNode | undefined;
 };
 
 /** The prober that probes a guest, or the reason that there is none. */
-export type Vantage =
-  { readonly prober: ReadyProber; readonly path: string | undefined } | { readonly trouble: string };
+export type ProbeSource =
+  { readonly prober: ReadyProber; readonly path: string | undefined } | { readonly problem: string };
 
 export type ProbingPlan = {
   /**
    * Every ready prober has one: an empty assignment stops its earlier probes, and detects that an unresponsive prober is back.
    */
-  readonly orders: ReadonlyMap<ReadyProber, ProbeOrder>;
-  readonly vantages: ReadonlyMap<ProbedGuest, Vantage>;
+  readonly assignments: ReadonlyMap<ReadyProber, ProbeAssignment>;
+  readonly sources: ReadonlyMap<ProbedGuest, ProbeSource>;
 };
 
 /** The uid separates the samples of a deleted guest from those of a new one with the same name. */
-export const nameProbeTarget = ({ uid }: ProbedGuest, name: string): string => `${uid}/probe/${name}`;
+export const formatProbeTargetId = ({ uid }: ProbedGuest, name: string): string => `${uid}/probe/${name}`;
 /** Guests that depend on one Service share its probe. */
-export const nameServiceTarget = (service: string): string => `service/${service}`;
+export const formatServiceTargetId = (service: string): string => `service/${service}`;
 
 export const findNodeAddress = (node: ClusterNode | undefined): string | undefined =>
   node?.status?.addresses?.find(({ type }) => type === "InternalIP")?.address;
 
-type Target = ProbeOrder["targets"][number];
+type Target = ProbeAssignment["targets"][number];
 type Draft = { readonly targets: Map<string, Target>; readonly paths: Set<string> };
 
 /** Plans for one namespace, so no assignment contains data of another. */
@@ -46,18 +46,18 @@ export function planProbing(facts: NamespaceFacts): ProbingPlan {
   const drafts = new Map(
     ready.map((prober): [ReadyProber, Draft] => [prober, { targets: new Map(), paths: new Set() }]),
   );
-  const vantages = new Map(facts.guests.map((guest) => [guest, assignGuest(guest, facts, drafts)]));
-  const orders = [...drafts].map(([prober, { targets, paths }]): [ReadyProber, ProbeOrder] => [
+  const sources = new Map(facts.guests.map((guest) => [guest, assignGuest(guest, facts, drafts)]));
+  const assignments = [...drafts].map(([prober, { targets, paths }]): [ReadyProber, ProbeAssignment] => [
     prober,
     { targets: [...targets.values()], paths: [...paths] },
   ]);
-  return { orders: new Map(orders), vantages };
+  return { assignments: new Map(assignments), sources };
 }
 
 /** Adds the guest's targets to the draft of the best prober that has capacity for them. */
-function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: ReadonlyMap<ReadyProber, Draft>): Vantage {
-  if (guest.trouble !== undefined) {
-    return { trouble: guest.trouble };
+function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: ReadonlyMap<ReadyProber, Draft>): ProbeSource {
+  if (guest.problem !== undefined) {
+    return { problem: guest.problem };
   }
   const targets = listTargets(guest, facts);
   const probers = rankProbers(guest, facts);
@@ -73,14 +73,14 @@ function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: Readonly
     }
   }
   const full = `the probers of this network have ${TARGETS_MAX} probes each: remove probes, or move VMs to another namespace`;
-  return { trouble: probers.find((each) => each.tag === "unusable")?.trouble ?? full };
+  return { problem: probers.find((each) => each.tag === "unusable")?.problem ?? full };
 }
 
 /** Prefers the standby's prober. The one on the guest's own node bypasses the network and shares the node's problems. */
-function rankProbers(guest: ProbedGuest, { probers, isSilent }: NamespaceFacts): readonly ProberState[] {
+function rankProbers(guest: ProbedGuest, { probers, isUnresponsive }: NamespaceFacts): readonly ProberState[] {
   const rank = (prober: ProberState): number => {
-    const place = prober.node === guest.primary?.node ? 2 : Number(!guest.nodes.includes(prober.node));
-    return prober.tag === "ready" && isSilent(prober) ? place + 3 : place;
+    const preference = prober.node === guest.primary?.node ? 2 : Number(!guest.nodes.includes(prober.node));
+    return prober.tag === "ready" && isUnresponsive(prober) ? preference + 3 : preference;
   };
   return probers
     .filter(({ attachment }) => attachment === guest.network?.attachment)
@@ -92,22 +92,22 @@ function findPath(guest: ProbedGuest, probers: readonly ProberState[], facts: Na
   if (guest.network?.attachment === undefined) {
     return findNodeAddress(facts.findNode(node));
   }
-  const beside = probers.find((prober) => prober.node === node);
-  return beside?.tag === "ready" ? beside.address : undefined;
+  const colocated = probers.find((prober) => prober.node === node);
+  return colocated?.tag === "ready" ? colocated.address : undefined;
 }
 
 function listTargets(guest: ProbedGuest, { findService }: NamespaceFacts): readonly Target[] {
   const address = guest.target?.address ?? "";
   const own = (guest.spec.probes ?? []).map((each) => ({
-    id: nameProbeTarget(guest, each.name),
+    id: formatProbeTargetId(guest, each.name),
     address,
     probe: each,
   }));
   const services = listServices(guest).flatMap((name) => {
     const found = findService(name);
-    return "trouble" in found
+    return "problem" in found
       ? []
-      : [{ id: nameServiceTarget(name), address: found.address, probe: encodeConnect(found.port) }];
+      : [{ id: formatServiceTargetId(name), address: found.address, probe: encodeConnect(found.port) }];
   });
   return [...own, ...services];
 }

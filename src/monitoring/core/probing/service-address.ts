@@ -5,7 +5,7 @@
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import { type ProbedGuest } from "./probed-guest.ts";
 
-export type ServiceAddress = { readonly address: string; readonly port: number } | { readonly trouble: string };
+export type ServiceAddress = { readonly address: string; readonly port: number } | { readonly problem: string };
 
 export const listServices = ({ spec }: ProbedGuest): readonly string[] =>
   (spec.dependsOn ?? []).flatMap(({ service }) => service ?? []);
@@ -13,14 +13,14 @@ export const listServices = ({ spec }: ProbedGuest): readonly string[] =>
 /** `spec` is that of the Service; undefined if there is none. */
 export function findServiceAddress(name: string, spec: Json | undefined): ServiceAddress {
   if (spec === undefined) {
-    return { trouble: `there is no Service ${name} in the namespace: create it, or correct spec.monitoring.dependsOn` };
+    return { problem: `there is no Service ${name} in the namespace: create it, or correct spec.monitoring.dependsOn` };
   }
   const address = readText(spec, "clusterIP") ?? "";
   if (address === "" || address === "None") {
     return {
-      trouble: `Service ${name} has no cluster IP: name a Service that is neither headless nor an ExternalName`,
+      problem: `Service ${name} has no cluster IP: name a Service that is neither headless nor an ExternalName`,
     };
   }
   const port = readObjects(spec, "ports").find(({ protocol = "TCP" }) => protocol === "TCP")?.["port"];
-  return typeof port === "number" ? { address, port } : { trouble: `Service ${name} has no TCP port: add one` };
+  return typeof port === "number" ? { address, port } : { problem: `Service ${name} has no TCP port: add one` };
 }

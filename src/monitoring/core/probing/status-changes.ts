@@ -4,36 +4,36 @@ import { isSameJson } from "../../../lib/json-merge.ts";
 import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { type MonitorEffect } from "../slowdown/guest-monitor.ts";
 
-const NEWS_INTERVAL_MS = 10_000;
+const STATE_CHANGE_INTERVAL_MS = 10_000;
 /**
  * Fluctuating values are written less often than states, or a thousand guests on busy nodes would cause constant writes.
  */
-const MOVED_INTERVAL_MS = 60_000;
+const VALUE_CHANGE_INTERVAL_MS = 60_000;
 /** Usage and small changes are written this often, which bounds what a change of leader loses. */
 const QUIET_INTERVAL_MS = 600_000;
 
-/** Returns true if `next` should replace `told` in the status. */
-export function isWorthTelling(told: MonitoringStatus | undefined, next: MonitoringStatus): boolean {
-  if (told === undefined) {
+/** Returns true if `next` should replace `published` in the status. */
+export function shouldPublishFindings(published: MonitoringStatus | undefined, next: MonitoringStatus): boolean {
+  if (published === undefined) {
     return true;
   }
   // The previous leader's clock may have been ahead.
-  const ageMs = Math.abs(Date.parse(next.at) - Date.parse(told.at));
-  if (!isSameJson(keepWords(told), keepWords(next))) {
-    return ageMs >= NEWS_INTERVAL_MS;
+  const ageMs = Math.abs(Date.parse(next.at) - Date.parse(published.at));
+  if (!isSameJson(pickStates(published), pickStates(next))) {
+    return ageMs >= STATE_CHANGE_INTERVAL_MS;
   }
-  return ageMs >= (hasMovedClearly(told, next) ? MOVED_INTERVAL_MS : QUIET_INTERVAL_MS);
+  return ageMs >= (hasChangedSignificantly(published, next) ? VALUE_CHANGE_INTERVAL_MS : QUIET_INTERVAL_MS);
 }
 
-const keepWords = ({ probes, dependencies, slowdown, target }: MonitoringStatus): unknown => ({
+const pickStates = ({ probes, dependencies, slowdown, target }: MonitoringStatus): unknown => ({
   target,
-  probes: probes.map(({ name, state, trouble, latencyMs, healthyMs }) => ({
+  probes: probes.map(({ name, state, trouble: problem, latencyMs, healthyMs }) => ({
     name,
     state,
-    trouble,
+    trouble: problem,
     figures: [latencyMs !== undefined, healthyMs !== undefined],
   })),
-  dependencies: dependencies?.map(({ kind, name, state, trouble }) => ({ kind, name, state, trouble })),
+  dependencies: dependencies?.map(({ kind, name, state, trouble: problem }) => ({ kind, name, state, trouble: problem })),
   slowdown: slowdown && [
     slowdown.since,
     slowdown.until,
@@ -45,15 +45,15 @@ const keepWords = ({ probes, dependencies, slowdown, target }: MonitoringStatus)
 });
 
 /** Both statuses must have the same probes and dependencies. */
-function hasMovedClearly(told: MonitoringStatus, next: MonitoringStatus): boolean {
+function hasChangedSignificantly(published: MonitoringStatus, next: MonitoringStatus): boolean {
   const listMs = ({ probes, dependencies = [] }: MonitoringStatus): readonly number[] =>
     [...probes, ...dependencies].map(({ latencyMs = 0 }) => latencyMs);
-  const before = listMs(told);
+  const before = listMs(published);
   const isFar = (ms: number, was = 0): boolean => Math.abs(ms - was) >= Math.max(5, 0.3 * was);
-  const hasShareMoved = next.probes.some(
-    ({ withinPercent = 100 }, index) => Math.abs(withinPercent - (told.probes[index]?.withinPercent ?? 100)) >= 5,
+  const hasPercentChanged = next.probes.some(
+    ({ withinPercent = 100 }, index) => Math.abs(withinPercent - (published.probes[index]?.withinPercent ?? 100)) >= 5,
   );
-  return hasShareMoved || listMs(next).some((ms, index) => isFar(ms, before[index]));
+  return hasPercentChanged || listMs(next).some((ms, index) => isFar(ms, before[index]));
 }
 
 export function encodeMonitorEvent(effect: MonitorEffect): PlannedEvent {
@@ -66,8 +66,8 @@ export function encodeMonitorEvent(effect: MonitorEffect): PlannedEvent {
       return { type: "Normal", reason: "SlowdownEnded", message };
     }
     case "probeFailed":
-      return { type: "Warning", reason: "ProbeFailed", message: effect.says };
+      return { type: "Warning", reason: "ProbeFailed", message: effect.message };
     case "probeRecovered":
-      return { type: "Normal", reason: "ProbeRecovered", message: effect.says };
+      return { type: "Normal", reason: "ProbeRecovered", message: effect.message };
   }
 }

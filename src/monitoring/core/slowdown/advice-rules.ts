@@ -57,21 +57,21 @@ const findPeak = (days: readonly UsageDay[]): number => Math.max(0, ...days.map(
 const vcpusOf = ([latest]: readonly UsageDay[]): number => latest?.vcpusCount ?? 1;
 /** A step is a quarter of the vCPUs, and at least one. */
 const stepOf = (vcpusCount: number): number => Math.max(1, Math.floor(vcpusCount / 4));
-const sayVcpus = (count: number): string => `${count} ${count === 1 ? "vCPU" : "vCPUs"}`;
+const formatVcpus = (count: number): string => `${count} ${count === 1 ? "vCPU" : "vCPUs"}`;
 
 /** The sentence about the busiest hour of `days`. */
-export const sayPeak = (days: readonly UsageDay[]): string =>
-  `In the busiest hour of ${days.length} days it needed ${round(findPeak(days))} of its ${sayVcpus(vcpusOf(days))} (p99).`;
+export const formatPeakUsage = (days: readonly UsageDay[]): string =>
+  `In the busiest hour of ${days.length} days it needed ${round(findPeak(days))} of its ${formatVcpus(vcpusOf(days))} (p99).`;
 
 /** `field` is below `domain` in the spec of the guest. */
-const sayChange = ({ machine }: AdvisedGuest, field: string, value: string): string =>
+const formatChange = ({ machine }: AdvisedGuest, field: string, value: string): string =>
   machine === undefined
     ? `Shut the VM down from inside, set spec.virtualMachineTemplate.spec.template.spec.domain.${field} to ${value}, and start it again.`
     : `Remove the protection, set spec.template.spec.domain.${field} of VirtualMachine ${machine} to ${value}, restart it, and protect it again.`;
 
 /** The rest of `cpu`, such as the model, has to stay. Sockets and threads multiply the cores. */
-const sayCores = (guest: AdvisedGuest, count: number): string =>
-  sayChange(guest, "cpu.cores", `${count} (with one socket and one thread)`);
+const formatCoresChange = (guest: AdvisedGuest, count: number): string =>
+  formatChange(guest, "cpu.cores", `${count} (with one socket and one thread)`);
 
 const RESTART_COST = "The VM is restarted once, and is unprotected until its standby is in sync again.";
 
@@ -89,23 +89,23 @@ function adviseHigherLimit({ guest, recent }: Evidence): AdviceStep | undefined 
     says: `Raise the CPU limit of ${guest.name} from ${round(limitCores)} to ${cores}.`,
     evidence: `In ${recent.length} days it was throttled for ${round(share * 100)} % of its busy time; more than 5 % is too much.`,
     cost: `${RESTART_COST} A VM that does more work changes more memory, so its checkpoints may grow.`,
-    how: sayChange(guest, "resources.limits.cpu", String(cores)),
+    how: formatChange(guest, "resources.limits.cpu", String(cores)),
   };
 }
 
 function adviseAnotherNode({ guest, recent }: Evidence): AdviceStep | undefined {
   const { name, namespace, primary, standby, movedAtMs } = guest;
   // Slowdowns on the guest's previous node are no evidence against this one.
-  const here = recent.filter(({ day }) => movedAtMs === undefined || day > usageDayOf(movedAtMs));
+  const daysOnNode = recent.filter(({ day }) => movedAtMs === undefined || day > usageDayOf(movedAtMs));
   // Engine does not count: it may be the standby's, and checkpoints need the engines of both nodes wherever the guest runs.
-  const count = countSlowdowns(here, "NodeProcessor");
+  const count = countSlowdowns(daysOnNode, "NodeProcessor");
   if (count < SLOWDOWNS_MIN || primary === undefined) {
     return undefined;
   }
   return {
     code: "AnotherNode",
     says: `Run ${name} on a node other than ${primary}.`,
-    evidence: `In ${here.length} days other workloads on ${primary} caused ${count} slowdowns.`,
+    evidence: `In ${daysOnNode.length} days other workloads on ${primary} caused ${count} slowdowns.`,
     cost:
       `A switchover costs nothing, but a failover brings the VM back to ${primary}. With other nodes in spec.placement it ` +
       "is unprotected while each new replica is copied.",
@@ -128,20 +128,20 @@ function adviseMoreVcpus({ guest, recent }: Evidence): AdviceStep | undefined {
   const limit = limitCores < after ? ` Raise resources.limits.cpu there to ${after} as well.` : "";
   return {
     code: "MoreVcpus",
-    says: `Give ${guest.name} ${sayVcpus(after)} instead of ${before}.`,
-    evidence: `Its own load was the cause of ${count} slowdowns. ${sayPeak(recent)}`,
+    says: `Give ${guest.name} ${formatVcpus(after)} instead of ${before}.`,
+    evidence: `Its own load was the cause of ${count} slowdowns. ${formatPeakUsage(recent)}`,
     cost: `${RESTART_COST} Both nodes need capacity for it, and more vCPUs change more memory, so checkpoints may grow.`,
-    how: sayCores(guest, after) + limit,
+    how: formatCoresChange(guest, after) + limit,
   };
 }
 
 /** A probe that only connects or performs a handshake has no connection to reuse. */
-const couldKeepConnection = (probe: ProbeSpec): boolean =>
+const canReuseConnection = (probe: ProbeSpec): boolean =>
   !["tcp", "tls"].includes(probeKindOf(probe)) || (probe.tcp ?? probe.tls)?.send !== undefined;
 
-function adviseKeptConnections({ guest }: Evidence): AdviceStep | undefined {
+function adviseConnectionReuse({ guest }: Evidence): AdviceStep | undefined {
   const [worst] = (guest.spec.probes ?? [])
-    .filter(couldKeepConnection)
+    .filter(canReuseConnection)
     .map((probe) => ({
       probe,
       trips: guest.status?.probes.find(({ name }) => name === probe.name)?.roundTripsCount ?? 0,
@@ -212,10 +212,10 @@ function adviseFewerVcpus({ guest, all }: Evidence): AdviceStep | undefined {
   const after = before - stepOf(before);
   return {
     code: "FewerVcpus",
-    says: `${guest.name} needs only ${sayVcpus(after)} instead of ${before}.`,
-    evidence: `${sayPeak(all)} These days include ${monthEnds} month-ends; the end of a quarter or a year may need more.`,
+    says: `${guest.name} needs only ${formatVcpus(after)} instead of ${before}.`,
+    evidence: `${formatPeakUsage(all)} These days include ${monthEnds} month-ends; the end of a quarter or a year may need more.`,
     cost: `${RESTART_COST} Afterwards it needs less capacity on both nodes.`,
-    how: sayCores(guest, after),
+    how: formatCoresChange(guest, after),
   };
 }
 
@@ -227,7 +227,7 @@ export const ADVICE_RULES: readonly ((evidence: Evidence) => AdviceStep | undefi
   adviseHigherLimit,
   adviseAnotherNode,
   adviseMoreVcpus,
-  adviseKeptConnections,
+  adviseConnectionReuse,
   adviseHighAvailability,
   adviseFewerVcpus,
 ];

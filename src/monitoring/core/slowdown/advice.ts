@@ -3,7 +3,7 @@
  * step at a time.
  */
 import { type UsageDay } from "../../../api/monitoring-status.ts";
-import { ADVICE_RULES, type AdviceStep, type AdvisedGuest, countQuietMonthEnds, sayPeak } from "./advice-rules.ts";
+import { ADVICE_RULES, type AdviceStep, type AdvisedGuest, countQuietMonthEnds, formatPeakUsage } from "./advice-rules.ts";
 import { usageDayOf } from "./usage.ts";
 
 /** Two weeks have every day of the week twice. */
@@ -19,21 +19,21 @@ export type Advice =
 
 export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
   const today = usageDayOf(nowMs);
-  const kept = (guest.status?.usage ?? [])
+  const stored = (guest.status?.usage ?? [])
     .filter(({ day }) => day <= today)
     .sort((one, other) => (one.day < other.day ? 1 : -1));
-  const all = takeSameSize(kept);
-  const whole = all.filter(({ day, minutesCount }) => day < today && minutesCount >= DAY_MINUTES_MIN);
-  if (whole.length < ADVICE_DAYS) {
-    const missingDaysCount = ADVICE_DAYS - whole.length;
-    const since = all.length < kept.length ? " since its vCPUs or its CPU limit were changed" : "";
+  const all = takeSameSize(stored);
+  const complete = all.filter(({ day, minutesCount }) => day < today && minutesCount >= DAY_MINUTES_MIN);
+  if (complete.length < ADVICE_DAYS) {
+    const missingDaysCount = ADVICE_DAYS - complete.length;
+    const since = all.length < stored.length ? " since its vCPUs or its CPU limit were changed" : "";
     const missing = missingDaysCount === 1 ? "1 is missing" : `${missingDaysCount} are missing`;
-    const says = `Advice needs ${ADVICE_DAYS} measured days. ${guest.name} has ${whole.length}${since}; ${missing}.`;
-    return { tag: "tooEarly", says, missingDaysCount };
+    const message = `Advice needs ${ADVICE_DAYS} measured days. ${guest.name} has ${complete.length}${since}; ${missing}.`;
+    return { tag: "tooEarly", says: message, missingDaysCount };
   }
-  const evidence = { guest, all, recent: whole.slice(0, ADVICE_DAYS) };
+  const evidence = { guest, all, recent: complete.slice(0, ADVICE_DAYS) };
   const [step, ...later] = ADVICE_RULES.flatMap((rule) => rule(evidence) ?? []);
-  return step === undefined ? { tag: "fits", says: sayFit(guest, all) } : { tag: "step", says: step.says, step, later };
+  return step === undefined ? { tag: "fits", says: formatFit(guest, all) } : { tag: "step", says: step.says, step, later };
 }
 
 /** Usage at a different size does not apply to the current size. `days` are ordered latest first. */
@@ -43,11 +43,11 @@ function takeSameSize(days: readonly UsageDay[]): readonly UsageDay[] {
   return end < 0 ? days : days.slice(0, end);
 }
 
-function sayFit({ name }: AdvisedGuest, days: readonly UsageDay[]): string {
+function formatFit({ name }: AdvisedGuest, days: readonly UsageDay[]): string {
   const seen = countQuietMonthEnds(days);
-  const waits =
+  const caveat =
     seen === undefined || seen >= 2
       ? ""
       : ` Fewer are advised only after two quiet month-ends, and ${seen === 0 ? "none" : "only one"} was seen.`;
-  return `Leave ${name} as it is. ${sayPeak(days)}${waits}`;
+  return `Leave ${name} as it is. ${formatPeakUsage(days)}${caveat}`;
 }

@@ -1,47 +1,47 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
-import { BLINDS } from "../../../../test/monitoring/blindness.ts";
-import { type Alter, type Circumstances, MadeUpGuest } from "../../../../test/monitoring/made-up-guest.ts";
+import { ABLATIONS } from "../../../../test/monitoring/layer-ablation.ts";
+import { type Alter, type Conditions, SyntheticGuest } from "../../../../test/monitoring/synthetic-guest.ts";
 import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
 
-type Options = ConstructorParameters<typeof MadeUpGuest>[0];
+type Options = ConstructorParameters<typeof SyntheticGuest>[0];
 
-const find = (slow: Circumstances, options?: Options, usual: Circumstances = {}): Slowdown =>
-  new MadeUpGuest(options).live(120, usual).live(30, { ...usual, ...slow }).slowdown;
+const find = (slow: Conditions, options?: Options, usual: Conditions = {}): Slowdown =>
+  new SyntheticGuest(options).run(120, usual).run(30, { ...usual, ...slow }).slowdown;
 
 const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
 const STARVED_QEMU = { latencyMs: 140, vcpuWait: 0.8, mainLoopWait: 0.16, diskMs: 12, stopMs: 9, holdMs: 21 };
-const LATE_WORD = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
+const LATE_ACK = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
 const BUSY = { latencyMs: 200, vcpuRun: 0.9, vcpuWait: 0.04 };
 
 describe("each layer", () => {
-  const causes: readonly (readonly [Layer, Circumstances, Names])[] = [
+  const causes: readonly (readonly [Layer, Conditions, Names])[] = [
     ["ClientLink", { latencyMs: 140, pathMs: 101 }, ["100 ms", "node-a"]],
     ["Disk", SLOW_DISK, ["240 ms", "orders-data", "node-a"]],
     ["NodeProcessor", STARVED_QEMU, "node-a"],
     ["ProcessorLimit", { ...STARVED_QEMU, throttled: 0.78 }, "orders"],
     ["Engine", { latencyMs: 120, engineWait: 0.5, holdMs: 64, acknowledgeMs: 50, diskMs: 8 }, "node-a"],
     ["Engine", { latencyMs: 100, standbyEngineWait: 0.6, holdMs: 74, acknowledgeMs: 68 }, "node-b"],
-    ["ReplicationLink", LATE_WORD, ["200 ms", "node-a", "node-b"]],
-    ["Resync", { ...LATE_WORD, resyncsCount: 1, rttMs: 150 }, "resync"],
-    ["StandbyDisk", { ...LATE_WORD, standbyDiskMs: 32 }, ["orders-data", "node-b"]],
+    ["ReplicationLink", LATE_ACK, ["200 ms", "node-a", "node-b"]],
+    ["Resync", { ...LATE_ACK, resyncsCount: 1, rttMs: 150 }, "resync"],
+    ["StandbyDisk", { ...LATE_ACK, standbyDiskMs: 32 }, ["orders-data", "node-b"]],
     ["GuestLoad", BUSY, "orders"],
     ["GuestMemory", { ...BUSY, pagesCount: 4_000, copyMs: 20, acknowledgeMs: 60, holdMs: 120 }, "orders"],
   ];
 
   test.each(causes)("%s is named, and the shares add up (%#)", (layer, slow, words) => {
-    const { causes, says, shares, unexplainedMs, latencyMs, unmeasured, remedy } = find(slow);
+    const { causes, says: message, shares, unexplainedMs, latencyMs, unmeasured, remedy } = find(slow);
     expect({ causes, unmeasured }).toEqual({ causes: [layer], unmeasured: undefined });
-    expect(says).toEqual(textWith(words));
+    expect(message).toEqual(textWith(words));
     expect(remedy).toBeDefined();
     expect(shares.reduce((sum, { ms }) => sum + ms, unexplainedMs)).toBeCloseTo(latencyMs - 40, 0);
   });
 
   test.each(causes)("%s without stats is reported as unmeasured, and no cause is named (%#)", (layer, slow) => {
-    const { causes, says, unmeasured } = find(slow, { alter: BLINDS[layer] });
+    const { causes, says: message, unmeasured } = find(slow, { alter: ABLATIONS[layer] });
     expect(causes).toEqual([]);
     expect(unmeasured).toContain(layer);
-    expect(says).toEqual(textWith(layer));
+    expect(message).toEqual(textWith(layer));
   });
 });
 
@@ -59,16 +59,16 @@ describe("the verdict", () => {
 
   test("names two layers that have 70 percent together, and none that have less", () => {
     const both = { pathMs: 49, diskMs: 11 };
-    const { causes, says } = find({ ...both, latencyMs: 140 });
+    const { causes, says: message } = find({ ...both, latencyMs: 140 });
     expect(causes).toEqual(["ClientLink", "Disk"]);
-    expect(says).toEqual(textWith("48", "100 ms", "node-a", "24 ms"));
+    expect(message).toEqual(textWith("48", "100 ms", "node-a", "24 ms"));
     expect(find({ ...both, latencyMs: 160 }).causes).toEqual([]);
   });
 
   test("takes 70 percent for one layer while another is not measured", () => {
-    const findBlind = (latencyMs: number): Slowdown => find({ latencyMs, diskMs: 23 }, { alter: BLINDS.ClientLink });
+    const findBlind = (latencyMs: number): Slowdown => find({ latencyMs, diskMs: 23 }, { alter: ABLATIONS.ClientLink });
     expect(
-      [find({ latencyMs: 240, pathMs: 121 }), find({ latencyMs: 240, pathMs: 121 }, { alter: BLINDS.Disk })].map(
+      [find({ latencyMs: 240, pathMs: 121 }), find({ latencyMs: 240, pathMs: 121 }, { alter: ABLATIONS.Disk })].map(
         ({ causes }) => causes,
       ),
     ).toEqual([["ClientLink"], []]);
@@ -77,11 +77,11 @@ describe("the verdict", () => {
 
   test("is unknown if a contended node's waits have grown by no more than they vary", () => {
     const crowded = { latencyMs: 200, vcpuWait: 0.4, mainLoopWait: 0.2 };
-    const guest = new MadeUpGuest().live(120, crowded).live(60, { latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 });
-    const { causes, says } = guest.slowdown;
+    const guest = new SyntheticGuest().run(120, crowded).run(60, { latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 });
+    const { causes, says: message } = guest.slowdown;
     expect(causes).toEqual([]);
-    expect(says).toEqual(textWith("100 ms"));
-    const starved = new MadeUpGuest().live(120, crowded).live(60, { ...crowded, latencyMs: 340, vcpuRun: 0.08 });
+    expect(message).toEqual(textWith("100 ms"));
+    const starved = new SyntheticGuest().run(120, crowded).run(60, { ...crowded, latencyMs: 340, vcpuRun: 0.08 });
     expect(starved.slowdown.causes).toEqual(["NodeProcessor"]);
   });
 
@@ -94,14 +94,14 @@ describe("the verdict", () => {
   });
 
   test("is not a burst of the neighbours that the slowness has outlasted", () => {
-    const guest = new MadeUpGuest().live(120).live(20, { ...STARVED_QEMU, latencyMs: 240 });
-    expect(guest.live(5, LATE_WORD).slowdown.causes).toEqual(["NodeProcessor"]);
-    expect(guest.live(5, LATE_WORD).slowdown).toMatchObject({ shares: [{ layer: "ReplicationLink", ms: 200 }] });
+    const guest = new SyntheticGuest().run(120).run(20, { ...STARVED_QEMU, latencyMs: 240 });
+    expect(guest.run(5, LATE_ACK).slowdown.causes).toEqual(["NodeProcessor"]);
+    expect(guest.run(5, LATE_ACK).slowdown).toMatchObject({ shares: [{ layer: "ReplicationLink", ms: 200 }] });
   });
 
   test("stays the node if only the requests of its burst end after the burst", () => {
-    const guest = new MadeUpGuest().live(120).live(20, STARVED_QEMU);
-    expect(guest.live(10, { latencyMs: [600, 40, 40, 40, 40] }).slowdown.shares[0]?.layer).toBe("NodeProcessor");
+    const guest = new SyntheticGuest().run(120).run(20, STARVED_QEMU);
+    expect(guest.run(10, { latencyMs: [600, 40, 40, 40, 40] }).slowdown.shares[0]?.layer).toBe("NodeProcessor");
   });
 
   test("is unknown if no agent responds", () => {
@@ -111,11 +111,11 @@ describe("the verdict", () => {
 
   test("names what changed within a minute of the onset, as facts", () => {
     const edited: Alter = (round) => ({ ...round, changes: ["the spec was edited"] });
-    const guest = new MadeUpGuest().live(60).live(5, {}, edited).live(120).live(20, { resyncsCount: 1 });
-    const { causes, changes, says } = guest.live(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
+    const guest = new SyntheticGuest().run(60).run(5, {}, edited).run(120).run(20, { resyncsCount: 1 });
+    const { causes, changes, says: message } = guest.run(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
     expect(causes).toEqual(["Disk"]);
     expect(changes).toEqual([textWith("10:43 UTC", "node-a"), textWith("10:43 UTC", "node-a")]);
-    expect(says).toEqual(textWith("10:43 UTC", "node-a"));
+    expect(message).toEqual(textWith("10:43 UTC", "node-a"));
   });
 });
 
@@ -141,7 +141,7 @@ describe("a symptom is charged to its cause", () => {
     expect(shares.map(({ layer }) => layer)).toEqual(["NodeProcessor"]);
   });
 
-  test.each<[Layer, Circumstances]>([
+  test.each<[Layer, Conditions]>([
     ["GuestLoad", {}],
     ["GuestMemory", { pagesCount: 900, engineWait: 0.2, standbyEngineWait: 0.2, acknowledgeMs: 38, holdMs: 44 }],
   ])("a guest that gets more CPU time and waits more for it has lost none to the node, but to %s", (layer, slow) => {
@@ -160,15 +160,15 @@ describe("a symptom is charged to its cause", () => {
   });
 
   test("a clearly longer hold delays a response at most twice", () => {
-    expect(find({ ...LATE_WORD, latencyMs: 540 })).toMatchObject({ causes: ["ReplicationLink"], unexplainedMs: 100 });
+    expect(find({ ...LATE_ACK, latencyMs: 540 })).toMatchObject({ causes: ["ReplicationLink"], unexplainedMs: 100 });
   });
 
   test("checkpoints that have more pages only because they are rarer are the link's", () => {
-    expect(find({ ...LATE_WORD, requestsPerSecond: 2, pagesCount: 900 }).causes).toEqual(["ReplicationLink"]);
+    expect(find({ ...LATE_ACK, requestsPerSecond: 2, pagesCount: 900 }).causes).toEqual(["ReplicationLink"]);
   });
 
   test("a standby's disk that is slower but keeps up costs nothing in FaultTolerant", () => {
-    expect(find({ ...LATE_WORD, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
+    expect(find({ ...LATE_ACK, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
   });
 
   test("each round trip includes the link's delay", () => {
@@ -176,14 +176,14 @@ describe("a symptom is charged to its cause", () => {
     expect(shares).toMatchObject([{ layer: "ClientLink", ms: 150 }]);
   });
 
-  test.each<[Layer, Circumstances]>([
+  test.each<[Layer, Conditions]>([
     ["Disk", {}],
     ["ReplicationLink", { rttMs: 75 }],
     ["StandbyDisk", { standbyDiskMs: 80 }],
   ])("in HighAvailability slow disk requests can be %s", (layer, slow) => {
     const options = { mode: "HighAvailability" } as const;
     expect(find({ ...SLOW_DISK, ...slow }, options).causes).toEqual([layer]);
-    expect(find({ ...SLOW_DISK, ...slow }, { ...options, alter: BLINDS[layer] }).causes).toEqual([]);
+    expect(find({ ...SLOW_DISK, ...slow }, { ...options, alter: ABLATIONS[layer] }).causes).toEqual([]);
   });
 });
 
@@ -202,10 +202,10 @@ describe("the remedy", () => {
     expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy?.command).toBe(command);
   });
 
-  test.each<[Names, Circumstances, Options]>([
+  test.each<[Names, Conditions, Options]>([
     [["node-b", "60 ms"], { ...SLOW_DISK, standbyDiskMs: 60 }, {}],
     [[], { ...SLOW_DISK, isInSync: false }, {}],
-    ["node-b", SLOW_DISK, { alter: BLINDS.StandbyDisk }],
+    ["node-b", SLOW_DISK, { alter: ABLATIONS.StandbyDisk }],
     ["node-b", { ...STARVED_QEMU, pressure: 0.9, standbyPressure: 0.8 }, {}],
     [[], { ...STARVED_QEMU, throttled: 0.78, pressure: 0.9 }, {}],
   ])("is no switchover, and gives the reason (%#)", (words, slow, options) => {

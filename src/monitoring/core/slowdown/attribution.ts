@@ -14,10 +14,10 @@ import {
   chargeEngineWait,
   chargeQemuWait,
   starvedMsOf,
-  stretchOf,
+  contentionFactorOf,
   waitedMsOf,
   waitsClearlyMore,
-} from "./processor-time.ts";
+} from "./cpu-wait-time.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 
 export type LayerShare = TimePart & { readonly layer: Layer };
@@ -45,12 +45,12 @@ function chargeComputing(comparison: Comparison): readonly TimePart[] {
   // window all sleep is in the one window, so a request gets only its share among the requests of all clients.
   const perMs = usual === now ? usual.requestsPerMs : usual.probesPerMs;
   const leftMs = growthOf(insideMsOf(usual), usualDiskMsOf(usual));
-  const runMs = Math.min(leftMs / stretchOf(usual.vcpus), usual.vcpus.run / perMs);
-  const stretchedMs = runMs * growthOf(stretchOf(now.vcpus), stretchOf(before.vcpus));
+  const runMs = Math.min(leftMs / contentionFactorOf(usual.vcpus), usual.vcpus.run / perMs);
+  const addedComputeMs = runMs * growthOf(contentionFactorOf(now.vcpus), contentionFactorOf(before.vcpus));
   // A request cannot have waited longer than the vCPUs did between two probes. Without disk stats its compute time is
   // unknown, so it gets only its share of the waits among the requests of all clients.
   const waitedPerMs = usual.primary.disks === undefined ? now.requestsPerMs : now.probesPerMs;
-  return chargeQemuWait(comparison, Math.min(stretchedMs, waitedMsOf(comparison, "vcpus", waitedPerMs)));
+  return chargeQemuWait(comparison, Math.min(addedComputeMs, waitedMsOf(comparison, "vcpus", waitedPerMs)));
 }
 
 /** Lists measured delays that may or may not be on a request's path. They explain only the remainder. */
@@ -69,26 +69,26 @@ function listPossible(comparison: Comparison): readonly TimePart[] {
   ];
 }
 
-/** `passed` is the measured delay on the path of every response. */
+/** `onPath` is the measured delay on the path of every response. */
 function claimForDependency(
   comparison: Comparison,
   dependency: readonly TimePart[],
-  passed: readonly TimePart[],
+  onPath: readonly TimePart[],
 ): readonly TimePart[] {
   // A guest that waits for a dependency has less to do. One that has become busy slows its dependency, not the other way round.
   if (worksMore(comparison) && layerOfOwnWork(comparison) !== undefined) {
     return [];
   }
   const extraMs = growthOf(comparison.now.latencyMs, comparison.before.latencyMs);
-  const leftMs = growthOf(extraMs, totalMsOf(passed));
+  const leftMs = growthOf(extraMs, totalMsOf(onPath));
   return dependency.flatMap((part) => {
     if (part.layer !== "Dependency") {
       // A dependency behind the guest's own link does not lose more to that link than the guest does.
-      return fitParts([part], totalMsOf(passed.filter(({ layer }) => layer === part.layer)));
+      return fitParts([part], totalMsOf(onPath.filter(({ layer }) => layer === part.layer)));
     }
     // A request that calls a dependency incurs its full delay. If that does not fit beside the measured delays, there
     // was no call.
-    return 4 * totalMsOf(passed) >= extraMs && part.ms > 2 * leftMs ? [] : part;
+    return 4 * totalMsOf(onPath) >= extraMs && part.ms > 2 * leftMs ? [] : part;
   });
 }
 
@@ -129,15 +129,15 @@ export function attributeSlowdown(
   const extraMs = growthOf(now.latencyMs, before.latencyMs);
   const disks = chargeDisks(comparison);
   const checkpoints = chargeCheckpoints(comparison);
-  const passed: readonly TimePart[] = [
+  const onPath: readonly TimePart[] = [
     { layer: "ClientLink", ms: now.roundTripsCount * growthOf(now.pathMs, before.pathMs) },
     ...checkpoints.likely,
   ];
   // Delays on the path of every response come first, then estimates. Each takes only from the remainder.
   const claims: readonly (readonly TimePart[])[] = [
-    passed,
+    onPath,
     [...disks.likely, ...chargeComputing(comparison)],
-    claimForDependency(comparison, dependency, passed),
+    claimForDependency(comparison, dependency, onPath),
     [...checkpoints.further, ...disks.further, ...listPossible(comparison)],
     // The queue inside a guest is not measured, but the saturation of its vCPUs is.
     [{ layer: layerOfOwnWork(comparison), ms: extraMs }],
@@ -156,8 +156,8 @@ export function attributeSlowdown(
 }
 
 /** Lists the layers whose stats are missing in either window. */
-export function listUnmeasured({ now, before, isHeld, hasStandby }: Comparison): readonly Layer[] {
-  const figures: Partial<Record<Layer, (costs: LayerCosts) => unknown>> = {
+export function listUnmeasured({ now, before, isOutputBuffered, hasStandby }: Comparison): readonly Layer[] {
+  const stats: Partial<Record<Layer, (costs: LayerCosts) => unknown>> = {
     ClientLink: ({ pathMs }) => pathMs,
     GuestLoad: ({ vcpus }) => vcpus,
     ProcessorLimit: ({ throttled }) => throttled,
@@ -165,16 +165,16 @@ export function listUnmeasured({ now, before, isHeld, hasStandby }: Comparison):
     Engine: ({ primary }) => primary.engine,
     Disk: ({ primary }) => primary.disks,
     Resync: ({ primary }) => primary.resyncsCount,
-    ...(isHeld ? { GuestMemory: ({ checkpoint }) => checkpoint } : {}),
+    ...(isOutputBuffered ? { GuestMemory: ({ checkpoint }) => checkpoint } : {}),
     ...(hasStandby
       ? {
           StandbyDisk: ({ standby }) => standby.disks,
-          ReplicationLink: ({ checkpoint, rttMs }) => (isHeld ? checkpoint?.acknowledgeMs : rttMs),
+          ReplicationLink: ({ checkpoint, rttMs }) => (isOutputBuffered ? checkpoint?.acknowledgeMs : rttMs),
         }
       : {}),
   };
   return LAYERS.filter((layer) => {
-    const read = figures[layer];
+    const read = stats[layer];
     return read !== undefined && (read(now) === undefined || read(before) === undefined);
   });
 }

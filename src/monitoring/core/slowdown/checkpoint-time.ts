@@ -2,15 +2,15 @@
 import { insideMsOf, splitDiskRequests } from "./disk-time.ts";
 import { type CheckpointCosts } from "./layer-costs.ts";
 import { pagesFactorOf } from "./own-work.ts";
-import { chargeEngineWait, chargeQemuWait, slowingOf, starvedMsOf } from "./processor-time.ts";
-import { chargeLink, claimBacklog, isRestTheLinks } from "./standby-time.ts";
+import { chargeEngineWait, chargeQemuWait, slowdownFactorOf, starvedMsOf } from "./cpu-wait-time.ts";
+import { chargeLink, claimBacklog, isRemainderDueToLink } from "./standby-time.ts";
 import {
   type Claims,
   type Comparison,
   fitParts,
   growthOf,
   scaleParts,
-  shareOut,
+  allocateTime,
   type TimePart,
   totalMsOf,
 } from "./time-parts.ts";
@@ -20,13 +20,13 @@ type Checkpoints = { readonly now: CheckpointCosts; readonly before: CheckpointC
 /** A pause waits for the vCPUs to stop and for in-flight disk requests; then the engine copies the pages. */
 function splitPause(comparison: Comparison, { now, before }: Checkpoints): readonly TimePart[] {
   const slowing = Math.max(
-    slowingOf(comparison.now.vcpus, comparison.before.vcpus),
-    slowingOf(comparison.now.mainLoop, comparison.before.mainLoop),
+    slowdownFactorOf(comparison.now.vcpus, comparison.before.vcpus),
+    slowdownFactorOf(comparison.now.mainLoop, comparison.before.mainLoop),
   );
   const stopMs = growthOf(now.stopMs, before.stopMs);
   const drains = [...splitDiskRequests(comparison).values()].flat().filter(({ layer }) => layer === "Disk");
   const memoryMs = comparison.usual === comparison.now ? now.copyMs : before.pauseMs * (pagesFactorOf(comparison) - 1);
-  return shareOut(growthOf(now.pauseMs, before.pauseMs), [
+  return allocateTime(growthOf(now.pauseMs, before.pauseMs), [
     ...fitParts([...chargeQemuWait(comparison, before.stopMs * (slowing - 1)), ...drains], stopMs),
     ...chargeQemuWait(comparison, Math.min(growthOf(now.saveMs, before.saveMs), before.saveMs * (slowing - 1))),
     chargeEngineWait(comparison, "primary", starvedMsOf(comparison, "primary")),
@@ -36,32 +36,32 @@ function splitPause(comparison: Comparison, { now, before }: Checkpoints): reado
 
 /** A CPU-starved engine sends, acknowledges and receives later, and more pages take longer on the same link. */
 function splitAcknowledgement(comparison: Comparison, { now, before }: Checkpoints): readonly TimePart[] {
-  return shareOut(growthOf(now.acknowledgeMs, before.acknowledgeMs), [
+  return allocateTime(growthOf(now.acknowledgeMs, before.acknowledgeMs), [
     chargeEngineWait(comparison, "primary", starvedMsOf(comparison, "primary")),
     { layer: "GuestMemory", ms: (before.acknowledgeMs ?? 0) * (pagesFactorOf(comparison) - 1) },
     chargeEngineWait(comparison, "standby", starvedMsOf(comparison, "standby")),
     chargeLink(comparison, growthOf(comparison.now.rttMs, comparison.before.rttMs)),
     ...claimBacklog(comparison),
-    chargeLink(comparison, isRestTheLinks(comparison) ? Infinity : 0),
+    chargeLink(comparison, isRemainderDueToLink(comparison) ? Infinity : 0),
   ]);
 }
 
 /** A request that comes during a pause waits for half of it on average, and every further pause interrupts its work. */
-function stoodMsOf({ pauseMs, perMs }: CheckpointCosts, insideMs: number): number {
-  const stood = Math.min(0.9, pauseMs * perMs);
-  return (stood * pauseMs) / 2 + (insideMs * stood) / (1 - stood);
+function pausedMsOf({ pauseMs, perMs }: CheckpointCosts, insideMs: number): number {
+  const pausedShare = Math.min(0.9, pauseMs * perMs);
+  return (pausedShare * pauseMs) / 2 + (insideMs * pausedShare) / (1 - pausedShare);
 }
 
 /**
  * The engine throttles a guest whose dirty rate exceeds the link's throughput: either the rate rose or the throughput fell.
  */
-function chargeBrake(
+function chargeThrottling(
   comparison: Comparison,
   { now, before }: Checkpoints,
   acknowledgement: readonly TimePart[],
 ): readonly TimePart[] {
-  const braked = Math.min(0.9, growthOf(now.braked, before.braked));
-  const ms = (insideMsOf(comparison.usual) * braked) / (1 - braked);
+  const throttledShare = Math.min(0.9, growthOf(now.throttledShare, before.throttledShare));
+  const ms = (insideMsOf(comparison.usual) * throttledShare) / (1 - throttledShare);
   return pagesFactorOf(comparison) > 1 ? [{ layer: "GuestMemory", ms }] : fitParts(acknowledgement, ms);
 }
 
@@ -76,8 +76,8 @@ const CLEARLY_LONGER = 3;
  * that is clearly longer may cost for that reason: as much again.
  */
 export function chargeCheckpoints(comparison: Comparison): Claims {
-  const { now, before, usual, isHeld } = comparison;
-  if (!isHeld || now.checkpoint === undefined || before.checkpoint === undefined) {
+  const { now, before, usual, isOutputBuffered } = comparison;
+  if (!isOutputBuffered || now.checkpoint === undefined || before.checkpoint === undefined) {
     return { likely: [], further: [] };
   }
   const checkpoints = { now: now.checkpoint, before: before.checkpoint };
@@ -88,11 +88,11 @@ export function chargeCheckpoints(comparison: Comparison): Claims {
     growthOf(now.holdMs, before.holdMs),
   );
   const insideMs = insideMsOf(usual);
-  const stoodMs = growthOf(stoodMsOf(now.checkpoint, insideMs), stoodMsOf(before.checkpoint, insideMs));
+  const pausedMs = growthOf(pausedMsOf(now.checkpoint, insideMs), pausedMsOf(before.checkpoint, insideMs));
   const likely = [
     ...scaleParts(held, now.roundTripsCount),
-    ...scaleParts(pause, stoodMs / Math.max(1e-9, totalMsOf(pause))),
-    ...chargeBrake(comparison, checkpoints, acknowledgement),
+    ...scaleParts(pause, pausedMs / Math.max(1e-9, totalMsOf(pause))),
+    ...chargeThrottling(comparison, checkpoints, acknowledgement),
   ];
   const isClearlyLonger = totalMsOf(held) >= (CLEARLY_LONGER - 1) * (before.holdMs ?? 0);
   return { likely, further: isClearlyLonger ? scaleParts(held, now.roundTripsCount) : [] };

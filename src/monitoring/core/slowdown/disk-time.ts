@@ -1,6 +1,6 @@
 /** Latency from the guest's disk requests. */
 import { type LayerCosts } from "./layer-costs.ts";
-import { chargeEngineWait, chargeQemuWait, slowingOf } from "./processor-time.ts";
+import { chargeEngineWait, chargeQemuWait, slowdownFactorOf } from "./cpu-wait-time.ts";
 import { sumOf } from "./request-window.ts";
 import { chargeLink } from "./standby-time.ts";
 import {
@@ -8,7 +8,7 @@ import {
   type Comparison,
   growthOf,
   scaleParts,
-  shareOut,
+  allocateTime,
   type TimePart,
   totalMsOf,
 } from "./time-parts.ts";
@@ -45,15 +45,15 @@ function claimForThreads(comparison: Comparison, usualMs: number): readonly Time
     return [{ layer: undefined, ms: usualMs * growthOf(now.latencyMs / usual.latencyMs, 1) }];
   }
   return [
-    ...chargeQemuWait(comparison, usualMs * (slowingOf(now.mainLoop, before.mainLoop) - 1)),
-    chargeEngineWait(comparison, "primary", usualMs * (slowingOf(now.primary.engine, before.primary.engine) - 1)),
+    ...chargeQemuWait(comparison, usualMs * (slowdownFactorOf(now.mainLoop, before.mainLoop) - 1)),
+    chargeEngineWait(comparison, "primary", usualMs * (slowdownFactorOf(now.primary.engine, before.primary.engine) - 1)),
   ];
 }
 
 /** In HighAvailability a write is done when the standby has it, so the link and the standby's disk are part of its time. */
 function claimForMirror(comparison: Comparison, disk: string): readonly TimePart[] {
-  const { now, before, isHeld, hasStandby } = comparison;
-  if (isHeld || !hasStandby) {
+  const { now, before, isOutputBuffered, hasStandby } = comparison;
+  if (isOutputBuffered || !hasStandby) {
     return [];
   }
   const [slower, usual] = [now, before].map(({ standby }) => standby.disks?.get(disk)?.ms);
@@ -71,7 +71,7 @@ export function splitDiskRequests(comparison: Comparison): ReadonlyMap<string, r
   return new Map(
     [...(before.primary.disks ?? [])].map(([disk, { ms }]) => [
       disk,
-      shareOut(growthOf(now.primary.disks?.get(disk)?.ms, ms), [
+      allocateTime(growthOf(now.primary.disks?.get(disk)?.ms, ms), [
         ...claimForThreads(comparison, ms),
         ...claimForMirror(comparison, disk),
         { layer: "Disk", disk, ms: Infinity },

@@ -3,7 +3,7 @@ import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type DependencyStatus, type MonitoringStatus, type Slowdown } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
-import { isTrackSlow, type ProbeTrack, USUAL_AFTER_MS } from "./probe-track.ts";
+import { isTrackSlow, type ProbeTrack, REBASELINE_AFTER_MS } from "./probe-track.ts";
 import { watchProbe } from "./probe-watch.ts";
 import { gradeSlowness } from "./request-window.ts";
 import { readRound, type RoundReading } from "./round-reading.ts";
@@ -27,16 +27,16 @@ export type GuestMonitor = {
 
 export type MonitorEffect =
   | { readonly tag: "slowdownBegan" | "slowdownEnded"; readonly slowdown: Slowdown }
-  | { readonly tag: "probeFailed" | "probeRecovered"; readonly probe: string; readonly says: string };
+  | { readonly tag: "probeFailed" | "probeRecovered"; readonly probe: string; readonly message: string };
 
-const lastingOf = (slowdown: Slowdown | undefined): Slowdown | undefined =>
+const ongoingOf = (slowdown: Slowdown | undefined): Slowdown | undefined =>
   slowdown?.until === undefined ? slowdown : undefined;
 
 /** Restores a monitor from the last written status. Nothing in that status causes an effect again. */
 export function resumeMonitor(status: MonitoringStatus | undefined): GuestMonitor {
   const probes = (status?.probes ?? []).map((probe): [string, KnownProbe] => [
     probe.name,
-    { request: undefined, track: resumeTrack(probe, lastingOf(status?.slowdown), Date.parse(status?.at ?? "")) },
+    { request: undefined, track: resumeTrack(probe, ongoingOf(status?.slowdown), Date.parse(status?.at ?? "")) },
   ]);
   return { reading: undefined, probes: new Map(probes), services: new Map(), slowdown: status?.slowdown };
 }
@@ -47,9 +47,9 @@ function watchProbes(
   monitor: GuestMonitor,
   round: MonitoringRound,
   reading: RoundReading,
-  lacksOtherCause: boolean,
+  hasNoOtherCause: boolean,
 ): readonly Watched[] {
-  const probed = "trouble" in round.probed ? undefined : round.probed;
+  const probed = "problem" in round.probed ? undefined : round.probed;
   return (round.spec.probes ?? []).map((probe) => {
     // A different request has a different latency, so editing a probe resets it. Editing only the objective does not.
     const request = JSON.stringify({ ...probe, objective: undefined });
@@ -58,7 +58,7 @@ function watchProbes(
     return {
       probe,
       request,
-      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), lacksOtherCause }),
+      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), hasNoOtherCause }),
     };
   });
 }
@@ -69,14 +69,14 @@ type Examined = { readonly watched: readonly Watched[]; readonly finding: Slowdo
  * Slowness with no cause, or only noisy neighbours, may have to last longer to be reported, so the probes are evaluated again.
  */
 function examineProbes(monitor: GuestMonitor, reading: RoundReading, context: SlowdownContext): Examined {
-  const examine = (lacksOtherCause: boolean): Examined => {
-    const watched = watchProbes(monitor, context.round, reading, lacksOtherCause);
+  const examine = (hasNoOtherCause: boolean): Examined => {
+    const watched = watchProbes(monitor, context.round, reading, hasNoOtherCause);
     const slow = watched.filter(({ track, status }) => isTrackSlow(track) && status.state !== "Unknown");
     return { watched, finding: findSlowdown(slow, context) };
   };
   const examined = examine(false);
-  const isDoubted = examined.finding?.causes.every((cause) => cause === "NodeProcessor") === true;
-  return context.lasting === undefined && isDoubted ? examine(true) : examined;
+  const isInconclusive = examined.finding?.causes.every((cause) => cause === "NodeProcessor") === true;
+  return context.ongoing === undefined && isInconclusive ? examine(true) : examined;
 }
 
 function watchDependencies(
@@ -84,16 +84,16 @@ function watchDependencies(
   round: MonitoringRound,
   reading: RoundReading,
 ): { readonly services: GuestMonitor["services"]; readonly dependencies: DependencyStatus[] } {
-  const probed = "trouble" in round.probed ? undefined : round.probed;
+  const probed = "problem" in round.probed ? undefined : round.probed;
   const services = new Map<string, ProbeTrack>();
   const dependencies = (round.spec.dependsOn ?? []).map(({ protectedVm, service: name = "" }) => {
     if (protectedVm !== undefined) {
       return describeProtectedVm(round, protectedVm);
     }
-    const seen = { samples: entryOf(probed?.services, name), trouble: entryOf(round.serviceTroubles, name) };
+    const seen = { samples: entryOf(probed?.services, name), problem: entryOf(round.serviceProblems, name) };
     // The prober connects to a Service directly, so the guest's layers and protection do not affect its latency.
-    const alone = { ...reading, rates: new Map(), round: { ...reading.round, isInSync: true } };
-    const { track, status } = watchProbe({ name }, monitor.services.get(name), alone, seen);
+    const serviceReading = { ...reading, rates: new Map(), round: { ...reading.round, isInSync: true } };
+    const { track, status } = watchProbe({ name }, monitor.services.get(name), serviceReading, seen);
     services.set(name, track);
     return describeDependency("Service", name, status);
   });
@@ -102,32 +102,32 @@ function watchDependencies(
 
 function listFailureEffects(monitor: GuestMonitor, watched: readonly Watched[]): readonly MonitorEffect[] {
   return watched.flatMap(({ probe: { name }, track }): MonitorEffect[] => {
-    const wasFailing = monitor.probes.get(name)?.track.failed.isBroken ?? false;
-    if (wasFailing === track.failed.isBroken) {
+    const wasFailing = monitor.probes.get(name)?.track.failed.isViolated ?? false;
+    if (wasFailing === track.failed.isViolated) {
       return [];
     }
     if (wasFailing) {
-      const says = `probe ${name} ${track.recent.length === 0 ? "was edited and has been reset" : "has recovered"}`;
-      return [{ tag: "probeRecovered", probe: name, says }];
+      const message = `probe ${name} ${track.recent.length === 0 ? "was edited and has been reset" : "has recovered"}`;
+      return [{ tag: "probeRecovered", probe: name, message }];
     }
-    return [{ tag: "probeFailed", probe: name, says: `probe ${name} fails: ${track.lastFailure ?? "no response"}` }];
+    return [{ tag: "probeFailed", probe: name, message: `probe ${name} fails: ${track.lastFailure ?? "no response"}` }];
   });
 }
 
 /** Closes a slowdown, with an explanation if the service has not become faster. */
-function endSlowdown(lasting: Slowdown, watched: readonly Watched[], atMs: number): Slowdown {
-  const { healthy, recent = [] } = watched.find(({ probe }) => probe.name === lasting.probe)?.track ?? {};
+function endSlowdown(ongoing: Slowdown, watched: readonly Watched[], atMs: number): Slowdown {
+  const { healthy, recent = [] } = watched.find(({ probe }) => probe.name === ongoing.probe)?.track ?? {};
   const isUsualNow =
-    atMs - Date.parse(lasting.since) >= USUAL_AFTER_MS &&
-    gradeSlowness(healthy?.latencyMs ?? 0, lasting.healthyMs ?? Infinity) >= 0.5;
+    atMs - Date.parse(ongoing.since) >= REBASELINE_AFTER_MS &&
+    gradeSlowness(healthy?.latencyMs ?? 0, ongoing.healthyMs ?? Infinity) >= 0.5;
   const unseen = recent.length <= 1 ? " Its end was not seen: the probe was changed, fails or is not measured." : "";
   const why = isUsualNow ? " It has lasted for a day, and is the new baseline." : unseen;
-  return { ...lasting, until: encodeTime(atMs), says: lasting.says.slice(0, 1_024 - why.length) + why };
+  return { ...ongoing, until: encodeTime(atMs), says: ongoing.says.slice(0, 1_024 - why.length) + why };
 }
 
 /** Drops the remedy after a change of node or mode, where it no longer applies. */
-function carrySlowdown(slowdown: Slowdown | undefined, { broken }: RoundReading): Slowdown | undefined {
-  if (broken !== "moved" || slowdown === undefined) {
+function carrySlowdown(slowdown: Slowdown | undefined, { discontinuity }: RoundReading): Slowdown | undefined {
+  if (discontinuity !== "moved" || slowdown === undefined) {
     return slowdown;
   }
   const { remedy, ...finding } = slowdown;
@@ -142,20 +142,20 @@ export function stepMonitor(
   const reading = readRound(monitor.reading, round);
   const { services, dependencies } = watchDependencies(monitor, round, reading);
   const before = carrySlowdown(monitor.slowdown, reading);
-  const lasting = lastingOf(before);
+  const ongoing = ongoingOf(before);
   const { watched, finding } = examineProbes(monitor, reading, {
     round,
     services,
     dependencies,
     changes: reading.changes,
-    lasting,
+    ongoing,
   });
   const effects = [...listFailureEffects(monitor, watched)];
   let slowdown = finding ?? before;
-  if (lasting !== undefined && !watched.some(({ track }) => isTrackSlow(track))) {
-    slowdown = endSlowdown(lasting, watched, round.atMs);
+  if (ongoing !== undefined && !watched.some(({ track }) => isTrackSlow(track))) {
+    slowdown = endSlowdown(ongoing, watched, round.atMs);
     effects.push({ tag: "slowdownEnded", slowdown });
-  } else if (lasting === undefined && slowdown !== undefined && slowdown !== before) {
+  } else if (ongoing === undefined && slowdown !== undefined && slowdown !== before) {
     effects.push({ tag: "slowdownBegan", slowdown });
   }
   const probes = new Map(watched.map(({ probe, request, track }) => [probe.name, { request, track }]));

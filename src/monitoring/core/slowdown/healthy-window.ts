@@ -22,11 +22,11 @@ export type HealthyWindow = RequestWindow & {
   readonly isProtected: boolean;
 };
 
-const ROUNDS_REMEMBERED = 3_600_000 / ROUND_MS;
+const WINDOW_ROUNDS = 3_600_000 / ROUND_MS;
 /** One round is not enough for a baseline. */
 export const HEALTHY_ROUNDS_MIN = 2;
 /** The variance of fewer rounds is unreliable, and counts only in part. */
-export const SCATTER_ROUNDS_MIN = 12;
+export const VARIANCE_ROUNDS_MIN = 12;
 const DRIFT_ROUNDS = 30_000 / ROUND_MS;
 const FASTER_ROUNDS_MAX = 300_000 / ROUND_MS;
 
@@ -70,24 +70,24 @@ export function learnRound(healthy: HealthyWindow | undefined, round: ProbeRound
 }
 
 function blendRound(healthy: HealthyWindow, round: ProbeRound): HealthyWindow {
-  const roundsCount = Math.min(healthy.roundsCount + 1, ROUNDS_REMEMBERED);
+  const roundsCount = Math.min(healthy.roundsCount + 1, WINDOW_ROUNDS);
   // A spike of seconds would outweigh many rounds, so its latency is capped and its stats are ignored.
   const deviationMsMax = Math.max(healthy.latencyMs, 15, 4 * Math.sqrt(healthy.variance));
-  const isHiccup = round.latencyMs - healthy.latencyMs > deviationMsMax;
-  const deviationMs = isHiccup ? deviationMsMax : round.latencyMs - healthy.latencyMs;
+  const isSpike = round.latencyMs - healthy.latencyMs > deviationMsMax;
+  const deviationMs = isSpike ? deviationMsMax : round.latencyMs - healthy.latencyMs;
   const blend = (old: number, fresh: number): number => old + (fresh - old) / roundsCount;
-  const scatter = (old: number, fresh: number): number =>
-    old + (fresh - old) / Math.max(roundsCount, SCATTER_ROUNDS_MIN);
+  const blendVariance = (old: number, fresh: number): number =>
+    old + (fresh - old) / Math.max(roundsCount, VARIANCE_ROUNDS_MIN);
   const driftMs = healthy.driftMs + (deviationMs - healthy.driftMs) / DRIFT_ROUNDS;
   return {
     ...healthy,
     roundsCount,
     driftMs,
-    driftVariance: scatter(healthy.driftVariance, 2 * Math.min(0, driftMs) ** 2),
+    driftVariance: blendVariance(healthy.driftVariance, 2 * Math.min(0, driftMs) ** 2),
     latencyMs: healthy.latencyMs + deviationMs / roundsCount,
-    variance: scatter(healthy.variance, deviationMs ** 2),
+    variance: blendVariance(healthy.variance, deviationMs ** 2),
     roundTripsCount: blend(healthy.roundTripsCount, round.roundTripsCount),
     probesPerMs: blend(healthy.probesPerMs, round.probesPerMs),
-    rates: isHiccup ? healthy.rates : blendRates(healthy.rates, round.rates, 1 / roundsCount),
+    rates: isSpike ? healthy.rates : blendRates(healthy.rates, round.rates, 1 / roundsCount),
   };
 }

@@ -19,7 +19,7 @@ export type CheckpointCosts = {
   readonly acknowledgeMs: number | undefined;
   readonly pagesCount: number;
   /** Fraction of time in which the engine paused the guest to throttle it. */
-  readonly braked: number;
+  readonly throttledShare: number;
 };
 
 export type SideCosts = {
@@ -50,9 +50,9 @@ export type LayerCosts = {
 };
 
 /** Key in a round's rates for the round trip from the prober to the guest's node. */
-export const PATH_FIGURE = "path";
+export const PATH_RTT_KEY = "path";
 
-const divide = (part: number, whole: number): number => (whole > 0 ? part / whole : 0);
+const divide = (part: number, total: number): number => (total > 0 ? part / total : 0);
 
 function meanMsOf(rates: LayerRates, name: string): number | undefined {
   const [ms, count] = [rates.get(`${name}/ms`), rates.get(`${name}/count`)];
@@ -96,7 +96,7 @@ function checkpointOf(rates: LayerRates): CheckpointCosts | undefined {
         saveMs: phaseMs("deviceState"),
         acknowledgeMs: sinceCopyMs === undefined ? undefined : Math.max(0, sinceCopyMs - phaseMs("deviceState")),
         pagesCount: divide(rates.get("primary/pages") ?? 0, perMs),
-        braked: rates.get("primary/phase/hold/ms") ?? 0,
+        throttledShare: rates.get("primary/phase/hold/ms") ?? 0,
       };
 }
 
@@ -109,7 +109,7 @@ export function measureCosts({ latencyMs, roundTripsCount, probesPerMs, rates }:
     roundTripsCount,
     probesPerMs,
     requestsPerMs: Math.max(probesPerMs, tripsPerMs / Math.max(1, roundTripsCount)),
-    pathMs: rates.get(PATH_FIGURE),
+    pathMs: rates.get(PATH_RTT_KEY),
     holdMs: meanMsOf(rates, "primary/hold"),
     rttMs: rates.get("primary/rtt"),
     vcpus: threadOf(rates, "primary/vcpus"),
@@ -124,22 +124,22 @@ export function measureCosts({ latencyMs, roundTripsCount, probesPerMs, rates }:
 
 /** The same work if no layer took any time. Compared with this, the shares of a request are parts of its whole time. */
 export function idealCostsOf(now: LayerCosts): LayerCosts {
-  const unhindered = (thread: ThreadLoad | undefined): ThreadLoad | undefined => thread && { ...thread, wait: 0 };
+  const withoutWait = (thread: ThreadLoad | undefined): ThreadLoad | undefined => thread && { ...thread, wait: 0 };
   const side = ({ engine, disks }: SideCosts): SideCosts => ({
-    engine: unhindered(engine),
+    engine: withoutWait(engine),
     disks: disks && new Map([...disks].map(([id, { perMs }]) => [id, { perMs, ms: 0 }])),
     pressure: 0,
     resyncsCount: 0,
   });
-  const instant = { pauseMs: 0, stopMs: 0, copyMs: 0, saveMs: 0, acknowledgeMs: 0, braked: 0 };
+  const instant = { pauseMs: 0, stopMs: 0, copyMs: 0, saveMs: 0, acknowledgeMs: 0, throttledShare: 0 };
   return {
     ...now,
     latencyMs: 0,
     pathMs: 0,
     holdMs: 0,
     rttMs: 0,
-    vcpus: unhindered(now.vcpus),
-    mainLoop: unhindered(now.mainLoop),
+    vcpus: withoutWait(now.vcpus),
+    mainLoop: withoutWait(now.mainLoop),
     throttled: 0,
     checkpoint: now.checkpoint && { ...now.checkpoint, ...instant },
     primary: side(now.primary),

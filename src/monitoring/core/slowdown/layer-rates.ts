@@ -18,9 +18,9 @@ export type SideReading = {
 const SPAN_MS_MAX = 6 * ROUND_MS;
 const PHASES = ["hold", "pause", "stop", "scan", "copy", "deviceState", "acknowledge"];
 
-type Note = (name: string, value: number | undefined) => void;
+type Recorder = (name: string, value: number | undefined) => void;
 
-function collect(role: SideRole, fill: (note: Note) => void): Map<string, number> {
+function collect(role: SideRole, fill: (record: Recorder) => void): Map<string, number> {
   const values = new Map<string, number>();
   fill((name, value) => {
     if (value !== undefined) {
@@ -30,48 +30,48 @@ function collect(role: SideRole, fill: (note: Note) => void): Map<string, number
   return values;
 }
 
-function noteThreads({ vcpus, mainLoop, engine, limit }: SideStats, note: Note): void {
+function recordThreads({ vcpus, mainLoop, engine, limit }: SideStats, record: Recorder): void {
   for (const [name, thread] of Object.entries({ vcpus, mainLoop, engine })) {
-    note(`${name}/run`, thread?.runMs);
-    note(`${name}/wait`, thread?.waitMs);
+    record(`${name}/run`, thread?.runMs);
+    record(`${name}/wait`, thread?.waitMs);
   }
-  note("throttled", limit?.throttledMs);
+  record("throttled", limit?.throttledMs);
 }
 
-function noteOutput({ hold, packetsCount, checkpoints }: SideStats, note: Note): void {
-  note("hold/count", hold?.count);
-  note("hold/ms", hold?.ms);
-  note("packets", packetsCount);
+function recordOutput({ hold, packetsCount, checkpoints }: SideStats, record: Recorder): void {
+  record("hold/count", hold?.count);
+  record("hold/ms", hold?.ms);
+  record("packets", packetsCount);
   if (checkpoints !== undefined) {
-    note("checkpoints", checkpoints.count);
-    note("pages", checkpoints.dirtyPagesCount);
+    record("checkpoints", checkpoints.count);
+    record("pages", checkpoints.dirtyPagesCount);
     for (const phase of PHASES) {
-      note(`phase/${phase}/count`, checkpoints.phases[phase]?.count);
-      note(`phase/${phase}/ms`, checkpoints.phases[phase]?.ms);
+      record(`phase/${phase}/count`, checkpoints.phases[phase]?.count);
+      record(`phase/${phase}/ms`, checkpoints.phases[phase]?.ms);
     }
   }
 }
 
 export function readSide(role: SideRole, { node, side }: MeasuredSide): SideReading {
-  const totals = collect(role, (note) => {
-    note("pressure", node.pressure?.cpuMs);
-    noteThreads(side, note);
+  const totals = collect(role, (record) => {
+    record("pressure", node.pressure?.cpuMs);
+    recordThreads(side, record);
     if (role === "primary") {
-      noteOutput(side, note);
+      recordOutput(side, record);
     }
     for (const { id, count, ms } of side.disks ?? []) {
-      note(`disk/count/${id}`, count);
-      note(`disk/ms/${id}`, ms);
+      record(`disk/count/${id}`, count);
+      record(`disk/ms/${id}`, ms);
     }
   });
   return { node: node.node, instance: side.instance, atMs: node.atMs, totals };
 }
 
-function noteMomentary({ node, side }: MeasuredSide, note: Note): void {
-  note("vcpus", side.vcpus?.count);
-  note("disks", side.disks?.length);
-  note("resyncs", node.resyncs?.count);
-  note("rtt", side.links?.find(({ carriesData }) => carriesData)?.rttMs);
+function recordGauges({ node, side }: MeasuredSide, record: Recorder): void {
+  record("vcpus", side.vcpus?.count);
+  record("disks", side.disks?.length);
+  record("resyncs", node.resyncs?.count);
+  record("rtt", side.links?.find(({ carriesData }) => carriesData)?.rttMs);
 }
 
 /**
@@ -89,8 +89,8 @@ export function measureRates(
   if (spanMs <= 0 || spanMs > SPAN_MS_MAX) {
     return new Map();
   }
-  const rates = collect(role, (note) => {
-    noteMomentary(measured, note);
+  const rates = collect(role, (record) => {
+    recordGauges(measured, record);
   });
   for (const [name, total] of now.totals) {
     const growth = total - (before.totals.get(name) ?? Infinity);
@@ -117,11 +117,11 @@ export function averageRates(rounds: readonly LayerRates[]): LayerRates {
 }
 
 /** More entries than a guest with all its disks has. Above this, the entries of removed disks are dropped. */
-const FIGURES_MAX = 400;
+const RATES_MAX = 400;
 
 /** Moves each rate towards its new value by `weight`, which is between 0 and 1. */
 export function blendRates(old: LayerRates, fresh: LayerRates, weight: number): LayerRates {
-  const blended = new Map(old.size > FIGURES_MAX ? [] : old);
+  const blended = new Map(old.size > RATES_MAX ? [] : old);
   for (const [name, rate] of fresh) {
     const known = old.get(name) ?? rate;
     blended.set(name, known + weight * (rate - known));

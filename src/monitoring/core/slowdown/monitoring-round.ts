@@ -32,8 +32,8 @@ export type MonitoringRound = {
   readonly name: string;
   readonly mode: "FaultTolerant" | "HighAvailability";
   readonly spec: MonitoringSpec;
-  /** `trouble` explains why there are no samples, with the remedy: the prober is gone, or the guest has no known address. */
-  readonly probed: Probed | { readonly trouble: string };
+  /** `problem` explains why there are no samples, with the remedy: the prober is gone, or the guest has no known address. */
+  readonly probed: Probed | { readonly problem: string };
   /** Absent while its agent does not respond. */
   readonly primary?: MeasuredSide | undefined;
   readonly standby?: MeasuredSide | undefined;
@@ -42,7 +42,7 @@ export type MonitoringRound = {
   /** The newest findings for the ProtectedVMs of `dependsOn`, by their names; absent for one that is missing or has no probes. */
   readonly dependencies: Readonly<Record<string, MonitoringStatus | undefined>>;
   /** The reason that a Service of `dependsOn` is not probed, by its name. */
-  readonly serviceTroubles?: Readonly<Record<string, string>> | undefined;
+  readonly serviceProblems?: Readonly<Record<string, string>> | undefined;
   /** Changes since the previous round that the stats do not show, such as "the spec was edited". */
   readonly changes: readonly string[];
 };

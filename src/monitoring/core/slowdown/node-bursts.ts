@@ -1,19 +1,19 @@
 /** Detection of CPU bursts from noisy neighbours, which can be mistaken for a slowdown or for the cause of a later one. */
-import { type HealthyWindow, SCATTER_ROUNDS_MIN } from "./healthy-window.ts";
+import { type HealthyWindow, VARIANCE_ROUNDS_MIN } from "./healthy-window.ts";
 import { type LayerCosts, measureCosts } from "./layer-costs.ts";
-import { slowingOf, stretchOf, waitsClearlyMore } from "./processor-time.ts";
+import { slowdownFactorOf, contentionFactorOf, waitsClearlyMore } from "./cpu-wait-time.ts";
 import { gradeSlowness, joinRounds, poolRequests, type ProbeRound } from "./request-window.ts";
 
 /** Above this factor the vCPUs wait longer than they run, so the neighbours determine most of a request's latency. */
-const CROWDED_STRETCH = 2;
+const CONTENDED_FACTOR = 2;
 
 /**
  * Returns true if the node is usually contended, and was more so in these rounds. A short baseline cannot rule that out.
  */
 export function mayBeBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
   const [now, before] = [measureCosts(joinRounds(rounds)), measureCosts(healthy)];
-  const mayWaitMore = slowingOf(now.vcpus, before.vcpus) > 1 || healthy.roundsCount < SCATTER_ROUNDS_MIN;
-  return stretchOf(before.vcpus) >= CROWDED_STRETCH && mayWaitMore;
+  const mayWaitMore = slowdownFactorOf(now.vcpus, before.vcpus) > 1 || healthy.roundsCount < VARIANCE_ROUNDS_MIN;
+  return contentionFactorOf(before.vcpus) >= CONTENDED_FACTOR && mayWaitMore;
 }
 
 /** A burst is over when no more than this part of its added waiting is left. */

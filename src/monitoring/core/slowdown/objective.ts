@@ -7,11 +7,11 @@ type ObjectiveVerdict = {
   readonly message: string;
 };
 
-const explain = ({ name, trouble }: ProbeStatus, verb: string): string =>
-  `probe ${name} ${verb}${trouble === undefined ? "" : `: ${trouble}`}`;
+const explain = ({ name, trouble: problem }: ProbeStatus, verb: string): string =>
+  `probe ${name} ${verb}${problem === undefined ? "" : `: ${problem}`}`;
 
 /** The worst probe decides. A slowdown during which every probe still meets its objective leaves the condition True. */
-export function judgeObjective(status: MonitoringStatus | undefined): ObjectiveVerdict {
+export function evaluateSlo(status: MonitoringStatus | undefined): ObjectiveVerdict {
   if (status === undefined || status.probes.length === 0) {
     return { status: "Unknown", reason: "NotMeasured", message: "no probe has received a response yet" };
   }
@@ -22,8 +22,8 @@ export function judgeObjective(status: MonitoringStatus | undefined): ObjectiveV
     return { status: "False", reason: "Failing", message: explain(failing, "fails") };
   }
   if (slow !== undefined) {
-    const lasting = status.slowdown?.until === undefined ? status.slowdown : undefined;
-    return { status: "False", reason: "Slow", message: lasting?.says ?? explain(slow, "is too slow") };
+    const ongoing = status.slowdown?.until === undefined ? status.slowdown : undefined;
+    return { status: "False", reason: "Slow", message: ongoing?.says ?? explain(slow, "is too slow") };
   }
   return unknown === undefined
     ? { status: "True", reason: "Met", message: "every probe gets its responses in time" }

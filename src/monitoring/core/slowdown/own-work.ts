@@ -29,10 +29,10 @@ function isBusyByItself(comparison: Comparison): boolean {
     return false;
   }
   // A vCPU is not runnable during a pause, nor while it needs QEMU's main thread and that thread waits.
-  const stood =
+  const blockedShare =
     (now.checkpoint === undefined ? 0 : now.checkpoint.pauseMs * now.checkpoint.perMs) + (now.mainLoop?.wait ?? 0);
-  const wanted = (now.vcpus.run + now.vcpus.wait) / now.vcpusCount;
-  return wanted > BUSY * (1 - Math.min(0.5, stood)) && (usual === now || worksMore(comparison));
+  const demand = (now.vcpus.run + now.vcpus.wait) / now.vcpusCount;
+  return demand > BUSY * (1 - Math.min(0.5, blockedShare)) && (usual === now || worksMore(comparison));
 }
 
 /** Returns true if the vCPUs were already saturated in the healthy window, so that more load does not show in the stats. */
@@ -42,7 +42,7 @@ export const hidesOwnWork = ({ now, before: { vcpus, vcpusCount }, usual }: Comp
 /** The layer of the work that keeps the guest's vCPUs busy; undefined if they are not busy, or the work is not known. */
 export function layerOfOwnWork(comparison: Comparison): Layer | undefined {
   // A process that dirties much memory also keeps the vCPUs busy, and only the checkpoint stats distinguish the two.
-  if (!isBusyByItself(comparison) || (comparison.isHeld && comparison.now.checkpoint === undefined)) {
+  if (!isBusyByItself(comparison) || (comparison.isOutputBuffered && comparison.now.checkpoint === undefined)) {
     return undefined;
   }
   return pagesFactorOf(comparison) > 1 ? "GuestMemory" : "GuestLoad";

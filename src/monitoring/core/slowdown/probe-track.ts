@@ -6,7 +6,7 @@ import { type LayerRates } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { emptyTally, type RequestTally, tallyRound } from "./request-tally.ts";
 import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
-import { findOnset, hasSpedUp, isRaised, listSuspects } from "./slowness.ts";
+import { findOnset, hasSpedUp, isElevated, listSuspects } from "./slowness.ts";
 
 export type ProbeTrack = {
   /** The rounds of the last minute in which a request was completed or pending, oldest first. */
@@ -20,7 +20,7 @@ export type ProbeTrack = {
   readonly failed: RequestTally;
   readonly failedInARowCount: number;
   /** Start of the period in which every request has failed; undefined if one succeeded in the last round. */
-  readonly unansweredSinceMs: number | undefined;
+  readonly failingSinceMs: number | undefined;
   readonly lastFailure: string | undefined;
   readonly measuredAtMs: number | undefined;
 };
@@ -34,7 +34,7 @@ export type TrackInput = {
   readonly isProtected: boolean;
   readonly objective: ProbeSpec["objective"];
   /** True if a slowdown starting in this round would have no cause other than the node's CPUs. */
-  readonly lacksOtherCause: boolean;
+  readonly hasNoOtherCause: boolean;
 };
 
 export const freshTrack: ProbeTrack = {
@@ -45,7 +45,7 @@ export const freshTrack: ProbeTrack = {
   late: emptyTally,
   failed: emptyTally,
   failedInARowCount: 0,
-  unansweredSinceMs: undefined,
+  failingSinceMs: undefined,
   lastFailure: undefined,
   measuredAtMs: undefined,
 };
@@ -53,17 +53,17 @@ export const freshTrack: ProbeTrack = {
 const RECENT_ROUNDS = 60_000 / ROUND_MS;
 const FAILED_IN_A_ROW_MAX = 3;
 /** Required success rate of a probe without an objective. */
-const ANSWERED_PERCENT = 90;
+const DEFAULT_SUCCESS_PERCENT = 90;
 /** A slowdown that lasts a full day becomes the new baseline, unless it misses the objective. */
-export const USUAL_AFTER_MS = 86_400_000;
+export const REBASELINE_AFTER_MS = 86_400_000;
 
 /** A slowdown without any response for this long is closed. */
-export const FORGOTTEN_MS = 600_000;
+export const SLOWDOWN_EXPIRY_MS = 600_000;
 
-export const isUnansweredForLong = (track: ProbeTrack, atMs: number): boolean =>
-  atMs - (track.unansweredSinceMs ?? atMs) > FORGOTTEN_MS;
+export const isFailingForLong = (track: ProbeTrack, atMs: number): boolean =>
+  atMs - (track.failingSinceMs ?? atMs) > SLOWDOWN_EXPIRY_MS;
 
-export const isTrackSlow = (track: ProbeTrack): boolean => track.slowSinceMs !== undefined || track.late.isBroken;
+export const isTrackSlow = (track: ProbeTrack): boolean => track.slowSinceMs !== undefined || track.late.isViolated;
 
 /** Clears the requests, and keeps the verdicts until new requests overturn them. */
 export function restartTrack(track: ProbeTrack): ProbeTrack {
@@ -71,35 +71,35 @@ export function restartTrack(track: ProbeTrack): ProbeTrack {
     ...track,
     recent: [],
     learntUntilMs: -Infinity,
-    late: { rounds: [], isBroken: track.late.isBroken },
-    failed: { rounds: [], isBroken: track.failed.isBroken },
+    late: { rounds: [], isViolated: track.late.isViolated },
+    failed: { rounds: [], isViolated: track.failed.isViolated },
     failedInARowCount: 0,
   };
 }
 
-function noteFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInput): ProbeTrack {
+function recordFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInput): ProbeTrack {
   const failures = samples.filter(({ failure }) => failure !== undefined);
-  const answeredAt = samples.findLastIndex(({ failure }) => failure === undefined);
-  const failedInARowCount = samples.length - 1 - answeredAt + (answeredAt < 0 ? track.failedInARowCount : 0);
+  const lastSuccessIndex = samples.findLastIndex(({ failure }) => failure === undefined);
+  const failedInARowCount = samples.length - 1 - lastSuccessIndex + (lastSuccessIndex < 0 ? track.failedInARowCount : 0);
   const counted = { atMs, count: samples.length, badCount: failures.length };
-  const failed = tallyRound(track.failed, counted, objective?.percent ?? ANSWERED_PERCENT);
+  const failed = tallyRound(track.failed, counted, objective?.percent ?? DEFAULT_SUCCESS_PERCENT);
   return {
     ...track,
-    failed: failedInARowCount >= FAILED_IN_A_ROW_MAX ? { ...failed, isBroken: true } : failed,
+    failed: failedInARowCount >= FAILED_IN_A_ROW_MAX ? { ...failed, isViolated: true } : failed,
     failedInARowCount,
-    unansweredSinceMs: answeredAt < 0 ? (track.unansweredSinceMs ?? atMs) : undefined,
+    failingSinceMs: lastSuccessIndex < 0 ? (track.failingSinceMs ?? atMs) : undefined,
     lastFailure: failures.at(-1)?.failure?.message ?? track.lastFailure,
     measuredAtMs: atMs,
   };
 }
 
-const isAnswered = ({ failure, isPending }: ProbeSample): boolean => failure === undefined && isPending !== true;
+const isSuccess = ({ failure, isPending }: ProbeSample): boolean => failure === undefined && isPending !== true;
 
-/** `waited` are oldest first, and at least one. */
-function makeRound({ recent }: ProbeTrack, waited: readonly ProbeSample[], input: TrackInput): ProbeRound {
-  const answered = waited.filter(isAnswered);
-  const ended = waited.filter(({ isPending }) => isPending !== true);
-  const hanging = waited.findLast(({ isPending }) => isPending === true);
+/** `timed` are oldest first, and at least one. */
+function createRound({ recent }: ProbeTrack, timed: readonly ProbeSample[], input: TrackInput): ProbeRound {
+  const succeeded = timed.filter(isSuccess);
+  const ended = timed.filter(({ isPending }) => isPending !== true);
+  const hanging = timed.findLast(({ isPending }) => isPending === true);
   const all = hanging === undefined ? ended : [...ended, hanging];
   const startsMs = all.map(({ ageMs, ms }) => input.atMs - ageMs - ms);
   return {
@@ -109,21 +109,21 @@ function makeRound({ recent }: ProbeTrack, waited: readonly ProbeSample[], input
     startsMs,
     latencyMs: trimmedMeanOf(all.map(({ ms }) => ms)),
     roundTripsCount:
-      medianOf(answered.map(({ roundTripsCount }) => roundTripsCount)) ?? recent.at(-1)?.roundTripsCount ?? 1,
-    probesPerMs: answered.length / input.spanMs,
+      medianOf(succeeded.map(({ roundTripsCount }) => roundTripsCount)) ?? recent.at(-1)?.roundTripsCount ?? 1,
+    probesPerMs: succeeded.length / input.spanMs,
     rates: input.rates,
     isProtected: input.isProtected,
   };
 }
 
 /** A pending or timed-out request gives a lower bound, which is meaningful only for a service that is known to respond. */
-function listWaited(track: ProbeTrack, samples: readonly ProbeSample[], atMs: number): readonly ProbeSample[] {
-  const isKnown = (track.healthy?.roundsCount ?? 0) >= HEALTHY_ROUNDS_MIN && !isUnansweredForLong(track, atMs);
+function listTimed(track: ProbeTrack, samples: readonly ProbeSample[], atMs: number): readonly ProbeSample[] {
+  const isKnown = (track.healthy?.roundsCount ?? 0) >= HEALTHY_ROUNDS_MIN && !isFailingForLong(track, atMs);
   // A hanging request may yet turn out to be a usual one of a service that always takes seconds.
   const isOverdue = ({ failure, isPending, ms }: ProbeSample): boolean =>
     (failure === undefined ? isPending === true : failure.code === "TimedOut") &&
     gradeSlowness(ms, track.healthy?.latencyMs ?? 0) >= 1;
-  return samples.filter((sample) => isAnswered(sample) || (isKnown && isOverdue(sample)));
+  return samples.filter((sample) => isSuccess(sample) || (isKnown && isOverdue(sample)));
 }
 
 /** A request that still hangs is counted when it ends. Only a round in which nothing else ended counts its overdue one as failed. */
@@ -146,12 +146,12 @@ function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackIn
 }
 
 /** Finds the time from which rounds may contain the onset of a slowdown. They are not learned until later rounds decide. */
-function findDoubtfulMs(recent: readonly ProbeRound[], newest: ProbeRound, healthy: HealthyWindow): number {
-  if (isRaised(newest.latencyMs, healthy)) {
+function findUncertainSinceMs(recent: readonly ProbeRound[], newest: ProbeRound, healthy: HealthyWindow): number {
+  if (isElevated(newest.latencyMs, healthy)) {
     return (recent.length === RECENT_ROUNDS ? recent[1]?.fromMs : undefined) ?? -Infinity;
   }
   // A slowdown that began within a usual round has reached its last request.
-  return isRaised(newest.requestsMs.at(-1) ?? 0, healthy) ? newest.fromMs : Infinity;
+  return isElevated(newest.requestsMs.at(-1) ?? 0, healthy) ? newest.fromMs : Infinity;
 }
 
 function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
@@ -165,7 +165,7 @@ function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInp
     // The usual rounds from before the onset must not count towards its end.
     return { ...track, slowSinceMs, recent: suspects };
   }
-  return learnBefore(track, findDoubtfulMs(recent, newest, healthy), input);
+  return learnBefore(track, findUncertainSinceMs(recent, newest, healthy), input);
 }
 
 function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
@@ -179,7 +179,7 @@ function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): 
     const mildMs = Math.min(2 * healthy.latencyMs, input.objective?.latencyMs ?? Infinity);
     return { ...ended, healthy: recent.filter(({ latencyMs }) => latencyMs <= mildMs).reduce(learnRound, healthy) };
   }
-  return input.atMs - slowSinceMs >= USUAL_AFTER_MS && !track.late.isBroken
+  return input.atMs - slowSinceMs >= REBASELINE_AFTER_MS && !track.late.isViolated
     ? { ...ended, healthy: startHealthy(joinRounds(recent), input.isProtected, recent.length) }
     : track;
 }
@@ -188,16 +188,16 @@ function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): 
 export function stepTrack(before: ProbeTrack, input: TrackInput): ProbeTrack {
   const samples = input.samples.toSorted((one, other) => other.ageMs - one.ageMs);
   const ended = listCounted(samples);
-  const counted = ended.length === 0 ? before : noteFailures(before, { ...input, samples: ended });
-  const waited = listWaited(counted, samples, input.atMs);
-  if (waited.length === 0) {
+  const counted = ended.length === 0 ? before : recordFailures(before, { ...input, samples: ended });
+  const timed = listTimed(counted, samples, input.atMs);
+  if (timed.length === 0) {
     return counted;
   }
   const { objective } = input;
-  const round = makeRound(counted, waited, input);
-  const answered = waited.filter(isAnswered);
-  const lateCount = answered.filter(({ ms }) => ms > (objective?.latencyMs ?? Infinity)).length;
-  const lateness = { atMs: round.fromMs, count: answered.length, badCount: lateCount };
+  const round = createRound(counted, timed, input);
+  const succeeded = timed.filter(isSuccess);
+  const lateCount = succeeded.filter(({ ms }) => ms > (objective?.latencyMs ?? Infinity)).length;
+  const lateness = { atMs: round.fromMs, count: succeeded.length, badCount: lateCount };
   const track = {
     ...counted,
     recent: [...counted.recent.slice(1 - RECENT_ROUNDS), round],

@@ -3,10 +3,10 @@ import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type ProbeStatus } from "../../../api/monitoring-status.ts";
 import { type ProbeSample } from "../../api/prober-protocol.ts";
 import {
-  FORGOTTEN_MS,
+  SLOWDOWN_EXPIRY_MS,
   freshTrack,
   isTrackSlow,
-  isUnansweredForLong,
+  isFailingForLong,
   type ProbeTrack,
   restartTrack,
   stepTrack,
@@ -17,50 +17,50 @@ import { listSuspects } from "./slowness.ts";
 import { describeTrack } from "./track-status.ts";
 
 /** A request times out after ten seconds, so a running probe has a sample within this time. */
-const SILENT_MS = 20_000;
+const SAMPLE_TIMEOUT_MS = 20_000;
 
-function forgetUnanswered(track: ProbeTrack, atMs: number): ProbeTrack {
-  return isUnansweredForLong(track, atMs) ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally } : track;
+function expireSlowdown(track: ProbeTrack, atMs: number): ProbeTrack {
+  return isFailingForLong(track, atMs) ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally } : track;
 }
 
 /** A move resets the healthy window, unless the probe was slow: a remedy that did not help is not the new normal. */
-function prepare(track: ProbeTrack, { broken, round }: RoundReading): ProbeTrack {
-  if (round.atMs - (track.measuredAtMs ?? round.atMs) > FORGOTTEN_MS) {
+function prepare(track: ProbeTrack, { discontinuity, round }: RoundReading): ProbeTrack {
+  if (round.atMs - (track.measuredAtMs ?? round.atMs) > SLOWDOWN_EXPIRY_MS) {
     return { ...restartTrack(track), slowSinceMs: undefined, late: emptyTally, measuredAtMs: undefined };
   }
-  if (broken === undefined) {
+  if (discontinuity === undefined) {
     return track;
   }
   const { healthy, recent } = track;
   const wasSlow = isTrackSlow(track) || (healthy !== undefined && listSuspects(recent, healthy).length > 1);
-  return { ...restartTrack(track), healthy: broken === "moved" && !wasSlow ? undefined : healthy };
+  return { ...restartTrack(track), healthy: discontinuity === "moved" && !wasSlow ? undefined : healthy };
 }
 
-function findSilence({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): string | undefined {
-  return atMs - measuredAtMs > SILENT_MS
+function explainMissingSamples({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): string | undefined {
+  return atMs - measuredAtMs > SAMPLE_TIMEOUT_MS
     ? "the prober has no result yet; if this persists, check the log of its pod"
     : undefined;
 }
 
-type Seen = {
+type Observation = {
   readonly samples: readonly ProbeSample[] | undefined;
   /** The reason that this target is not probed. */
-  readonly trouble?: string | undefined;
+  readonly problem?: string | undefined;
   /** True if a slowdown starting in this round would have no cause other than the node's CPUs. */
-  readonly lacksOtherCause?: boolean;
+  readonly hasNoOtherCause?: boolean;
 };
 
 export function watchProbe(
   probe: Pick<ProbeSpec, "name" | "objective">,
   before: ProbeTrack | undefined,
   reading: RoundReading,
-  { samples = [], trouble, lacksOtherCause }: Seen,
+  { samples = [], problem, hasNoOtherCause }: Observation,
 ): { readonly track: ProbeTrack; readonly status: ProbeStatus } {
   const { round, spanMs, rates } = reading;
-  const prepared = prepare(forgetUnanswered(before ?? freshTrack, round.atMs), reading);
+  const prepared = prepare(expireSlowdown(before ?? freshTrack, round.atMs), reading);
   // A probe without its password has sent no request to the guest.
-  const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
-  const hindrance = trouble ?? reading.trouble ?? unasked;
+  const credentialsProblem = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
+  const blocker = problem ?? reading.problem ?? credentialsProblem;
   const input = {
     atMs: round.atMs,
     spanMs,
@@ -68,8 +68,8 @@ export function watchProbe(
     rates,
     isProtected: round.isInSync,
     objective: probe.objective,
-    lacksOtherCause: lacksOtherCause === true,
+    hasNoOtherCause: hasNoOtherCause === true,
   };
-  const track = hindrance === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
-  return { track, status: describeTrack(probe, track, hindrance ?? findSilence(track, round.atMs)) };
+  const track = blocker === undefined && samples.length > 0 ? stepTrack(prepared, input) : prepared;
+  return { track, status: describeTrack(probe, track, blocker ?? explainMissingSamples(track, round.atMs)) };
 }

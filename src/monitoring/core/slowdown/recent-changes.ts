@@ -1,15 +1,15 @@
 /** Log of recent changes around a guest. A slowdown lists them as facts, never as its cause. */
 import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
 
-export type NotedChange = { readonly atMs: number; readonly says: string };
+export type RecordedChange = { readonly atMs: number; readonly message: string };
 type Sides = Pick<MonitoringRound, "primary" | "standby" | "isInSync">;
 
-const KEPT_MAX = 16;
+const RETAINED_MAX = 16;
 const NEAR_MS = 60_000;
-const NAMED_MAX = 4;
+const LISTED_MAX = 4;
 
 /** Formats a time like `10:42 UTC`. */
-export const writeUtcMinute = (timeMs: number): string => `${new Date(timeMs).toISOString().slice(11, 16)} UTC`;
+export const formatUtcMinute = (timeMs: number): string => `${new Date(timeMs).toISOString().slice(11, 16)} UTC`;
 
 function compareNodes(before: MeasuredSide | undefined, now: MeasuredSide | undefined): readonly string[] {
   if (before === undefined || before.node.node !== now?.node.node) {
@@ -30,13 +30,13 @@ function compareLimits(before: MeasuredSide | undefined, now: MeasuredSide | und
     : [`the VM's CPU limit changed to ${fresh.cores ?? "none"}`];
 }
 
-/** `told` lists the changes that the stats do not show. */
-export function noteChanges(
-  noted: readonly NotedChange[],
+/** `reported` lists the changes that the stats do not show. */
+export function recordChanges(
+  recorded: readonly RecordedChange[],
   before: Sides | undefined,
   now: MonitoringRound,
-  told: readonly string[],
-): readonly NotedChange[] {
+  reported: readonly string[],
+): readonly RecordedChange[] {
   const seen =
     before === undefined
       ? []
@@ -48,15 +48,15 @@ export function noteChanges(
             ? []
             : [`the standby ${now.isInSync ? "came into" : "fell out of"} sync`]),
         ];
-  const fresh = [...told, ...seen].map((says) => ({ atMs: now.atMs, says }));
-  return fresh.length === 0 ? noted : [...noted, ...fresh].slice(-KEPT_MAX);
+  const fresh = [...reported, ...seen].map((message) => ({ atMs: now.atMs, message }));
+  return fresh.length === 0 ? recorded : [...recorded, ...fresh].slice(-RETAINED_MAX);
 }
 
-/** Adds to `named` what changed within a minute of the onset, such as `At 10:41 UTC a resync began on node-a`. */
-export function nameChanges(named: readonly string[], noted: readonly NotedChange[], sinceMs: number): string[] {
-  const near = noted
+/** Adds to `listed` what changed within a minute of the onset, such as `At 10:41 UTC a resync began on node-a`. */
+export function listChangesNearOnset(listed: readonly string[], recorded: readonly RecordedChange[], sinceMs: number): string[] {
+  const near = recorded
     .filter(({ atMs }) => Math.abs(atMs - sinceMs) <= NEAR_MS)
     .toSorted((one, other) => Math.abs(one.atMs - sinceMs) - Math.abs(other.atMs - sinceMs))
-    .map(({ atMs, says }) => `At ${writeUtcMinute(atMs)} ${says}`.slice(0, 256));
-  return [...new Set([...named, ...near])].slice(0, NAMED_MAX);
+    .map(({ atMs, message }) => `At ${formatUtcMinute(atMs)} ${message}`.slice(0, 256));
+  return [...new Set([...listed, ...near])].slice(0, LISTED_MAX);
 }

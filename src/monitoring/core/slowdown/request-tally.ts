@@ -3,9 +3,9 @@ import { ROUND_MS } from "./monitoring-round.ts";
 import { sumOf } from "./request-window.ts";
 
 type Counted = { readonly atMs: number; readonly count: number; readonly badCount: number };
-export type RequestTally = { readonly rounds: readonly Counted[]; readonly isBroken: boolean };
+export type RequestTally = { readonly rounds: readonly Counted[]; readonly isViolated: boolean };
 
-export const emptyTally: RequestTally = { rounds: [], isBroken: false };
+export const emptyTally: RequestTally = { rounds: [], isViolated: false };
 
 /** Five minutes are 300 requests: with fewer, 99 % could not be distinguished from 100 %. */
 const ROUNDS_MAX = 300_000 / ROUND_MS;
@@ -23,14 +23,14 @@ export const countBad = (rounds: readonly Counted[]): number => sumOf(rounds.map
 const allowedOf = (rounds: readonly Counted[], percent: number): number =>
   (Math.max(countRequests(rounds), REQUESTS_MIN) * (100 - percent)) / 100;
 
-function breaks(rounds: readonly Counted[], percent: number): boolean {
+function violates(rounds: readonly Counted[], percent: number): boolean {
   const bad = rounds.filter(({ badCount }) => badCount > 0);
   const last = rounds.slice(-OUTAGE_ROUNDS);
   const isOutage = last.length === OUTAGE_ROUNDS && countBad(last) === countRequests(last);
   return isOutage || (bad.length > 1 && countBad(bad) >= BAD_MIN && countBad(bad) > allowedOf(rounds, percent));
 }
 
-function isMended(rounds: readonly Counted[], percent: number): boolean {
+function hasRecovered(rounds: readonly Counted[], percent: number): boolean {
   const lastBadAt = rounds.findLastIndex(({ badCount }) => badCount > 0);
   const goodCount = countRequests(rounds.slice(lastBadAt + 1));
   if (lastBadAt < 0) {
@@ -48,11 +48,11 @@ export function tallyRound(tally: RequestTally, round: Counted, percent: number)
     return tally;
   }
   const rounds = [...tally.rounds.slice(1 - ROUNDS_MAX), round];
-  if (!tally.isBroken) {
-    return { rounds, isBroken: round.badCount > 0 && breaks(rounds, percent) };
+  if (!tally.isViolated) {
+    return { rounds, isViolated: round.badCount > 0 && violates(rounds, percent) };
   }
   // Drop the bad rounds on recovery, or the next bad request would violate the objective again.
-  return isMended(rounds, percent)
-    ? { rounds: rounds.slice(rounds.findLastIndex(({ badCount }) => badCount > 0) + 1), isBroken: false }
-    : { rounds, isBroken: true };
+  return hasRecovered(rounds, percent)
+    ? { rounds: rounds.slice(rounds.findLastIndex(({ badCount }) => badCount > 0) + 1), isViolated: false }
+    : { rounds, isViolated: true };
 }

@@ -49,8 +49,8 @@ export const poolRequests = (rounds: readonly ProbeRound[]): readonly number[] =
 
 export function joinRounds(rounds: readonly ProbeRound[]): RequestWindow {
   // Layers count work when it ends, so a layer that is stuck looks idle in the rounds since the last response.
-  const answeredAt = rounds.findLastIndex(({ probesPerMs }) => probesPerMs > 0);
-  const counted = answeredAt < 0 ? rounds : rounds.slice(0, answeredAt + 1);
+  const lastSuccessIndex = rounds.findLastIndex(({ probesPerMs }) => probesPerMs > 0);
+  const counted = lastSuccessIndex < 0 ? rounds : rounds.slice(0, lastSuccessIndex + 1);
   return {
     latencyMs: trimmedMeanOf(poolRequests(rounds)),
     roundTripsCount: meanOf(rounds.map(({ roundTripsCount }) => roundTripsCount)),

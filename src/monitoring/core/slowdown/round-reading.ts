@@ -1,10 +1,10 @@
 /**
  * Round data that all probes of a guest share: the layers' rates, whether the guest has moved, and whether samples count.
  */
-import { PATH_FIGURE } from "./layer-costs.ts";
+import { PATH_RTT_KEY } from "./layer-costs.ts";
 import { type LayerRates, measureRates, readSide, type SideReading } from "./layer-rates.ts";
 import { type MonitoringRound, type Probed, ROUND_MS } from "./monitoring-round.ts";
-import { type NotedChange, noteChanges } from "./recent-changes.ts";
+import { type RecordedChange, recordChanges } from "./recent-changes.ts";
 import { medianOf } from "./request-window.ts";
 
 export type RoundReading = {
@@ -13,12 +13,12 @@ export type RoundReading = {
   readonly sides: { readonly primary?: SideReading; readonly standby?: SideReading };
   readonly spanMs: number;
   readonly rates: LayerRates;
-  readonly changes: readonly NotedChange[];
+  readonly changes: readonly RecordedChange[];
   readonly movedAtMs: number;
   /** `moved`: to another node or mode. `gap`: rounds are missing, or the clock was set. */
-  readonly broken: "moved" | "gap" | undefined;
+  readonly discontinuity: "moved" | "gap" | undefined;
   /** The reason that this round's samples are unusable. */
-  readonly trouble: string | undefined;
+  readonly problem: string | undefined;
 };
 
 /** After a takeover caches are cold and connections catch up, which is not a slowdown. */
@@ -27,9 +27,9 @@ const GAP_MS = 6 * ROUND_MS;
 /** A prober that waits for a CPU for this fraction of the time measures mostly itself. */
 const PROBER_WAIT_MAX = 0.25;
 
-function findTrouble(probed: MonitoringRound["probed"], sinceMovedMs: number): string | undefined {
-  if ("trouble" in probed) {
-    return probed.trouble;
+function findProblem(probed: MonitoringRound["probed"], sinceMovedMs: number): string | undefined {
+  if ("problem" in probed) {
+    return probed.problem;
   }
   if (sinceMovedMs >= 0 && sinceMovedMs < SETTLING_MS) {
     return "the VM has just changed its node or its mode; evaluation resumes after 30 s";
@@ -53,8 +53,8 @@ function readLayers(last: RoundReading | undefined, round: MonitoringRound): Pic
     }
   }
   // A saturated link delays most round trips. A prober that is late now and then delays a few, which the median leaves out.
-  const pathMs = "trouble" in round.probed ? undefined : medianOf(round.probed.pathMs);
-  return { sides, rates: pathMs === undefined ? rates : rates.set(PATH_FIGURE, pathMs) };
+  const pathMs = "problem" in round.probed ? undefined : medianOf(round.probed.pathMs);
+  return { sides, rates: pathMs === undefined ? rates : rates.set(PATH_RTT_KEY, pathMs) };
 }
 
 function findMove(last: RoundReading, { primary, mode }: MonitoringRound): string | undefined {
@@ -73,15 +73,15 @@ export function readRound(last: RoundReading | undefined, round: MonitoringRound
   const gap = spanMs <= 0 || spanMs > GAP_MS ? "gap" : undefined;
   const moved =
     move === undefined
-      ? ({ movedAtMs: before.movedAtMs, broken: gap, told: round.changes } as const)
-      : ({ movedAtMs: atMs, broken: "moved", told: [move, ...round.changes] } as const);
+      ? ({ movedAtMs: before.movedAtMs, discontinuity: gap, reported: round.changes } as const)
+      : ({ movedAtMs: atMs, discontinuity: "moved", reported: [move, ...round.changes] } as const);
   return {
     round: { atMs, mode, primary, standby, isInSync },
     ...readLayers(last, round),
     spanMs: gap === undefined ? spanMs : ROUND_MS,
-    changes: noteChanges(before.changes, before.round, round, moved.told),
+    changes: recordChanges(before.changes, before.round, round, moved.reported),
     movedAtMs: moved.movedAtMs,
-    broken: moved.broken,
-    trouble: findTrouble(round.probed, atMs - moved.movedAtMs),
+    discontinuity: moved.discontinuity,
+    problem: findProblem(round.probed, atMs - moved.movedAtMs),
   };
 }

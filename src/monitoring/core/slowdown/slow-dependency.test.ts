@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { BLINDS } from "../../../../test/monitoring/blindness.ts";
-import { type Circumstances, MadeUpGuest } from "../../../../test/monitoring/made-up-guest.ts";
+import { ABLATIONS } from "../../../../test/monitoring/layer-ablation.ts";
+import { type Conditions, SyntheticGuest } from "../../../../test/monitoring/synthetic-guest.ts";
 import { present } from "../../../lib/assert.ts";
 
 const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
@@ -9,19 +9,19 @@ const WAITING = { latencyMs: 280 };
 
 /** Guests that each depend on one other, and know its findings of the round before. */
 function connect(needs: Readonly<Record<string, string | undefined>>): {
-  guest: (name: string) => MadeUpGuest;
-  live: (seconds: number, circumstances: Readonly<Record<string, Circumstances>>) => void;
+  guest: (name: string) => SyntheticGuest;
+  live: (seconds: number, circumstances: Readonly<Record<string, Conditions>>) => void;
 } {
   const guests = Object.entries(needs).map(([name, protectedVm]) => {
     const dependsOn = protectedVm === undefined ? [] : [{ protectedVm }];
-    return [name, new MadeUpGuest({ name, dependsOn }).live(120)] as const;
+    return [name, new SyntheticGuest({ name, dependsOn }).run(120)] as const;
   });
   return {
     guest: (name) => present(new Map(guests).get(name), name),
     live: (seconds, circumstances) => {
       for (let passed = 0; passed < seconds; passed += 5) {
         const dependencies = Object.fromEntries(guests.map(([name, { status }]) => [name, status]));
-        guests.forEach(([name, guest]) => guest.live(5, circumstances[name], (round) => ({ ...round, dependencies })));
+        guests.forEach(([name, guest]) => guest.run(5, circumstances[name], (round) => ({ ...round, dependencies })));
       }
     },
   };
@@ -76,13 +76,13 @@ test("a dependency that is fast again is not blamed, though its slowdown has not
 });
 
 test("a dependency's spike is not blamed for a guest that has slowed by a larger factor", () => {
-  const ledger = new MadeUpGuest({ name: "ledger" }).live(120, { latencyMs: 200 }).live(5, { latencyMs: 500 });
-  const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }] }).live(120);
-  orders.live(10, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
+  const ledger = new SyntheticGuest({ name: "ledger" }).run(120, { latencyMs: 200 }).run(5, { latencyMs: 500 });
+  const orders = new SyntheticGuest({ dependsOn: [{ protectedVm: "ledger" }] }).run(120);
+  orders.run(10, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
   expect(orders.slowdown.causes).toEqual([]);
 });
 
-test.each<[string, Circumstances, Circumstances, string]>([
+test.each<[string, Conditions, Conditions, string]>([
   ["is busy by itself", { latencyMs: 200, vcpuRun: 0.9 }, WAITING, "GuestLoad"],
   ["has lost far less, and much of that on its link", { latencyMs: 140, pathMs: 61 }, SLOW_DISK, "ClientLink"],
 ])("a slow dependency has no share of a guest that %s", (_, orders, ledger, layer) => {
@@ -98,9 +98,9 @@ test("what a dependency loses to the same node is not charged to a guest that do
 });
 
 test("a dependency that has always missed its objective has not slowed", () => {
-  const ledger = new MadeUpGuest({ name: "ledger", objective: { latencyMs: 100 } }).live(150, SLOW_DISK);
-  const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }] }).live(120);
-  orders.live(30, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
+  const ledger = new SyntheticGuest({ name: "ledger", objective: { latencyMs: 100 } }).run(150, SLOW_DISK);
+  const orders = new SyntheticGuest({ dependsOn: [{ protectedVm: "ledger" }] }).run(120);
+  orders.run(30, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
   expect(orders.slowdown.causes).toEqual([]);
 });
 
@@ -118,10 +118,10 @@ test("a dependency behind the same narrow link adds to the link's share", () => 
 });
 
 test("a dependency is not blamed for what may lie below both, unless its cause is its own", () => {
-  const findCauses = (slow: Circumstances): readonly string[] => {
-    const ledger = new MadeUpGuest({ name: "ledger", alter: BLINDS.ClientLink }).live(120).live(30, slow);
-    const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }], alter: BLINDS.ClientLink }).live(120);
-    return orders.live(30, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } })).slowdown.causes;
+  const findCauses = (slow: Conditions): readonly string[] => {
+    const ledger = new SyntheticGuest({ name: "ledger", alter: ABLATIONS.ClientLink }).run(120).run(30, slow);
+    const orders = new SyntheticGuest({ dependsOn: [{ protectedVm: "ledger" }], alter: ABLATIONS.ClientLink }).run(120);
+    return orders.run(30, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } })).slowdown.causes;
   };
   expect([findCauses({ ...WAITING, pathMs: 241 }), findCauses(SLOW_DISK)]).toEqual([[], ["Dependency"]]);
 });
@@ -140,21 +140,21 @@ test.each([{ a: "b", b: "a" }, { a: "b", b: "c", c: "a" }, { a: "a" }])("the cyc
 });
 
 test("a Service that responds more slowly is the cause", () => {
-  const guest = new MadeUpGuest({ dependsOn: [{ service: "payments" }] })
-    .live(120)
-    .live(30, { ...WAITING, serviceMs: 230 });
+  const guest = new SyntheticGuest({ dependsOn: [{ service: "payments" }] })
+    .run(120)
+    .run(30, { ...WAITING, serviceMs: 230 });
   expect(guest.slowdown.says).toEqual(textWith("228", "240 ms", "Service payments"));
   expect(guest.status.dependencies).toEqual([{ kind: "Service", name: "payments", state: "Slow", latencyMs: 230 }]);
 });
 
 test("unmeasured dependencies have a reason, and a slowdown lists them as unmeasured", () => {
-  const guest = new MadeUpGuest({
+  const guest = new SyntheticGuest({
     dependsOn: [{ protectedVm: "constructor" }, { service: "payments" }],
-    alter: (round) => ({ ...round, serviceTroubles: { payments: "there is no such Service" } }),
+    alter: (round) => ({ ...round, serviceProblems: { payments: "there is no such Service" } }),
   });
-  expect(guest.live(120).status.dependencies).toMatchObject([
+  expect(guest.run(120).status.dependencies).toMatchObject([
     { state: "Unknown", trouble: textWith("spec.monitoring.probes") },
     { state: "Unknown", trouble: "there is no such Service" },
   ]);
-  expect(guest.live(30, WAITING).slowdown.unmeasured).toEqual(["Dependency"]);
+  expect(guest.run(30, WAITING).slowdown.unmeasured).toEqual(["Dependency"]);
 });

@@ -34,7 +34,7 @@ const STALE_MS = 60_000;
 const ARROW = " -> ";
 
 /** The subject of a share, such as `ledger -> db: volume db-data on node-a`. The guests that depend on this one read it. */
-export const writeChain = ({ chain, cause }: SlowDependency): string =>
+export const formatDependencyChain = ({ chain, cause }: SlowDependency): string =>
   `${chain.join(ARROW)}${cause === undefined ? "" : `: ${cause}`}`;
 
 /** An own entry only: a ProtectedVM may be called `constructor`. */
@@ -79,17 +79,17 @@ function followChain(found: SlowDependency, subject: string, own: string): SlowD
 }
 
 /** A new leader's finding has no healthy latency, because the baseline stats are lost. The probe's status still has it. */
-function recallHealthy(slowdown: Slowdown, probe: ProbeStatus | undefined): Slowdown {
-  const recalled = { ...slowdown, healthyMs: slowdown.healthyMs ?? probe?.healthyMs };
-  return isSlower(recalled) ? recalled : slowdown;
+function restoreBaseline(slowdown: Slowdown, probe: ProbeStatus | undefined): Slowdown {
+  const restored = { ...slowdown, healthyMs: slowdown.healthyMs ?? probe?.healthyMs };
+  return isSlower(restored) ? restored : slowdown;
 }
 
-function askProtectedVm(round: MonitoringRound, name: string, sinceMs: number): SlowDependency | undefined {
+function checkProtectedVm(round: MonitoringRound, name: string, sinceMs: number): SlowDependency | undefined {
   const { slowdown, probes = [] } = findingsOf(round, name) ?? {};
   if (slowdown !== undefined && slowdown.until === undefined) {
     const probe = probes.find((each) => each.name === slowdown.probe);
     return Date.parse(slowdown.since) <= sinceMs + SAME_TIME_MS
-      ? followSlowdown(name, recallHealthy(slowdown, probe), round.name, probe?.latencyMs ?? Infinity)
+      ? followSlowdown(name, restoreBaseline(slowdown, probe), round.name, probe?.latencyMs ?? Infinity)
       : undefined;
   }
   // The findings of a dependency are a round older than the guest's own, so its slowdown may not be declared yet.
@@ -105,7 +105,7 @@ function askProtectedVm(round: MonitoringRound, name: string, sinceMs: number): 
     : { ...worst, chain: [name], cause: undefined, remedy: undefined };
 }
 
-function askService(name: string, track: ProbeTrack | undefined, sinceMs: number): SlowDependency | undefined {
+function checkService(name: string, track: ProbeTrack | undefined, sinceMs: number): SlowDependency | undefined {
   if (track?.healthy === undefined || (track.slowSinceMs ?? Infinity) > sinceMs + SAME_TIME_MS) {
     return undefined;
   }
@@ -114,11 +114,11 @@ function askService(name: string, track: ProbeTrack | undefined, sinceMs: number
 }
 
 /** Two guests that are slow together may have one cause below both. Only a layer that is measured can be ruled out. */
-const mayBeSibling = ({ layer }: SlowDependency, unmeasured: readonly Layer[]): boolean =>
+const mayShareCause = ({ layer }: SlowDependency, unmeasured: readonly Layer[]): boolean =>
   layer === undefined ? unmeasured.length > 0 : unmeasured.includes(layer);
 
 /** A dependency's time is a part of the guest's, so as the cause it has grown by the larger factor. Less may be a spike. */
-const mayBeHiccup = ({ undeclaredFactor = Infinity }: SlowDependency, factor: number): boolean =>
+const mayBeSpike = ({ undeclaredFactor = Infinity }: SlowDependency, factor: number): boolean =>
   undeclaredFactor < Math.min(2, factor);
 
 /** Of the dependencies that slowed no later than the guest, the one that slowed most. The guest takes `factor` times as long. */
@@ -131,12 +131,12 @@ export function findSlowDependency(
   return (round.spec.dependsOn ?? [])
     .map(({ protectedVm, service = "" }) =>
       protectedVm === undefined
-        ? askService(service, services.get(service), sinceMs)
-        : askProtectedVm(round, protectedVm, sinceMs),
+        ? checkService(service, services.get(service), sinceMs)
+        : checkProtectedVm(round, protectedVm, sinceMs),
     )
     .filter((found) => found !== undefined)
-    .filter((found) => found.extraMs > 0 && found.chain[0] !== round.name && !mayBeSibling(found, unmeasured))
-    .filter((found) => !mayBeHiccup(found, factor))
+    .filter((found) => found.extraMs > 0 && found.chain[0] !== round.name && !mayShareCause(found, unmeasured))
+    .filter((found) => !mayBeSpike(found, factor))
     .toSorted((one, other) => other.extraMs - one.extraMs)[0];
 }
 
@@ -149,20 +149,20 @@ export function describeProtectedVm(round: MonitoringRound, name: string): Depen
       WORST_FIRST.indexOf(one.state) - WORST_FIRST.indexOf(other.state) ||
       (other.latencyMs ?? 0) - (one.latencyMs ?? 0),
   );
-  const trouble = `ProtectedVM ${name} is missing or is not measured: create it, and give it spec.monitoring.probes`;
-  return describeDependency("ProtectedVM", name, worst ?? { state: "Unknown", trouble });
+  const problem = `ProtectedVM ${name} is missing or is not measured: create it, and give it spec.monitoring.probes`;
+  return describeDependency("ProtectedVM", name, worst ?? { state: "Unknown", trouble: problem });
 }
 
 export function describeDependency(
   kind: DependencyStatus["kind"],
   name: string,
-  { state, latencyMs, trouble }: Omit<DependencyStatus, "kind" | "name">,
+  { state, latencyMs, trouble: problem }: Omit<DependencyStatus, "kind" | "name">,
 ): DependencyStatus {
   return {
     kind,
     name,
     state,
     ...(latencyMs === undefined ? {} : { latencyMs }),
-    ...(trouble === undefined ? {} : { trouble }),
+    ...(problem === undefined ? {} : { trouble: problem }),
   };
 }

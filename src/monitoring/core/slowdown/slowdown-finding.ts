@@ -8,7 +8,7 @@ import { idealCostsOf, measureCosts } from "./layer-costs.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
 import { dropPastBurst } from "./node-bursts.ts";
 import { type ProbeTrack } from "./probe-track.ts";
-import { nameChanges, type NotedChange } from "./recent-changes.ts";
+import { listChangesNearOnset, type RecordedChange } from "./recent-changes.ts";
 import {
   gradeSlowness,
   joinRounds,
@@ -17,10 +17,10 @@ import {
   type RequestWindow,
   trimmedMeanOf,
 } from "./request-window.ts";
-import { findSlowDependency, type SlowDependency, writeChain } from "./slow-dependency.ts";
+import { findSlowDependency, type SlowDependency, formatDependencyChain } from "./slow-dependency.ts";
 import { chooseRemedy } from "./slowdown-remedy.ts";
-import { nameSubject, writeSlowdown } from "./slowdown-messages.ts";
-import { isRaised, isSlowRound } from "./slowness.ts";
+import { formatShareSubject, formatSlowdownMessage } from "./slowdown-messages.ts";
+import { isElevated, isSlowRound } from "./slowness.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 import { sharedMsOf, toTenths } from "./track-status.ts";
 
@@ -30,9 +30,9 @@ export type SlowdownContext = {
   readonly round: MonitoringRound;
   readonly services: ReadonlyMap<string, ProbeTrack>;
   readonly dependencies: readonly DependencyStatus[];
-  readonly changes: readonly NotedChange[];
+  readonly changes: readonly RecordedChange[];
   /** The finding of the round before, while the same slowdown lasts. */
-  readonly lasting: Slowdown | undefined;
+  readonly ongoing: Slowdown | undefined;
 };
 
 type Evidence = SlowProbe & {
@@ -51,7 +51,7 @@ function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): Request
 
 /** Selecting only slow rounds adds a bias that no layer explains, so milder ones count too. */
 function widen(slow: readonly ProbeRound[], all: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
-  const raised = all.filter(({ latencyMs }) => isRaised(latencyMs, healthy));
+  const raised = all.filter(({ latencyMs }) => isElevated(latencyMs, healthy));
   const isSlow = (rounds: readonly ProbeRound[]): boolean =>
     gradeSlowness(trimmedMeanOf(poolRequests(rounds)), healthy.latencyMs) >= 1;
   return raised.length > slow.length && isSlow(raised) && isSlow(raised.slice(1)) ? raised : slow;
@@ -77,11 +77,11 @@ function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
     return undefined;
   }
   const window = joinSlowRounds(usual === undefined ? rounds : widen(rounds, since, usual), sinceMs);
-  return { ...slow, window, ...chooseMeasure(window, healthy, limitMs), sinceMs };
+  return { ...slow, window, ...chooseBaseline(window, healthy, limitMs), sinceMs };
 }
 
 /** The objective may be missed before the slowdown stands out from the noise. The healthy window is still its baseline. */
-function chooseMeasure(
+function chooseBaseline(
   { latencyMs }: RequestWindow,
   usual: HealthyWindow | undefined,
   limitMs: number,
@@ -102,7 +102,7 @@ function compare({ window, healthy }: Evidence, round: MonitoringRound): Compari
     now,
     usual,
     before: healthy === undefined ? idealCostsOf(now) : usual,
-    isHeld: round.mode === "FaultTolerant",
+    isOutputBuffered: round.mode === "FaultTolerant",
     hasStandby: round.isInSync || round.standby !== undefined,
   };
 }
@@ -114,7 +114,7 @@ function listShares(
 ): Slowdown["shares"] {
   return shares.map((share) => {
     const isDependency = share.layer === "Dependency" && dependency !== undefined;
-    const subject = isDependency ? writeChain(dependency) : nameSubject(share, round);
+    const subject = isDependency ? formatDependencyChain(dependency) : formatShareSubject(share, round);
     return { layer: share.layer, ms: share.ms, subject: subject.slice(0, 512) };
   });
 }
@@ -128,7 +128,7 @@ const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Re
 function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
   const { extraMs = 0, shares = [] } = dependency ?? {};
   const shared = shares.filter(
-    (share) => SHARED_LAYERS.includes(share.layer) && nameSubject(share, round) === share.subject,
+    (share) => SHARED_LAYERS.includes(share.layer) && formatShareSubject(share, round) === share.subject,
   );
   const links = fitParts(shared, extraMs).filter(({ layer }) => layer !== "NodeProcessor");
   return [...links, { layer: "Dependency", ms: growthOf(extraMs, totalMsOf(shared)) }];
@@ -136,10 +136,10 @@ function chargeDependency(dependency: SlowDependency | undefined, round: Monitor
 
 function explain(
   evidence: Evidence,
-  { round, services, dependencies, changes: noted, lasting }: SlowdownContext,
+  { round, services, dependencies, changes: recorded, ongoing }: SlowdownContext,
 ): Slowdown {
   const { probe, isOccasional } = evidence;
-  const sinceMs = lasting === undefined ? evidence.sinceMs : Date.parse(lasting.since);
+  const sinceMs = ongoing === undefined ? evidence.sinceMs : Date.parse(ongoing.since);
   const comparison = compare(evidence, round);
   const unmeasured = listUnmeasured(comparison);
   const factor = comparison.now.latencyMs / comparison.before.latencyMs;
@@ -156,11 +156,11 @@ function explain(
     since: encodeTime(sinceMs),
     ...roundTimes(evidence, listShares(attribution, round, dependency), attribution.unexplainedMs),
     causes,
-    ...listFacts(missing, nameChanges(lasting?.changes ?? [], noted, sinceMs)),
+    ...listFacts(missing, listChangesNearOnset(ongoing?.changes ?? [], recorded, sinceMs)),
     ...(remedy === undefined ? {} : { remedy }),
   };
   const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
-  return { ...finding, says: writeSlowdown(round.name, finding, objective) };
+  return { ...finding, says: formatSlowdownMessage(round.name, finding, objective) };
 }
 
 /** Values that are rounded one by one could make a part larger than the whole, as in "978 of the extra 977 ms". */
@@ -193,25 +193,25 @@ function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unme
  * latency is unchanged. A finding without a baseline is recomputed in each round, because that of a dependency may have
  * changed.
  */
-function stillHolds(lasting: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
-  const [low = 0, high = 0] = [latencyMs, lasting?.latencyMs ?? 0].toSorted((one, other) => one - other);
-  return lasting?.healthyMs !== undefined && gradeSlowness(high, low) < 1;
+function stillHolds(ongoing: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
+  const [low = 0, high = 0] = [latencyMs, ongoing?.latencyMs ?? 0].toSorted((one, other) => one - other);
+  return ongoing?.healthyMs !== undefined && gradeSlowness(high, low) < 1;
 }
 
 /** The finding for the probes that are slow; the ongoing one if this round adds nothing to it. */
 export function findSlowdown(slow: readonly SlowProbe[], context: SlowdownContext): Slowdown | undefined {
-  const { lasting } = context;
+  const { ongoing } = context;
   const [worst] = slow
-    .map((one) => gatherEvidence(one, lasting === undefined))
+    .map((one) => gatherEvidence(one, ongoing === undefined))
     .filter((evidence) => evidence !== undefined)
     .toSorted(
       (one, other) => Number(one.isOccasional) - Number(other.isOccasional) || extraMsOf(other) - extraMsOf(one),
     );
   if (worst === undefined) {
-    return lasting;
+    return ongoing;
   }
   if (worst.healthy?.probesPerMs !== 0) {
     return explain(worst, context);
   }
-  return stillHolds(lasting, worst.window) ? lasting : explain({ ...worst, healthy: undefined }, context);
+  return stillHolds(ongoing, worst.window) ? ongoing : explain({ ...worst, healthy: undefined }, context);
 }

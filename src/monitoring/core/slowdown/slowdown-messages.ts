@@ -3,7 +3,7 @@ import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
 import { type LayerShare } from "./attribution.ts";
 import { type SideRole } from "./layer-rates.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
-import { writeUtcMinute } from "./recent-changes.ts";
+import { formatUtcMinute } from "./recent-changes.ts";
 import { entryOf } from "./slow-dependency.ts";
 import { sharedMsOf } from "./track-status.ts";
 
@@ -11,12 +11,12 @@ export const nodeNameOf = (round: MonitoringRound, role: SideRole): string =>
   round[role]?.node.node ?? `the ${role}'s node`;
 
 /** Whole milliseconds, and tenths below ten. */
-export const writeMs = (ms: number): string => String(ms < 10 ? Math.round(10 * ms) / 10 : Math.round(ms));
+export const formatLatencyMs = (ms: number): string => String(ms < 10 ? Math.round(10 * ms) / 10 : Math.round(ms));
 
 /**
  * Names the component of a share, such as `volume orders-data on node-a`. Subjects of shared layers are stored and compared.
  */
-export function nameSubject({ layer, role = "primary", disk = "" }: LayerShare, round: MonitoringRound): string {
+export function formatShareSubject({ layer, role = "primary", disk = "" }: LayerShare, round: MonitoringRound): string {
   const [primary, standby] = [nodeNameOf(round, "primary"), nodeNameOf(round, "standby")];
   const volume = (side: SideRole): string =>
     `volume ${entryOf(round[side]?.volumes, disk) ?? disk} on ${nodeNameOf(round, side)}`;
@@ -57,14 +57,14 @@ const PREDICATES: Record<Layer, (subject: string) => string> = {
 
 type Finding = Omit<Slowdown, "says">;
 
-function writeCauses(finding: Finding): string {
+function formatCauses(finding: Finding): string {
   const { causes, shares, healthyMs, unexplainedMs, unmeasured = [] } = finding;
-  const whole = `the ${healthyMs === undefined ? "" : "extra "}${writeMs(sharedMsOf(finding))} ms`;
+  const total = `the ${healthyMs === undefined ? "" : "extra "}${formatLatencyMs(sharedMsOf(finding))} ms`;
   const named = shares
     .slice(0, Math.max(1, causes.length))
     .map(
       ({ layer, ms, subject = layer }, index) =>
-        `${writeMs(ms)}${index === 0 ? ` of ${whole}` : " ms"} are ${PREDICATES[layer](subject)}`,
+        `${formatLatencyMs(ms)}${index === 0 ? ` of ${total}` : " ms"} are ${PREDICATES[layer](subject)}`,
     );
   const missing = unmeasured.length === 0 ? "" : ` Not measured: ${unmeasured.join(", ")}.`;
   if (causes.length > 0) {
@@ -73,28 +73,28 @@ function writeCauses(finding: Finding): string {
   if (2 * unexplainedMs < sharedMsOf(finding)) {
     return `Cause unknown: the metrics are inconclusive. At most ${named.join("")}.${missing}`;
   }
-  const rest = `Cause unknown: ${writeMs(unexplainedMs)} of ${whole} are not explained by anything`;
+  const rest = `Cause unknown: ${formatLatencyMs(unexplainedMs)} of ${total} are not explained by anything`;
   return missing === "" ? `${rest} outside the VM; check the application.` : `${rest} that is measured.${missing}`;
 }
 
 /** `objective` is the probe's. `isOccasional`: the mean is fine, and only some requests are late. */
-export function writeSlowdown(
+export function formatSlowdownMessage(
   name: string,
   finding: Finding,
   objective: { readonly latencyMs: number; readonly isOccasional: boolean } | undefined,
 ): string {
   const { since, latencyMs, healthyMs, changes = [] } = finding;
-  const opening = `${name} is slow since ${writeUtcMinute(Date.parse(since))}:`;
-  const against =
+  const opening = `${name} is slow since ${formatUtcMinute(Date.parse(since))}:`;
+  const baseline =
     healthyMs === undefined
       ? objective === undefined
         ? ""
         : `, and its SLO is ${objective.latencyMs}`
-      : ` instead of ${writeMs(healthyMs)}`;
-  const said =
+      : ` instead of ${formatLatencyMs(healthyMs)}`;
+  const summary =
     objective?.isOccasional === true
-      ? `${opening} too many requests take over ${objective.latencyMs} ms, though the mean is ${writeMs(latencyMs)}. ` +
+      ? `${opening} too many requests take over ${objective.latencyMs} ms, though the mean is ${formatLatencyMs(latencyMs)}. ` +
         "Cause unknown: averages do not show what delays single requests."
-      : `${opening} ${writeMs(latencyMs)} ms${against}. ${writeCauses(finding)}`;
-  return [said, ...changes.map((change) => `${change}.`)].join(" ").slice(0, 1_024);
+      : `${opening} ${formatLatencyMs(latencyMs)} ms${baseline}. ${formatCauses(finding)}`;
+  return [summary, ...changes.map((change) => `${change}.`)].join(" ").slice(0, 1_024);
 }

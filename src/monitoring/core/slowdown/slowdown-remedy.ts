@@ -4,10 +4,10 @@ import { type LayerShare } from "./attribution.ts";
 import { type LayerCosts } from "./layer-costs.ts";
 import { type MonitoringRound } from "./monitoring-round.ts";
 import { type SlowDependency } from "./slow-dependency.ts";
-import { nameSubject, nodeNameOf, writeMs } from "./slowdown-messages.ts";
+import { formatShareSubject, nodeNameOf, formatLatencyMs } from "./slowdown-messages.ts";
 
 type Remedy = NonNullable<Slowdown["remedy"]>;
-type Case = {
+type RemedyContext = {
   readonly round: MonitoringRound;
   readonly now: LayerCosts;
   readonly dependency: SlowDependency | undefined;
@@ -18,47 +18,47 @@ const BETTER = 0.5;
 /** Above this CPU pressure, an additional guest would wait too. */
 const PRESSURE_MAX = 0.4;
 
-function offerSwitchover(round: MonitoringRound, says: string, otherwise: string): Remedy {
+function offerSwitchover(round: MonitoringRound, message: string, otherwise: string): Remedy {
   // The command persists in notifications. Naming the node makes it idempotent, so a second run does not move the guest back.
   const to = round.standby === undefined ? "" : ` --to ${round.standby.node.node}`;
   return round.isInSync
-    ? { says, command: `kubectl twinrun switchover ${round.name}${to} -n ${round.namespace}` }
+    ? { says: message, command: `kubectl twinrun switchover ${round.name}${to} -n ${round.namespace}` }
     : { says: `${otherwise} A switchover has to wait until the standby is in sync.` };
 }
 
-function remedyDisk(share: LayerShare, { round, now }: Case): Remedy {
-  const [here, there] = [now.primary, now.standby].map(({ disks }) => disks?.get(share.disk ?? ""));
+function remedyDisk(share: LayerShare, { round, now }: RemedyContext): Remedy {
+  const [onPrimary, onStandby] = [now.primary, now.standby].map(({ disks }) => disks?.get(share.disk ?? ""));
   const other = nodeNameOf(round, "standby");
-  const mend = `Check the storage of ${nameSubject(share, round)}.`;
-  if (here === undefined || there === undefined || there.perMs === 0) {
-    return { says: `${mend} Whether a switchover helps is not known: the disk of ${other} is not measured.` };
+  const fix = `Check the storage of ${formatShareSubject(share, round)}.`;
+  if (onPrimary === undefined || onStandby === undefined || onStandby.perMs === 0) {
+    return { says: `${fix} Whether a switchover helps is not known: the disk of ${other} is not measured.` };
   }
-  if (there.ms > BETTER * here.ms) {
-    return { says: `${mend} Moving does not help: the disk of ${other} takes ${writeMs(there.ms)} ms.` };
+  if (onStandby.ms > BETTER * onPrimary.ms) {
+    return { says: `${fix} Moving does not help: the disk of ${other} takes ${formatLatencyMs(onStandby.ms)} ms.` };
   }
-  const then =
+  const caveat =
     round.mode === "FaultTolerant"
       ? "The slow disk is then the standby's, and still delays responses if it cannot keep up with the writes."
       : "That helps reads; writes are mirrored, and may still wait for the slow disk.";
-  const moves = `A switchover moves ${round.name} to ${other}, whose disk responds in ${writeMs(there.ms)} ms.`;
-  return offerSwitchover(round, `${moves} ${then}`, mend);
+  const moves = `A switchover moves ${round.name} to ${other}, whose disk responds in ${formatLatencyMs(onStandby.ms)} ms.`;
+  return offerSwitchover(round, `${moves} ${caveat}`, fix);
 }
 
-function remedyProcessor({ round, now }: Case): Remedy {
+function remedyCpu({ round, now }: RemedyContext): Remedy {
   const [own, other] = [nodeNameOf(round, "primary"), nodeNameOf(round, "standby")];
-  const [here, there] = [now.primary.pressure, now.standby.pressure];
-  const mend = `Move other workloads off ${own}, or reserve CPUs for the VM and for Twinrun's agent.`;
-  if (here === undefined || there === undefined) {
-    return { says: `${mend} Whether a switchover helps is not known: the load of the two nodes is not measured.` };
+  const [onPrimary, onStandby] = [now.primary.pressure, now.standby.pressure];
+  const fix = `Move other workloads off ${own}, or reserve CPUs for the VM and for Twinrun's agent.`;
+  if (onPrimary === undefined || onStandby === undefined) {
+    return { says: `${fix} Whether a switchover helps is not known: the load of the two nodes is not measured.` };
   }
-  const waits = `tasks wait for a CPU ${Math.round(100 * there)} % of the time`;
-  return there > Math.min(PRESSURE_MAX, BETTER * here)
-    ? { says: `${mend} Moving does not help: on ${other} ${waits}.` }
-    : offerSwitchover(round, `A switchover moves ${round.name} to ${other}, where ${waits}.`, mend);
+  const waits = `tasks wait for a CPU ${Math.round(100 * onStandby)} % of the time`;
+  return onStandby > Math.min(PRESSURE_MAX, BETTER * onPrimary)
+    ? { says: `${fix} Moving does not help: on ${other} ${waits}.` }
+    : offerSwitchover(round, `A switchover moves ${round.name} to ${other}, where ${waits}.`, fix);
 }
 
-const REMEDIES: Record<Layer, (share: LayerShare, given: Case) => Remedy> = {
-  ClientLink: (share, { round }) => ({ says: `Look for congestion or delay in ${nameSubject(share, round)}.` }),
+const REMEDIES: Record<Layer, (share: LayerShare, context: RemedyContext) => Remedy> = {
+  ClientLink: (share, { round }) => ({ says: `Look for congestion or delay in ${formatShareSubject(share, round)}.` }),
   Dependency: (_, { dependency }) =>
     dependency?.remedy ?? { says: `Check ${dependency?.chain.at(-1) ?? "the dependency"} first.` },
   GuestLoad: () => ({
@@ -70,16 +70,16 @@ const REMEDIES: Record<Layer, (share: LayerShare, given: Case) => Remedy> = {
   ProcessorLimit: () => ({
     says: "Raise or remove the CPU limit in the VirtualMachine. Moving does not help: the limit applies on both nodes.",
   }),
-  NodeProcessor: (_, given) => remedyProcessor(given),
+  NodeProcessor: (_, context) => remedyCpu(context),
   Engine: ({ role = "primary" }, { round }) => ({
     says: `Give Twinrun's agent on ${nodeNameOf(round, role)} more CPU. Moving does not help: checkpoints need the engines of both nodes.`,
   }),
   Disk: remedyDisk,
   StandbyDisk: (share, { round }) => ({
-    says: `Check the storage of ${nameSubject(share, round)}. Do not switch over: the VM would run on that volume.`,
+    says: `Check the storage of ${formatShareSubject(share, round)}. Do not switch over: the VM would run on that volume.`,
   }),
   ReplicationLink: (share, { round }) => ({
-    says: `Look for congestion or delay on ${nameSubject(share, round)}. Moving does not help: the same link is used in the other direction.`,
+    says: `Look for congestion or delay on ${formatShareSubject(share, round)}. Moving does not help: the same link is used in the other direction.`,
   }),
   Resync: () => ({
     says: "It ends with the resync. To slow resyncs down, set resyncMiBPerSecond for the VM that is copied.",
@@ -87,17 +87,17 @@ const REMEDIES: Record<Layer, (share: LayerShare, given: Case) => Remedy> = {
 };
 
 /** Every round trip but one is avoidable. That is worth reporting if their holds are a tenth of the request. */
-function adviseKeptConnections({ round, now }: Case): string | undefined {
+function adviseConnectionReuse({ round, now }: RemedyContext): string | undefined {
   const tripsCount = Math.round(now.roundTripsCount);
   const savedMs = (tripsCount - 1) * (now.holdMs ?? 0);
   return round.mode === "FaultTolerant" && savedMs >= now.latencyMs / 10
-    ? `Each of a request's ${tripsCount} round trips waits for a checkpoint: clients that keep their connections save ${writeMs(savedMs)} ms.`
+    ? `Each of a request's ${tripsCount} round trips waits for a checkpoint: clients that keep their connections save ${formatLatencyMs(savedMs)} ms.`
     : undefined;
 }
 
 /** `cause` is the largest share, if that is a cause. Undefined if there is nothing to advise. */
-export function chooseRemedy(cause: LayerShare | undefined, given: Case): Remedy | undefined {
-  const remedy = cause === undefined ? undefined : REMEDIES[cause.layer](cause, given);
-  const says = [remedy?.says, adviseKeptConnections(given)].filter((sentence) => sentence !== undefined).join(" ");
-  return says === "" ? undefined : { ...remedy, says: says.slice(0, 512) };
+export function chooseRemedy(cause: LayerShare | undefined, context: RemedyContext): Remedy | undefined {
+  const remedy = cause === undefined ? undefined : REMEDIES[cause.layer](cause, context);
+  const message = [remedy?.says, adviseConnectionReuse(context)].filter((sentence) => sentence !== undefined).join(" ");
+  return message === "" ? undefined : { ...remedy, says: message.slice(0, 512) };
 }

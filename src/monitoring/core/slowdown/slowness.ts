@@ -8,9 +8,9 @@ import { mayBeBurst } from "./node-bursts.ts";
 import { gradeSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";
 
 /** A round and a half: anything shorter is a spike, however slow. */
-const LASTING_MS = 7_500;
+const DURATION_MIN_MS = 7_500;
 /** A marginal slowdown has to last longer, because noise reaches that level more often. */
-const MILD_LASTING_MS = 12_000;
+const MILD_DURATION_MIN_MS = 12_000;
 /** A possible burst of the neighbours has to last this long, or be proportionally slower. */
 const BURST_MS = 60_000;
 /** One stall holds up only one request of a probe, and the next one may wait while the guest catches up. */
@@ -18,11 +18,11 @@ const SLOW_REQUESTS_MIN = 3;
 /** Catching up does not take so long, so a second request of this length has met a second stall. */
 const STALL_MS = 2_000;
 /** This many rounds establish a slowdown even if only some requests are slow. */
-const PATIENT_ROUNDS = 6;
+const INTERMITTENT_ROUNDS_MIN = 6;
 /** In standard errors. There are 17,280 rounds in a day, and latencies have longer tails than a normal distribution. */
-const SCATTER_TIMES = 6;
+const STANDARD_ERRORS_MIN = 6;
 /** In standard deviations. The load of neighbours comes and goes within minutes, so more rounds do not average it away. */
-const DRIFT_TIMES = 4;
+const DRIFT_DEVIATIONS_MIN = 4;
 /** Hysteresis: a slowdown ends at a lower level than it starts, so that a service near the threshold does not flap. */
 const ENDING_GRADE = 0.75;
 const ENDING_ROUNDS = 6;
@@ -31,11 +31,11 @@ export const isSlowRound = (round: ProbeRound, healthy: HealthyWindow): boolean 
   gradeSlowness(round.latencyMs, healthy.latencyMs) >= 1;
 
 /** Returns true if a latency is at least halfway to the slowdown threshold. */
-export const isRaised = (ms: number, healthy: HealthyWindow): boolean => gradeSlowness(ms, healthy.latencyMs) >= 0.5;
+export const isElevated = (ms: number, healthy: HealthyWindow): boolean => gradeSlowness(ms, healthy.latencyMs) >= 0.5;
 
 /** The newest rounds as far back as they are slower than usual; none if not one of them is slow. */
 export function listSuspects(rounds: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
-  const since = rounds.slice(rounds.findLastIndex(({ latencyMs }) => !isRaised(latencyMs, healthy)) + 1);
+  const since = rounds.slice(rounds.findLastIndex(({ latencyMs }) => !isElevated(latencyMs, healthy)) + 1);
   return since.some((round) => isSlowRound(round, healthy)) ? since : [];
 }
 
@@ -70,11 +70,11 @@ function isClearlySlow(requestsMs: readonly number[], lastedMs: number, healthy:
   const roundsCount = Math.round(lastedMs / ROUND_MS);
   return (
     grade >= 1 &&
-    lastedMs * grade >= MILD_LASTING_MS &&
+    lastedMs * grade >= MILD_DURATION_MIN_MS &&
     hasEnoughSlow(requestsMs, healthy) &&
-    (roundsCount >= PATIENT_ROUNDS || isRaised(medianOf(requestsMs) ?? 0, healthy)) &&
-    meanMs - healthy.latencyMs >= SCATTER_TIMES * Math.sqrt(healthy.variance / roundsCount) &&
-    meanMs - healthy.latencyMs >= DRIFT_TIMES * Math.sqrt(healthy.driftVariance)
+    (roundsCount >= INTERMITTENT_ROUNDS_MIN || isElevated(medianOf(requestsMs) ?? 0, healthy)) &&
+    meanMs - healthy.latencyMs >= STANDARD_ERRORS_MIN * Math.sqrt(healthy.variance / roundsCount) &&
+    meanMs - healthy.latencyMs >= DRIFT_DEVIATIONS_MIN * Math.sqrt(healthy.driftVariance)
   );
 }
 
@@ -84,12 +84,12 @@ const outweighsBurst = (requestsMs: readonly number[], lastedMs: number, healthy
 
 /**
  * Finds the start of the slowdown in the suspect rounds; undefined if there is none. The milder it is, the longer
- * detection takes. `lacksOtherCause`: the stats show no cause other than the node's CPUs.
+ * detection takes. `hasNoOtherCause`: the stats show no cause other than the node's CPUs.
  */
 export function findOnset(
   suspects: readonly ProbeRound[],
   healthy: HealthyWindow,
-  { atMs, lacksOtherCause }: { readonly atMs: number; readonly lacksOtherCause: boolean },
+  { atMs, hasNoOtherCause }: { readonly atMs: number; readonly hasNoOtherCause: boolean },
 ): number | undefined {
   const requestsMs = poolRequests(suspects);
   const startsMs = suspects.flatMap((round) =>
@@ -98,12 +98,12 @@ export function findOnset(
   const changeAt = findChange(requestsMs, healthy);
   const onsetMs = startsMs[changeAt] ?? atMs;
   // A burst that is over has not lasted until the end of its round.
-  const lastAt = requestsMs.findLastIndex((ms) => isRaised(ms, healthy));
-  const hasLasted = (startsMs[lastAt] ?? 0) + (requestsMs[lastAt] ?? 0) - onsetMs >= LASTING_MS;
+  const lastAt = requestsMs.findLastIndex((ms) => isElevated(ms, healthy));
+  const hasLasted = (startsMs[lastAt] ?? 0) + (requestsMs[lastAt] ?? 0) - onsetMs >= DURATION_MIN_MS;
   const [sinceOnsetMs, lastedMs] = [requestsMs.slice(changeAt), atMs - onsetMs];
-  const isDoubted = lacksOtherCause && suspects.length < BURST_MS / ROUND_MS && mayBeBurst(suspects, healthy);
+  const isInconclusive = hasNoOtherCause && suspects.length < BURST_MS / ROUND_MS && mayBeBurst(suspects, healthy);
   const isSlow = hasLasted && isClearlySlow(sinceOnsetMs, lastedMs, healthy);
-  return isSlow && (!isDoubted || outweighsBurst(sinceOnsetMs, lastedMs, healthy)) ? onsetMs : undefined;
+  return isSlow && (!isInconclusive || outweighsBurst(sinceOnsetMs, lastedMs, healthy)) ? onsetMs : undefined;
 }
 
 export function hasSpedUp(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {

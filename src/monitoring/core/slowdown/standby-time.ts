@@ -22,7 +22,7 @@ function layerOfLink(comparison: Comparison): Layer | undefined {
 export const chargeLink = (comparison: Comparison, ms: number): TimePart => ({ layer: layerOfLink(comparison), ms });
 
 /** Returns true if every other source of acknowledgement delay is measured, so that the remainder is due to the link. */
-export const isRestTheLinks = ({ now, before }: Comparison): boolean =>
+export const isRemainderDueToLink = ({ now, before }: Comparison): boolean =>
   [now, before].every(
     ({ primary, standby }) =>
       primary.engine !== undefined && standby.engine !== undefined && standby.disks !== undefined,

@@ -22,7 +22,7 @@ export type Comparison = {
   /** The window that defines a request's resource needs: the healthy one, or else the current one. */
   readonly usual: LayerCosts;
   /** True if output is buffered, as in FaultTolerant. Otherwise disk writes wait for the standby. */
-  readonly isHeld: boolean;
+  readonly isOutputBuffered: boolean;
   readonly hasStandby: boolean;
 };
 
@@ -42,7 +42,7 @@ export function fitParts(parts: readonly TimePart[], ms: number): readonly TimeP
 }
 
 /** Allocates `ms` to the claims in order, each up to its amount. The remainder is unattributed. */
-export function shareOut(ms: number, claims: readonly TimePart[]): readonly TimePart[] {
+export function allocateTime(ms: number, claims: readonly TimePart[]): readonly TimePart[] {
   let leftMs = ms;
   return [...claims, { layer: undefined, ms: Infinity }].map((claim) => {
     const takenMs = Math.min(leftMs, claim.ms);

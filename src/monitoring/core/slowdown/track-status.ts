@@ -23,8 +23,8 @@ export function withinPercentOf({ late, failed }: ProbeTrack): number | undefine
   return failed.rounds.length === 0 ? undefined : toTenths(100 * share(late) * share(failed));
 }
 
-function describeFigures(track: ProbeTrack, objective: ProbeSpec["objective"]): Partial<ProbeStatus> {
-  const latencyMs = track.failedInARowCount > 0 && track.failed.isBroken ? undefined : latestMsOf(track);
+function describeStats(track: ProbeTrack, objective: ProbeSpec["objective"]): Partial<ProbeStatus> {
+  const latencyMs = track.failedInARowCount > 0 && track.failed.isViolated ? undefined : latestMsOf(track);
   const withinPercent = objective === undefined ? undefined : withinPercentOf(track);
   const roundTripsCount = track.recent.at(-1)?.roundTripsCount;
   return {
@@ -34,52 +34,52 @@ function describeFigures(track: ProbeTrack, objective: ProbeSpec["objective"]): 
   };
 }
 
-/** `trouble` explains why the probe is not measured now. Where there is an objective, only the objective makes a probe Slow. */
+/** `problem` explains why the probe is not measured now. Where there is an objective, only the objective makes a probe Slow. */
 export function describeTrack(
   { name, objective }: Pick<ProbeSpec, "name" | "objective">,
   track: ProbeTrack,
-  trouble: string | undefined,
+  problem: string | undefined,
 ): ProbeStatus {
   const known = { name, ...(track.healthy === undefined ? {} : { healthyMs: toTenths(track.healthy.latencyMs) }) };
-  if (trouble !== undefined) {
-    return { ...known, state: "Unknown", trouble: trouble.slice(0, 512) };
+  if (problem !== undefined) {
+    return { ...known, state: "Unknown", trouble: problem.slice(0, 512) };
   }
-  const measured = { ...describeFigures(track, objective), ...known };
-  if (track.failed.isBroken) {
+  const measured = { ...describeStats(track, objective), ...known };
+  if (track.failed.isViolated) {
     return { ...measured, state: "Failing", trouble: track.lastFailure ?? "too many requests fail" };
   }
-  return { ...measured, ...judgeAnswers(track, objective) };
+  return { ...measured, ...evaluateResponses(track, objective) };
 }
 
-function judgeAnswers(track: ProbeTrack, objective: ProbeSpec["objective"]): Pick<ProbeStatus, "state" | "trouble"> {
+function evaluateResponses(track: ProbeTrack, objective: ProbeSpec["objective"]): Pick<ProbeStatus, "state" | "trouble"> {
   // One or two failures are too few to call a probe failing, but without any response it is not in time either.
   if (track.recent.length === 0 && track.failedInARowCount > 0) {
     return { state: "Unknown", trouble: `its first requests have failed: ${track.lastFailure ?? "no response"}` };
   }
-  const isSlow = objective === undefined ? track.slowSinceMs !== undefined : track.late.isBroken;
+  const isSlow = objective === undefined ? track.slowSinceMs !== undefined : track.late.isViolated;
   return { state: isSlow ? "Slow" : "Met" };
 }
 
-function resumeSlowness(probe: ProbeStatus, lasting: Slowdown | undefined): Pick<ProbeTrack, "slowSinceMs" | "late"> {
-  const own = lasting?.probe === probe.name ? lasting : undefined;
+function resumeSlowness(probe: ProbeStatus, ongoing: Slowdown | undefined): Pick<ProbeTrack, "slowSinceMs" | "late"> {
+  const own = ongoing?.probe === probe.name ? ongoing : undefined;
   const wasSlower = own?.healthyMs !== undefined || isSlower(probe);
   return {
-    slowSinceMs: lasting !== undefined && wasSlower ? Date.parse(lasting.since) : undefined,
-    late: { rounds: [], isBroken: probe.state === "Slow" || (own !== undefined && !wasSlower) },
+    slowSinceMs: ongoing !== undefined && wasSlower ? Date.parse(ongoing.since) : undefined,
+    late: { rounds: [], isViolated: probe.state === "Slow" || (own !== undefined && !wasSlower) },
   };
 }
 
 /** The status has the healthy latency, but not the stats of the layers that went with it. */
-export function resumeTrack(probe: ProbeStatus, lasting: Slowdown | undefined, atMs: number): ProbeTrack {
+export function resumeTrack(probe: ProbeStatus, ongoing: Slowdown | undefined, atMs: number): ProbeTrack {
   const { healthyMs, roundTripsCount = 1, state } = probe;
   const usual = { latencyMs: healthyMs ?? 0, roundTripsCount, probesPerMs: 0, rates: new Map<string, number>() };
   return {
     ...freshTrack,
-    ...resumeSlowness(probe, lasting),
+    ...resumeSlowness(probe, ongoing),
     healthy: healthyMs === undefined ? undefined : startHealthy(usual, true, HEALTHY_ROUNDS_MIN),
-    failed: { rounds: [], isBroken: state === "Failing" },
+    failed: { rounds: [], isViolated: state === "Failing" },
     lastFailure: state === "Failing" ? probe.trouble : undefined,
-    measuredAtMs: state === "Unknown" && lasting?.probe !== probe.name ? undefined : atMs,
+    measuredAtMs: state === "Unknown" && ongoing?.probe !== probe.name ? undefined : atMs,
   };
 }
 

@@ -13,7 +13,7 @@ export type UsageWindow = {
   readonly vcpusCount: number;
   readonly limitCores: number | undefined;
   /** Mean number of vCPUs that were running or runnable. */
-  readonly wantedVcpus: number;
+  readonly demandVcpus: number;
   readonly runMs: number;
   readonly throttledMs: number;
   /** Mean output buffering delay; 0 without output. */
@@ -37,7 +37,7 @@ export function measureUsage(before: MeasuredSide, now: MeasuredSide): UsageWind
     ms,
     vcpusCount: vcpus.count,
     limitCores: limit?.cores,
-    wantedVcpus: Math.min(vcpus.count, (runMs + waitMs) / Math.max(1, ms)),
+    demandVcpus: Math.min(vcpus.count, (runMs + waitMs) / Math.max(1, ms)),
     runMs,
     throttledMs: measureThrottling(before.side, now.side),
     holdMs: measureMeanHold(before.side, now.side),
@@ -58,12 +58,12 @@ const measureMeanHold = ({ hold: before }: SideStats, { hold: now }: SideStats):
 /**
  * Returns true if a probe misses its objective, and each late request of this round was late only due to output buffering.
  */
-export function isHeldOverObjective(
+export function missesSloDueToBuffering(
   { mode, spec, probed }: MonitoringRound,
   status: MonitoringStatus,
   { holdMs }: UsageWindow,
 ): boolean {
-  if (mode !== "FaultTolerant" || "trouble" in probed) {
+  if (mode !== "FaultTolerant" || "problem" in probed) {
     return false;
   }
   return (spec.probes ?? []).some(({ name, objective }) => {

@@ -7,16 +7,16 @@ export type GuestOnHardware = {
   readonly guest: string;
   readonly isProtectedPrimary: boolean;
   /** The peer's agent is reachable, its uplinks work, and its hardware predicts no failure. */
-  readonly isPeerSound: boolean;
+  readonly isPeerHealthy: boolean;
   /** Time since the last hand-over request, in milliseconds. */
-  readonly askedBeforeMs: number;
+  readonly sinceRequestMs: number;
 };
 
-const ASK_AGAIN_MS = 60_000;
+const RETRY_INTERVAL_MS = 60_000;
 
 /** One guest at a time, because each hand-over is followed by a copy over the same links. */
 export const chooseGuestToMove = (guests: readonly GuestOnHardware[]): string | undefined =>
   guests.find(
-    ({ isProtectedPrimary, isPeerSound, askedBeforeMs }) =>
-      isProtectedPrimary && isPeerSound && askedBeforeMs >= ASK_AGAIN_MS,
+    ({ isProtectedPrimary, isPeerHealthy, sinceRequestMs }) =>
+      isProtectedPrimary && isPeerHealthy && sinceRequestMs >= RETRY_INTERVAL_MS,
   )?.guest;

@@ -1,11 +1,11 @@
 /** Condition and events for the hardware of a guest's nodes. */
 import { type ComponentsReason } from "../../../api/conditions.ts";
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
-import { sayHardwareFault, sayPart } from "../../../cluster/core/faults/hardware-faults.ts";
+import { formatHardwareFault, formatHardwarePart } from "../../../cluster/core/faults/hardware-faults.ts";
 import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 
-const SAID_MAX = 3;
+const LISTED_MAX = 3;
 
 /** An actual component failure takes precedence over a predicted one. */
 export function addHardwareVerdict(
@@ -16,8 +16,8 @@ export function addHardwareVerdict(
     return components;
   }
   const failing = faults.filter(({ predictsLoss }) => predictsLoss);
-  const said = (failing.length > 0 ? failing : faults).slice(0, SAID_MAX);
-  const message = said.map((fault) => `${sayHardwareFault(fault)}; ${fault.remedy}`).join("; ");
+  const listed = (failing.length > 0 ? failing : faults).slice(0, LISTED_MAX);
+  const message = listed.map((fault) => `${formatHardwareFault(fault)}; ${fault.remedy}`).join("; ");
   return { status: "False", reason: failing.length > 0 ? "HardwareFailing" : "HardwareDegraded", message };
 }
 
@@ -28,16 +28,16 @@ export function listHardwareEvents(
   before: readonly HardwareFault[] = [],
   now: readonly HardwareFault[] = [],
 ): readonly PlannedEvent[] {
-  const begun = now.filter((fault) => !before.some((known) => isSamePart(known, fault) && known.code === fault.code));
+  const added = now.filter((fault) => !before.some((known) => isSamePart(known, fault) && known.code === fault.code));
   const ended = before.filter((known) => !now.some((fault) => isSamePart(known, fault)));
   return [
-    ...begun.map((fault): PlannedEvent => ({
+    ...added.map((fault): PlannedEvent => ({
       type: "Warning",
       reason: "FaultDetected",
-      message: sayHardwareFault(fault),
+      message: formatHardwareFault(fault),
     })),
     ...ended.map(({ part, node }): PlannedEvent => {
-      const message = `${sayPart(part)} of ${node} no longer affects the VM`;
+      const message = `${formatHardwarePart(part)} of ${node} no longer affects the VM`;
       return { type: "Normal", reason: "FaultRepaired", message };
     }),
   ];

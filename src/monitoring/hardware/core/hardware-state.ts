@@ -16,7 +16,7 @@ import {
 } from "../../../cluster/core/faults/hardware-faults.ts";
 import { stepTally, sumTally, type Tally } from "./error-tally.ts";
 import { HARDWARE_SOURCES, type HardwareReadings, type HardwareSource, type PartReading } from "./part-readings.ts";
-import { isSoundPart, judgePart, type PartSign, TALLY_WINDOWS_MS } from "./part-rules.ts";
+import { isHealthyPart, evaluatePart, type PartSymptom, TALLY_WINDOWS_MS } from "./part-rules.ts";
 
 type KnownPart = {
   readonly id: string;
@@ -26,44 +26,44 @@ type KnownPart = {
   readonly tallies: Readonly<Record<string, Tally>>;
   readonly wasSound: boolean; // The part has been seen healthy.
   readonly suspected?: HardwareCode | undefined;
-  readonly fault?: (PartSign & { readonly since: string; readonly calmSinceMs?: number | undefined }) | undefined;
+  readonly fault?: (PartSymptom & { readonly since: string; readonly calmSinceMs?: number | undefined }) | undefined;
 };
 export type HardwareState = readonly KnownPart[];
 
-type Moment = { readonly bootId: string; readonly nowMs: number };
+type StepContext = { readonly bootId: string; readonly nowMs: number };
 
-const CALM_MS = 5 * 60_000;
+const CLEAR_AFTER_MS = 5 * 60_000;
 
-export function stepHardware(state: HardwareState, readings: HardwareReadings, moment: Moment): HardwareState {
+export function stepHardware(state: HardwareState, readings: HardwareReadings, context: StepContext): HardwareState {
   return HARDWARE_SOURCES.flatMap((source) => {
     const before = state.filter((known) => known.source === source);
     const read = readings[source];
-    return read === undefined ? before : stepSource(before, read, { ...moment, source });
+    return read === undefined ? before : stepSource(before, read, { ...context, source });
   });
 }
 
-type SourceMoment = Moment & { readonly source: HardwareSource };
+type SourceContext = StepContext & { readonly source: HardwareSource };
 
-function stepSource(before: HardwareState, read: readonly PartReading[], moment: SourceMoment): HardwareState {
+function stepSource(before: HardwareState, read: readonly PartReading[], context: SourceContext): HardwareState {
   const byId = new Map(before.map((known) => [known.id, known]));
   // A disk with two paths to it is there twice.
   const present = new Map(read.map((reading) => [reading.id, reading]));
   const gone = before
     .filter(({ id }) => !present.has(id))
-    .map((known) => (hasDroppedOff(known, read) ? known : settlePart(known, undefined, moment.nowMs)));
+    .map((known) => (hasDroppedOff(known, read) ? known : settlePart(known, undefined, context.nowMs)));
   return [
-    ...[...present.values()].flatMap((reading) => stepPart(byId.get(reading.id), reading, moment) ?? []),
+    ...[...present.values()].flatMap((reading) => stepPart(byId.get(reading.id), reading, context) ?? []),
     ...gone.filter(({ fault }) => fault !== undefined),
   ];
 }
 
 function hasDroppedOff({ part, fault }: KnownPart, read: readonly PartReading[]): boolean {
   const [name, slot] = part.split("@");
-  const isInItsPlace = (other: PartReading): boolean => {
+  const isReplacement = (other: PartReading): boolean => {
     const [otherName, otherSlot] = other.part.split("@");
     return otherName === name || (slot !== undefined && otherSlot === slot);
   };
-  return fault?.code === "DiskFailing" && !read.some(isInItsPlace);
+  return fault?.code === "DiskFailing" && !read.some(isReplacement);
 }
 
 /** Returns true if the disk is failing, regardless of RAID redundancy. */
@@ -76,20 +76,20 @@ export const isUnreadPart = (reading: PartReading): boolean =>
   (reading.kind === "temperature" && reading.celsius === undefined) ||
   (reading.kind === "fan" && reading.rpm === undefined && !reading.hasAlarm);
 
-function stepPart(known: KnownPart | undefined, reading: PartReading, moment: SourceMoment): KnownPart | undefined {
+function stepPart(known: KnownPart | undefined, reading: PartReading, context: SourceContext): KnownPart | undefined {
   const { id, part } = reading;
   if (reading.kind === "unread" || isUnreadPart(reading)) {
     return known && { ...known, part };
   }
-  const { source, bootId, nowMs } = moment;
-  const tallies = stepTallies(known, reading, moment);
-  const wasSound = known?.wasSound === true || isSoundPart(reading);
+  const { source, bootId, nowMs } = context;
+  const tallies = stepTallies(known, reading, context);
+  const wasHealthy = known?.wasSound === true || isHealthyPart(reading);
   const recent = (counter: string): number => sumTally(tallies[counter]);
-  const sign = judgePart(reading, { recent, wasSound, code: known?.fault?.code });
-  return settlePart({ ...known, id, part, source, bootId, tallies, wasSound }, sign, nowMs);
+  const symptom = evaluatePart(reading, { recent, wasHealthy, code: known?.fault?.code });
+  return settlePart({ ...known, id, part, source, bootId, tallies, wasSound: wasHealthy }, symptom, nowMs);
 }
 
-function stepTallies(known: KnownPart | undefined, reading: PartReading, moment: Moment): Record<string, Tally> {
+function stepTallies(known: KnownPart | undefined, reading: PartReading, context: StepContext): Record<string, Tally> {
   if (reading.kind !== "memory" && reading.kind !== "disk" && reading.kind !== "port") {
     return {};
   }
@@ -98,8 +98,8 @@ function stepTallies(known: KnownPart | undefined, reading: PartReading, moment:
   const shared = {
     windowMs: TALLY_WINDOWS_MS[reading.kind],
     isVolatile: reading.kind !== "disk",
-    hasBooted: known?.bootId !== moment.bootId,
-    nowMs: moment.nowMs,
+    hasBooted: known?.bootId !== context.bootId,
+    nowMs: context.nowMs,
   };
   return Object.fromEntries(
     Object.entries(counts).flatMap(([name, count]) => {
@@ -110,26 +110,26 @@ function stepTallies(known: KnownPart | undefined, reading: PartReading, moment:
   );
 }
 
-function settlePart(known: KnownPart, sign: PartSign | undefined, nowMs: number): KnownPart {
+function settlePart(known: KnownPart, symptom: PartSymptom | undefined, nowMs: number): KnownPart {
   const { fault } = known;
-  const suspected = sign?.code;
+  const suspected = symptom?.code;
   if (fault !== undefined && fault.code === suspected) {
     return { ...known, suspected, fault: { ...fault, calmSinceMs: undefined } };
   }
   const confirmed =
-    sign !== undefined && known.suspected === suspected ? { ...sign, since: encodeTime(nowMs) } : undefined;
+    symptom !== undefined && known.suspected === suspected ? { ...symptom, since: encodeTime(nowMs) } : undefined;
   return { ...known, suspected, fault: replaceFault(fault, confirmed, nowMs) };
 }
 
 type PartFault = KnownPart["fault"];
 
-/** A fault without its symptom is replaced at once by a predicted failure, and otherwise `CALM_MS` after `calmSinceMs`. */
+/** A fault without its symptom is replaced at once by a predicted failure, and otherwise `CLEAR_AFTER_MS` after `calmSinceMs`. */
 function replaceFault(fault: PartFault, confirmed: PartFault, nowMs: number): PartFault {
   if (fault === undefined || (confirmed !== undefined && HARDWARE_CODES[confirmed.code].predictsLoss)) {
     return confirmed;
   }
   const { calmSinceMs = nowMs } = fault;
-  return Math.abs(nowMs - calmSinceMs) >= CALM_MS ? confirmed : { ...fault, calmSinceMs };
+  return Math.abs(nowMs - calmSinceMs) >= CLEAR_AFTER_MS ? confirmed : { ...fault, calmSinceMs };
 }
 
 export function listPartFaults(

@@ -3,7 +3,7 @@
 export const HARDWARE_SOURCES = ["memory", "raid", "disks", "ports", "sensors", "power"] as const;
 export type HardwareSource = (typeof HARDWARE_SOURCES)[number];
 
-type Named = {
+type PartIdentity = {
   /** KIND/NAME, with @SLOT where that is known. */
   readonly part: string;
   /**
@@ -31,7 +31,7 @@ export type RaidReading = {
   readonly members: readonly { readonly name: string; readonly isFaulty: boolean; readonly disk: string }[];
 };
 
-export type MeasuredPart = Named &
+export type MeasuredPart = PartIdentity &
   (
     | { readonly kind: "memory"; readonly counts: { readonly corrected: number; readonly uncorrected: number } }
     /** `isCovered`: the disk is a member of arrays that all tolerate its loss. */
@@ -51,7 +51,7 @@ export type MeasuredPart = Named &
   );
 
 /** `unread`: the part is present, but does not respond. */
-export type PartReading = MeasuredPart | (Named & { readonly kind: "unread" });
+export type PartReading = MeasuredPart | (PartIdentity & { readonly kind: "unread" });
 
 /** A source that did not respond is omitted. */
 export type HardwareReadings = Readonly<Partial<Record<HardwareSource, readonly PartReading[]>>>;
@@ -59,7 +59,7 @@ export type HardwareReadings = Readonly<Partial<Record<HardwareSource, readonly 
 const clean = (text: string): string => text.replaceAll(/[^\w.:#/-]+/g, "_").slice(0, 100);
 
 /** The slot is in the name, because names are all that a notification may carry out of the cluster. */
-export const namePart = (kind: string, name: string, slot?: string): string =>
+export const formatPartName = (kind: string, name: string, slot?: string): string =>
   `${kind}/${clean(name)}${slot === undefined || slot === "" ? "" : `@${clean(slot)}`}`;
 
 /** Counts how many more members an md array can lose in the worst case. Below 0 it has lost data, or may have. */

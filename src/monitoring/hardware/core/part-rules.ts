@@ -2,13 +2,13 @@
 import { type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
 import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
 
-export type PartSign = { readonly code: HardwareCode; readonly message: string };
+export type PartSymptom = { readonly code: HardwareCode; readonly message: string };
 
-export type PartPast = {
+export type PartHistory = {
   /** Increase of one of the part's counters within its window. */
   readonly recent: (counter: string) => number;
   /** The part was seen working. One that never was is an empty header, an open input or a port without a cable. */
-  readonly wasSound: boolean;
+  readonly wasHealthy: boolean;
   /**
    * The part's current fault. It clears at a lower value than it was raised at, so that a value on the threshold does
    * not flap.
@@ -23,7 +23,7 @@ const HOUR_MS = 3_600_000;
 export const TALLY_WINDOWS_MS = { memory: 24 * HOUR_MS, disk: 60 * 24 * HOUR_MS, port: HOUR_MS } as const;
 
 /** Radiation flips a bit of a module far less than once a day, so ten are a weak cell. It is mcelog's threshold for a module. */
-const CORRECTED_TO_TELL = 10;
+const CORRECTED_TO_WARN = 10;
 /** A row or a chip is failing, and one more wrong bit in the same word cannot be corrected. It is mcelog's limit per socket. */
 const CORRECTED_TO_PREDICT = 100;
 /** Ethernet is specified for one wrong bit in 10^12, which at 100 Gbit/s without a pause damages 360 frames an hour. */
@@ -33,29 +33,29 @@ const CARRIER_CHANGES = 20;
 /** Chip sensors are accurate to a few degrees, and a change of load moves them by as much. */
 const MARGIN_CELSIUS = 5;
 
-export function judgePart(reading: MeasuredPart, past: PartPast): PartSign | undefined {
+export function evaluatePart(reading: MeasuredPart, history: PartHistory): PartSymptom | undefined {
   switch (reading.kind) {
     case "memory":
-      return judgeMemory(past);
+      return evaluateMemory(history);
     case "disk":
-      return judgeDisk(reading, past);
+      return evaluateDisk(reading, history);
     case "raid":
-      return judgeRaid(reading, past);
+      return evaluateRaid(reading, history);
     case "port":
-      return judgePort(reading, past);
+      return evaluatePort(reading, history);
     case "temperature":
-      return judgeTemperature(reading, past);
+      return evaluateTemperature(reading, history);
     case "fan":
-      return judgeFan(reading, past);
+      return evaluateFan(reading, history);
     case "power":
-      return past.wasSound && !reading.hasInput ? { code: "PowerSupplyLost", message: "it has no input" } : undefined;
+      return history.wasHealthy && !reading.hasInput ? { code: "PowerSupplyLost", message: "it has no input" } : undefined;
     case "ups":
       return reading.isDischarging ? { code: "OnBattery", message: "the server runs on its battery" } : undefined;
   }
 }
 
 /** Returns true if this reading proves that the part is present and works. */
-export function isSoundPart(reading: MeasuredPart): boolean {
+export function isHealthyPart(reading: MeasuredPart): boolean {
   switch (reading.kind) {
     case "raid":
       return reading.missingCount === 0;
@@ -77,7 +77,7 @@ export function isSoundPart(reading: MeasuredPart): boolean {
 const reaches = (count: number, threshold: number, isRaised: boolean): boolean =>
   count >= (isRaised ? threshold / 2 : threshold);
 
-function judgeMemory({ recent, code }: PartPast): PartSign | undefined {
+function evaluateMemory({ recent, code }: PartHistory): PartSymptom | undefined {
   const [corrected, uncorrected] = [recent("corrected"), recent("uncorrected")];
   if (uncorrected > 0) {
     return { code: "MemoryFailing", message: `errors that could not be corrected within a day: ${uncorrected}` };
@@ -86,12 +86,12 @@ function judgeMemory({ recent, code }: PartPast): PartSign | undefined {
   if (reaches(corrected, CORRECTED_TO_PREDICT, code === "MemoryFailing")) {
     return { code: "MemoryFailing", message };
   }
-  const isMany = reaches(corrected, CORRECTED_TO_TELL, code !== undefined);
+  const isMany = reaches(corrected, CORRECTED_TO_WARN, code !== undefined);
   return isMany ? { code: "MemoryErrorsCorrected", message } : undefined;
 }
 
 /** A remapped sector loses no data, and many disks run for years with some. An unreadable sector does lose data. */
-function judgeDisk({ health, isCovered }: Of<"disk">, { recent }: PartPast): PartSign | undefined {
+function evaluateDisk({ health, isCovered }: Of<"disk">, { recent }: PartHistory): PartSymptom | undefined {
   if (health === undefined) {
     return undefined;
   }
@@ -111,7 +111,7 @@ function judgeDisk({ health, isCovered }: Of<"disk">, { recent }: PartPast): Par
 /**
  * An array that was never seen complete, and has no faulty member, may have been created that way. No guest is moved for it.
  */
-function judgeRaid(reading: Of<"raid">, { wasSound }: PartPast): PartSign | undefined {
+function evaluateRaid(reading: Of<"raid">, { wasHealthy }: PartHistory): PartSymptom | undefined {
   const { level, state, disksCount, missingCount, isRebuilding, members } = reading;
   if (state === "broken") {
     return { code: "RaidExhausted", message: `the ${level} is broken` };
@@ -120,36 +120,36 @@ function judgeRaid(reading: Of<"raid">, { wasSound }: PartPast): PartSign | unde
     return undefined;
   }
   const faulty = members.filter(({ isFaulty }) => isFaulty).map(({ name, disk }) => `${name} on ${disk}`);
-  const lacks = `the ${level} is missing ${missingCount} of ${disksCount} members`;
-  const message = faulty.length === 0 ? lacks : `${lacks} (faulty: ${faulty.join(", ")})`;
+  const missing = `the ${level} is missing ${missingCount} of ${disksCount} members`;
+  const message = faulty.length === 0 ? missing : `${missing} (faulty: ${faulty.join(", ")})`;
   if (isRebuilding) {
     return { code: "RaidDegraded", message: `${message}, and is being rebuilt` };
   }
-  return countSpareMembers(reading) <= 0 && (wasSound || faulty.length > 0)
+  return countSpareMembers(reading) <= 0 && (wasHealthy || faulty.length > 0)
     ? { code: "RaidExhausted", message: `${message}, and may not survive the next error` }
     : { code: "RaidDegraded", message };
 }
 
 /** A link or an uplink that is down is a fault of its own. Only a bond hides the loss of a port from their monitors. */
-function judgePort({ hasCarrier, isInWorkingBond }: Of<"port">, past: PartPast): PartSign | undefined {
-  const [damaged, changes] = [past.recent("damaged"), past.recent("carrierChanges")];
-  const isRaised = past.code === "PortErrors";
+function evaluatePort({ hasCarrier, isInWorkingBond }: Of<"port">, history: PartHistory): PartSymptom | undefined {
+  const [damaged, changes] = [history.recent("damaged"), history.recent("carrierChanges")];
+  const isRaised = history.code === "PortErrors";
   if (reaches(damaged, DAMAGED_FRAMES, isRaised)) {
     return { code: "PortErrors", message: `${damaged} damaged frames arrived within an hour` };
   }
   if (reaches(changes, CARRIER_CHANGES, isRaised)) {
     return { code: "PortErrors", message: `its carrier changed ${changes} times within an hour` };
   }
-  const isLost = past.wasSound && hasCarrier === false && isInWorkingBond;
+  const isLost = history.wasHealthy && hasCarrier === false && isInWorkingBond;
   return isLost ? { code: "PortDown", message: "it has no carrier; its bond continues without it" } : undefined;
 }
 
 /**
  * Uses the chip's own limit, at which it throttles or shuts down. Its alarm is ignored, because some chips never clear it.
  */
-function judgeTemperature(reading: Of<"temperature">, { wasSound, code }: PartPast): PartSign | undefined {
+function evaluateTemperature(reading: Of<"temperature">, { wasHealthy, code }: PartHistory): PartSymptom | undefined {
   const { celsius, criticalCelsius } = reading;
-  if (celsius === undefined || !wasSound) {
+  if (celsius === undefined || !wasHealthy) {
     return undefined;
   }
   const message = `it is at ${Math.round(celsius)} °C, and its limit is ${Math.round(criticalCelsius)} °C`;
@@ -161,8 +161,8 @@ function judgeTemperature(reading: Of<"temperature">, { wasSound, code }: PartPa
 }
 
 /** Server fans are redundant. The temperatures show whether the remaining ones are enough. */
-function judgeFan({ rpm, hasAlarm, isOff }: Of<"fan">, { wasSound }: PartPast): PartSign | undefined {
-  if (!wasSound || isOff) {
+function evaluateFan({ rpm, hasAlarm, isOff }: Of<"fan">, { wasHealthy }: PartHistory): PartSymptom | undefined {
+  if (!wasHealthy || isOff) {
     return undefined;
   }
   if (rpm === 0) {

@@ -24,15 +24,15 @@ export function parseSmartReport(text: string): SmartHealth | undefined {
     return undefined;
   }
   const model = readText(report, "model_name") ?? readText(report, "scsi_model_name") ?? "unknown model";
-  const ofScsi = ["read", "write", "verify"].map((way) =>
-    readCount(report, "scsi_error_counter_log", way, "total_uncorrected_errors"),
+  const scsiCounts = ["read", "write", "verify"].map((operation) =>
+    readCount(report, "scsi_error_counter_log", operation, "total_uncorrected_errors"),
   );
   return {
     label: `${model}, serial number ${readText(report, "serial_number") ?? "unknown"}`.slice(0, 200),
     verdict: findVerdict(report, isPassed),
     usedPercent: readCount(report, NVME_LOG, "percentage_used"),
     counts: {
-      uncorrected: sum([readCount(report, NVME_LOG, "media_errors"), ...ofScsi, ...listRaw(report, [187, 198])]),
+      uncorrected: sum([readCount(report, NVME_LOG, "media_errors"), ...scsiCounts, ...listRaw(report, [187, 198])]),
       remapped: sum([readCount(report, "scsi_grown_defect_list"), ...listRaw(report, [5, 197])]),
     },
   };

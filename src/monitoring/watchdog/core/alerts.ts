@@ -22,19 +22,19 @@ const OPEN_FOR_MS = 24 * 3_600_000;
 const TEST_MS = 5 * 60_000;
 
 export function encodeAlert(incident: Incident, { details, runbookUrl }: AlertOptions, nowMs: number): Alert {
-  const { subject, code, severity, labels, notice, startedAtMs, endedAtMs } = incident;
-  const { users, failed, done, remedy } = notice;
-  const isOver = endedAtMs !== undefined;
-  const said = details ? notice.details.join("; ") : "";
+  const { subject, code, severity, labels, notice: notification, startedAtMs, endedAtMs } = incident;
+  const { users, failed, done, remedy } = notification;
+  const isResolved = endedAtMs !== undefined;
+  const detailText = details ? notification.details.join("; ") : "";
   return {
     labels: { ...labels, alertname: `Twinrun${code}`, incident: subject, severity, source: "watchdog" },
     annotations: {
-      summary: isOver
+      summary: isResolved
         ? `Resolved at ${encodeTime(endedAtMs)}. The incident was: ${failed}.`
         : `${users} ${failed} since ${encodeTime(startedAtMs)}.`,
       done,
       remedy,
-      ...(said === "" ? {} : { details: said }),
+      ...(detailText === "" ? {} : { details: detailText }),
       ...(runbookUrl === undefined ? {} : { runbook_url: `${runbookUrl}#${code.toLowerCase()}` }),
     },
     startsAt: new Date(startedAtMs).toISOString(),

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
-import { parseWatchdogNews } from "../../api/watchdog-report.ts";
-import { judgeCertificates } from "./certificate-problems.ts";
-import { encodeOperatorNews } from "./operator-report.ts";
+import { parseWatchdogReport } from "../../api/watchdog-report.ts";
+import { evaluateCertificates } from "./certificate-problems.ts";
+import { encodeOperatorReport } from "./operator-report.ts";
 
 test.each([
   [31, []],
@@ -11,7 +11,7 @@ test.each([
 ])("a certificate with %i days left gives %j, also if its holder has long been silent", (days, severities) => {
   const nowMs = Date.parse("2026-01-31T00:00:00Z");
   const certificates = [{ name: "operator/twinrun", expiresAtMs: nowMs + days * 86_400_000 }];
-  const news = parseWatchdogNews(encodeOperatorNews({ nodes: [], agents: [], pairs: [], sitePairs: [], certificates }));
-  const problems = judgeCertificates([{ name: "operator", news, heardAtMs: 0 }], [], nowMs);
+  const report = parseWatchdogReport(encodeOperatorReport({ nodes: [], agents: [], pairs: [], sitePairs: [], certificates }));
+  const problems = evaluateCertificates([{ name: "operator", news: report, heardAtMs: 0 }], [], nowMs);
   expect(problems.map(({ severity }) => severity)).toEqual(severities);
 });

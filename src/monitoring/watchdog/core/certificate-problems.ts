@@ -2,7 +2,7 @@
 import {
   CERTIFICATE_REMEDY,
   type CertificateExpiry,
-  describeExpiries,
+  formatExpiries,
   listExpiring,
 } from "../../../lib/certificate-expiry.ts";
 import { type WatchProblem } from "./problem.ts";
@@ -11,25 +11,25 @@ import { type WatchSource } from "./watched-nodes.ts";
 const CRITICAL_MS = 7 * 86_400_000;
 
 /** The last report of a silent source counts too: with an expired certificate it cannot send another. */
-export function judgeCertificates(
+export function evaluateCertificates(
   sources: readonly WatchSource[],
   own: readonly CertificateExpiry[],
   nowMs: number,
 ): readonly WatchProblem[] {
-  const expiring = listExpiring([...own, ...sources.flatMap(({ news }) => news?.certificates ?? [])], nowMs);
+  const expiring = listExpiring([...own, ...sources.flatMap(({ news: report }) => report?.certificates ?? [])], nowMs);
   const [first] = expiring;
   if (first === undefined) {
     return [];
   }
-  const notice = {
+  const notification = {
     users: first.expiresAtMs <= nowMs ? "Failover and recovery points may fail." : "No VM is affected yet.",
-    failed: `Certificates (${describeExpiries(expiring, nowMs)}) have needed renewal`,
+    failed: `Certificates (${formatExpiries(expiring, nowMs)}) have needed renewal`,
     done: "nothing: with an expired certificate, existing connections continue and new ones fail",
     remedy: CERTIFICATE_REMEDY,
     details: [],
   };
   const severity = first.expiresAtMs - nowMs <= CRITICAL_MS ? "critical" : "warning";
   return [
-    { subject: "certificates", code: "CertificateExpiring", severity, labels: {}, sinceMs: nowMs, waitMs: 0, notice },
+    { subject: "certificates", code: "CertificateExpiring", severity, labels: {}, sinceMs: nowMs, waitMs: 0, notice: notification },
   ];
 }

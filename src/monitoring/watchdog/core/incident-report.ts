@@ -1,11 +1,11 @@
 /** Output of the `incidents` command: an object for scripts, and a table followed by remedies for people. */
-import { writeAge } from "../../../lib/age.ts";
-import { type Column, writeTable } from "../../../lib/table.ts";
-import { type Paint } from "../../../lib/colors.ts";
+import { formatAge } from "../../../lib/age.ts";
+import { type Column, formatTable } from "../../../lib/table.ts";
+import { type Palette } from "../../../lib/colors.ts";
 import { type Incident, type WatchState } from "./watch-state.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 
-export type ShownIncident = {
+export type IncidentView = {
   readonly incident: string;
   readonly code: string;
   readonly severity: string;
@@ -20,30 +20,30 @@ export type ShownIncident = {
 export type IncidentReport = {
   /** Time at which the watchdog last saved its state, which it does every minute. */
   readonly writtenAt: string;
-  readonly open: readonly ShownIncident[];
-  readonly over: readonly ShownIncident[];
+  readonly open: readonly IncidentView[];
+  readonly over: readonly IncidentView[];
   /** The expected sources, with the time of their last report; null for never. */
   readonly sources: readonly { readonly source: string; readonly heardAt: string | null }[];
 };
 
-const OVER_SHOWN_MS = 24 * 3_600_000;
+const RESOLVED_VISIBLE_MS = 24 * 3_600_000;
 /** A report is stale after this time, which is more than twice the interval at which a running watchdog writes it. */
 const STALE_MS = 150_000;
 
 export function buildIncidentReport(state: WatchState, writtenAtMs: number): IncidentReport {
   return {
     writtenAt: encodeTime(writtenAtMs),
-    open: state.incidents.filter(({ openedAtMs }) => openedAtMs !== undefined).map(showIncident),
-    over: state.past.filter(({ endedAtMs = 0 }) => writtenAtMs - endedAtMs < OVER_SHOWN_MS).map(showIncident),
-    sources: state.sources.map(({ name, news, heardAtMs }) => ({
+    open: state.incidents.filter(({ openedAtMs }) => openedAtMs !== undefined).map(toIncidentView),
+    over: state.past.filter(({ endedAtMs = 0 }) => writtenAtMs - endedAtMs < RESOLVED_VISIBLE_MS).map(toIncidentView),
+    sources: state.sources.map(({ name, news: report, heardAtMs }) => ({
       source: name,
-      heardAt: news === undefined ? null : encodeTime(heardAtMs),
+      heardAt: report === undefined ? null : encodeTime(heardAtMs),
     })),
   };
 }
 
-function showIncident({ subject, code, severity, startedAtMs, endedAtMs, notice }: Incident): ShownIncident {
-  const { users, failed, done, remedy } = notice;
+function toIncidentView({ subject, code, severity, startedAtMs, endedAtMs, notice: notification }: Incident): IncidentView {
+  const { users, failed, done, remedy } = notification;
   return {
     incident: subject,
     code,
@@ -62,15 +62,15 @@ export function findStaleness({ writtenAt }: IncidentReport, nowMs: number): str
   const ageMs = nowMs - Date.parse(writtenAt);
   return ageMs < STALE_MS
     ? undefined
-    : `the watchdog has not written anything for ${writeAge(ageMs)}: check that it is running`;
+    : `the watchdog has not written anything for ${formatAge(ageMs)}: check that it is running`;
 }
 
-export function writeIncidents({ open, over }: IncidentReport, paint: Paint, nowMs: number): readonly string[] {
-  const columns: readonly Column<ShownIncident>[] = [
+export function formatIncidents({ open, over }: IncidentReport, paint: Palette, nowMs: number): readonly string[] {
+  const columns: readonly Column<IncidentView>[] = [
     { head: "INCIDENT", cell: ({ incident }) => incident },
     { head: "SEVERITY", cell: ({ severity }) => severity, paint: paintOf },
-    { head: "SINCE", cell: ({ startedAt }) => writeAge(nowMs - Date.parse(startedAt)) },
-    { head: "OVER", cell: ({ endedAt }) => (endedAt === undefined ? "" : writeAge(nowMs - Date.parse(endedAt))) },
+    { head: "SINCE", cell: ({ startedAt }) => formatAge(nowMs - Date.parse(startedAt)) },
+    { head: "OVER", cell: ({ endedAt }) => (endedAt === undefined ? "" : formatAge(nowMs - Date.parse(endedAt))) },
     { head: "WHAT", cell: ({ users, failed, endedAt }) => (endedAt === undefined ? `${users} ${failed}` : failed) },
   ];
   const rows = [...open, ...over];
@@ -83,8 +83,8 @@ export function writeIncidents({ open, over }: IncidentReport, paint: Paint, now
     `  done: ${done}`,
     `  to do: ${remedy}`,
   ]);
-  return [...writeTable(columns, rows, { paint }), ...remedies];
+  return [...formatTable(columns, rows, { paint }), ...remedies];
 }
 
-const paintOf = ({ severity, endedAt }: ShownIncident): "bad" | "doubtful" | undefined =>
+const paintOf = ({ severity, endedAt }: IncidentView): "bad" | "doubtful" | undefined =>
   endedAt === undefined ? (severity === "critical" ? "bad" : "doubtful") : undefined;

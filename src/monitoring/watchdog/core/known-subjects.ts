@@ -5,7 +5,7 @@ import { type WatchedSites } from "./watched-nodes.ts";
 export function listKnownSubjects(state: WatchState, sites: WatchedSites = {}): readonly string[] {
   const { incidents, past, sources, everRan } = state;
   const configured = Object.entries(sites).flatMap(([site, names]) => names.map((name) => ({ name, site })));
-  const nodes = [...configured, ...sources.flatMap(({ news }) => news?.nodes ?? [])];
+  const nodes = [...configured, ...sources.flatMap(({ news: report }) => report?.nodes ?? [])];
   return [
     ...["everything", "quorum"],
     ...[...incidents, ...past].map(({ subject }) => subject),

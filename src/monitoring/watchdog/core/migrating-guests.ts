@@ -2,29 +2,29 @@
  * Guests under live protection. No engine runs such a guest yet, so the agents of both sides report it as standing by.
  * Only the operator knows that its original VMI runs it.
  */
-import { type ToldMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
+import { type ReportedMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
 // With `import { type }` Node would load the module, and the watchdog would keep the schemas of custom resources in its memory.
-import type { PairLike } from "../../../cluster/core/objects/pair-brief.ts";
-import { type Notice } from "./problem.ts";
+import type { PairLike } from "../../../cluster/core/objects/pair-summary.ts";
+import { type NotificationText } from "./problem.ts";
 import { type WatchedNode } from "./watched-nodes.ts";
 
 /** Undefined if no original VMI has the guest: it is not being migrated, it has moved, or that VMI has ended. */
-export function findToldMigration({ metadata, spec, status }: PairLike): ToldMigration | undefined {
-  const order = spec?.liveProtection;
-  if (order === undefined) {
+export function findReportedMigration({ metadata, spec, status }: PairLike): ReportedMigration | undefined {
+  const request = spec?.liveProtection;
+  if (request === undefined) {
     return undefined;
   }
   const sides = status?.sides ?? [];
   const reports = sides.flatMap(({ node, liveProtection: report }) =>
-    report?.attempt === order.attempt ? [{ ...report, node }] : [],
+    report?.attempt === request.attempt ? [{ ...report, node }] : [],
   );
-  const isOver = reports.some(({ phase, reason }) => phase === "Moved" || reason === "SourceNotFound");
-  if (isOver || sides.some(({ role }) => role === "primary")) {
+  const isFinished = reports.some(({ phase, reason }) => phase === "Moved" || reason === "SourceNotFound");
+  if (isFinished || sides.some(({ role }) => role === "primary")) {
     return undefined;
   }
-  const hasStayed = reports.some(({ node, phase }) => node === order.sourceNode && phase === "Stayed");
+  const hasStayed = reports.some(({ node, phase }) => node === request.sourceNode && phase === "Stayed");
   const isStill = !hasStayed && reports.some(({ phase }) => phase === "Switch");
-  return { guest: metadata.name, node: order.sourceNode, isStill, maxPauseMs: order.maxPauseMs };
+  return { guest: metadata.name, node: request.sourceNode, isStill, maxPauseMs: request.maxPauseMs };
 }
 
 /** Counts each guest that runs in its original VMI as unprotected on that node. */
@@ -34,17 +34,17 @@ export function countMigrating(
 ): readonly WatchedNode[] {
   const running = operator?.migrations?.filter(({ isStill }) => !isStill) ?? [];
   return nodes.map((node) => {
-    const { name, news } = node;
+    const { name, news: report } = node;
     const own = running.flatMap((each) => (each.node === name ? [each.guest] : []));
-    if (news === undefined || own.length === 0) {
+    if (report === undefined || own.length === 0) {
       return node;
     }
-    const standsBy = news.standsBy.filter((guest) => !own.includes(guest));
-    return { ...node, news: { ...news, standsBy, runsAlone: [...news.runsAlone, ...own] } };
+    const standsBy = report.standsBy.filter((guest) => !own.includes(guest));
+    return { ...node, news: { ...report, standsBy, runsAlone: [...report.runsAlone, ...own] } };
   });
 }
 
-export const sayStill = ({ guest, node }: ToldMigration): Notice => ({
+export const buildPausedNotification = ({ guest, node }: ReportedMigration): NotificationText => ({
   users: "1 VM is down.",
   failed: `${guest} is paused in its live protection from ${node}`,
   done: "its state is preserved until it is certain which of its two nodes may run it",

@@ -1,13 +1,13 @@
 /** An agent's report to the watchdog, built from the state of its guests and peers. */
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
-import { NEWS_BYTES_MAX, type ToldFault, type WatchdogReport } from "../../api/watchdog-report.ts";
+import { WATCHDOG_REPORT_BYTES_MAX, type ReportedFault, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { type EngineReport } from "../../../replication/core/assignment.ts";
 import { type FaultRecord } from "../../../cluster/core/faults/fault-log.ts";
 import { rankHardwareFaults, toFaultRecord } from "../../../cluster/core/faults/hardware-faults.ts";
-import { countNewsBytes } from "./report-size.ts";
+import { countReportBytes } from "./report-size.ts";
 import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
-export type TellingGuest = {
+export type ReportedGuest = {
   readonly guest: string;
   /** The state of the guest's supervision; `ended` if the guest shut itself down. */
   readonly supervision: string;
@@ -16,7 +16,7 @@ export type TellingGuest = {
 };
 
 export type NodeFacts = {
-  readonly guests: readonly TellingGuest[];
+  readonly guests: readonly ReportedGuest[];
   readonly peers: readonly { readonly peer: string; readonly alive: boolean }[];
   readonly isLeaving: boolean;
   /** The most severe first. A node without guests also reports them. */
@@ -26,25 +26,25 @@ export type NodeFacts = {
 };
 
 const NODE_NAME = /^[a-z0-9]/;
-const FAULTS_TOLD_MAX = 16;
-const HARDWARE_TOLD_MAX = 8;
+const FAULTS_MAX = 16;
+const HARDWARE_FAULTS_MAX = 8;
 
-/** Returns JSON of at most {@link NEWS_BYTES_MAX} bytes. */
-export function encodeNodeNews(facts: NodeFacts): string {
-  const news = buildNodeNews(facts);
-  const text = JSON.stringify(news);
-  if (countNewsBytes(text) <= NEWS_BYTES_MAX) {
+/** Returns JSON of at most {@link WATCHDOG_REPORT_BYTES_MAX} bytes. */
+export function encodeNodeReport(facts: NodeFacts): string {
+  const report = buildNodeReport(facts);
+  const text = JSON.stringify(report);
+  if (countReportBytes(text) <= WATCHDOG_REPORT_BYTES_MAX) {
     return text;
   }
   // If the report is too long, the number of guests matters more than their names.
-  const budget = Math.floor(NEWS_BYTES_MAX / 8);
-  const faults = news.faults.slice(0, 4).map((fault) => ({ ...fault, message: "", done: "", remedy: "" }));
-  const lists = { runs: news.runs, runsAlone: news.runsAlone, standsBy: news.standsBy, ended: news.ended };
-  const short = Object.fromEntries(Object.entries(lists).map(([name, guests]) => [name, cutOff(guests, budget)]));
-  return JSON.stringify({ ...news, ...short, faults, isCutOff: true });
+  const budget = Math.floor(WATCHDOG_REPORT_BYTES_MAX / 8);
+  const faults = report.faults.slice(0, 4).map((fault) => ({ ...fault, message: "", done: "", remedy: "" }));
+  const lists = { runs: report.runs, runsAlone: report.runsAlone, standsBy: report.standsBy, ended: report.ended };
+  const short = Object.fromEntries(Object.entries(lists).map(([name, guests]) => [name, truncate(guests, budget)]));
+  return JSON.stringify({ ...report, ...short, faults, isCutOff: true });
 }
 
-function buildNodeNews({
+function buildNodeReport({
   guests,
   peers,
   isLeaving,
@@ -52,8 +52,8 @@ function buildNodeNews({
   certificates = [],
 }: NodeFacts): WatchdogReport {
   const named = guests.filter(({ guest }) => NODE_NAME.test(guest));
-  const listBy = (isMeant: (guest: TellingGuest) => boolean): string[] =>
-    named.filter(isMeant).map(({ guest }) => guest);
+  const listBy = (matches: (guest: ReportedGuest) => boolean): string[] =>
+    named.filter(matches).map(({ guest }) => guest);
   const alive = new Set(peers.flatMap(({ peer, alive: isAlive }) => (isAlive ? [peer] : [])));
   const all = new Set(peers.map(({ peer }) => peer));
   return {
@@ -69,14 +69,14 @@ function buildNodeNews({
     ...(certificates.length === 0 ? {} : { certificates: [...certificates] }),
     faults: [
       ...listOpenFaults(guests),
-      ...rankHardwareFaults(hardwareFaults, HARDWARE_TOLD_MAX).map(tellHardwareFault),
+      ...rankHardwareFaults(hardwareFaults, HARDWARE_FAULTS_MAX).map(toReportedFault),
     ],
   };
 }
 
-type ToldRole = "runs" | "runsAlone" | "standsBy" | "ended";
+type ReportedRole = "runs" | "runsAlone" | "standsBy" | "ended";
 
-function roleOf({ supervision, report }: TellingGuest): ToldRole {
+function roleOf({ supervision, report }: ReportedGuest): ReportedRole {
   if (supervision === "ended") {
     return "ended";
   }
@@ -91,11 +91,11 @@ const findStatus = (report: EngineReport | null, type: string): string | undefin
   report?.conditions.find((condition) => condition.type === type)?.status;
 
 /** Deduplicates faults, because an unreachable host causes the same fault for all of its guests. */
-function listOpenFaults(guests: readonly TellingGuest[]): ToldFault[] {
+function listOpenFaults(guests: readonly ReportedGuest[]): ReportedFault[] {
   const open = guests.flatMap(({ faults }) => faults).filter(({ state }) => state === "OutOfService");
   const byKey = new Map(open.map((fault) => [`${fault.node} ${fault.component} ${fault.code}`, fault]));
   return [...byKey.values()]
-    .slice(0, FAULTS_TOLD_MAX)
+    .slice(0, FAULTS_MAX)
     .map(({ node, component, code, firstAt, message, done, remedy }) => ({
       node,
       component,
@@ -107,12 +107,12 @@ function listOpenFaults(guests: readonly TellingGuest[]): ToldFault[] {
     }));
 }
 
-export function tellHardwareFault(fault: HardwareFault): ToldFault {
+export function toReportedFault(fault: HardwareFault): ReportedFault {
   const { node, component, code, firstAt, message, done, remedy } = toFaultRecord(fault);
   return { node, component, code, firstAt, message: message.slice(0, 256), done, remedy };
 }
 
-function cutOff(names: readonly string[], bytesMax: number): readonly string[] {
+function truncate(names: readonly string[], bytesMax: number): readonly string[] {
   let bytes = 0;
   return names.filter((name) => (bytes += name.length + 3) <= bytesMax);
 }

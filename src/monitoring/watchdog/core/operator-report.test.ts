@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { MAINTENANCE_ANNOTATION } from "../../../api/requests.ts";
-import { parseWatchdogNews } from "../../api/watchdog-report.ts";
+import { parseWatchdogReport } from "../../api/watchdog-report.ts";
 import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
-import { encodeOperatorNews } from "./operator-report.ts";
+import { encodeOperatorReport } from "./operator-report.ts";
 
 const nodeOf = (name: string, rack: string, annotations = {}): ClusterNode => ({
   apiVersion: "v1",
@@ -17,7 +17,7 @@ const agentOn = (nodeName: string): Pod => ({
 });
 
 test("the operator names nodes with an agent or a guest, their sites, and those in maintenance", () => {
-  const text = encodeOperatorNews({
+  const text = encodeOperatorReport({
     nodes: [nodeOf("a", "1"), nodeOf("b", "2", { [MAINTENANCE_ANNOTATION]: "{}" }), nodeOf("unused", "1")],
     agents: [agentOn("a"), agentOn("b")],
     // Kubernetes has removed the node with this guest's other side.
@@ -33,7 +33,7 @@ test("the operator names nodes with an agent or a guest, their sites, and those 
       },
     ],
   });
-  expect(parseWatchdogNews(text)?.nodes).toEqual([
+  expect(parseWatchdogReport(text)?.nodes).toEqual([
     { name: "a", site: "east", isPlanned: false },
     { name: "b", site: "west", isPlanned: true },
     { name: "gone", site: "", isPlanned: false },

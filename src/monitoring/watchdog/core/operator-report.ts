@@ -1,20 +1,20 @@
 /**
  * The operator's report to the watchdog: nodes with their sites, maintenance and problems, migrating guests, and services.
  */
-import { NEWS_BYTES_MAX, type ToldNode } from "../../api/watchdog-report.ts";
+import { WATCHDOG_REPORT_BYTES_MAX, type ReportedNode } from "../../api/watchdog-report.ts";
 import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../../../cluster/core/objects/maintenance.ts";
 import { listNodeFaults, readIgnoredParts } from "../../../cluster/core/objects/node-problems.ts";
-import { type PairLike } from "../../../cluster/core/objects/pair-brief.ts";
+import { type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
 import { findSite, type Sites } from "../../../cluster/core/objects/placement-rule.ts";
 import { rankHardwareFaults } from "../../../cluster/core/faults/hardware-faults.ts";
-import { findToldMigration } from "./migrating-guests.ts";
-import { countNewsBytes, NewsRoom } from "./report-size.ts";
-import { tellHardwareFault } from "./node-report.ts";
-import { buildServiceNews, listAudiences, type MonitoredVm } from "./service-report.ts";
+import { findReportedMigration } from "./migrating-guests.ts";
+import { countReportBytes, ReportBudget } from "./report-size.ts";
+import { toReportedFault } from "./node-report.ts";
+import { buildServiceReport, listAudiences, type MonitoredVm } from "./service-report.ts";
 import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
-const PROBLEMS_TOLD_MAX = 8;
+const PROBLEMS_MAX = 8;
 /** The names and brackets around migrations, services and audiences take less than this. */
 const FRAME_BYTES = 120;
 
@@ -30,7 +30,7 @@ export type OperatorReportFacts = {
 };
 
 /** Returns JSON. A node that Kubernetes has removed stays listed while a guest has a side there, so that it counts as lost. */
-export function encodeOperatorNews({
+export function encodeOperatorReport({
   nodes,
   agents,
   pairs,
@@ -40,24 +40,24 @@ export function encodeOperatorNews({
 }: OperatorReportFacts): string {
   const withAgent = agents.flatMap(({ spec }) => spec?.nodeName ?? []);
   const withSide = pairs.flatMap(({ spec }) => spec?.sides ?? []).map(({ node }) => node);
-  const told = [...new Set([...withAgent, ...withSide])].sort().map((name): ToldNode => {
+  const reported = [...new Set([...withAgent, ...withSide])].sort().map((name): ReportedNode => {
     const node = nodes.find(({ metadata }) => metadata.name === name);
     const [site] = node === undefined ? [] : sitePairs.flatMap(({ spec }) => findSite(node, spec.sites) ?? []);
     const ignoredParts = [...readIgnoredParts(node)];
     const ignored = ignoredParts.length === 0 ? {} : { ignoredParts };
     return { name, site: site?.name ?? "", isPlanned: findMaintenance(node) !== undefined, ...ignored };
   });
-  const names = new Set(told.map(({ name }) => name));
+  const names = new Set(reported.map(({ name }) => name));
   const problems = nodes.filter(({ metadata }) => names.has(metadata.name)).flatMap((node) => listNodeFaults(node));
-  const faults = rankHardwareFaults(problems).slice(0, PROBLEMS_TOLD_MAX).map(tellHardwareFault);
-  const ofNodes = {
-    nodes: told,
+  const faults = rankHardwareFaults(problems).slice(0, PROBLEMS_MAX).map(toReportedFault);
+  const nodeFields = {
+    nodes: reported,
     ...(faults.length === 0 ? {} : { faults }),
     ...(certificates.length === 0 ? {} : { certificates }),
   };
-  const room = new NewsRoom(NEWS_BYTES_MAX - FRAME_BYTES - countNewsBytes(JSON.stringify(ofNodes)));
-  const migrations = room.fitMigrations(pairs.flatMap((pair) => findToldMigration(pair) ?? []));
-  const services = room.fitServices(buildServiceNews(protectedVms, pairs));
-  const audiences = room.fitAudiences(listAudiences(protectedVms));
-  return JSON.stringify({ ...ofNodes, ...(migrations.length === 0 ? {} : { migrations }), services, audiences });
+  const budget = new ReportBudget(WATCHDOG_REPORT_BYTES_MAX - FRAME_BYTES - countReportBytes(JSON.stringify(nodeFields)));
+  const migrations = budget.fitMigrations(pairs.flatMap((pair) => findReportedMigration(pair) ?? []));
+  const services = budget.fitServices(buildServiceReport(protectedVms, pairs));
+  const audiences = budget.fitAudiences(listAudiences(protectedVms));
+  return JSON.stringify({ ...nodeFields, ...(migrations.length === 0 ? {} : { migrations }), services, audiences });
 }

@@ -20,76 +20,76 @@
  * | a probe fails (service-problems.ts)               | ServiceFailing          | critical after 1 min                       |
  * | a probe is slow                                   | ServiceSlow             | warning after 1 min                        |
  */
-import { type ToldFault, type ToldMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
+import { type ReportedFault, type ReportedMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
 import { FAULTS } from "../../../cluster/core/faults/fault-catalogue.ts";
 import {
   findPartOf,
   isIgnoredPart,
-  isPredictingCode,
-  sayOutlook,
-  sayPart,
+  isPredictiveCode,
+  formatHardwareSeverity,
+  formatHardwarePart,
 } from "../../../cluster/core/faults/hardware-faults.ts";
-import { countGuests, sayDone, sayUsers, traceGuests, unite, writeNames } from "./guest-lines.ts";
-import { countMigrating, sayStill } from "./migrating-guests.ts";
-import { findAudience, judgeServices, sayServiceLines } from "./service-problems.ts";
-import { type Judgement, type Notice, type WatchProblem } from "./problem.ts";
+import { formatVmCount, formatActionsTaken, formatImpact, assessGuestImpact, sortUniqueNames, formatNameList } from "./guest-impact.ts";
+import { countMigrating, buildPausedNotification } from "./migrating-guests.ts";
+import { findAudience, evaluateServices, formatAffectedServices } from "./service-problems.ts";
+import { type ProblemEvaluation, type NotificationText, type WatchProblem } from "./problem.ts";
 import {
-  isAloneSilent,
-  isHeard,
-  JUDGED_BY_SILENCE,
+  isSilenceSettled,
+  isSourceReporting,
+  SILENCE_FAULT_CODES,
   listWatchedNodes,
   type WatchedNode,
   type WatchedSites,
   type WatchSource,
 } from "./watched-nodes.ts";
 
-export type Watched = {
+export type WatchInput = {
   readonly sources: readonly WatchSource[];
   readonly sites: WatchedSites | undefined;
   readonly expects: readonly ("operator" | "monitoring")[];
   /** Guests that were seen running: any other is still being created. */
   readonly everRan: ReadonlySet<string>;
   /** Time of the external heartbeat service's last response; undefined if none is configured. */
-  readonly outsideAnsweredAtMs: number | undefined;
+  readonly externalSeenAtMs: number | undefined;
   readonly nowMs: number;
 };
 
 /** A short delay lets the first notification include the takeover, which takes less than a second. */
-const SPEAK_AFTER_MS = 5_000;
+const NOTIFY_AFTER_MS = 5_000;
 /** Reports of a takeover arrive within {@link TELL_EVERY_MS}, from either node first. */
 const GUEST_WAIT_MS = 15_000;
-const SILENT_PART_MS = 5 * 60_000;
+const COMPONENT_SILENT_MS = 5 * 60_000;
 const QUORUM_WAIT_MS = 60_000;
 
-export function judge(watched: Watched): Judgement {
-  const { sources, sites, nowMs } = watched;
+export function evaluateProblems(input: WatchInput): ProblemEvaluation {
+  const { sources, sites, nowMs } = input;
   const operator = sources.find(({ name }) => name === "operator");
-  const told = operator !== undefined && isHeard(operator, nowMs) ? operator.news : undefined;
-  const nodes = countMigrating(listWatchedNodes(sources, sites, nowMs), told);
-  if (nodes.length > 0 && nodes.every(({ isSilent }) => isSilent) && told === undefined) {
-    return judgeSilence(watched, nodes);
+  const reported = operator !== undefined && isSourceReporting(operator, nowMs) ? operator.news : undefined;
+  const nodes = countMigrating(listWatchedNodes(sources, sites, nowMs), reported);
+  if (nodes.length > 0 && nodes.every(({ isSilent }) => isSilent) && reported === undefined) {
+    return evaluateTotalSilence(input, nodes);
   }
-  const here = nodes.filter(({ isSilent }) => !isSilent);
+  const reporting = nodes.filter(({ isSilent }) => !isSilent);
   const silent = nodes.filter(({ isSilent, isPlanned }) => isSilent && !isPlanned);
   const silentSites = listSilentSites(nodes);
   const single = silent.filter(({ site }) => !silentSites.includes(site));
-  const undecided = new Set(single.filter((node) => !isAloneSilent(node, nodes)).map(({ name }) => name));
-  const stopped = listStopped(watched, nodes, operator?.news);
-  const services = judgeServices({ operator: told, nodes, stopped, nowMs });
-  const troubles = [
-    ...silentSites.map((site) => judgeSite(site, nodes, told)),
-    ...single.filter(({ name }) => !undecided.has(name)).map((node) => judgeNode(node, nodes, told)),
-    ...judgeParts(watched),
-    ...stopped.map((guest) => judgeStopped(guest, operator?.news, nowMs)),
-    ...judgeQuorum(here, nowMs),
-    ...judgeFaults(here, nodes, nowMs),
-    ...judgeHardware(nodes, operator?.news, nowMs),
-    ...services.troubles,
+  const undecided = new Set(single.filter((node) => !isSilenceSettled(node, nodes)).map(({ name }) => name));
+  const stopped = listStopped(input, nodes, operator?.news);
+  const services = evaluateServices({ operator: reported, nodes, stopped, nowMs });
+  const problems = [
+    ...silentSites.map((site) => evaluateSite(site, nodes, reported)),
+    ...single.filter(({ name }) => !undecided.has(name)).map((node) => evaluateNode(node, nodes, reported)),
+    ...evaluateExpectedSources(input),
+    ...stopped.map((guest) => evaluateStopped(guest, operator?.news, nowMs)),
+    ...evaluateQuorum(reporting, nowMs),
+    ...evaluateFaults(reporting, nodes, nowMs),
+    ...evaluateHardware(nodes, operator?.news, nowMs),
+    ...services.problems,
   ];
   const inSilentSites = nodes.filter(({ site }) => silentSites.includes(site)).map(({ name }) => name);
   const unclear = new Set([...undecided, ...inSilentSites].map((name) => `node/${name}`));
-  return { troubles, isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject), asksOutside: false };
+  return { problems, isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject), needsExternalCheck: false };
 }
 
 const findSilentFromMs = (nodes: readonly WatchedNode[]): number =>
@@ -97,23 +97,23 @@ const findSilentFromMs = (nodes: readonly WatchedNode[]): number =>
 
 /** Dates a silence from the last report rather than from its detection, because people compare the time with their logs. */
 function timeSilence(nodes: readonly WatchedNode[]): Pick<WatchProblem, "sinceMs" | "waitMs"> {
-  const sinceMs = Math.max(...nodes.map(({ heardAtMs }) => heardAtMs));
-  return { sinceMs, waitMs: findSilentFromMs(nodes) - sinceMs + SPEAK_AFTER_MS };
+  const sinceMs = Math.max(...nodes.map(({ heardAtMs: lastSeenAtMs }) => lastSeenAtMs));
+  return { sinceMs, waitMs: findSilentFromMs(nodes) - sinceMs + NOTIFY_AFTER_MS };
 }
 
 /** No source reports at all. The watchdog assumes that it is isolated, unless the external service responds. */
-function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedNode[]): Judgement {
-  const isCutOff = outsideAnsweredAtMs !== undefined && outsideAnsweredAtMs < findSilentFromMs(nodes);
+function evaluateTotalSilence({ externalSeenAtMs }: WatchInput, nodes: readonly WatchedNode[]): ProblemEvaluation {
+  const isIsolated = externalSeenAtMs !== undefined && externalSeenAtMs < findSilentFromMs(nodes);
   const isPlanned = nodes.every((node) => node.isPlanned);
-  const guests = traceGuests(nodes, nodes);
-  const trouble: WatchProblem = {
+  const guests = assessGuestImpact(nodes, nodes);
+  const problem: WatchProblem = {
     subject: "everything",
     code: "EverythingSilent",
     severity: "critical",
     labels: {},
     ...timeSilence(nodes),
     notice: {
-      users: `${countGuests(guests.all.length)} may be down.`,
+      users: `${formatVmCount(guests.all.length)} may be down.`,
       failed: `None of ${nodes.length} nodes has reported`,
       done: "unknown, because no node is reporting",
       remedy: "check that the sites have power, and that their network links to the watchdog work",
@@ -122,9 +122,9 @@ function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedN
   };
   const isOther = (subject: string): boolean => subject !== "everything";
   return {
-    troubles: isCutOff || isPlanned ? [] : [trouble],
-    isUnclear: isCutOff ? () => true : isOther,
-    asksOutside: isCutOff,
+    problems: isIsolated || isPlanned ? [] : [problem],
+    isUnclear: isIsolated ? () => true : isOther,
+    needsExternalCheck: isIsolated,
   };
 }
 
@@ -132,36 +132,36 @@ function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedN
  * Lists sites with several nodes that are all silent, and not all in maintenance. A single-node site counts as that node.
  */
 function listSilentSites(nodes: readonly WatchedNode[]): readonly string[] {
-  return unite(nodes.map(({ site }) => site)).filter((site) => {
+  return sortUniqueNames(nodes.map(({ site }) => site)).filter((site) => {
     const own = nodes.filter((node) => node.site === site);
     const isSilent = own.every((node) => node.isSilent) && own.some(({ isPlanned }) => !isPlanned);
     return site !== "" && own.length > 1 && own.length < nodes.length && isSilent;
   });
 }
 
-function judgeSite(site: string, nodes: readonly WatchedNode[], operator: WatchdogReport | undefined): WatchProblem {
+function evaluateSite(site: string, nodes: readonly WatchedNode[], operator: WatchdogReport | undefined): WatchProblem {
   const own = nodes.filter((node) => node.site === site);
-  const seen = own.filter(({ isHeardByPeers }) => isHeardByPeers);
+  const seen = own.filter(({ isSeenByPeers }) => isSeenByPeers);
   const shared = {
     subject: `site/${site}`,
     labels: { site },
     ...timeSilence(own),
   };
   if (seen.length > 0) {
-    return { ...shared, code: "SiteUnseen", severity: "warning", notice: sayUnseen(`Site ${site}`) };
+    return { ...shared, code: "SiteUnseen", severity: "warning", notice: buildUnseenNotification(`Site ${site}`) };
   }
-  const guests = traceGuests(own, nodes);
-  const notice: Notice = {
-    users: sayUsers(guests),
-    failed: `Site ${site} is silent: no reports from ${writeNames(own.map(({ name }) => name))}`,
-    done: sayDone(guests) + sayServiceLines(operator, guests),
+  const guests = assessGuestImpact(own, nodes);
+  const notification: NotificationText = {
+    users: formatImpact(guests),
+    failed: `Site ${site} is silent: no reports from ${formatNameList(own.map(({ name }) => name))}`,
+    done: formatActionsTaken(guests) + formatAffectedServices(operator, guests),
     remedy: "check the site's power and network links; do not start its VMs by hand while the site may come back",
     details: [],
   };
-  return { ...shared, code: "SiteSilent", severity: "critical", notice };
+  return { ...shared, code: "SiteSilent", severity: "critical", notice: notification };
 }
 
-const sayUnseen = (what: string): Notice => ({
+const buildUnseenNotification = (what: string): NotificationText => ({
   users: "No VM is affected.",
   failed: `${what} is reachable from other nodes, but has not reached the watchdog`,
   done: "no action was needed",
@@ -169,7 +169,7 @@ const sayUnseen = (what: string): Notice => ({
   details: [],
 });
 
-function judgeNode(
+function evaluateNode(
   node: WatchedNode,
   nodes: readonly WatchedNode[],
   operator: WatchdogReport | undefined,
@@ -177,25 +177,25 @@ function judgeNode(
   const { name, site } = node;
   const labels = site === "" ? { node: name } : { node: name, site };
   const shared = { subject: `node/${name}`, labels, ...timeSilence([node]) };
-  if (node.isHeardByPeers) {
-    return { ...shared, code: "NodeUnseen", severity: "warning", notice: sayUnseen(name) };
+  if (node.isSeenByPeers) {
+    return { ...shared, code: "NodeUnseen", severity: "warning", notice: buildUnseenNotification(name) };
   }
-  const faults = nodes.flatMap(({ isSilent, news }) => (isSilent ? [] : (news?.faults ?? [])));
-  const said = faults.filter((fault) => fault.node === name && JUDGED_BY_SILENCE.includes(fault.code));
-  const guests = traceGuests([node], nodes);
-  const notice: Notice = {
-    users: sayUsers(guests),
+  const faults = nodes.flatMap(({ isSilent, news: report }) => (isSilent ? [] : (report?.faults ?? [])));
+  const peerFaults = faults.filter((fault) => fault.node === name && SILENCE_FAULT_CODES.includes(fault.code));
+  const guests = assessGuestImpact([node], nodes);
+  const notification: NotificationText = {
+    users: formatImpact(guests),
     failed: `${name} is lost: it has not reported`,
-    done: sayDone(guests) + sayServiceLines(operator, guests),
-    remedy: (said.some(({ code }) => code === "AgentSilent") ? FAULTS.AgentSilent : FAULTS.HostSilent).remedy,
-    details: unite(said.map(({ message }) => message)),
+    done: formatActionsTaken(guests) + formatAffectedServices(operator, guests),
+    remedy: (peerFaults.some(({ code }) => code === "AgentSilent") ? FAULTS.AgentSilent : FAULTS.HostSilent).remedy,
+    details: sortUniqueNames(peerFaults.map(({ message }) => message)),
   };
-  const severity = guests.down.length + guests.alone.length > 0 ? "critical" : "warning";
-  return { ...shared, code: "NodeLost", severity, notice };
+  const severity = guests.down.length + guests.unprotected.length > 0 ? "critical" : "warning";
+  return { ...shared, code: "NodeLost", severity, notice: notification };
 }
 
-function judgeParts({ sources, expects, nowMs }: Watched): readonly WatchProblem[] {
-  const notices = {
+function evaluateExpectedSources({ sources, expects, nowMs }: WatchInput): readonly WatchProblem[] {
+  const notifications = {
     operator: {
       code: "OperatorSilent",
       failed: "No operator has reported",
@@ -210,11 +210,11 @@ function judgeParts({ sources, expects, nowMs }: Watched): readonly WatchProblem
     },
   } as const;
   return expects.flatMap((part): readonly WatchProblem[] => {
-    const heardAtMs = sources.find(({ name }) => name === part)?.heardAtMs ?? nowMs;
-    const { code, ...sentences } = notices[part];
-    const notice = { users: "No VM is affected.", ...sentences, details: [] };
-    const shared = { subject: part, code, severity: "warning", labels: {}, notice } as const;
-    return nowMs - heardAtMs < SILENT_PART_MS ? [] : [{ ...shared, sinceMs: heardAtMs, waitMs: SILENT_PART_MS }];
+    const lastSeenAtMs = sources.find(({ name }) => name === part)?.heardAtMs ?? nowMs;
+    const { code, ...texts } = notifications[part];
+    const notification = { users: "No VM is affected.", ...texts, details: [] };
+    const shared = { subject: part, code, severity: "warning", labels: {}, notice: notification } as const;
+    return nowMs - lastSeenAtMs < COMPONENT_SILENT_MS ? [] : [{ ...shared, sinceMs: lastSeenAtMs, waitMs: COMPONENT_SILENT_MS }];
   });
 }
 
@@ -225,34 +225,34 @@ function judgeParts({ sources, expects, nowMs }: Watched): readonly WatchProblem
  * silent.
  */
 function listStopped(
-  { everRan }: Watched,
+  { everRan }: WatchInput,
   nodes: readonly WatchedNode[],
   operator: WatchdogReport | undefined,
 ): readonly string[] {
-  if (nodes.some(({ news }) => news?.isCutOff === true)) {
+  if (nodes.some(({ news: report }) => report?.isCutOff === true)) {
     return [];
   }
   const lost = nodes.filter(({ isSilent, isPlanned }) => isSilent && !isPlanned);
   const elsewhere = new Set([
-    ...nodes.flatMap(({ news }) => (news === undefined ? [] : [...news.runs, ...news.runsAlone, ...news.ended])),
-    ...lost.flatMap(({ news }) => news?.standsBy ?? []),
+    ...nodes.flatMap(({ news: report }) => (report === undefined ? [] : [...report.runs, ...report.runsAlone, ...report.ended])),
+    ...lost.flatMap(({ news: report }) => report?.standsBy ?? []),
   ]);
-  const waiting = unite(nodes.flatMap(({ news, isSilent }) => (isSilent ? [] : (news?.standsBy ?? []))));
-  const hasRun = (guest: string): boolean => everRan.has(guest) || findStill(operator, guest) !== undefined;
+  const waiting = sortUniqueNames(nodes.flatMap(({ news: report, isSilent }) => (isSilent ? [] : (report?.standsBy ?? []))));
+  const hasRun = (guest: string): boolean => everRan.has(guest) || findPaused(operator, guest) !== undefined;
   return waiting.filter((guest) => hasRun(guest) && !elsewhere.has(guest));
 }
 
-const findStill = (operator: WatchdogReport | undefined, guest: string): ToldMigration | undefined =>
+const findPaused = (operator: WatchdogReport | undefined, guest: string): ReportedMigration | undefined =>
   operator?.migrations?.find((each) => each.guest === guest && each.isStill);
 
 /** A migrating guest's pause is not an incident while it is within the allowed maximum. */
-function judgeStopped(guest: string, operator: WatchdogReport | undefined, nowMs: number): WatchProblem {
-  const down = sayGuestDown(guest, findAudience(operator, guest), nowMs);
-  const still = findStill(operator, guest);
-  return still === undefined ? down : { ...down, waitMs: down.waitMs + still.maxPauseMs, notice: sayStill(still) };
+function evaluateStopped(guest: string, operator: WatchdogReport | undefined, nowMs: number): WatchProblem {
+  const down = buildGuestDownProblem(guest, findAudience(operator, guest), nowMs);
+  const paused = findPaused(operator, guest);
+  return paused === undefined ? down : { ...down, waitMs: down.waitMs + paused.maxPauseMs, notice: buildPausedNotification(paused) };
 }
 
-const sayGuestDown = (guest: string, audience: WatchProblem["labels"], nowMs: number): WatchProblem => ({
+const buildGuestDownProblem = (guest: string, audience: WatchProblem["labels"], nowMs: number): WatchProblem => ({
   subject: `guest/${guest}`,
   code: "GuestDown",
   severity: "critical",
@@ -268,71 +268,71 @@ const sayGuestDown = (guest: string, audience: WatchProblem["labels"], nowMs: nu
   },
 });
 
-function judgeQuorum(here: readonly WatchedNode[], nowMs: number): readonly WatchProblem[] {
-  const cutOff = here.filter(({ news }) => news?.isQuorumSilent === true).map(({ name }) => name);
-  const notice: Notice = {
+function evaluateQuorum(reporting: readonly WatchedNode[], nowMs: number): readonly WatchProblem[] {
+  const withoutQuorum = reporting.filter(({ news: report }) => report?.isQuorumSilent === true).map(({ name }) => name);
+  const notification: NotificationText = {
     users: "All VMs are running, but none can fail over.",
-    failed: `The quorum is unreachable for VMs on ${writeNames(cutOff)}`,
+    failed: `The quorum is unreachable for VMs on ${formatNameList(withoutQuorum)}`,
     done: "they keep running; if a node fails now, its VMs stay down until the quorum is reachable",
     remedy: "check the quorum's replicas, their store and the network path to them: kubectl twinrun doctor",
     details: [],
   };
   const shared = { subject: "quorum", code: "FailoverFrozen", severity: "critical", labels: {} } as const;
-  return cutOff.length === 0 ? [] : [{ ...shared, sinceMs: nowMs, waitMs: QUORUM_WAIT_MS, notice }];
+  return withoutQuorum.length === 0 ? [] : [{ ...shared, sinceMs: nowMs, waitMs: QUORUM_WAIT_MS, notice: notification }];
 }
 
 /** A link fails at both of its ends and for all guests, so it is one subject, whichever node reports it. */
-const subjectOf = ({ node, component }: ToldFault): string =>
+const subjectOf = ({ node, component }: ReportedFault): string =>
   component.startsWith("link/") ? component : `fault/${node}/${component}`;
 
-function judgeFaults(
-  here: readonly WatchedNode[],
+function evaluateFaults(
+  reporting: readonly WatchedNode[],
   nodes: readonly WatchedNode[],
   nowMs: number,
 ): readonly WatchProblem[] {
-  const isQuiet = (name: string): boolean =>
+  const isSuppressed = (name: string): boolean =>
     nodes.some((node) => node.name === name && (node.isSilent || node.isPlanned));
-  const faults = here
-    .flatMap(({ news }) => news?.faults ?? [])
+  const faults = reporting
+    .flatMap(({ news: report }) => report?.faults ?? [])
     .filter(({ component }) => findPartOf(component) === undefined)
-    .filter(({ node, code }) => !JUDGED_BY_SILENCE.includes(code) && !isQuiet(node));
-  return unite(faults.map(subjectOf)).map((subject) => {
+    .filter(({ node, code }) => !SILENCE_FAULT_CODES.includes(code) && !isSuppressed(node));
+  return sortUniqueNames(faults.map(subjectOf)).map((subject) => {
     const own = faults.filter((fault) => subjectOf(fault) === subject);
-    return sayFault(subject, own, nowMs);
+    return buildFaultProblem(subject, own, nowMs);
   });
 }
 
 /** A silent node's last report still counts: a part that predicted a loss has not recovered when the loss occurs. */
-function judgeHardware(
+function evaluateHardware(
   nodes: readonly WatchedNode[],
   operator: WatchdogReport | undefined,
   nowMs: number,
 ): readonly WatchProblem[] {
-  const isMeant = (node: string, part: string): boolean => {
+  const isRelevant = (node: string, part: string): boolean => {
     const { isPlanned = false, ignoredParts = [] } = operator?.nodes?.find(({ name }) => name === node) ?? {};
     return !isPlanned && !isIgnoredPart(part, ignoredParts);
   };
-  const told = [...nodes.map(({ news }) => news), operator].flatMap((news) => news?.faults ?? []);
-  const bySubject = new Map(told.toReversed().map((fault) => [subjectOf(fault), fault]));
+  const reported = [...nodes.map(({ news: report }) => report), operator].flatMap((report) => report?.faults ?? []);
+  const bySubject = new Map(reported.toReversed().map((fault) => [subjectOf(fault), fault]));
   return [...bySubject.values()].flatMap((fault) => {
     const part = findPartOf(fault.component);
-    return part !== undefined && isMeant(fault.node, part) ? [sayHardware(fault, part, nowMs)] : [];
+    return part !== undefined && isRelevant(fault.node, part) ? [buildHardwareProblem(fault, part, nowMs)] : [];
   });
 }
 
-function sayHardware(fault: ToldFault, part: string, nowMs: number): WatchProblem {
+function buildHardwareProblem(fault: ReportedFault, part: string, nowMs: number): WatchProblem {
   const { node, code, message, done, remedy } = fault;
-  const predictsLoss = isPredictingCode(code);
+  const predictsLoss = isPredictiveCode(code);
   return {
     subject: subjectOf(fault),
     code: predictsLoss ? "HardwareFailing" : "HardwareDegraded",
     severity: predictsLoss ? "critical" : "warning",
     labels: { node, part, fault: code },
     sinceMs: nowMs,
-    waitMs: SPEAK_AFTER_MS,
+    waitMs: NOTIFY_AFTER_MS,
     notice: {
       users: "No VM is down because of it.",
-      failed: `${sayPart(part)} of ${node} ${sayOutlook(predictsLoss)} (${code})`,
+      failed: `${formatHardwarePart(part)} of ${node} ${formatHardwareSeverity(predictsLoss)} (${code})`,
       done,
       remedy,
       details: [message],
@@ -340,28 +340,28 @@ function sayHardware(fault: ToldFault, part: string, nowMs: number): WatchProble
   };
 }
 
-type Sentences = Pick<ToldFault, "done" | "remedy">;
-const SENTENCES: Readonly<Record<string, Sentences>> = FAULTS;
+type FaultTexts = Pick<ReportedFault, "done" | "remedy">;
+const FAULT_TEXTS: Readonly<Record<string, FaultTexts>> = FAULTS;
 
-function sayFault(subject: string, faults: readonly ToldFault[], nowMs: number): WatchProblem {
+function buildFaultProblem(subject: string, faults: readonly ReportedFault[], nowMs: number): WatchProblem {
   const [first] = faults.toSorted((one, other) => (one.firstAt < other.firstAt ? -1 : 1));
-  const { component, code, ...told } = present(first, "a subject has a fault");
+  const { component, code, ...reported } = present(first, "a subject has a fault");
   // An agent of another version may know codes that are not in this catalogue.
-  const { done, remedy } = SENTENCES[code] ?? told;
-  const where = unite(faults.map(({ node }) => node));
+  const { done, remedy } = FAULT_TEXTS[code] ?? reported;
+  const where = sortUniqueNames(faults.map(({ node }) => node));
   return {
     subject,
     code: "ComponentFailed",
     severity: "warning",
     labels: { component, fault: code, ...(where.length === 1 ? { node: where[0] ?? "" } : {}) },
     sinceMs: nowMs,
-    waitMs: SPEAK_AFTER_MS,
+    waitMs: NOTIFY_AFTER_MS,
     notice: {
       users: "No VM is down because of it.",
-      failed: `${component} of ${writeNames(where)} ${code === "DiskSlow" ? "responds slowly" : "is out of service"} (${code})`,
+      failed: `${component} of ${formatNameList(where)} ${code === "DiskSlow" ? "responds slowly" : "is out of service"} (${code})`,
       done,
       remedy,
-      details: unite(faults.map(({ message }) => message)),
+      details: sortUniqueNames(faults.map(({ message }) => message)),
     },
   };
 }

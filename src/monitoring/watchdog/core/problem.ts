@@ -20,7 +20,7 @@ export type IncidentCode = (typeof INCIDENT_CODES)[number];
 export type Severity = "warning" | "critical";
 
 /** Text of a notification; the fault catalogue has the wording. It is stored under the key "notice". */
-export type Notice = {
+export type NotificationText = {
   /** The impact on users. */
   readonly users: string;
   readonly failed: string;
@@ -39,13 +39,13 @@ export type WatchProblem = {
   readonly sinceMs: number;
   /** Time that the problem has to last before it becomes an incident. */
   readonly waitMs: number;
-  readonly notice: Notice;
+  readonly notice: NotificationText;
 };
 
-export type Judgement = {
-  readonly troubles: readonly WatchProblem[];
+export type ProblemEvaluation = {
+  readonly problems: readonly WatchProblem[];
   /** True if the subject's state is unknown, so that its incident is neither resolved nor reopened. */
   readonly isUnclear: (subject: string) => boolean;
   /** No source reports, and it is not yet known whether the watchdog itself is isolated. */
-  readonly asksOutside: boolean;
+  readonly needsExternalCheck: boolean;
 };

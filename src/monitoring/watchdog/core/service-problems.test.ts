@@ -4,17 +4,17 @@ import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildPairOn } from "../../../../test/fixtures/cluster/pairs-on.ts";
 import { monitoring } from "../../../api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
-import { NEWS_BYTES_MAX, parseWatchdogNews } from "../../api/watchdog-report.ts";
+import { WATCHDOG_REPORT_BYTES_MAX, parseWatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
 import { type Alert, encodeAlert, parseAlert } from "./alerts.ts";
-import { encodeOperatorNews } from "./operator-report.ts";
+import { encodeOperatorReport } from "./operator-report.ts";
 import { type MonitoredVm } from "./service-report.ts";
 import { startWatch, stepWatch } from "./watch-state.ts";
 
 const at = "2026-01-31T10:42:00Z";
-const SAYS =
+const MESSAGE =
   "db is slow since 10:42: 354 ms instead of 94. 218 of the extra 260 ms are disk requests of volume data on node-a.";
-const TROUBLE = "nothing listens on port 80: start the service, or correct the port";
+const PROBLEM = "nothing listens on port 80: start the service, or correct the port";
 const slowDisk: Slowdown = {
   probe: "web",
   since: at,
@@ -22,7 +22,7 @@ const slowDisk: Slowdown = {
   causes: ["Disk"],
   shares: [{ layer: "Disk", ms: 218, subject: "volume data on node-a" }],
   unexplainedMs: 42,
-  says: SAYS,
+  says: MESSAGE,
   remedy: { says: "A switchover moves db to node-b.", command: "kubectl twinrun switchover db -n shop" },
 };
 const waitsFor = (subject: string): Slowdown => ({
@@ -46,7 +46,7 @@ function buildVm(name: string, state: ProbeStatus["state"], given: Given = {}): 
     dependsOn: dependsOn.map((protectedVm) => ({ protectedVm })),
   });
   const primary = given.isDown === true ? undefined : { node: "node-a", vmi: { namespace, name } };
-  const probes = [{ name: "web", state, trouble: { Failing: TROUBLE, Unknown: "SECRET" }[state as string] }];
+  const probes = [{ name: "web", state, trouble: { Failing: PROBLEM, Unknown: "SECRET" }[state as string] }];
   return {
     metadata: { namespace, name },
     spec: { monitoring: { ...spec, notify } },
@@ -55,10 +55,10 @@ function buildVm(name: string, state: ProbeStatus["state"], given: Given = {}): 
 }
 
 const encode = (protectedVms: readonly MonitoredVm[], pairs: readonly ReturnType<typeof buildPairOn>[] = []): string =>
-  encodeOperatorNews({ nodes: [], agents: [], pairs, sitePairs: [], protectedVms });
+  encodeOperatorReport({ nodes: [], agents: [], pairs, sitePairs: [], protectedVms });
 
 /** A time interval. Without `vms` the operator is silent, and so is a node that is null. */
-type Stretch = {
+type Interval = {
   readonly seconds?: number;
   readonly vms?: readonly MonitoredVm[];
   readonly operator?: object;
@@ -69,20 +69,20 @@ type Stretch = {
 const db = ["db-0a1b2c3d"];
 
 /** Returns the alerts that are sent. Every source reports every five seconds. */
-function play(...stretches: readonly Stretch[]): readonly Alert[] {
-  const settings = { sites: { "": ["node-a", "node-b"] }, expects: [], hasOutside: false };
+function simulate(...intervals: readonly Interval[]): readonly Alert[] {
+  const settings = { sites: { "": ["node-a", "node-b"] }, expects: [], hasExternalService: false };
   const alerts: Alert[] = [];
   let state = startWatch(0);
   let nowMs = 0;
-  for (const { seconds = 120, vms, operator, a = { runs: db }, b = { standsBy: db } } of stretches) {
-    const told = {
+  for (const { seconds = 120, vms, operator, a = { runs: db }, b = { standsBy: db } } of intervals) {
+    const reported = {
       "node/node-a": a,
       "node/node-b": b,
       operator: vms === undefined ? null : { ...(JSON.parse(encode(vms)) as object), ...operator },
     };
-    const events = Object.entries(told)
-      .filter(([, said]) => said !== null)
-      .map(([source, said]) => ({ source, news: present(parseWatchdogNews(JSON.stringify(said)), "valid news") }));
+    const events = Object.entries(reported)
+      .filter(([, received]) => received !== null)
+      .map(([source, received]) => ({ source, report: present(parseWatchdogReport(JSON.stringify(received)), "valid news") }));
     for (const endMs = nowMs + seconds * 1_000; nowMs < endMs; nowMs += 5_000) {
       for (const event of events) {
         const step = stepWatch(state, { tag: "reportReceived", ...event }, settings, nowMs);
@@ -109,10 +109,10 @@ const takenOver = { a: null, b: { runsAlone: db, peersSilent: ["node-a"] } };
 
 test("a slow service is one notification with message and remedy, however its values change, and one more at its end", () => {
   const slower = [buildVm("db", "Slow", { slowdown: { ...waitsFor("Service pay"), says: "Other figures." } })];
-  const alerts = play({ vms: slow }, { vms: slower }, { vms: well });
+  const alerts = simulate({ vms: slow }, { vms: slower }, { vms: well });
   expect(list(alerts)).toEqual([SLOW, OVER]);
   expect(alerts[0]?.annotations).toMatchObject({
-    summary: textWith(SAYS, "web", "shop/db", "1970-01-01T00:00:00Z"),
+    summary: textWith(MESSAGE, "web", "shop/db", "1970-01-01T00:00:00Z"),
     remedy: textWith("db", "node-b", "kubectl twinrun switchover db -n shop"),
   });
   expect(alerts[0]?.labels).toMatchObject({ severity: "warning", namespace: "shop", name: "db" });
@@ -120,11 +120,11 @@ test("a slow service is one notification with message and remedy, however its va
 
 test("a failing service is critical, and its notification has the prober's remedy but nothing of the request", () => {
   const vms = [...failing, buildVm("other", "Unknown")];
-  expect(play({ vms })).toMatchObject([{ labels: { severity: "critical" }, annotations: { remedy: TROUBLE } }]);
+  expect(simulate({ vms })).toMatchObject([{ labels: { severity: "critical" }, annotations: { remedy: PROBLEM } }]);
   expect(encode(vms)).not.toContain("SECRET");
 });
 
-test.each<[string, readonly Stretch[], readonly (string | undefined)[]]>([
+test.each<[string, readonly Interval[], readonly (string | undefined)[]]>([
   ["a probe fails for half a minute", [{ vms: failing, seconds: 30 }, { vms: well }], []],
   ["a slowdown meets the objective", [{ vms: [buildVm("db", "Met", { slowdown: slowDisk })] }], []],
   ["a slow service begins to fail", [{ vms: slow }, { vms: failing }], [SLOW, OVER, FAILING]],
@@ -149,18 +149,18 @@ test.each<[string, readonly Stretch[], readonly (string | undefined)[]]>([
   ],
   ["its node is in maintenance", [{ vms: slow, operator: { nodes: [{ name: "node-b", isPlanned: true }] } }], []],
   ["its agent is being replaced", [{ vms: slow, a: { runs: db, isLeaving: true } }], []],
-])("%s", (_when, stretches, expected) => {
-  expect(list(play(...stretches))).toEqual(expected);
+])("%s", (_when, intervals, expected) => {
+  expect(list(simulate(...intervals))).toEqual(expected);
 });
 
 test("the notification of a lost node names its guests with affected services", () => {
-  const [lost] = play({ vms: well }, { vms: failing, ...takenOver });
+  const [lost] = simulate({ vms: well }, { vms: failing, ...takenOver });
   expect(lost?.annotations["done"]).toEqual(textWith("shop/db"));
 });
 
 test("a guest that has shut itself down is not reported", () => {
-  const news = encode([buildVm("db", "Failing", { isDown: true })], [buildPairOn("db", { rests: true })]);
-  expect(parseWatchdogNews(news)?.services).toEqual({ troubled: [], unclear: [], leftOutCount: 0 });
+  const report = encode([buildVm("db", "Failing", { isDown: true })], [buildPairOn("db", { isShutDown: true })]);
+  expect(parseWatchdogReport(report)?.services).toEqual({ troubled: [], unclear: [], leftOutCount: 0 });
 });
 
 describe("dependencies", () => {
@@ -170,9 +170,9 @@ describe("dependencies", () => {
   test.each(["Slow", "Met"] as const)(
     "one that slows others down is the only incident, if it is %s itself",
     (state) => {
-      const alerts = play({ vms: [web, ledger, buildVm("db", state, { slowdown: slowDisk })] }, { vms: well });
+      const alerts = simulate({ vms: [web, ledger, buildVm("db", state, { slowdown: slowDisk })] }, { vms: well });
       expect(list(alerts)).toEqual([SLOW, OVER]);
-      expect(alerts[0]?.annotations["summary"]).toEqual(textWith(SAYS, "ledger", "web"));
+      expect(alerts[0]?.annotations["summary"]).toEqual(textWith(MESSAGE, "ledger", "web"));
     },
   );
 
@@ -199,7 +199,7 @@ describe("dependencies", () => {
       [SLOW, "service/shop/web TwinrunServiceSlow"],
     ],
   ])("%s", (_what, vms, expected) => {
-    expect(list(play({ vms }))).toEqual(expected);
+    expect(list(simulate({ vms }))).toEqual(expected);
   });
 });
 
@@ -219,27 +219,27 @@ describe("a tenant's labels", () => {
   test("are on the notifications of its service, unless they are Twinrun's own or Alertmanager would refuse them", () => {
     const ofService = { alertname: "TwinrunServiceSlow", incident: "service/shop/db", namespace: "shop", name: "db" };
     const expected = { ...own, ...ofService, severity: "warning" };
-    expect(play({ vms: labelled("Slow") })[0]?.labels).toEqual(expected);
+    expect(simulate({ vms: labelled("Slow") })[0]?.labels).toEqual(expected);
     const unfiltered = { namespace: "shop", name: "db", guest: own.guest, probe: "web", labels: notify };
-    expect(play({ vms: [], operator: { services: { troubled: [unfiltered], unclear: [] } } })[0]?.labels).toEqual(
+    expect(simulate({ vms: [], operator: { services: { troubled: [unfiltered], unclear: [] } } })[0]?.labels).toEqual(
       expected,
     );
   });
 
   test("are on the notification that its guest is down, also while the operator is silent", () => {
-    const [down] = play({ vms: labelled("Met") }, {}, { a: { standsBy: db } });
+    const [down] = simulate({ vms: labelled("Met") }, {}, { a: { standsBy: db } });
     const ofGuest = { alertname: "TwinrunGuestDown", incident: "guest/db-0a1b2c3d", severity: "critical" };
     expect(down?.labels).toEqual({ ...own, ...ofGuest });
   });
 
   test("do not take the notification of a node away from its administrators", () => {
-    const [lost] = play({ vms: labelled("Met") }, { vms: labelled("Met"), ...takenOver });
+    const [lost] = simulate({ vms: labelled("Met") }, { vms: labelled("Met"), ...takenOver });
     expect(Object.keys(lost?.labels ?? {}).sort()).toEqual(["alertname", "incident", "node", "severity", "source"]);
   });
 
   test("stay as they were until the incident ends, also for a watchdog that adopts it", () => {
     const changed = [buildVm("db", "Slow", { notify: { team: "other" } })];
-    const [opened, ended] = play({ vms: labelled("Slow") }, { vms: changed }, { vms: well });
+    const [opened, ended] = simulate({ vms: labelled("Slow") }, { vms: changed }, { vms: well });
     expect(ended?.labels).toEqual(opened?.labels);
     const adopted = present(parseAlert(present(opened, "a notice")), "it is an incident");
     expect(encodeAlert(adopted, { details: false }, 0).labels).toEqual(opened?.labels);
@@ -256,24 +256,24 @@ describe("the size of the message", () => {
     "stays within the limit with %i unhealthy guests of one tenant, and another tenant is still notified",
     (count) => {
       const text = encode([...many(count, "Slow", { namespace: "blog" }), ...slow]);
-      expect(new TextEncoder().encode(text).length).toBeLessThanOrEqual(NEWS_BYTES_MAX);
-      const { troubled = [], leftOutCount = 0 } = parseWatchdogNews(text)?.services ?? {};
+      expect(new TextEncoder().encode(text).length).toBeLessThanOrEqual(WATCHDOG_REPORT_BYTES_MAX);
+      const { troubled = [], leftOutCount = 0 } = parseWatchdogReport(text)?.services ?? {};
       expect(troubled.map(({ name }) => name)).toContain("db");
       expect(troubled.length + leftOutCount).toBe(count + 1);
     },
   );
 
   test("has space for the labels of 500 guests", () => {
-    expect(parseWatchdogNews(encode(many(500, "Met")))?.audiences?.[0]?.guests).toHaveLength(500);
+    expect(parseWatchdogReport(encode(many(500, "Met")))?.audiences?.[0]?.guests).toHaveLength(500);
   });
 
   test("ends no incident of a guest that does not fit", () => {
     const crowded = [...many(200, "Failing"), ...slow];
-    expect(list(play({ vms: slow }, { vms: crowded, seconds: 40 }))).toEqual([SLOW]);
+    expect(list(simulate({ vms: slow }, { vms: crowded, seconds: 40 }))).toEqual([SLOW]);
   });
 });
 
 test("a watchdog ignores fields that a newer operator adds to its report", () => {
-  const news = { nodes: [{ name: "node-a" }], services: { troubled: [], unclear: [], more: 1 }, ofTomorrow: [{}] };
-  expect(parseWatchdogNews(JSON.stringify(news))?.nodes).toHaveLength(1);
+  const report = { nodes: [{ name: "node-a" }], services: { troubled: [], unclear: [], more: 1 }, ofTomorrow: [{}] };
+  expect(parseWatchdogReport(JSON.stringify(report))?.nodes).toHaveLength(1);
 });

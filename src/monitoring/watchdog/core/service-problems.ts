@@ -1,8 +1,8 @@
 /** Problem rules for slow or failing services, based on the operator's report. */
-import { keepNoticeLabels } from "../../../api/notice-labels.ts";
-import { type ToldService, type ToldServices, type WatchdogReport } from "../../api/watchdog-report.ts";
-import { type GuestLines, traceGuests, writeNames } from "./guest-lines.ts";
-import { type Judgement, type Notice, type WatchProblem } from "./problem.ts";
+import { filterNotificationLabels } from "../../../api/notification-labels.ts";
+import { type ReportedService, type ReportedServices, type WatchdogReport } from "../../api/watchdog-report.ts";
+import { type GuestImpact, assessGuestImpact, formatNameList } from "./guest-impact.ts";
+import { type ProblemEvaluation, type NotificationText, type WatchProblem } from "./problem.ts";
 import { type WatchedNode } from "./watched-nodes.ts";
 
 /** Longer than it takes to learn that a node is lost, that a dependency is to blame, or for most guests to boot. */
@@ -19,45 +19,45 @@ type ServiceFacts = {
 };
 
 /** An incident ends only when the operator reports that the service is healthy, or no longer probes it. */
-export function judgeServices(facts: ServiceFacts): Pick<Judgement, "troubles" | "isUnclear"> {
+export function evaluateServices(facts: ServiceFacts): Pick<ProblemEvaluation, "problems" | "isUnclear"> {
   const { operator, nodes, stopped, nowMs } = facts;
   const services = operator?.services ?? { troubled: [], unclear: [], leftOutCount: 0 };
-  const excused = new Set([...stopped, ...listExcused(nodes)]);
+  const suppressed = new Set([...stopped, ...listSuppressed(nodes)]);
   const unclear = new Set([...services.unclear.map((name) => PREFIX + name), ...services.troubled.map(subjectOf)]);
-  const isWhole = operator !== undefined && services.leftOutCount === 0;
+  const isComplete = operator !== undefined && services.leftOutCount === 0;
   return {
-    troubles: services.troubled
-      .filter(({ guest }) => !excused.has(guest))
-      .map((each) => sayService(each, services, nowMs)),
-    isUnclear: (subject) => subject.startsWith(PREFIX) && (!isWhole || unclear.has(subject)),
+    problems: services.troubled
+      .filter(({ guest }) => !suppressed.has(guest))
+      .map((each) => buildServiceProblem(each, services, nowMs)),
+    isUnclear: (subject) => subject.startsWith(PREFIX) && (!isComplete || unclear.has(subject)),
   };
 }
 
 /** The tenant's labels for notifications about the guest. The operator's last report counts, even while it is silent. */
 export const findAudience = (operator: WatchdogReport | undefined, guest: string): Record<string, string> =>
-  keepNoticeLabels(operator?.audiences?.find(({ guests }) => guests.includes(guest))?.labels);
+  filterNotificationLabels(operator?.audiences?.find(({ guests }) => guests.includes(guest))?.labels);
 
 /** A suffix for the notification of a lost node or site, whose guests have no incidents of their own. */
-export function sayServiceLines(operator: WatchdogReport | undefined, { alone }: GuestLines): string {
-  const own = operator?.services?.troubled.filter(({ guest }) => alone.includes(guest)) ?? [];
+export function formatAffectedServices(operator: WatchdogReport | undefined, { unprotected }: GuestImpact): string {
+  const own = operator?.services?.troubled.filter(({ guest }) => unprotected.includes(guest)) ?? [];
   return own.length === 0
     ? ""
-    : `; slow or failing: ${writeNames(own.map(({ namespace, name }) => `${namespace}/${name}`))}`;
+    : `; slow or failing: ${formatNameList(own.map(({ namespace, name }) => `${namespace}/${name}`))}`;
 }
 
 /** Guests with a side on a node in maintenance, and guests that a lost node has left down or without protection. */
-function listExcused(nodes: readonly WatchedNode[]): readonly string[] {
-  const lost = nodes.filter(({ isSilent, isHeardByPeers }) => isSilent && !isHeardByPeers);
+function listSuppressed(nodes: readonly WatchedNode[]): readonly string[] {
+  const lost = nodes.filter(({ isSilent, isSeenByPeers }) => isSilent && !isSeenByPeers);
   const planned = nodes.filter(({ isPlanned }) => isPlanned);
-  const { down, alone } = traceGuests(lost, nodes);
-  return [...down, ...alone, ...traceGuests(planned, nodes).all];
+  const { down, unprotected } = assessGuestImpact(lost, nodes);
+  return [...down, ...unprotected, ...assessGuestImpact(planned, nodes).all];
 }
 
-const subjectOf = ({ namespace, name }: ToldService): string => `${PREFIX}${namespace}/${name}`;
+const subjectOf = ({ namespace, name }: ReportedService): string => `${PREFIX}${namespace}/${name}`;
 
-function sayService(service: ToldService, { leftOutCount }: ToldServices, nowMs: number): WatchProblem {
+function buildServiceProblem(service: ReportedService, { leftOutCount }: ReportedServices, nowMs: number): WatchProblem {
   const { namespace, name, guest, isFailing, labels } = service;
-  const notice = isFailing ? sayFailing(service) : saySlow(service);
+  const notification = isFailing ? buildFailingNotification(service) : buildSlowNotification(service);
   const more =
     leftOutCount === 0
       ? ""
@@ -66,36 +66,36 @@ function sayService(service: ToldService, { leftOutCount }: ToldServices, nowMs:
     subject: subjectOf(service),
     code: isFailing ? "ServiceFailing" : "ServiceSlow",
     severity: isFailing ? "critical" : "warning",
-    labels: { ...keepNoticeLabels(labels), namespace, name, guest },
+    labels: { ...filterNotificationLabels(labels), namespace, name, guest },
     sinceMs: nowMs,
     waitMs: SERVICE_WAIT_MS,
-    notice: { ...notice, done: notice.done + more },
+    notice: { ...notification, done: notification.done + more },
   };
 }
 
-const sayDependents = ({ dependents }: ToldService): string =>
+const formatDependents = ({ dependents }: ReportedService): string =>
   dependents === "" ? "" : ` It also affects ${dependents}.`;
 
-const writeCommand = ({ namespace, name }: ToldService): string => `kubectl twinrun slow ${name} -n ${namespace}`;
+const formatCommand = ({ namespace, name }: ReportedService): string => `kubectl twinrun slow ${name} -n ${namespace}`;
 
-function saySlow(service: ToldService): Notice {
-  const { namespace, name, probe, says, remedy } = service;
+function buildSlowNotification(service: ReportedService): NotificationText {
+  const { namespace, name, probe, says: message, remedy } = service;
   return {
-    users: `${says === "" ? `Users of ${name} wait longer than they should.` : says}${sayDependents(service)}`,
+    users: `${message === "" ? `Users of ${name} wait longer than they should.` : message}${formatDependents(service)}`,
     failed: `Probe ${probe} of ${namespace}/${name} is slow`,
     done: "nothing: Twinrun does not move a VM for being slow",
-    remedy: remedy === "" ? `see where the time is lost: ${writeCommand(service)}` : remedy,
+    remedy: remedy === "" ? `see where the time is lost: ${formatCommand(service)}` : remedy,
     details: [],
   };
 }
 
-function sayFailing(service: ToldService): Notice {
+function buildFailingNotification(service: ReportedService): NotificationText {
   const { namespace, name, probe, remedy } = service;
   return {
-    users: `${name} is running, but responds incorrectly or not at all.${sayDependents(service)}`,
+    users: `${name} is running, but responds incorrectly or not at all.${formatDependents(service)}`,
     failed: `Probe ${probe} of ${namespace}/${name} fails`,
     done: "nothing: Twinrun neither moves nor restarts a VM for a probe that fails",
-    remedy: remedy === "" ? `see why the probe fails: ${writeCommand(service)}` : remedy,
+    remedy: remedy === "" ? `see why the probe fails: ${formatCommand(service)}` : remedy,
     details: [],
   };
 }

@@ -3,11 +3,11 @@
  */
 import { type MonitoringSpec } from "../../../api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
-import { keepNoticeLabels } from "../../../api/notice-labels.ts";
+import { filterNotificationLabels } from "../../../api/notification-labels.ts";
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type ToldAudience, type ToldService, type ToldServices } from "../../api/watchdog-report.ts";
-import { listLatest, type PairLike } from "../../../cluster/core/objects/pair-brief.ts";
-import { writeNames } from "./guest-lines.ts";
+import { type ReportedAudience, type ReportedService, type ReportedServices } from "../../api/watchdog-report.ts";
+import { listLatestReports, type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
+import { formatNameList } from "./guest-impact.ts";
 
 export type MonitoredVm = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };
@@ -30,30 +30,30 @@ type ServingGuest = {
 type Guests = ReadonlyMap<string, ServingGuest>;
 
 const keyOf = ({ namespace, name }: Pick<ServingGuest, "namespace" | "name">): string => `${namespace}/${name}`;
-const isTroubled = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
+const isUnhealthy = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
 
 /** Builds the complete report, the most urgent first. */
-export function buildServiceNews(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ToldServices {
+export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ReportedServices {
   const ended = new Set(
-    pairs.filter((pair) => listLatest(pair).some(({ role }) => role === "ended")).map(({ metadata }) => metadata.name),
+    pairs.filter((pair) => listLatestReports(pair).some(({ role }) => role === "ended")).map(({ metadata }) => metadata.name),
   );
   const all = protectedVms.flatMap((protectedVm) => readServing(protectedVm, ended) ?? []);
   const guests = new Map(
     all.sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1)).map((each) => [keyOf(each), each]),
   );
   const roots = new Map<ServingGuest, ServingGuest>();
-  const byRoot = Map.groupBy(all.filter(isTroubled), (guest) => findRoot(guest, guests, roots));
-  const troubled = [...byRoot].flatMap(([root, own]) => (root.state === "Down" ? [] : [tellService(root, own)]));
-  const told = new Set(troubled.map(keyOf));
-  const isOpen = (guest: ServingGuest): boolean => isTroubled(guest) || ["Unknown", "Down"].includes(guest.state);
-  const unclear = all.filter((guest) => hasProbes(guest) && isOpen(guest) && !told.has(keyOf(guest))).map(keyOf);
-  return { troubled: takeTurns(troubled), unclear, leftOutCount: 0 };
+  const byRoot = Map.groupBy(all.filter(isUnhealthy), (guest) => findRoot(guest, guests, roots));
+  const unhealthy = [...byRoot].flatMap(([root, own]) => (root.state === "Down" ? [] : [reportService(root, own)]));
+  const reported = new Set(unhealthy.map(keyOf));
+  const isOpen = (guest: ServingGuest): boolean => isUnhealthy(guest) || ["Unknown", "Down"].includes(guest.state);
+  const unclear = all.filter((guest) => hasProbes(guest) && isOpen(guest) && !reported.has(keyOf(guest))).map(keyOf);
+  return { troubled: interleaveNamespaces(unhealthy), unclear, leftOutCount: 0 };
 }
 
 /** Guests with the same labels share an entry, so that hundreds of guests fit into one message. */
-export function listAudiences(protectedVms: readonly MonitoredVm[]): ToldAudience[] {
+export function listAudiences(protectedVms: readonly MonitoredVm[]): ReportedAudience[] {
   const labelled = protectedVms.flatMap(({ spec, status }) => {
-    const labels = keepNoticeLabels(spec.monitoring?.notify);
+    const labels = filterNotificationLabels(spec.monitoring?.notify);
     return status?.guest === undefined || Object.keys(labels).length === 0 ? [] : [{ labels, guest: status.guest }];
   });
   return [...Map.groupBy(labelled, ({ labels }) => JSON.stringify(labels)).values()]
@@ -74,8 +74,8 @@ function readServing(
   const { monitoring = {} } = spec;
   const { namespace = "", name } = metadata;
   const probe = findWorstProbe(monitoring, status);
-  const slowdown = findLasting(status);
-  return { namespace, name, guest, spec: monitoring, probe, slowdown, state: judgeServing(status, probe, slowdown) };
+  const slowdown = findOngoing(status);
+  return { namespace, name, guest, spec: monitoring, probe, slowdown, state: evaluateServing(status, probe, slowdown) };
 }
 
 /** False for a guest that was never started, has shut itself down, or is being deleted. */
@@ -85,19 +85,19 @@ const isMeantToRun = (status: ProtectedVmStatus, hasEnded: boolean): boolean =>
 const findReadyReason = ({ conditions }: ProtectedVmStatus): string | undefined =>
   conditions?.find(({ type }) => type === "Ready")?.reason;
 
-const findLasting = ({ monitoring }: ProtectedVmStatus): Slowdown | undefined =>
+const findOngoing = ({ monitoring }: ProtectedVmStatus): Slowdown | undefined =>
   monitoring?.slowdown?.until === undefined ? monitoring?.slowdown : undefined;
 
 /** The worst probe decides, as for the condition ObjectiveMet. */
 function findWorstProbe(
-  { probes: wanted = [] }: MonitoringSpec,
+  { probes: desired = [] }: MonitoringSpec,
   { monitoring }: ProtectedVmStatus,
 ): ProbeStatus | undefined {
-  const probes = monitoring?.probes.filter(({ name }) => wanted.some((each) => each.name === name)) ?? [];
+  const probes = monitoring?.probes.filter(({ name }) => desired.some((each) => each.name === name)) ?? [];
   return ["Failing", "Slow", "Unknown", "Met"].flatMap((state) => probes.filter((each) => each.state === state))[0];
 }
 
-function judgeServing(
+function evaluateServing(
   status: ProtectedVmStatus,
   probe: ProbeStatus | undefined,
   slowdown: Slowdown | undefined,
@@ -114,13 +114,13 @@ function judgeServing(
  * that each guest is visited once.
  */
 function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, ServingGuest>): ServingGuest {
-  const passed = new Set<ServingGuest>();
+  const visited = new Set<ServingGuest>();
   let next: ServingGuest | undefined = guest;
-  while (next !== undefined && !roots.has(next) && !passed.has(next)) {
-    passed.add(next);
+  while (next !== undefined && !roots.has(next) && !visited.has(next)) {
+    visited.add(next);
     next = findBlamed(next, guests);
   }
-  const path = [...passed];
+  const path = [...visited];
   const root =
     next === undefined
       ? (path.at(-1) ?? guest)
@@ -138,43 +138,43 @@ function findBlamed({ namespace, spec, state, slowdown }: ServingGuest, guests: 
   if (state === "Failing") {
     return dependencies.find((each) => each.state === "Failing" || each.state === "Down");
   }
-  const name = state === "Down" ? undefined : nameSlowDependency(slowdown);
+  const name = state === "Down" ? undefined : findSlowDependencyName(slowdown);
   return dependencies.find((each) => each.name === name && !["Met", "Unknown"].includes(each.state));
 }
 
 /** The subject of the share begins with the dependency, as in `ledger -> db: volume db-data on node-a`. */
-function nameSlowDependency(slowdown: Slowdown | undefined): string | undefined {
+function findSlowDependencyName(slowdown: Slowdown | undefined): string | undefined {
   const share = slowdown?.shares.find(({ layer }) => layer === "Dependency");
   return slowdown?.causes[0] === "Dependency" ? share?.subject?.split(/ -> |: /)[0] : undefined;
 }
 
-function tellService(root: ServingGuest, own: readonly ServingGuest[]): ToldService {
+function reportService(root: ServingGuest, own: readonly ServingGuest[]): ReportedService {
   const { namespace, name, guest, state, spec } = root;
   const dependents = own.filter((each) => each !== root).map((each) => each.name);
-  const { probe, says, remedy } = state === "Failing" ? tellFailure(root.probe) : tellSlowdown(root);
+  const { probe, says: message, remedy } = state === "Failing" ? reportFailure(root.probe) : reportSlowdown(root);
   return {
     namespace,
     name,
     guest,
     isFailing: state === "Failing",
     probe,
-    dependents: writeNames(dependents).slice(0, 512),
-    labels: keepNoticeLabels(spec.notify),
-    says: says.slice(0, 1_024),
+    dependents: formatNameList(dependents).slice(0, 512),
+    labels: filterNotificationLabels(spec.notify),
+    says: message.slice(0, 1_024),
     remedy: remedy.slice(0, 1_024),
   };
 }
 
-type Sentences = Pick<ToldService, "probe" | "says" | "remedy">;
+type ServiceTexts = Pick<ReportedService, "probe" | "says" | "remedy">;
 
 /** A failing probe's problem is the prober's message, which contains nothing of the guest's response but its code. */
-const tellFailure = (probe: ProbeStatus | undefined): Sentences => ({
+const reportFailure = (probe: ProbeStatus | undefined): ServiceTexts => ({
   probe: probe?.name ?? "",
   says: "",
   remedy: probe?.trouble ?? "",
 });
 
-function tellSlowdown({ slowdown, probe }: ServingGuest): Sentences {
+function reportSlowdown({ slowdown, probe }: ServingGuest): ServiceTexts {
   if (slowdown === undefined) {
     return { probe: probe?.name ?? "", says: "", remedy: "" };
   }
@@ -183,7 +183,7 @@ function tellSlowdown({ slowdown, probe }: ServingGuest): Sentences {
 }
 
 /** Namespaces take turns, so that the many problems of one tenant do not push those of another out of the message. */
-function takeTurns(services: readonly ToldService[]): ToldService[] {
+function interleaveNamespaces(services: readonly ReportedService[]): ReportedService[] {
   const urgent = services.toSorted((one, other) => Number(other.isFailing) - Number(one.isFailing));
   return [...Map.groupBy(urgent, ({ namespace }) => namespace).values()]
     .flatMap((own) => own.map((service, turn) => ({ service, turn })))

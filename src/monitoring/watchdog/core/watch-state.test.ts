@@ -1,11 +1,11 @@
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { parseWatchdogNews, TELL_EVERY_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
+import { parseWatchdogReport, WATCHDOG_REPORT_INTERVAL_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
 import { encodeAlert } from "./alerts.ts";
-import { encodeNodeNews } from "./node-report.ts";
-import { encodeOperatorNews } from "./operator-report.ts";
+import { encodeNodeReport } from "./node-report.ts";
+import { encodeOperatorReport } from "./operator-report.ts";
 import {
   resumeWatch,
   startWatch,
@@ -16,42 +16,42 @@ import {
   type WatchState,
 } from "./watch-state.ts";
 
-const tell = (news: object): WatchdogReport => present(parseWatchdogNews(JSON.stringify(news)), "the news are valid");
+const buildReport = (report: object): WatchdogReport => present(parseWatchdogReport(JSON.stringify(report)), "the news are valid");
 
 /** The report of each source at a given second; undefined if it is silent. */
-type World = Readonly<Record<string, (second: number) => object | undefined>>;
+type Scenario = Readonly<Record<string, (second: number) => object | undefined>>;
 type Given = Partial<WatchSettings> & {
   readonly seconds?: number;
-  readonly outsideAnswers?: boolean;
+  readonly externalResponds?: boolean;
   /** In this second the watchdog restarts, after twenty seconds of downtime. */
   readonly restartAt?: number;
 };
 
 const LOST_AT = 60;
-const before = (news: object, later?: object) => (second: number) => (second < LOST_AT ? news : later);
-const always = (news: object) => () => news;
+const before = (report: object, later?: object) => (second: number) => (second < LOST_AT ? report : later);
+const always = (report: object) => () => report;
 
 /** Simulates a scenario second by second. Sources report every ten seconds, staggered, and at once after a change. */
-function play(world: World, given: Given = {}): readonly (WatchEffect & { readonly second: number })[] {
-  const { seconds = 400, outsideAnswers, restartAt, ...others } = given;
-  const settings = { sites: undefined, expects: [], hasOutside: outsideAnswers !== undefined, ...others };
+function simulate(scenario: Scenario, given: Given = {}): readonly (WatchEffect & { readonly second: number })[] {
+  const { seconds = 400, externalResponds, restartAt, ...others } = given;
+  const settings = { sites: undefined, expects: [], hasExternalService: externalResponds !== undefined, ...others };
   const seen: (WatchEffect & { readonly second: number })[] = [];
-  const told = new Map<string, string>();
+  const reported = new Map<string, string>();
   let state = startWatch(0);
   for (let second = 0; second < seconds; second += 1) {
     if (restartAt !== undefined && second >= restartAt - 20 && second < restartAt) {
       continue;
     }
     const events: WatchdogEvent[] = [{ tag: "timePassed" }];
-    Object.entries(world).forEach(([source, sayAt], index) => {
-      const news = sayAt(second);
-      const text = JSON.stringify(news);
-      if (news !== undefined && (text !== told.get(source) || (second + 3 * index) % (TELL_EVERY_MS / 1_000) === 0)) {
-        events.push({ tag: "reportReceived", source, news: tell(news) });
-        told.set(source, text);
+    Object.entries(scenario).forEach(([source, reportAt], index) => {
+      const report = reportAt(second);
+      const text = JSON.stringify(report);
+      if (report !== undefined && (text !== reported.get(source) || (second + 3 * index) % (WATCHDOG_REPORT_INTERVAL_MS / 1_000) === 0)) {
+        events.push({ tag: "reportReceived", source, report: buildReport(report) });
+        reported.set(source, text);
       }
     });
-    if (outsideAnswers === true) {
+    if (externalResponds === true) {
       events.push({ tag: "externalResponded" });
     }
     if (second === restartAt) {
@@ -70,20 +70,20 @@ const list = (effects: readonly WatchEffect[]): readonly string[] =>
   effects.map(({ tag, incident: { subject, code, severity } }) => `${tag} ${subject} ${code} ${severity}`);
 
 const guests = (count: number): string[] => Array.from({ length: count }, (_, index) => `guest-${index}`);
-const twoNodes = (count = 1): World => ({
+const twoNodes = (count = 1): Scenario => ({
   "node/node-a": before({ runs: guests(count), peersHeard: ["node-b"] }),
   "node/node-b": before(
     { standsBy: guests(count), peersHeard: ["node-a"] },
     { runsAlone: guests(count), peersSilent: ["node-a"] },
   ),
 });
-const fourNodes = (later: (node: string) => object | undefined): World =>
+const fourNodes = (later: (node: string) => object | undefined): Scenario =>
   Object.fromEntries(["a", "b", "c", "d"].map((name) => [`node/node-${name}`, before({}, later(name))]));
 const sites = { east: ["node-a", "node-b"], west: ["node-c", "node-d"] };
 
 describe("grouping into one incident", () => {
   test.each([1, 10, 100])("a lost node with %i guests is one, reported within 30 s", (count) => {
-    const [first, ...others] = play(twoNodes(count));
+    const [first, ...others] = simulate(twoNodes(count));
     expect(others).toEqual([]);
     expect(list(first === undefined ? [] : [first])).toEqual(["opened node/node-a NodeLost critical"]);
     expect(first?.second).toBeLessThan(LOST_AT + 27);
@@ -93,21 +93,21 @@ describe("grouping into one incident", () => {
 
   test("a slow disk is not reported as out of service", () => {
     const faults = [{ node: "node-a", component: "disk/data", code: "DiskSlow", firstAt: "2026-01-31T08:00:00Z" }];
-    const [opened] = play({ "node/node-a": before({}, { faults }) });
+    const [opened] = simulate({ "node/node-a": before({}, { faults }) });
     expect(opened?.incident.notice.failed).toEqual(textWith("disk/data", "node-a", "DiskSlow"));
   });
 
   test("a guest of a lost node that runs nowhere is part of the node's incident", () => {
-    const world = {
+    const scenario = {
       ...twoNodes(2),
       "node/node-b": before({ standsBy: guests(2) }, { standsBy: guests(2), peersSilent: ["node-a"] }),
     };
-    const effects = play(world);
+    const effects = simulate(scenario);
     expect(list(effects)).toEqual(["opened node/node-a NodeLost critical"]);
     expect(effects[0]?.incident.notice.users).toEqual(textWith("2"));
   });
 
-  test.each<[string, World, Given, readonly string[]]>([
+  test.each<[string, Scenario, Given, readonly string[]]>([
     [
       "a node without guests is lost",
       { "node/node-a": before({}), "node/node-b": always({}) },
@@ -135,13 +135,13 @@ describe("grouping into one incident", () => {
     [
       "everybody is silent, and the external service responds",
       fourNodes(() => undefined),
-      { sites, outsideAnswers: true },
+      { sites, externalResponds: true },
       ["opened everything EverythingSilent critical"],
     ],
     [
       "everybody is silent, and so is the external service",
       fourNodes(() => undefined),
-      { sites, outsideAnswers: false },
+      { sites, externalResponds: false },
       [],
     ],
     [
@@ -195,14 +195,14 @@ describe("grouping into one incident", () => {
       {},
       ["opened link/ring ComponentFailed warning"],
     ],
-  ])("%s", (_when, world, given, expected) => {
-    expect(list(play(world, given))).toEqual(expected);
+  ])("%s", (_when, scenario, given, expected) => {
+    expect(list(simulate(scenario, given))).toEqual(expected);
   });
 });
 
 describe("a guest that is being protected while it runs", () => {
   const order = { attempt: "1", sourceNode: "node-a", maxPauseMs: 300 };
-  const tellOf = (source: object, target: object = {}, maxPauseMs = 300): object => {
+  const reportOf = (source: object, target: object = {}, maxPauseMs = 300): object => {
     const sides = Object.entries({ "node-a": source, "node-b": target }).map(([node, report]) => ({
       node,
       role: "starting",
@@ -210,32 +210,32 @@ describe("a guest that is being protected while it runs", () => {
     }));
     const spec = { sides, liveProtection: { ...order, maxPauseMs } };
     const pairs = [{ metadata: { name: "web" }, spec, status: { sides } }] as never;
-    return JSON.parse(encodeOperatorNews({ nodes: [], agents: [], sitePairs: [], pairs })) as object;
+    return JSON.parse(encodeOperatorReport({ nodes: [], agents: [], sitePairs: [], pairs })) as object;
   };
   const guest = { guest: "web", supervision: "migrating", report: null, faults: [] };
-  const migrates = JSON.parse(encodeNodeNews({ guests: [guest], peers: [], isLeaving: false })) as object;
-  const [copying, switching] = [tellOf({ phase: "Memory" }), tellOf({ phase: "Switch" })];
-  const world = { "node/node-a": always(migrates), "node/node-b": always(migrates), operator: always(copying) };
+  const migrates = JSON.parse(encodeNodeReport({ guests: [guest], peers: [], isLeaving: false })) as object;
+  const [copying, switching] = [reportOf({ phase: "Memory" }), reportOf({ phase: "Switch" })];
+  const scenario = { "node/node-a": always(migrates), "node/node-b": always(migrates), operator: always(copying) };
 
-  test.each<[string, World]>([
+  test.each<[string, Scenario]>([
     ["however long its copy takes", {}],
     ["while the operator is silent", { operator: before(copying) }],
-    ["when it has stayed", { operator: before(copying, tellOf({ phase: "Stayed" }, { phase: "Switch" })) }],
-    ["for the switch of an earlier attempt", { operator: always(tellOf({ phase: "Switch", attempt: "0" })) }],
-    ["when it has moved", { operator: before(copying, tellOf({ phase: "Switch" }, { phase: "Moved" })) }],
+    ["when it has stayed", { operator: before(copying, reportOf({ phase: "Stayed" }, { phase: "Switch" })) }],
+    ["for the switch of an earlier attempt", { operator: always(reportOf({ phase: "Switch", attempt: "0" })) }],
+    ["when it has moved", { operator: before(copying, reportOf({ phase: "Switch" }, { phase: "Moved" })) }],
     [
       "when it runs on the other node before the operator knows",
       { operator: before(copying, switching), "node/node-b": before(migrates, { runsAlone: ["web"] }) },
     ],
   ])("is no incident %s", (_when, difference) => {
-    expect(play({ ...world, ...difference })).toEqual([]);
+    expect(simulate({ ...scenario, ...difference })).toEqual([]);
   });
 
   test.each([
     [300, 16],
     [60_000, 75],
   ])("with a pause of %i ms is down when it has been paused for %i s", (maxPauseMs, seconds) => {
-    const effects = play({ ...world, operator: before(copying, tellOf({ phase: "Switch" }, {}, maxPauseMs)) });
+    const effects = simulate({ ...scenario, operator: before(copying, reportOf({ phase: "Switch" }, {}, maxPauseMs)) });
     expect(list(effects)).toEqual(["opened guest/web GuestDown critical"]);
     expect(effects[0]?.second).toBe(LOST_AT + seconds);
     expect(effects[0]?.incident.notice.failed).toEqual(textWith("web", "node-a"));
@@ -247,7 +247,7 @@ describe("a guest that is being protected while it runs", () => {
     ["node-b", "switched", switching, textWith("1")],
   ])("is part of the incident of %s, which is lost while it is %s", (node, _phase, later, users) => {
     const operator = (second: number): object => (second < LOST_AT + 10 ? copying : later);
-    const effects = play({ ...world, operator, [`node/${node}`]: before(migrates) });
+    const effects = simulate({ ...scenario, operator, [`node/${node}`]: before(migrates) });
     expect(list(effects)).toEqual([`opened node/${node} NodeLost critical`]);
     expect(effects[0]?.incident.notice.users).toEqual(users);
   });
@@ -256,18 +256,18 @@ describe("a guest that is being protected while it runs", () => {
 describe("planned maintenance is not an incident", () => {
   test("a node in maintenance is switched off", () => {
     const nodes = [{ name: "node-a", isPlanned: true }, { name: "node-b" }];
-    expect(play({ ...twoNodes(), operator: always({ nodes }) })).toEqual([]);
+    expect(simulate({ ...twoNodes(), operator: always({ nodes }) })).toEqual([]);
   });
 
   /** The maintenance of node-a ends in this second. */
-  const endMaintenance = (endAt: number, isUp: (second: number) => boolean): World => ({
+  const endMaintenance = (endAt: number, isUp: (second: number) => boolean): Scenario => ({
     "node/node-a": (second) => (isUp(second) ? {} : undefined),
     "node/node-b": always({}),
     operator: (second) => ({ nodes: [{ name: "node-a", isPlanned: second < endAt }, { name: "node-b" }] }),
   });
 
   test("a maintenance ends while its node still boots", () => {
-    expect(play(endMaintenance(150, (second) => second < LOST_AT || second > 300))).toEqual([]);
+    expect(simulate(endMaintenance(150, (second) => second < LOST_AT || second > 300))).toEqual([]);
   });
 
   test.each([
@@ -275,7 +275,7 @@ describe("planned maintenance is not an incident", () => {
     ["is lost just after it is reported as any other", (second: number) => second < 151, 180],
     ["is back and is lost again is reported as any other", (second: number) => second < LOST_AT || second === 200, 230],
   ])("a node whose maintenance has ended and that %s", (_, isUp, second) => {
-    const effects = play(endMaintenance(150, isUp), { seconds: 500 });
+    const effects = simulate(endMaintenance(150, isUp), { seconds: 500 });
     expect(list(effects)).toEqual(["opened node/node-a NodeLost warning"]);
     expect(effects[0]?.second).toBeCloseTo(second, -1);
   });
@@ -287,49 +287,49 @@ describe("planned maintenance is not an incident", () => {
         : second === LOST_AT
           ? { runs: ["web"], isLeaving: true }
           : undefined;
-    expect(play({ "node/node-a": agent, "node/node-b": always({ standsBy: ["web"] }) })).toEqual([]);
+    expect(simulate({ "node/node-a": agent, "node/node-b": always({ standsBy: ["web"] }) })).toEqual([]);
   });
 });
 
 describe("the resolution", () => {
-  const back = (from: number): World => ({
+  const back = (from: number): Scenario => ({
     "node/node-a": (second) => (second < LOST_AT || second >= from ? {} : undefined),
     "node/node-b": always({}),
   });
 
   test("is reported once, also by the next process", () => {
     const expected = ["opened node/node-a NodeLost warning", "ended node/node-a NodeLost warning"];
-    expect(list(play(back(150)))).toEqual(expected);
-    expect(list(play(back(150), { restartAt: 120 }))).toEqual(expected);
+    expect(list(simulate(back(150)))).toEqual(expected);
+    expect(list(simulate(back(150), { restartAt: 120 }))).toEqual(expected);
   });
 
   test("is reported once although its peers reach it before the watchdog does", () => {
     const peer = (second: number): object => (second < LOST_AT || second > 140 ? { peersHeard: ["node-a"] } : {});
-    const effects = play({ ...back(150), "node/node-b": peer });
+    const effects = simulate({ ...back(150), "node/node-b": peer });
     expect(list(effects)).toEqual(["opened node/node-a NodeLost warning", "ended node/node-a NodeLost warning"]);
   });
 
   test("of a flapping problem is reported after five stable minutes", () => {
     // It is silent for a minute, again and again, for twenty minutes.
-    const world = {
+    const scenario = {
       ...back(0),
       "node/node-a": (second: number) => (second < 1_200 && second % 120 >= 60 ? undefined : {}),
     };
-    const effects = play(world, { seconds: 2_000 });
+    const effects = simulate(scenario, { seconds: 2_000 });
     expect(list(effects).map((line) => line.split(" ")[0])).toEqual(["opened", "ended", "opened", "ended"]);
     expect(effects.at(-1)?.second).toBeGreaterThan(1_440);
   });
 
   test("is not reported because the watchdog itself is isolated", () => {
-    const world = { "node/node-a": before({}), "node/node-b": (second: number) => (second < 200 ? {} : undefined) };
-    const given = { outsideAnswers: false, seconds: 900 };
-    expect(list(play(world, given))).toEqual(["opened node/node-a NodeLost warning"]);
+    const scenario = { "node/node-a": before({}), "node/node-b": (second: number) => (second < 200 ? {} : undefined) };
+    const given = { externalResponds: false, seconds: 900 };
+    expect(list(simulate(scenario, given))).toEqual(["opened node/node-a NodeLost warning"]);
   });
 });
 
 describe("an outage whose nodes return one by one", () => {
   /** Each node is away until its second, and never if it has none. */
-  const awayUntil = (seconds: readonly number[]): World =>
+  const awayUntil = (seconds: readonly number[]): Scenario =>
     Object.fromEntries(
       ["a", "b", "c", "d"].map((name, index) => [
         `node/node-${name}`,
@@ -340,39 +340,39 @@ describe("an outage whose nodes return one by one", () => {
   const given = { sites, seconds: 1_200 };
 
   test("is one incident of the site", () => {
-    expect(list(play(awayUntil([200, 380]), given))).toEqual(once("site/east SiteSilent"));
+    expect(list(simulate(awayUntil([200, 380]), given))).toEqual(once("site/east SiteSilent"));
   });
 
   test("is one incident of everything, though the operator is the last", () => {
     const nodes = Object.values(sites).flatMap((names) => names.map((name) => ({ name })));
     const operator = (second: number) => (second < LOST_AT || second > 700 ? { nodes } : undefined);
-    const world = { ...awayUntil([500, 620, 507, 560]), operator };
-    expect(list(play(world, { ...given, expects: ["operator"] }))).toEqual(once("everything EverythingSilent"));
+    const scenario = { ...awayUntil([500, 620, 507, 560]), operator };
+    expect(list(simulate(scenario, { ...given, expects: ["operator"] }))).toEqual(once("everything EverythingSilent"));
   });
 
   test("is no incident if it was the watchdog that was cut off", () => {
-    expect(play(awayUntil([200, 203, 206, 209]), { ...given, outsideAnswers: false })).toEqual([]);
+    expect(simulate(awayUntil([200, 203, 206, 209]), { ...given, externalResponds: false })).toEqual([]);
   });
 
   test("leaves a node that stays away as an incident of its own, five minutes later", () => {
-    const effects = play(awayUntil([200, Infinity]), given);
+    const effects = simulate(awayUntil([200, Infinity]), given);
     expect(list(effects)).toEqual([...once("site/east SiteSilent"), "opened node/node-b NodeLost warning"]);
     expect(effects.at(-1)?.second).toBeLessThan(200 + 310);
   });
 });
 
 test("a watchdog that was suspended treats no source as silent", () => {
-  const settings = { sites: undefined, expects: [], hasOutside: false };
-  const heard: WatchdogEvent = { tag: "reportReceived", source: "node/node-a", news: tell({}) };
-  const first = stepWatch(startWatch(0), heard, settings, 0).state;
+  const settings = { sites: undefined, expects: [], hasExternalService: false };
+  const reportEvent: WatchdogEvent = { tag: "reportReceived", source: "node/node-a", report: buildReport({}) };
+  const first = stepWatch(startWatch(0), reportEvent, settings, 0).state;
   const { state } = stepWatch(first, { tag: "timePassed" }, settings, 3_600_000);
   expect(state.incidents).toEqual([]);
 });
 
 test("only names, codes and catalogue messages are sent, unless details are enabled", () => {
   const fault = { node: "node-a", component: "disk/root", code: "DiskFailed", firstAt: "2026-01-31T08:00:00Z" };
-  const news = { faults: [{ ...fault, message: "SECRET-PATH", done: "SECRET-DONE", remedy: "SECRET-REMEDY" }] };
-  const [opened] = play({ "node/node-a": before({}, news), "node/node-b": always({}) });
+  const report = { faults: [{ ...fault, message: "SECRET-PATH", done: "SECRET-DONE", remedy: "SECRET-REMEDY" }] };
+  const [opened] = simulate({ "node/node-a": before({}, report), "node/node-b": always({}) });
   const incident = present(opened, "a fault is an incident").incident;
   const write = (details: boolean): string => JSON.stringify(encodeAlert(incident, { details }, 0));
   expect(write(false)).not.toContain("SECRET");
@@ -389,7 +389,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
     code: fc.constantFrom("DiskFailed", "HostSilent", "CodeOfTomorrow"),
     firstAt: fc.constant("2026-01-31T08:00:00Z"),
   });
-  const news = fc.record(
+  const report = fc.record(
     {
       runs: guest,
       runsAlone: guest,
@@ -405,12 +405,12 @@ test("in any order of reports there is one incident of a subject at most, and ea
   const happening = fc.record({
     waits: fc.constantFrom(5, 20, 70),
     source: fc.constantFrom(...names.map((name) => `node/${name}`), "operator", "monitoring", "outside"),
-    news,
+    news: report,
   });
   const settings: WatchSettings = {
     sites: { east: ["node-a", "node-b"], west: ["node-c"] },
     expects: ["operator", "monitoring"],
-    hasOutside: true,
+    hasExternalService: true,
   };
   fc.assert(
     fc.property(fc.array(happening, { maxLength: 25 }), (happenings) => {
@@ -433,14 +433,14 @@ test("in any order of reports there is one incident of a subject at most, and ea
           step({ tag: "timePassed" });
         }
       };
-      for (const { waits, source, news: said } of happenings) {
+      for (const { waits, source, news: fields } of happenings) {
         wait(waits);
-        step(source === "outside" ? { tag: "externalResponded" } : { tag: "reportReceived", source, news: tell(said) });
+        step(source === "outside" ? { tag: "externalResponded" } : { tag: "reportReceived", source, report: buildReport(fields) });
       }
       for (let round = 0; round < 40; round += 1) {
         wait(10);
         [...names.map((name) => `node/${name}`), "operator", "monitoring"].forEach((source) => {
-          step({ tag: "reportReceived", source, news: tell({}) });
+          step({ tag: "reportReceived", source, report: buildReport({}) });
         });
       }
       expect([...open]).toEqual([]);
@@ -450,7 +450,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
 });
 
 test.each([true, false])("a clock that is set back delays no incident (restart: %s)", (isRestarted) => {
-  const settings = { sites: undefined, expects: ["operator"], hasOutside: false } as const;
+  const settings = { sites: undefined, expects: ["operator"], hasExternalService: false } as const;
   const findOpening = (aheadMs: number): number => {
     let state: WatchState = { ...startWatch(aheadMs), returnedAtMs: aheadMs };
     state = stepWatch(state, { tag: "timePassed" }, settings, aheadMs).state;

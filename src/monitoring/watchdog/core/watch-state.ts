@@ -10,13 +10,13 @@
  * time in which the process was suspended does not count as silence of any source.
  */
 import { type WatchdogReport } from "../../api/watchdog-report.ts";
-import { unite } from "./guest-lines.ts";
-import { endsSilence, isLeftOf, REPORTS_AFTER_RETURN_MS } from "./returning.ts";
-import { judge } from "./problem-rules.ts";
-import { type Judgement, type WatchProblem } from "./problem.ts";
-import { BOOTING_MS, listExpected, noteSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
+import { sortUniqueNames } from "./guest-impact.ts";
+import { endsSilence, isRemainderOf, REPORTS_AFTER_RETURN_MS } from "./outage-recovery.ts";
+import { evaluateProblems } from "./problem-rules.ts";
+import { type ProblemEvaluation, type WatchProblem } from "./problem.ts";
+import { BOOTING_MS, listExpected, recordSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
 import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
-import { judgeCertificates } from "./certificate-problems.ts";
+import { evaluateCertificates } from "./certificate-problems.ts";
 
 export type Incident = Omit<WatchProblem, "sinceMs" | "waitMs"> & {
   readonly startedAtMs: number;
@@ -47,13 +47,13 @@ export type WatchSettings = {
   readonly sites: WatchedSites | undefined;
   readonly expects: readonly ("operator" | "monitoring")[];
   /** True if an external heartbeat service is configured. */
-  readonly hasOutside: boolean;
+  readonly hasExternalService: boolean;
   /** The watchdog's own certificates. */
   readonly certificates?: readonly CertificateExpiry[];
 };
 
 export type WatchdogEvent =
-  | { readonly tag: "reportReceived"; readonly source: string; readonly news: WatchdogReport }
+  | { readonly tag: "reportReceived"; readonly source: string; readonly report: WatchdogReport }
   | { readonly tag: "externalResponded" }
   /** The watchdog sends this event once a second. */
   | { readonly tag: "timePassed" };
@@ -63,13 +63,13 @@ export type WatchStep = {
   readonly state: WatchState;
   readonly effects: readonly WatchEffect[];
   /** True if the watchdog should ping the external service now. */
-  readonly asksOutside: boolean;
+  readonly needsExternalCheck: boolean;
 };
 
 const SETTLE_MS = 10_000;
 const FLAPPING_MS = 5 * 60_000;
 /** An adopted incident stays open for longer than a new watchdog needs to find out which sources are silent. */
-const ADOPTED_CALM_MS = 10 * 60_000;
+const ADOPTED_SETTLE_MS = 10 * 60_000;
 const PAST_MAX = 50;
 /** The longest time that passes between two steps while the process runs. */
 const STEP_MS_MAX = 5_000;
@@ -84,7 +84,7 @@ export const startWatch = (nowMs: number): WatchState => ({
 
 /** Resumes the state of an earlier process: silent sources stay silent, but the downtime counts against no other source. */
 export const resumeWatch = (state: WatchState, nowMs: number): WatchState => ({
-  ...passOver(state, nowMs),
+  ...discountGap(state, nowMs),
   outsideAnsweredAtMs: undefined,
 });
 
@@ -98,25 +98,25 @@ export function adoptIncidents(state: WatchState, found: readonly Incident[]): W
 }
 
 export function stepWatch(before: WatchState, event: WatchdogEvent, settings: WatchSettings, nowMs: number): WatchStep {
-  const state = takeEvent(noteReturn(skipGap(before, nowMs), event, nowMs), event, nowMs);
-  const watched = {
+  const state = applyEvent(recordReturn(skipGap(before, nowMs), event, nowMs), event, nowMs);
+  const input = {
     ...settings,
     sources: state.sources,
     everRan: new Set(state.everRan),
-    outsideAnsweredAtMs: settings.hasOutside ? (state.outsideAnsweredAtMs ?? 0) : undefined,
+    externalSeenAtMs: settings.hasExternalService ? (state.outsideAnsweredAtMs ?? 0) : undefined,
     nowMs,
   };
-  const sources = noteSwitchedOff(expectAll(state.sources, settings, nowMs), nowMs);
-  const judgement = judge({ ...watched, sources });
-  const troubles = [...judgement.troubles, ...judgeCertificates(sources, settings.certificates ?? [], nowMs)];
-  return settle({ ...state, sources }, { ...judgement, troubles }, nowMs);
+  const sources = recordSwitchedOff(expectAll(state.sources, settings, nowMs), nowMs);
+  const evaluation = evaluateProblems({ ...input, sources });
+  const problems = [...evaluation.problems, ...evaluateCertificates(sources, settings.certificates ?? [], nowMs)];
+  return settle({ ...state, sources }, { ...evaluation, problems }, nowMs);
 }
 
 const skipGap = (state: WatchState, nowMs: number): WatchState =>
-  Math.abs(nowMs - state.steppedAtMs) <= STEP_MS_MAX ? { ...state, steppedAtMs: nowMs } : passOver(state, nowMs);
+  Math.abs(nowMs - state.steppedAtMs) <= STEP_MS_MAX ? { ...state, steppedAtMs: nowMs } : discountGap(state, nowMs);
 
 /** Excludes the time since the last step from every source's silence. */
-function passOver(state: WatchState, nowMs: number): WatchState {
+function discountGap(state: WatchState, nowMs: number): WatchState {
   const gapMs = nowMs - state.steppedAtMs;
   if (gapMs < 0) {
     return shiftTimes(state, gapMs);
@@ -150,22 +150,22 @@ function shiftTimes(state: WatchState, byMs: number): WatchState {
   };
 }
 
-function noteReturn(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
+function recordReturn(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
   const source = event.tag === "reportReceived" ? event.source : undefined;
   return event.tag !== "timePassed" && endsSilence(state.sources, source, nowMs)
     ? { ...state, returnedAtMs: nowMs }
     : state;
 }
 
-function takeEvent(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
+function applyEvent(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
   switch (event.tag) {
     case "reportReceived": {
-      const { source: name, news } = event;
+      const { source: name, report } = event;
       const others = state.sources.filter((source) => source.name !== name);
-      const sources = [...others, { name, news, heardAtMs: nowMs }];
+      const sources = [...others, { name, news: report, heardAtMs: nowMs }];
       const known = sources.flatMap((source) => source.news ?? []);
-      const kept = new Set(known.flatMap(({ standsBy, runs, runsAlone }) => [...standsBy, ...runs, ...runsAlone]));
-      const everRan = unite([...state.everRan, ...news.runs, ...news.runsAlone]).filter((guest) => kept.has(guest));
+      const retained = new Set(known.flatMap(({ standsBy, runs, runsAlone }) => [...standsBy, ...runs, ...runsAlone]));
+      const everRan = sortUniqueNames([...state.everRan, ...report.runs, ...report.runsAlone]).filter((guest) => retained.has(guest));
       return { ...state, sources, everRan };
     }
     case "externalResponded":
@@ -182,66 +182,66 @@ function expectAll(
   nowMs: number,
 ): readonly WatchSource[] {
   const nodes = listExpected(sources, sites).map(({ name }) => `node/${name}`);
-  const wanted = new Set([...nodes, ...expects]);
-  const known = sources.filter(({ name }) => wanted.has(name) || name === "operator");
-  const missing = [...wanted].filter((name) => !known.some((source) => source.name === name));
+  const desired = new Set([...nodes, ...expects]);
+  const known = sources.filter(({ name }) => desired.has(name) || name === "operator");
+  const missing = [...desired].filter((name) => !known.some((source) => source.name === name));
   return [...known, ...missing.map((name) => ({ name, news: undefined, heardAtMs: nowMs }))];
 }
 
-function settle(state: WatchState, judgement: Judgement, nowMs: number): WatchStep {
-  const { troubles, asksOutside } = judgement;
-  const settled = state.incidents.flatMap((incident) => goOn(incident, judgement, state, nowMs) ?? []);
+function settle(state: WatchState, evaluation: ProblemEvaluation, nowMs: number): WatchStep {
+  const { problems, needsExternalCheck } = evaluation;
+  const settled = state.incidents.flatMap((incident) => advanceIncident(incident, evaluation, state, nowMs) ?? []);
   const ended = settled.filter(({ endedAtMs }) => endedAtMs !== undefined);
-  const kept = settled.filter(({ endedAtMs }) => endedAtMs === undefined);
-  const anew = troubles.filter(({ subject }) => !kept.some((incident) => incident.subject === subject));
-  const incidents = [...kept, ...anew.map((trouble) => begin(trouble, state))].map((incident) =>
-    kept.some((outage) => isLeftOf(outage, incident)) ? incident : openInTime(incident, troubles, nowMs),
+  const retained = settled.filter(({ endedAtMs }) => endedAtMs === undefined);
+  const added = problems.filter(({ subject }) => !retained.some((incident) => incident.subject === subject));
+  const incidents = [...retained, ...added.map((problem) => createIncident(problem, state))].map((incident) =>
+    retained.some((outage) => isRemainderOf(outage, incident)) ? incident : openIfDue(incident, problems, nowMs),
   );
-  const wasOpen = new Set(kept.flatMap(({ subject, openedAtMs }) => (openedAtMs === undefined ? [] : [subject])));
+  const wasOpen = new Set(retained.flatMap(({ subject, openedAtMs }) => (openedAtMs === undefined ? [] : [subject])));
   const opened = incidents.filter(({ subject, openedAtMs }) => openedAtMs !== undefined && !wasOpen.has(subject));
   const effects = [
     ...ended.map((incident) => ({ tag: "ended", incident }) as const),
     ...opened.map((incident) => ({ tag: "opened", incident }) as const),
   ];
   const past = [...ended, ...state.past].slice(0, PAST_MAX);
-  return { state: { ...state, incidents, past }, effects, asksOutside };
+  return { state: { ...state, incidents, past }, effects, needsExternalCheck };
 }
 
 /** Returns an incident's next state; undefined if it was pending and its problem is gone. */
-function goOn(
+function advanceIncident(
   incident: Incident,
-  { troubles, isUnclear }: Judgement,
+  { problems, isUnclear }: ProblemEvaluation,
   state: WatchState,
   nowMs: number,
 ): Incident | undefined {
-  const trouble = troubles.find(({ subject }) => subject === incident.subject);
-  if (trouble !== undefined && !isOther(incident, trouble)) {
-    return { ...incident, notice: trouble.notice, calmSinceMs: undefined };
+  const problem = problems.find(({ subject }) => subject === incident.subject);
+  if (problem !== undefined && !isSuperseded(incident, problem)) {
+    return { ...incident, notice: problem.notice, calmSinceMs: undefined };
   }
   if (incident.openedAtMs === undefined) {
     return undefined;
   }
-  if (trouble !== undefined || isOver(incident, state, nowMs)) {
+  if (problem !== undefined || isResolved(incident, state, nowMs)) {
     return { ...incident, endedAtMs: nowMs };
   }
   return { ...incident, calmSinceMs: isUnclear(incident.subject) ? undefined : (incident.calmSinceMs ?? nowMs) };
 }
 
-const begin = (
-  { subject, code, severity, labels, notice, sinceMs }: WatchProblem,
+const createIncident = (
+  { subject, code, severity, labels, notice: notification, sinceMs }: WatchProblem,
   { returnedAtMs = -Infinity }: WatchState,
 ): Incident => ({
   subject,
   code,
   severity,
   labels,
-  notice,
+  notice: notification,
   startedAtMs: sinceMs,
   ...(sinceMs <= returnedAtMs ? { notBeforeMs: returnedAtMs + REPORTS_AFTER_RETURN_MS } : {}),
 });
 
-function openInTime(incident: Incident, troubles: readonly WatchProblem[], nowMs: number): Incident {
-  const waitMs = troubles.find(({ subject }) => subject === incident.subject)?.waitMs ?? Infinity;
+function openIfDue(incident: Incident, problems: readonly WatchProblem[], nowMs: number): Incident {
+  const waitMs = problems.find(({ subject }) => subject === incident.subject)?.waitMs ?? Infinity;
   const { openedAtMs, startedAtMs, notBeforeMs = startedAtMs } = incident;
   const isDue = openedAtMs === undefined && nowMs >= Math.max(startedAtMs + waitMs, notBeforeMs);
   return isDue ? { ...incident, openedAtMs: nowMs } : incident;
@@ -251,17 +251,17 @@ function openInTime(incident: Incident, troubles: readonly WatchProblem[], nowMs
  * A lower severity does not replace an incident. So a returning node, which its peers reach first, is not mistaken for
  * one that only the watchdog cannot see.
  */
-const isOther = (incident: Incident, { code, severity }: WatchProblem): boolean =>
+const isSuperseded = (incident: Incident, { code, severity }: WatchProblem): boolean =>
   (incident.severity === "warning" && severity === "critical") ||
   (incident.code !== code && ["NodeUnseen", "SiteUnseen"].includes(incident.code));
 
-function isOver(incident: Incident, { incidents, past }: WatchState, nowMs: number): boolean {
+function isResolved(incident: Incident, { incidents, past }: WatchState, nowMs: number): boolean {
   const { subject, calmSinceMs, openedAtMs = 0, isAdopted } = incident;
   const isFlapping = past.some(({ endedAtMs = 0, ...each }) => {
     // An incident that replaced a milder one opened at the very moment that one ended, which is no flapping.
     return each.subject === subject && openedAtMs > endedAtMs && openedAtMs - endedAtMs < FLAPPING_MS;
   });
-  const isComingBack = incidents.some((part) => isLeftOf(incident, part));
+  const isComingBack = incidents.some((part) => isRemainderOf(incident, part));
   const usualMs = Math.max(isFlapping ? FLAPPING_MS : SETTLE_MS, isComingBack ? BOOTING_MS : 0);
-  return calmSinceMs !== undefined && nowMs - calmSinceMs >= (isAdopted === true ? ADOPTED_CALM_MS : usualMs);
+  return calmSinceMs !== undefined && nowMs - calmSinceMs >= (isAdopted === true ? ADOPTED_SETTLE_MS : usualMs);
 }

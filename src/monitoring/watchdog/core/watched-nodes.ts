@@ -2,7 +2,7 @@
  * The watchdog's view of the nodes: which are silent, and what their peers report. Silence is measured only by the
  * watchdog's own clock, from the last report that it received.
  */
-import { TELL_EVERY_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
+import { WATCHDOG_REPORT_INTERVAL_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
 
 /** A sender of reports: `node/NAME`, `operator`, or `monitoring`, which only sends heartbeats. */
 export type WatchSource = {
@@ -26,38 +26,38 @@ export type WatchedNode = {
   /** The node is in maintenance, is booting after one, or its agent recently shut down gracefully. */
   readonly isPlanned: boolean;
   /** A node that reports to the watchdog still reaches this node. */
-  readonly isHeardByPeers: boolean;
+  readonly isSeenByPeers: boolean;
   /** The time from which the node counts as silent. */
   readonly silentFromMs: number;
 };
 
 /** Fault codes that the watchdog evaluates itself, from which sources still reach the node. */
-export const JUDGED_BY_SILENCE = ["HostSilent", "NodeAway", "AgentSilent"];
+export const SILENCE_FAULT_CODES = ["HostSilent", "NodeAway", "AgentSilent"];
 
 /** A node counts as silent after two missed messages. */
-const SILENT_MS = 2.5 * TELL_EVERY_MS;
+const SILENT_MS = 2.5 * WATCHDOG_REPORT_INTERVAL_MS;
 /** One missed message is enough if a peer has lost the node too. */
-const SILENT_WITH_PEERS_MS = 1.5 * TELL_EVERY_MS;
+const SILENT_WITH_PEERS_MS = 1.5 * WATCHDOG_REPORT_INTERVAL_MS;
 /** A node that has never reported may still be joining the cluster, unless a peer has lost it. */
-const NEVER_HEARD_MS = 5 * 60_000;
+const FIRST_REPORT_TIMEOUT_MS = 5 * 60_000;
 /** An agent that is replaced, or a host that boots, is back by then. */
 const LEAVING_MS = 10 * 60_000;
 /** A node that was switched on after a maintenance, or with its site, has booted within this time, and its guests too. */
 export const BOOTING_MS = 5 * 60_000;
 
-export const isHeard = ({ news, heardAtMs }: WatchSource, nowMs: number): boolean =>
-  news !== undefined && nowMs - heardAtMs < SILENT_MS;
+export const isSourceReporting = ({ news: report, heardAtMs }: WatchSource, nowMs: number): boolean =>
+  report !== undefined && nowMs - heardAtMs < SILENT_MS;
 
 function listInMaintenance(sources: readonly WatchSource[]): readonly string[] {
-  const told = sources.find(({ name }) => name === "operator")?.news?.nodes ?? [];
-  return told.flatMap(({ name, isPlanned }) => (isPlanned ? [name] : []));
+  const reported = sources.find(({ name }) => name === "operator")?.news?.nodes ?? [];
+  return reported.flatMap(({ name, isPlanned }) => (isPlanned ? [name] : []));
 }
 
 /** Remembers which nodes are silent in their maintenance, because their silence may outlast it. */
-export function noteSwitchedOff(sources: readonly WatchSource[], nowMs: number): readonly WatchSource[] {
+export function recordSwitchedOff(sources: readonly WatchSource[], nowMs: number): readonly WatchSource[] {
   const planned = new Set(listInMaintenance(sources).map((name) => `node/${name}`));
   return sources.map((source) =>
-    planned.has(source.name) && !isHeard(source, nowMs) ? { ...source, switchedOffAtMs: nowMs } : source,
+    planned.has(source.name) && !isSourceReporting(source, nowMs) ? { ...source, switchedOffAtMs: nowMs } : source,
   );
 }
 
@@ -67,52 +67,52 @@ export function listWatchedNodes(
   nowMs: number,
 ): readonly WatchedNode[] {
   const planned = new Set(listInMaintenance(sources));
-  const words = collectPeers(sources.flatMap((source) => (isHeard(source, nowMs) ? (source.news ?? []) : [])));
+  const peerViews = collectPeers(sources.flatMap((source) => (isSourceReporting(source, nowMs) ? (source.news ?? []) : [])));
   return listExpected(sources, sites).map(({ name, site }) => {
     const expected: WatchSource = { name: `node/${name}`, news: undefined, heardAtMs: nowMs };
     const {
-      news,
+      news: report,
       heardAtMs,
       switchedOffAtMs = -Infinity,
     } = sources.find((each) => each.name === expected.name) ?? expected;
-    const silentFromMs = heardAtMs + findPatience(name, news !== undefined, words);
-    const isLeaving = news?.isLeaving === true && nowMs - heardAtMs < LEAVING_MS;
+    const silentFromMs = heardAtMs + findSilenceTimeoutMs(name, report !== undefined, peerViews);
+    const isLeaving = report?.isLeaving === true && nowMs - heardAtMs < LEAVING_MS;
     return {
       name,
       site,
-      news,
+      news: report,
       heardAtMs,
       isSilent: nowMs >= silentFromMs,
       isPlanned: isLeaving || planned.has(name) || nowMs - switchedOffAtMs < BOOTING_MS,
-      isHeardByPeers: words.heard.has(name),
+      isSeenByPeers: peerViews.reachable.has(name),
       silentFromMs,
     };
   });
 }
 
 /** The state of nodes according to their reporting peers. */
-type PeerWords = {
-  readonly heard: ReadonlySet<string>;
+type PeerViews = {
+  readonly reachable: ReadonlySet<string>;
   readonly silent: ReadonlySet<string>;
   /** Nodes that were reachable before and fell silent. */
   readonly lost: ReadonlySet<string>;
 };
 
-function collectPeers(news: readonly WatchdogReport[]): PeerWords {
-  const faults = news.flatMap((each) => each.faults).filter(({ code }) => JUDGED_BY_SILENCE.includes(code));
+function collectPeers(reports: readonly WatchdogReport[]): PeerViews {
+  const faults = reports.flatMap((each) => each.faults).filter(({ code }) => SILENCE_FAULT_CODES.includes(code));
   return {
-    heard: new Set(news.flatMap(({ peersHeard }) => peersHeard)),
-    silent: new Set(news.flatMap(({ peersSilent }) => peersSilent)),
+    reachable: new Set(reports.flatMap(({ peersHeard }) => peersHeard)),
+    silent: new Set(reports.flatMap(({ peersSilent }) => peersSilent)),
     lost: new Set(faults.map(({ node }) => node)),
   };
 }
 
 /** Time without a report after which a node counts as silent. */
-function findPatience(node: string, wasHeard: boolean, { heard, silent, lost }: PeerWords): number {
-  if (!wasHeard && !lost.has(node)) {
-    return NEVER_HEARD_MS;
+function findSilenceTimeoutMs(node: string, hasReported: boolean, { reachable, silent, lost }: PeerViews): number {
+  if (!hasReported && !lost.has(node)) {
+    return FIRST_REPORT_TIMEOUT_MS;
   }
-  return silent.has(node) && !heard.has(node) ? SILENT_WITH_PEERS_MS : SILENT_MS;
+  return silent.has(node) && !reachable.has(node) ? SILENT_WITH_PEERS_MS : SILENT_MS;
 }
 
 /** The nodes to watch: those of the configuration, else those that the operator names, else all that ever reported. */
@@ -123,17 +123,17 @@ export function listExpected(
   if (sites !== undefined) {
     return Object.entries(sites).flatMap(([site, nodes]) => nodes.map((name) => ({ name, site })));
   }
-  const told = sources.find(({ name }) => name === "operator")?.news?.nodes;
+  const reported = sources.find(({ name }) => name === "operator")?.news?.nodes;
   return (
-    told ??
+    reported ??
     sources.flatMap(({ name }) => (name.startsWith("node/") ? [{ name: name.slice("node/".length), site: "" }] : []))
   );
 }
 
 /**
  * Returns true once it is known which other nodes are silent. Nodes report at different times, so one node of a lost
- * site is missed up to {@link TELL_EVERY_MS} before the next, and must not be mistaken for the only one.
+ * site is missed up to {@link WATCHDOG_REPORT_INTERVAL_MS} before the next, and must not be mistaken for the only one.
  */
-export function isAloneSilent(node: WatchedNode, others: readonly WatchedNode[]): boolean {
-  return others.every((other) => other === node || other.isSilent || other.heardAtMs >= node.heardAtMs + TELL_EVERY_MS);
+export function isSilenceSettled(node: WatchedNode, others: readonly WatchedNode[]): boolean {
+  return others.every((other) => other === node || other.isSilent || other.heardAtMs >= node.heardAtMs + WATCHDOG_REPORT_INTERVAL_MS);
 }

@@ -8,7 +8,7 @@
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type ObjectMeta } from "../../../api/object-meta.ts";
-import { listLatest, summarizePair } from "../../../cluster/core/objects/pair-brief.ts";
+import { listLatestReports, summarizePair } from "../../../cluster/core/objects/pair-summary.ts";
 import { diffJson, hasJson, type Json } from "../../../lib/json-merge.ts";
 import { isRemovableLabel, type LabelSet } from "./service-selectors.ts";
 
@@ -51,7 +51,7 @@ export function planReplicaLabels(pod: ReplicaPod, routing: ReplicaRouting): Rep
   const all = { ...parseWithheld(before), ...labels, ...routing.sharedLabel };
   const keys = role === "excluded" ? chooseWithheld(all, routing.selectors) : [];
   const withheld = keys.map((key) => `${key}=${all[key] ?? ""}`).join(",");
-  const wanted = {
+  const desired = {
     labels: Object.fromEntries(Object.entries(all).filter(([key]) => !keys.includes(key))),
     annotations: {
       ...others,
@@ -60,7 +60,7 @@ export function planReplicaLabels(pod: ReplicaPod, routing: ReplicaRouting): Rep
     },
   };
   return {
-    patch: diffJson({ labels, annotations }, wanted),
+    patch: diffJson({ labels, annotations }, desired),
     hasTakenOver: role === "primary" && standby !== undefined,
   };
 }
@@ -84,7 +84,7 @@ function decideRole(pod: ReplicaPod, { pair, hasEnded }: ReplicaRouting, wasStan
 /** No side reports the role primary while its agent restarts or its VM is about to boot, but the quorum's record has an owner. */
 const findOwnerNode = (pair: GuestPair): string =>
   summarizePair(pair).primary ??
-  listLatest(pair).find(({ primaryNode }) => primaryNode !== undefined)?.primaryNode ??
+  listLatestReports(pair).find(({ primaryNode }) => primaryNode !== undefined)?.primaryNode ??
   pair.spec.roles.primary;
 
 function chooseWithheld(labels: LabelSet, selectors: readonly LabelSet[]): readonly string[] {

@@ -42,8 +42,8 @@ export function planServiceSelector(vm: ExposedVm, { selector }: SelectingServic
   const namesReplica = ([key, value]: [string, string]): boolean =>
     [ID_LABEL, NAME_LABEL].includes(key) && value !== vm.machine && vm.replicas.includes(value);
   const entries = Object.entries(selector);
-  const lacksRemovable = selector[GUEST_LABEL] === vm.guest && !Object.keys(selector).some(isRemovableLabel);
-  return entries.some(namesReplica) || lacksRemovable
+  const needsRemovableLabel = selector[GUEST_LABEL] === vm.guest && !Object.keys(selector).some(isRemovableLabel);
+  return entries.some(namesReplica) || needsRemovableLabel
     ? { ...Object.fromEntries(entries.filter((entry) => !namesReplica(entry))), ...sharedLabelOf(vm) }
     : selector;
 }

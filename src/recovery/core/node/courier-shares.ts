@@ -3,13 +3,13 @@
  *
  * An idle courier is given the share that it would have if it were sending, so that it can start without a request.
  */
-import { type RecoveryOrder } from "../../../replication/core/journal/recovery-order.ts";
+import { type RecoverySpec } from "../../../replication/core/journal/recovery-spec.ts";
 import { isTimeZone, minuteOfDayAt, parseMinuteOfDay } from "../../../lib/time-zone.ts";
 
 export type CourierDemand = {
   readonly guest: string;
   /** Couriers of one policy share one limit; if their orders differ, the lowest counts. */
-  readonly order: Pick<RecoveryOrder, "policy" | "bandwidth" | "timeZone">;
+  readonly order: Pick<RecoverySpec, "policy" | "bandwidth" | "timeZone">;
   readonly isSending: boolean;
 };
 
@@ -32,7 +32,7 @@ export function planCourierShares(
 }
 
 /** The limit in MiB/s at this minute of the day; undefined if unlimited. */
-export function findLimit(bandwidth: RecoveryOrder["bandwidth"], minute: number): number | undefined {
+export function findLimit(bandwidth: RecoverySpec["bandwidth"], minute: number): number | undefined {
   const hours = bandwidth?.hours?.find(({ from, to }) =>
     isWithin(minute, parseMinuteOfDay(from), parseMinuteOfDay(to)),
   );

@@ -2,12 +2,12 @@ import { expect, test } from "@jest/globals";
 import { buildReport } from "../../../../test/fixtures/replication/engine-report.ts";
 import { buildGuestPair } from "../../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../../api/guest-pair.ts";
-import { RECOVERY_TROUBLES } from "../../../api/recovery-schemas.ts";
+import { RECOVERY_ERROR_REASONS } from "../../../api/recovery-schemas.ts";
 import {
   type CourierReport,
   type PointSummary,
-  type RecoveryTroubleReason,
-} from "../../../replication/core/journal/recovery-order.ts";
+  type RecoveryErrorReason,
+} from "../../../replication/core/journal/recovery-spec.ts";
 import { encodeCourierStatus } from "./courier-status.ts";
 import { decideWrite, planSideStatus, type SideStatus, type SideView } from "../../../agent/core/side-status.ts";
 
@@ -21,10 +21,10 @@ const calm: CourierReport = {
   sentBytes: 9,
   clockSkewMs: 0,
 };
-const context = { objectiveSeconds: 60, isLogFull: false, before: undefined };
+const context = { objectiveSeconds: 60, isLogFull: false, previous: undefined };
 
 test("the status supports every courier problem, plus LogFull", () => {
-  const ofCourier: readonly (RecoveryTroubleReason | "LogFull")[] = RECOVERY_TROUBLES; // The compiler is the test.
+  const ofCourier: readonly (RecoveryErrorReason | "LogFull")[] = RECOVERY_ERROR_REASONS; // The compiler is the test.
   expect(ofCourier).toHaveLength(7);
 });
 
@@ -38,8 +38,8 @@ test("invalid values from a vault cannot invalidate the guest's report", () => {
     test: { at: "+275760-09-13T00:00:00.000Z", passed: true, message: "m".repeat(4_096) },
   };
   const points = [{ ...point, at: "yesterday" }, odd, ...Array.from({ length: 80 }, () => point)];
-  const trouble = { reason: "Refused", message: "r".repeat(4_096) } as const;
-  const courier = encodeCourierStatus({ ...calm, points, trouble, ageSeconds: -3 }, context);
+  const problem = { reason: "Refused", message: "r".repeat(4_096) } as const;
+  const courier = encodeCourierStatus({ ...calm, points, trouble: problem, ageSeconds: -3 }, context);
   const side = { ...planSideStatus(view({}), undefined, at), courier };
   expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "pair").status?.sides?.[0]?.courier).toEqual(courier);
   expect(courier.points[0]).toEqual({ number: 0, at: "2026-01-31T07:30:00.000Z", kind: "Crash", bytes: 0 });
@@ -50,16 +50,16 @@ test("on a slow link, points do not briefly appear fresh", () => {
   const late = encodeCourierStatus({ ...calm, ageSeconds: 61, neededMiBPerSecond: 4 }, context);
   expect(late.fresh).toBe(false);
   const sentNow = { ...calm, ageSeconds: 30, neededMiBPerSecond: 4 };
-  expect(encodeCourierStatus(sentNow, { ...context, before: late }).fresh).toBe(false);
-  expect(encodeCourierStatus(calm, { ...context, before: late }).fresh).toBe(true);
+  expect(encodeCourierStatus(sentNow, { ...context, previous: late }).fresh).toBe(false);
+  expect(encodeCourierStatus(calm, { ...context, previous: late }).fresh).toBe(true);
 });
 
 test("a full log is the reason only where the courier has no other, and points are late", () => {
   const full = { ...context, isLogFull: true };
   expect(encodeCourierStatus({ ...calm, ageSeconds: 90 }, full).trouble?.reason).toBe("LogFull");
   expect(encodeCourierStatus(calm, full).trouble).toBeUndefined();
-  const trouble = { reason: "VaultFull", message: "" } as const;
-  expect(encodeCourierStatus({ ...calm, ageSeconds: 90, trouble }, full).trouble?.reason).toBe("VaultFull");
+  const problem = { reason: "VaultFull", message: "" } as const;
+  expect(encodeCourierStatus({ ...calm, ageSeconds: 90, trouble: problem }, full).trouble?.reason).toBe("VaultFull");
 });
 
 const view = (recovery: Partial<CourierReport>): SideView => ({

@@ -5,8 +5,8 @@
  * guest's entire status, so each is sanitized here.
  */
 import { type GuestPairStatus } from "../../../api/guest-pair.ts";
-import { LISTED_POINTS_MAX, type ListedPoint, RECOVERY_SENTENCE_MAX } from "../../../api/recovery-schemas.ts";
-import { type CourierReport, type PointSummary } from "../../../replication/core/journal/recovery-order.ts";
+import { LISTED_POINTS_MAX, type ListedPoint, RECOVERY_MESSAGE_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
+import { type CourierReport, type PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 
 type CourierStatus = NonNullable<NonNullable<GuestPairStatus["sides"]>[number]["courier"]>;
 
@@ -15,22 +15,22 @@ export type CourierContext = {
   readonly objectiveSeconds: number | undefined;
   /** Whether the engine's write log is full. */
   readonly isLogFull: boolean;
-  readonly before: CourierStatus | undefined;
+  readonly previous: CourierStatus | undefined;
 };
 
 export function encodeCourierStatus(report: CourierReport, context: CourierContext): CourierStatus {
   const { state, ageSeconds, backlogBytes, neededMiBPerSecond } = report;
   const fresh = isFresh(report, context);
-  const trouble = findTrouble(report, fresh === false && context.isLogFull);
+  const problem = findProblem(report, fresh === false && context.isLogFull);
   return {
     state,
     ...(fresh === undefined ? {} : { fresh }),
     ...(ageSeconds === null ? {} : { ageSeconds: encodeCount(ageSeconds) }),
     backlogBytes: encodeCount(backlogBytes),
-    ...(trouble === undefined ? {} : { trouble }),
+    ...(problem === undefined ? {} : { trouble: problem }),
     ...encodeFailed("notFrozen", report),
     ...encodeFailed("notTogether", report),
-    ...encodeOutlook(report),
+    ...encodeVaultHealth(report),
     ...(neededMiBPerSecond === undefined ? {} : { neededMiBPerSecond: Math.max(0, neededMiBPerSecond) }),
     points: report.points.slice(0, LISTED_POINTS_MAX).flatMap(encodePoint),
   };
@@ -42,31 +42,31 @@ export function encodeCourierStatus(report: CourierReport, context: CourierConte
  */
 function isFresh(
   { ageSeconds, neededMiBPerSecond }: CourierReport,
-  { objectiveSeconds, before }: CourierContext,
+  { objectiveSeconds, previous }: CourierContext,
 ): boolean | undefined {
   if (ageSeconds === null || objectiveSeconds === undefined) {
     return undefined;
   }
-  const isStillLate = before?.fresh === false && neededMiBPerSecond !== undefined;
+  const isStillLate = previous?.fresh === false && neededMiBPerSecond !== undefined;
   return ageSeconds <= objectiveSeconds && !isStillLate;
 }
 
-function findTrouble({ trouble }: CourierReport, isLogFull: boolean): CourierStatus["trouble"] {
-  if (trouble !== undefined) {
-    return { reason: trouble.reason, message: trouble.message.slice(0, RECOVERY_SENTENCE_MAX) };
+function findProblem({ trouble: problem }: CourierReport, isLogFull: boolean): CourierStatus["trouble"] {
+  if (problem !== undefined) {
+    return { reason: problem.reason, message: problem.message.slice(0, RECOVERY_MESSAGE_LENGTH_MAX) };
   }
   const message = "the node has no disk space to buffer unsent writes, so the VM's disks are read instead";
   return isLogFull ? { reason: "LogFull", message } : undefined;
 }
 
 /** Encodes why a requested freeze or group snapshot failed. */
-function encodeFailed<Wish extends "notFrozen" | "notTogether">(
-  wish: Wish,
+function encodeFailed<Field extends "notFrozen" | "notTogether">(
+  field: Field,
   report: CourierReport,
-): Pick<CourierStatus, Wish> | object {
-  const at = encodeTime(report[wish]?.at);
-  const message = report[wish]?.message.slice(0, RECOVERY_SENTENCE_MAX) ?? "";
-  return at === undefined || message === "" ? {} : { [wish]: { at, message } };
+): Pick<CourierStatus, Field> | object {
+  const at = encodeTime(report[field]?.at);
+  const message = report[field]?.message.slice(0, RECOVERY_MESSAGE_LENGTH_MAX) ?? "";
+  return at === undefined || message === "" ? {} : { [field]: { at, message } };
 }
 
 /** Omits a point whose time is invalid. */
@@ -95,10 +95,10 @@ function encodeTest(test: PointSummary["test"]): ListedPoint["test"] {
   const at = encodeTime(test?.at);
   return test === undefined || at === undefined
     ? undefined
-    : { at, passed: test.passed, message: test.message.slice(0, RECOVERY_SENTENCE_MAX) };
+    : { at, passed: test.passed, message: test.message.slice(0, RECOVERY_MESSAGE_LENGTH_MAX) };
 }
 
-function encodeOutlook(report: CourierReport): Pick<CourierStatus, "lastTest" | "fullInDays"> {
+function encodeVaultHealth(report: CourierReport): Pick<CourierStatus, "lastTest" | "fullInDays"> {
   const lastTest = encodeTest(report.lastTest);
   return {
     ...(lastTest === undefined ? {} : { lastTest }),

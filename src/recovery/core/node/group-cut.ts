@@ -22,27 +22,27 @@ export type GroupCutEffect =
   | { readonly to: "engine"; readonly guest: string; readonly step: GroupCutStep }
   | { readonly to: "courier"; readonly guest: string };
 
-export type GroupCutMove = { readonly state: GroupCut; readonly effects: readonly GroupCutEffect[] };
+export type GroupCutTransition = { readonly state: GroupCut; readonly effects: readonly GroupCutEffect[] };
 
 export const NO_GROUP_CUT: GroupCut = { tag: "idle", done: [], sinceMs: 0 };
 /** After this time every engine has aborted the cut. */
 const STALE_MS = 10_000;
 
 /** Applies an update from one of `members`. `absent` lists the guests whose points are not sent from this node. */
-export function followGroupCut(
+export function advanceGroupCut(
   before: GroupCut,
-  { guest, news }: { readonly guest: string; readonly news: GroupCutUpdate },
-  situation: Situation,
-): GroupCutMove {
-  const state = elapsedSince(before.sinceMs, situation.nowMs) > STALE_MS ? NO_GROUP_CUT : before;
-  if (news === "ready") {
-    return whenReady(state, guest, situation);
+  { guest, update }: { readonly guest: string; readonly update: GroupCutUpdate },
+  context: GroupContext,
+): GroupCutTransition {
+  const state = elapsedSince(before.sinceMs, context.nowMs) > STALE_MS ? NO_GROUP_CUT : before;
+  if (update === "ready") {
+    return onReady(state, guest, context);
   }
-  return state.tag === "cutting" ? whenCut(state, guest, situation.members) : { state, effects: [] };
+  return state.tag === "cutting" ? onCut(state, guest, context.members) : { state, effects: [] };
 }
 
-function whenReady(state: GroupCut, guest: string, { members, absent, nowMs }: Situation): GroupCutMove {
-  const why = sayWhyNot(members, absent);
+function onReady(state: GroupCut, guest: string, { members, absent, nowMs }: GroupContext): GroupCutTransition {
+  const why = findBlocker(members, absent);
   if (why !== undefined) {
     return { state: NO_GROUP_CUT, effects: [...state.done, guest].map(toEngine({ tag: "over", why })) };
   }
@@ -59,16 +59,16 @@ function whenReady(state: GroupCut, guest: string, { members, absent, nowMs }: S
   };
 }
 
-function sayWhyNot(members: readonly string[], absent: readonly string[]): string | undefined {
+function findBlocker(members: readonly string[], absent: readonly string[]): string | undefined {
   if (absent.length > 0) {
     return `no recovery points of ${absent.join(" and ")} are sent from this node, or the first one is still in progress`;
   }
   return members.length > 1 ? undefined : "no other VM of the group has its recovery points sent from this node";
 }
 
-type Situation = { readonly members: readonly string[]; readonly absent: readonly string[]; readonly nowMs: number };
+type GroupContext = { readonly members: readonly string[]; readonly absent: readonly string[]; readonly nowMs: number };
 
-function whenCut(state: GroupCut, guest: string, members: readonly string[]): GroupCutMove {
+function onCut(state: GroupCut, guest: string, members: readonly string[]): GroupCutTransition {
   const done = [...new Set([...state.done, guest])];
   return members.every((member) => done.includes(member))
     ? { state: NO_GROUP_CUT, effects: members.map(toEngine({ tag: "over", why: "" })) }

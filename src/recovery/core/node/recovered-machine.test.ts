@@ -19,7 +19,7 @@ test("the guest of the sample file is fully described", () => {
       disks: [{ id: "disk0", bus: "virtio" }],
       nics: [{ mac: "52:54:00:00:00:01", model: "virtio" }],
     },
-    doubts: [],
+    warnings: [],
   });
 });
 
@@ -45,7 +45,7 @@ test("alternative syntax: two dashes, JSON, drives, a boot order, UEFI, QEMU's o
         { mac: "52:54:00:00:00:02", model: "rtl8139" },
       ],
     },
-    doubts: [],
+    warnings: [],
   });
   expect(deriveMachine([], []).machine).toMatchObject({
     processors: 1,
@@ -64,6 +64,6 @@ test.each<{ args: string; doubt: Names }>([
   { args: "-readconfig /etc/machine.cfg", doubt: /-readconfig .* missing/ },
 ])("$args produces a warning", ({ args, doubt }) => {
   const withDisk = args.includes("disk0") ? [] : words("-device virtio-blk-pci,drive=disk0");
-  const { doubts } = deriveMachine([...words(args), ...withDisk], ["disk0"]);
-  expect(doubts).toEqual([textWith(doubt)]);
+  const { warnings } = deriveMachine([...words(args), ...withDisk], ["disk0"]);
+  expect(warnings).toEqual([textWith(doubt)]);
 });

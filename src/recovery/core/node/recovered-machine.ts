@@ -6,9 +6,9 @@
  * a warning.
  */
 import { parseQemuValues, type QemuValues as Values } from "../../../lib/qemu-options.ts";
-import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
+import { type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 
-export type DerivedMachine = { readonly machine: RecoveredMachine; readonly doubts: readonly string[] };
+export type DerivedMachine = { readonly machine: RecoveredMachine; readonly warnings: readonly string[] };
 
 type Bus = RecoveredMachine["disks"][number]["bus"];
 type NicModel = RecoveredMachine["nics"][number]["model"];
@@ -31,24 +31,24 @@ const MODELS: readonly (readonly [RegExp, NicModel])[] = [
 /** `diskIds` is in assignment order. Without `bootindex` the guest boots from the first one. */
 export function deriveMachine(args: readonly string[], diskIds: readonly string[]): DerivedMachine {
   const options = readOptions(args);
-  const doubts: string[] = [];
+  const warnings: string[] = [];
   const machine = {
-    processors: readProcessors(options),
-    memoryMiB: readMemoryMiB(options, doubts),
+    processors: readCpuCount(options),
+    memoryMiB: readMemoryMiB(options, warnings),
     firmware: readFirmware(options),
-    chipset: readChipset(options, doubts),
-    disks: readDisks(options, diskIds, doubts),
-    nics: readNics(options, doubts),
+    chipset: readChipset(options, warnings),
+    disks: readDisks(options, diskIds, warnings),
+    nics: readNics(options, warnings),
   } as const;
   if (options.all("readconfig", "file").length > 0) {
-    doubts.push("-readconfig names a file that is not read here: hardware in it is missing");
+    warnings.push("-readconfig names a file that is not read here: hardware in it is missing");
   }
   if (options.all("kernel", "file").length > 0) {
-    doubts.push(
+    warnings.push(
       "-kernel names a file on this host: copy it to the vault and set it under `guests` in the vault's configuration",
     );
   }
-  return { machine, doubts };
+  return { machine, warnings };
 }
 
 function readOptions(args: readonly string[]): Options {
@@ -60,7 +60,7 @@ function readOptions(args: readonly string[]): Options {
   };
 }
 
-function readProcessors(options: Options): number {
+function readCpuCount(options: Options): number {
   const {
     cpus,
     sockets = "1",
@@ -77,7 +77,7 @@ function readProcessors(options: Options): number {
 const DEFAULT_MEMORY_MIB = 128;
 const UNIT_MIB: Readonly<Record<string, number>> = { "": 1, K: 1 / 1024, M: 1, G: 1024, T: 1024 * 1024 };
 
-function readMemoryMiB(options: Options, doubts: string[]): number {
+function readMemoryMiB(options: Options, warnings: string[]): number {
   const { size } = options.all("m", "size").at(-1) ?? {};
   if (size === undefined) {
     return DEFAULT_MEMORY_MIB;
@@ -85,7 +85,7 @@ function readMemoryMiB(options: Options, doubts: string[]): number {
   const [, number = "", unit = ""] = /^([0-9]+(?:[.][0-9]+)?)([KMGT]?)B?$/i.exec(size) ?? [];
   const memoryMiB = Math.ceil(Number(number) * (UNIT_MIB[unit.toUpperCase()] ?? 1));
   if (number === "" || memoryMiB === 0) {
-    doubts.push(`-m ${size} is not a recognized size: the VM gets ${DEFAULT_MEMORY_MIB} MiB of memory`);
+    warnings.push(`-m ${size} is not a recognized size: the VM gets ${DEFAULT_MEMORY_MIB} MiB of memory`);
     return DEFAULT_MEMORY_MIB;
   }
   return memoryMiB;
@@ -100,20 +100,20 @@ function readFirmware(options: Options): RecoveredMachine["firmware"] {
   return hasFlash || hasNamedFlash || hasFile ? "UEFI" : "BIOS";
 }
 
-function readChipset(options: Options, doubts: string[]): RecoveredMachine["chipset"] {
+function readChipset(options: Options, warnings: string[]): RecoveredMachine["chipset"] {
   const machines = [...options.all("machine", "type"), ...options.all("M", "type")];
   const type = machines.findLast((machine) => machine["type"] !== undefined)?.["type"] ?? "pc";
   if (/^(pc-)?q35/.test(type)) {
     return "q35";
   }
   if (!/^pc(-i440fx.*)?$/.test(type)) {
-    doubts.push(`-machine ${type} is not supported by the vault: the VM gets a q35`);
+    warnings.push(`-machine ${type} is not supported by the vault: the VM gets a q35`);
     return "q35";
   }
   return "pc";
 }
 
-function readDisks(options: Options, diskIds: readonly string[], doubts: string[]): RecoveredMachine["disks"] {
+function readDisks(options: Options, diskIds: readonly string[], warnings: string[]): RecoveredMachine["disks"] {
   const devices = options.all("device", "driver");
   const drives = options.all("drive", "file");
   const disks = diskIds.map((id, index) => {
@@ -122,21 +122,21 @@ function readDisks(options: Options, diskIds: readonly string[], doubts: string[
       BUSES.find(([pattern]) => pattern.test(device?.["driver"] ?? ""))?.[1] ??
       DRIVE_BUSES[drives.find((drive) => drive["id"] === id)?.["if"] ?? ""];
     if (bus === undefined) {
-      doubts.push(`no recognized -device has drive=${id}: the disk gets the virtio bus`);
+      warnings.push(`no recognized -device has drive=${id}: the disk gets the virtio bus`);
     }
     const bootIndex = Number(device?.["bootindex"] ?? Infinity);
-    return { id, bus: bus ?? "virtio", turn: Number.isNaN(bootIndex) ? Infinity : bootIndex, index };
+    return { id, bus: bus ?? "virtio", bootOrder: Number.isNaN(bootIndex) ? Infinity : bootIndex, index };
   });
-  const inTurn = disks.toSorted((one, other) =>
-    one.turn === other.turn ? one.index - other.index : one.turn - other.turn,
+  const sorted = disks.toSorted((one, other) =>
+    one.bootOrder === other.bootOrder ? one.index - other.index : one.bootOrder - other.bootOrder,
   );
-  return inTurn.map(({ id, bus }) => ({ id, bus }));
+  return sorted.map(({ id, bus }) => ({ id, bus }));
 }
 
 /** QEMU numbers default MAC addresses from this value. */
 const FIRST_MAC = 0x56;
 
-function readNics(options: Options, doubts: string[]): RecoveredMachine["nics"] {
+function readNics(options: Options, warnings: string[]): RecoveredMachine["nics"] {
   const devices = options
     .all("device", "driver")
     .filter(({ netdev }) => netdev !== undefined)
@@ -152,7 +152,7 @@ function readNics(options: Options, doubts: string[]): RecoveredMachine["nics"] 
   return [...devices, ...legacy, ...oldest].map(({ model, mac }, index) => {
     const known = MODELS.find(([pattern]) => pattern.test(model ?? "e1000"))?.[1];
     if (known === undefined) {
-      doubts.push(`${model ?? ""} is not a NIC that the vault supports: the VM gets a virtio NIC`);
+      warnings.push(`${model ?? ""} is not a NIC that the vault supports: the VM gets a virtio NIC`);
     }
     const numbered = `52:54:00:12:34:${(FIRST_MAC + index).toString(16).padStart(2, "0")}`;
     return { mac: mac ?? numbered, model: known ?? "virtio" };

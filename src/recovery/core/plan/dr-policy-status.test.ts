@@ -45,11 +45,11 @@ function plan(difference: Partial<ObservedPolicy>) {
   });
 }
 
-const sayConditions = (difference: Partial<ObservedPolicy>): readonly string[] =>
+const formatConditions = (difference: Partial<ObservedPolicy>): readonly string[] =>
   (plan(difference).conditions ?? []).map(({ type, status, reason }) => `${type} ${status} ${reason}`);
 
 test("an unused policy is ready, and reports nothing about points", () => {
-  expect(sayConditions({})).toEqual([
+  expect(formatConditions({})).toEqual([
     "Ready True Usable",
     "Reconciling False Settled",
     "Stalled False NotStalled",
@@ -63,7 +63,7 @@ test("an unused policy is ready, and reports nothing about points", () => {
 
 test("an unusable Secret stalls the policy with the validation message", () => {
   const credentials = { tag: "unusable", reason: "SecretNotFound", message: "there is no Secret" } as const;
-  expect(sayConditions({ credentials }).slice(0, 3)).toEqual([
+  expect(formatConditions({ credentials }).slice(0, 3)).toEqual([
     "Ready False Stalled",
     "Reconciling False Settled",
     "Stalled True SecretNotFound",
@@ -85,7 +85,7 @@ test("it sums its guests up, and names those whose points are late", () => {
     reason: "Late",
     message: expect.stringMatching(/^shop\/db [(]LinkTooSlow[)]:/),
   });
-  expect(sayConditions({ guests: [guests[0] ?? off, off] })[4]).toBe("RecoveryPointsFresh True Fresh");
+  expect(formatConditions({ guests: [guests[0] ?? off, off] })[4]).toBe("RecoveryPointsFresh True Fresh");
 });
 
 test("a node that cannot reach the vault is named only while it is available", () => {
@@ -95,15 +95,15 @@ test("a node that cannot reach the vault is named only while it is available", (
     message: textWith("vault.example.org:7443", "node-b", "connection refused"),
   });
   const nodes = [buildNode("node-a"), buildNode("node-b", { ready: "Unknown" })] as unknown as readonly ClusterNode[];
-  expect(sayConditions({ guests, nodes })[3]).toBe("TargetReachable True Reachable");
+  expect(formatConditions({ guests, nodes })[3]).toBe("TargetReachable True Reachable");
 });
 
 test("the vault's condition is retained while the only guest's sender changes sides", () => {
   const guest = buildGuest("web", "Fresh");
   const side = buildReportedSide("node-a", buildReport());
   const between = { ...guest, pair: { status: { sides: [side] } } as PolicyGuest["pair"] };
-  expect(sayConditions({ guests: [between] })[3]).toBe("TargetReachable Unknown NotReported");
-  expect(sayConditions({ guests: [between], previous: plan({ guests: [guest] }) })[3]).toBe(
+  expect(formatConditions({ guests: [between] })[3]).toBe("TargetReachable Unknown NotReported");
+  expect(formatConditions({ guests: [between], previous: plan({ guests: [guest] }) })[3]).toBe(
     "TargetReachable True Reachable",
   );
 });
@@ -120,7 +120,7 @@ test.each([
 ])("[policy-vault-conditions] a policy reflects its vault's status: %s", (condition, reason, outlook) => {
   const guest = buildGuest("web", reason);
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, ...outlook } } as ProtectedVmStatus;
-  expect(sayConditions({ guests: [{ ...guest, status }] })).toContain(condition);
+  expect(formatConditions({ guests: [{ ...guest, status }] })).toContain(condition);
 });
 
 test("the condition for an untested guest explains that the chart's vault runs no tests by default", () => {
@@ -131,6 +131,6 @@ test("the condition for an untested guest explains that the chart's vault runs n
 });
 
 test("a policy warns 30 days before its certificate expires, and stays ready", () => {
-  const conditions = sayConditions({ credentials: { tag: "usable", endsAtMs: nowMs + 30 * 86_400_000 } });
-  expect(conditions).toEqual([...sayConditions({}), "CertificateExpiring True ExpiresSoon"]);
+  const conditions = formatConditions({ credentials: { tag: "usable", endsAtMs: nowMs + 30 * 86_400_000 } });
+  expect(conditions).toEqual([...formatConditions({}), "CertificateExpiring True ExpiresSoon"]);
 });

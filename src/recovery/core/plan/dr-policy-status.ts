@@ -7,10 +7,10 @@ import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
-import { findReturnOrder } from "../../../cluster/core/guest/courier-view.ts";
-import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
+import { findFailbackSpec } from "../../../cluster/core/guest/courier-view.ts";
+import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
 import { encodeConditions, type Verdict } from "../../../cluster/core/guest/verdicts.ts";
-import { findWithinPercent, summarizeObjective } from "./objective-record.ts";
+import { computeCompliancePercent, summarizeRpo } from "./rpo-history.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
@@ -44,7 +44,7 @@ export type ObservedPolicy = {
 
 type Verdicts = { readonly [Type in DrPolicyConditionType]: Verdict<DrPolicyReason[Type]> };
 
-const WITHIN_MS = 30 * 86_400_000;
+const COMPLIANCE_WINDOW_MS = 30 * 86_400_000;
 /** A message names at most this many guests or nodes, because there may be hundreds. */
 const NAMED_MAX = 5;
 const WHY_UNTESTED =
@@ -53,24 +53,24 @@ const WHY_UNTESTED =
 export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
   const { drPolicy, previous, credentials, guests, nowMs } = observed;
   const verdicts: Omit<Verdicts, "CertificateExpiring"> = {
-    Ready: judgeReady(credentials),
+    Ready: evaluateReady(credentials),
     Reconciling: { status: "False", reason: "Settled", message: "there is nothing to reconcile" },
-    Stalled: judgeStalled(credentials),
-    TargetReachable: judgeTarget(observed),
-    RecoveryPointsFresh: judgeFreshness(guests),
-    StorageSufficient: judgeStorage(guests),
-    RecoveryTested: judgeTests(guests),
+    Stalled: evaluateStalled(credentials),
+    TargetReachable: evaluateTarget(observed),
+    RecoveryPointsFresh: evaluateFreshness(guests),
+    StorageSufficient: evaluateStorage(guests),
+    RecoveryTested: evaluateTests(guests),
   };
   const { generation } = drPolicy.metadata;
   const points = guests.flatMap(({ status }) => status?.disasterRecovery ?? []);
   const ages = points.flatMap(({ ageSeconds }) => (ageSeconds === undefined ? [] : [ageSeconds]));
-  const window = { fromMs: nowMs - WITHIN_MS, nowMs };
-  const withinObjectivePercent = findWithinPercent(points.flatMap((each) => summarizeObjective(each, window) ?? []));
+  const window = { fromMs: nowMs - COMPLIANCE_WINDOW_MS, nowMs };
+  const withinObjectivePercent = computeCompliancePercent(points.flatMap((each) => summarizeRpo(each, window) ?? []));
   return {
     ...(generation === undefined ? {} : { observedGeneration: generation }),
     conditions: encodeConditions(
       { previous: previous?.conditions, generation, nowMs },
-      { ...verdicts, ...judgeExpiry(observed) },
+      { ...verdicts, ...evaluateExpiry(observed) },
     ),
     ...(credentials.tag === "usable" ? { certificateEndsAt: encodeTime(credentials.endsAtMs) } : {}),
     guests: { count: guests.length, fresh: guests.filter(isFresh).length },
@@ -80,7 +80,7 @@ export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
 }
 
 /** The part of a status whose changes are written at once. */
-export const withoutPolicyFigures = ({
+export const withoutPolicyMetrics = ({
   oldestPointSeconds,
   withinObjectivePercent,
   ...others
@@ -93,19 +93,19 @@ const findFreshness = ({ status }: PolicyGuest): Condition | undefined =>
   status?.conditions?.find(({ type }) => type === "RecoveryPointFresh");
 const isFresh = (guest: PolicyGuest): boolean => findFreshness(guest)?.status === "True";
 
-function judgeReady(credentials: PolicyCredentials): Verdicts["Ready"] {
+function evaluateReady(credentials: PolicyCredentials): Verdicts["Ready"] {
   return credentials.tag === "usable"
     ? { status: "True", reason: "Usable", message: "VMs can use it" }
     : { status: "False", reason: "Stalled", message: credentials.message };
 }
 
-function judgeStalled(credentials: PolicyCredentials): Verdicts["Stalled"] {
+function evaluateStalled(credentials: PolicyCredentials): Verdicts["Stalled"] {
   return credentials.tag === "usable"
     ? { status: "False", reason: "NotStalled", message: "nothing is blocking it" }
     : { status: "True", reason: credentials.reason, message: credentials.message };
 }
 
-function judgeExpiry({
+function evaluateExpiry({
   credentials,
   nowMs,
 }: ObservedPolicy): Readonly<Record<string, Verdicts["CertificateExpiring"]>> {
@@ -117,48 +117,48 @@ function judgeExpiry({
 }
 
 /** Only nodes that are present count: the last report of an absent node may not be true any more. */
-function judgeTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
+function evaluateTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
   const { drPolicy, guests, nodes, agents } = observed;
   const sides = guests
-    .filter(({ pair }) => findReturnOrder(pair) === undefined)
+    .filter(({ pair }) => findFailbackSpec(pair) === undefined)
     .flatMap(({ pair }) => pair?.status?.sides ?? [])
-    .filter(({ node }) => readNodeState(node, nodes, agents).awaySinceMs === undefined);
+    .filter(({ node }) => readNodeState(node, nodes, agents).unavailableSinceMs === undefined);
   const couriers = sides.flatMap(({ node, courier }) => (courier === undefined ? [] : [{ node, courier }]));
-  const missed = couriers.filter(({ courier }) => courier.trouble?.reason === "VaultUnreachable");
+  const unreachable = couriers.filter(({ courier }) => courier.trouble?.reason === "VaultUnreachable");
   const { endpoint } = drPolicy.spec.target;
-  if (missed.length > 0) {
-    const from = sayNames([...new Set(missed.map(({ node }) => node))].sort());
-    const why = missed[0]?.courier.trouble?.message ?? "";
+  if (unreachable.length > 0) {
+    const from = formatNames([...new Set(unreachable.map(({ node }) => node))].sort());
+    const why = unreachable[0]?.courier.trouble?.message ?? "";
     return { status: "False", reason: "Unreachable", message: `${endpoint} is unreachable from ${from}: ${why}` };
   }
   if (couriers.some(({ courier }) => courier.state !== "connecting")) {
     const message = `the nodes that send recovery points reach ${endpoint}`;
     return { status: "True", reason: "Reachable", message };
   }
-  const said = sides.length === 0 ? undefined : findSaid(observed);
-  return said ?? { status: "Unknown", reason: "NotReported", message: "no node has connected to the vault yet" };
+  const previousVerdict = sides.length === 0 ? undefined : findPreviousVerdict(observed);
+  return previousVerdict ?? { status: "Unknown", reason: "NotReported", message: "no node has connected to the vault yet" };
 }
 
 /** While another node takes over sending there is briefly no report, so the previous verdict is retained. */
-function findSaid({ previous }: ObservedPolicy): Verdicts["TargetReachable"] | undefined {
+function findPreviousVerdict({ previous }: ObservedPolicy): Verdicts["TargetReachable"] | undefined {
   const found = previous?.conditions?.find(({ type }) => type === "TargetReachable");
   const reason = (["Reachable", "Unreachable"] as const).find((each) => each === found?.reason);
   return found && reason && { status: found.status, reason, message: found.message };
 }
 
-function judgeFreshness(guests: readonly PolicyGuest[]): Verdicts["RecoveryPointsFresh"] {
+function evaluateFreshness(guests: readonly PolicyGuest[]): Verdicts["RecoveryPointsFresh"] {
   if (guests.length === 0) {
     return { status: "Unknown", reason: "NoGuests", message: "no VM uses it yet" };
   }
   // A stopped guest has no new data to send.
   const late = guests.filter((guest) => !isFresh(guest) && findFreshness(guest)?.reason !== "NotRunning");
-  const says = sayNames(late.map((guest) => `${guest.name} (${findFreshness(guest)?.reason ?? "NotReported"})`).sort());
+  const names = formatNames(late.map((guest) => `${guest.name} (${findFreshness(guest)?.reason ?? "NotReported"})`).sort());
   return late.length === 0
     ? { status: "True", reason: "Fresh", message: "every VM meets the RPO" }
-    : { status: "False", reason: "Late", message: `${says}: see kubectl twinrun describe for details` };
+    : { status: "False", reason: "Late", message: `${names}: see kubectl twinrun describe for details` };
 }
 
-function judgeStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSufficient"] {
+function evaluateStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSufficient"] {
   const remedy = "add storage, or shorten the retention";
   if (guests.some((guest) => findFreshness(guest)?.reason === "VaultFull")) {
     return { status: "False", reason: "VaultFull", message: `the vault refuses new points: ${remedy}` };
@@ -175,24 +175,24 @@ function judgeStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSufficie
     : { status: "Unknown", reason: "NotReported", message: "the vault has no point yet" };
 }
 
-function judgeTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested"] {
+function evaluateTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested"] {
   const tests = guests
     .map(({ name, status }) => ({ name, test: status?.disasterRecovery?.lastTest }))
     .sort((one, other) => (one.name < other.name ? -1 : 1));
   const failed = tests.flatMap(({ name, test }) => (test?.passed === false ? [`${name} (${test.message})`] : []));
   if (failed.length > 0) {
-    return { status: "False", reason: "NotPassed", message: `failed to boot in the last test: ${sayNames(failed)}` };
+    return { status: "False", reason: "NotPassed", message: `failed to boot in the last test: ${formatNames(failed)}` };
   }
   const untested = tests.filter(({ test }) => test === undefined).map(({ name }) => name);
   if (untested.length > 0 || guests.length === 0) {
-    const message = `the vault has not tested ${guests.length === 0 ? "any VM" : sayNames(untested)} yet`;
+    const message = `the vault has not tested ${guests.length === 0 ? "any VM" : formatNames(untested)} yet`;
     const hasPoints = guests.some(({ status }) => status?.disasterRecovery?.newestPoint !== undefined);
     return { status: "Unknown", reason: "NotTested", message: hasPoints ? `${message}${WHY_UNTESTED}` : message };
   }
   return { status: "True", reason: "Passed", message: "every VM booted in its last test at the vault" };
 }
 
-function sayNames(names: readonly string[]): string {
+function formatNames(names: readonly string[]): string {
   const others = names.length - NAMED_MAX;
   return `${names.slice(0, NAMED_MAX).join(", ")}${others > 0 ? ` and ${others} more` : ""}`;
 }

@@ -18,19 +18,19 @@ import {
   type LauncherPod,
   type ObjectName,
 } from "../../../cluster/core/objects/cluster-objects.ts";
-import { addRoom } from "../../../cluster/core/objects/volume-overhead.ts";
+import { addFileSystemOverhead } from "../../../cluster/core/objects/volume-overhead.ts";
 import { type Action, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type VaultSite } from "../../../cluster/core/guest/recovery-facts.ts";
-import { encodeMarks, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
-import { fillerOf, isOfRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";
+import { type VaultSite } from "../../../cluster/core/guest/recovery-types.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { fillerOf, belongsToRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-export type Filling = {
+export type VolumeFillPlan = {
   readonly actions: readonly Action[];
   readonly filledBytes: number;
   readonly waitsFor?: string;
   /** A problem that needs user action. */
-  readonly trouble?: string;
+  readonly problem?: string;
 };
 
 export type FillSpec = {
@@ -46,9 +46,9 @@ export type FillSpec = {
   /** Labels kubernetes.io/hostname of nodes that could run the guest; the first is preferred. */
   readonly hostnames: readonly string[];
   /** Whether the claim is deleted with the ProtectedVM. */
-  readonly isOurs: boolean;
+  readonly isOwned: boolean;
   /** A later point follows, so the volume stays where it is filled. */
-  readonly isAhead: boolean;
+  readonly isPrecopy: boolean;
   /** The point that was pre-copied, if any. */
   readonly copiedPoint: number | undefined;
 };
@@ -56,7 +56,7 @@ export type FillSpec = {
 /** How long a failed pod stays, so that its log can be read, before the next attempt. */
 const RETRY_MS = 30_000;
 
-type Seen = {
+type FillObjects = {
   /** The name of the claim that is filled, and of the pod that fills it. */
   readonly filler: ObjectName;
   readonly target: ObjectName;
@@ -64,64 +64,64 @@ type Seen = {
   readonly pod: LauncherPod | undefined;
 };
 
-export function planFilling(observed: Observed, wish: FillSpec): Filling {
-  const { identity, disk } = wish;
+export function planVolumeFill(observed: Observed, options: FillSpec): VolumeFillPlan {
+  const { identity, disk } = options;
   const filler = fillerOf(identity, observed.settings.namespace, disk);
   const pod = observed.launchers.find(({ metadata }) => isNamed(metadata, filler));
   const target = { namespace: identity.namespace, name: disk.claim };
-  const seen = { filler, target, source: observed.findClaim(filler), pod };
+  const objects = { filler, target, source: observed.findClaim(filler), pod };
   const claim = observed.findClaim(target);
   if (claim !== undefined) {
-    return judgeClaim(claim, wish, seen);
+    return evaluateClaim(claim, options, objects);
   }
-  if (wish.copiedPoint !== undefined && pod !== undefined && !isOfRecovery(pod, wish.origin)) {
+  if (options.copiedPoint !== undefined && pod !== undefined && !belongsToRecovery(pod, options.origin)) {
     return { actions: [removePod(filler)], filledBytes: 0, waitsFor: `the pod that filled disk ${disk.name} to end` };
   }
-  const ended = readContainer(pod)?.state?.terminated;
-  if (ended === undefined) {
-    return planReading(observed, wish, seen);
+  const terminated = readContainer(pod)?.state?.terminated;
+  if (terminated === undefined) {
+    return planReading(observed, options, objects);
   }
-  if (ended.exitCode !== 0) {
-    return planRetry(observed, wish, { ...seen, ended });
+  if (terminated.exitCode !== 0) {
+    return planRetry(observed, options, { ...objects, terminated });
   }
-  return wish.isAhead ? { actions: [], filledBytes: disk.bytes } : planMove(observed, wish, seen);
+  return options.isPrecopy ? { actions: [], filledBytes: disk.bytes } : planMove(observed, options, objects);
 }
 
 const readContainer = (pod: LauncherPod | undefined): ContainerStatus | undefined =>
   pod?.status?.containerStatuses?.[0];
 
-function judgeClaim(claim: Claim, { disk, origin }: FillSpec, { filler, target, source, pod }: Seen): Filling {
-  if (!isOfRecovery(claim, origin)) {
-    const trouble =
+function evaluateClaim(claim: Claim, { disk, origin }: FillSpec, { filler, target, source, pod }: FillObjects): VolumeFillPlan {
+  if (!belongsToRecovery(claim, origin)) {
+    const problem =
       `PersistentVolumeClaim ${target.namespace}/${target.name} already exists and does not belong to this recovery: delete it if you do not need its data, or ` +
       "recover the VM with a ProtectedVM of another name";
-    return { actions: [], filledBytes: 0, trouble };
+    return { actions: [], filledBytes: 0, problem };
   }
   return claim.status?.phase === "Bound"
     ? { actions: planFillerRemoval(filler, pod !== undefined, source), filledBytes: disk.bytes }
     : { actions: [], filledBytes: disk.bytes, waitsFor: `PersistentVolumeClaim ${disk.claim} to be bound` };
 }
 
-function planReading(observed: Observed, wish: FillSpec, { filler, source, pod }: Seen): Filling {
-  const { disk } = wish;
-  const claims = source === undefined ? [create(encodeSource(observed, filler, wish))] : [];
-  const look: Action = { tag: "recover", step: { tag: "readFilledBytes", pod: filler.name } };
-  const filledBytes = observed.recovery?.filledBytes.get(filler.name) ?? disk.filledBytes;
+function planReading(observed: Observed, options: FillSpec, { filler, source, pod }: FillObjects): VolumeFillPlan {
+  const { disk } = options;
+  const claims = source === undefined ? [create(encodeSource(observed, filler, options))] : [];
+  const poll: Action = { tag: "recover", step: { tag: "readFilledBytes", pod: filler.name } };
+  const filledBytes = observed.recovery?.restoredBytes.get(filler.name) ?? disk.filledBytes;
   return {
-    actions: [...claims, pod === undefined ? create(encodeFiller(filler, wish)) : look],
+    actions: [...claims, pod === undefined ? create(encodeFiller(filler, options)) : poll],
     filledBytes: Math.min(filledBytes, disk.bytes),
-    waitsFor: `disk ${disk.name} to be read from the vault${sayStuck(pod)}`,
+    waitsFor: `disk ${disk.name} to be read from the vault${formatWaitingReason(pod)}`,
   };
 }
 
 /** Formats why the pod is waiting, unless it is just being created. */
-function sayStuck(pod: LauncherPod | undefined): string {
+function formatWaitingReason(pod: LauncherPod | undefined): string {
   const { reason = "", message } = readContainer(pod)?.state?.waiting ?? {};
   return reason === "" || reason === "ContainerCreating" ? "" : ` (${message ?? reason})`;
 }
 
-function planMove(observed: Observed, wish: FillSpec, { filler, target, source }: Seen): Filling {
-  const { disk } = wish;
+function planMove(observed: Observed, options: FillSpec, { filler, target, source }: FillObjects): VolumeFillPlan {
+  const { disk } = options;
   const volume = readText(source?.spec, "volumeName");
   if (source === undefined || volume === undefined) {
     // The claim was deleted, along with its data.
@@ -130,32 +130,32 @@ function planMove(observed: Observed, wish: FillSpec, { filler, target, source }
   return {
     actions: [
       { tag: "recover", step: { tag: "moveVolume", volume, from: filler, to: target } },
-      create(encodeTarget(observed, source, { ...wish, volume, target })),
+      create(encodeTarget(observed, source, { ...options, volume, target })),
     ],
     filledBytes: disk.bytes,
     waitsFor: `PersistentVolumeClaim ${disk.claim} to take over its volume`,
   };
 }
 
-type Ended = NonNullable<NonNullable<ContainerStatus["state"]>["terminated"]>;
+type Terminated = NonNullable<NonNullable<ContainerStatus["state"]>["terminated"]>;
 
 function planRetry(
   { nowMs }: Observed,
   { disk }: FillSpec,
-  { filler, ended }: Seen & { readonly ended: Ended },
-): Filling {
-  const { exitCode, finishedAt, message = "" } = ended;
+  { filler, terminated }: FillObjects & { readonly terminated: Terminated },
+): VolumeFillPlan {
+  const { exitCode, finishedAt, message = "" } = terminated;
   const isOver = elapsedSince(Date.parse(finishedAt ?? "") || 0, nowMs) >= RETRY_MS;
   const why = message.trim() === "" ? `its pod exited with status ${exitCode}` : message.trim();
   return {
     actions: isOver ? [removePod(filler)] : [],
     filledBytes: disk.filledBytes,
-    trouble: `disk ${disk.name} cannot be read from the vault into its volume: ${why}`,
+    problem: `disk ${disk.name} cannot be read from the vault into its volume: ${why}`,
   };
 }
 
-const isNamed = ({ namespace, name }: ClusterObject["metadata"], wanted: ObjectName): boolean =>
-  namespace === wanted.namespace && name === wanted.name;
+const isNamed = ({ namespace, name }: ClusterObject["metadata"], expected: ObjectName): boolean =>
+  namespace === expected.namespace && name === expected.name;
 
 const create = (object: ClusterObject): Action => ({ tag: "createObject", object });
 const removePod = ({ name }: ObjectName): Action => ({ tag: "recover", step: { tag: "removePod", name } });
@@ -173,7 +173,7 @@ export function planFillerRemoval(filler: ObjectName, hasPod: boolean, source: C
           kind: "PersistentVolumeClaim",
           name: filler,
           uid: source.metadata.uid,
-          why: "its volume has moved to the VM's claim",
+          reason: "its volume has moved to the VM's claim",
         },
       ];
 }
@@ -182,7 +182,7 @@ type Storage = ProtectedVmSpec["storage"]["first"];
 
 function encodeSource(observed: Observed, name: ObjectName, { identity, disk, origin }: FillSpec): ClusterObject {
   const { storageClassName, accessModes }: Storage = observed.protectedVm.spec.storage.first;
-  const { labels, annotations } = encodeMarks(identity);
+  const { labels, annotations } = encodeGuestMetadata(identity);
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
@@ -190,7 +190,7 @@ function encodeSource(observed: Observed, name: ObjectName, { identity, disk, or
     spec: {
       accessModes,
       volumeMode: "Filesystem",
-      resources: { requests: { storage: String(addRoom(disk.bytes)) } },
+      resources: { requests: { storage: String(addFileSystemOverhead(disk.bytes)) } },
       ...(storageClassName === undefined ? {} : { storageClassName }),
     },
   };
@@ -199,15 +199,15 @@ function encodeSource(observed: Observed, name: ObjectName, { identity, disk, or
 type Target = FillSpec & { readonly volume: string; readonly target: ObjectName };
 
 /** A claim that must be retained omits the guest's label: labeled claims are deleted when no side uses them. */
-function encodeTarget({ protectedVm }: Observed, { spec }: Claim, wish: Target): ClusterObject {
-  const { identity, origin, isOurs, target, volume } = wish;
-  const { labels, annotations } = encodeMarks(identity);
+function encodeTarget({ protectedVm }: Observed, { spec }: Claim, options: Target): ClusterObject {
+  const { identity, origin, isOwned, target, volume } = options;
+  const { labels, annotations } = encodeGuestMetadata(identity);
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
     metadata: {
       ...target,
-      ...(isOurs ? { labels } : {}),
+      ...(isOwned ? { labels } : {}),
       annotations: { ...annotations, [RECOVERED_ANNOTATION]: origin },
     },
     spec: {
@@ -228,8 +228,8 @@ const listFillCommand = ({ site, disk, index, uid, point, copiedPoint }: FillSpe
   ...(copiedPoint === undefined ? [] : ["--since", String(copiedPoint)]),
 ];
 
-function encodeFiller(name: ObjectName, wish: FillSpec): ClusterObject {
-  const { identity, site, hostnames, origin } = wish;
+function encodeFiller(name: ObjectName, options: FillSpec): ClusterObject {
+  const { identity, site, hostnames, origin } = options;
   const requirement = (values: readonly string[]): object => ({
     matchExpressions: [{ key: "kubernetes.io/hostname", operator: "In", values }],
   });
@@ -267,7 +267,7 @@ function encodeFiller(name: ObjectName, wish: FillSpec): ClusterObject {
           name: "volume",
           image: site.image,
           imagePullPolicy: "IfNotPresent",
-          command: listFillCommand(wish),
+          command: listFillCommand(options),
           terminationMessagePolicy: "FallbackToLogsOnError",
           resources: { requests: { cpu: "100m", memory: "128Mi" }, limits: { memory: "512Mi" } },
           securityContext: CONTAINER_SECURITY,

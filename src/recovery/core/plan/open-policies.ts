@@ -11,9 +11,9 @@ export const findOpenPolicy = (
   policies: readonly ClusterObject[],
   labels: Readonly<Record<string, string>>,
 ): ClusterObject | undefined =>
-  policies.find(({ spec }) => letsThrough(spec) && isSelected(readObject(spec, "podSelector"), labels));
+  policies.find(({ spec }) => allowsTraffic(spec) && isSelected(readObject(spec, "podSelector"), labels));
 
-const letsThrough = (spec: Json | undefined): boolean =>
+const allowsTraffic = (spec: Json | undefined): boolean =>
   [...readRules(spec, "ingress"), ...readRules(spec, "egress")].length > 0;
 
 const readRules = (spec: Json | undefined, direction: "ingress" | "egress"): readonly Json[] =>

@@ -3,11 +3,11 @@ import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type Action } from "../../../cluster/core/guest/plan-types.ts";
-import { type RecoveryFacts, type VaultAnswer } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type ObservedRecovery, type VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
-import { buildMachine, type MadeMachine } from "./recovered-machine.ts";
-import { isOfRecovery, RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
-import { encodeTestInstance, judgeTest, planTestReport } from "./recovery-test.ts";
+import { buildMachine, type RecoveredVmSpec } from "./recovered-machine.ts";
+import { belongsToRecovery, RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
+import { encodeTestInstance, evaluateRecoveryTest, planTestReport } from "./recovery-test.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import {
   VAULT_RESPONSE_TTL_MS,
@@ -21,21 +21,21 @@ import {
 
 export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStatus, origin: string): RecoveryPlan {
   const { observed, identity, request, facts } = context;
-  const answer = findAnswerForPoint(facts, recovery);
-  const kept =
-    answer?.tag === "listed"
-      ? answer.guests.find(({ guest, points }) => guest.uid === recovery.uid && points.length > 0)
+  const response = findResponseForPoint(facts, recovery);
+  const stored =
+    response?.tag === "listed"
+      ? response.guests.find(({ guest, points }) => guest.uid === recovery.uid && points.length > 0)
       : undefined;
   if (recovery.test !== undefined) {
-    return planJudged(context, recovery, recovery.test);
+    return planTestResult(context, recovery, recovery.test);
   }
-  if (kept === undefined) {
-    return askForMachine(context, recovery);
+  if (stored === undefined) {
+    return requestMachine(context, recovery);
   }
   const claims = new Map(recovery.disks.map(({ name, claim }) => [name, claim]));
-  const machine = buildMachine({ kept: viewAtPoint(kept, recovery.point), claims, template: facts.template });
+  const machine = buildMachine({ stored: viewAtPoint(stored, recovery.point), claims, template: facts.template });
   if (request.use === "Test") {
-    const hadAgent = kept.points.some(({ kind }) => kind === "Application");
+    const hadAgent = stored.points.some(({ kind }) => kind === "Application");
     return planTest(context, recovery, { machine, origin, hadAgent });
   }
   if (observed.virtualMachine !== undefined) {
@@ -44,36 +44,36 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
   const object = encodeMachine(identity, machine, origin);
   const waitsFor = `VirtualMachine ${identity.name}`;
   // There may have been a test before.
-  const tidy: Action = { tag: "recover", step: { tag: "removeIsolation", name: isolationPolicyOf(identity) } };
+  const cleanup: Action = { tag: "recover", step: { tag: "removeIsolation", name: isolationPolicyOf(identity) } };
   return {
-    actions: [tidy, { tag: "createObject", object }],
+    actions: [cleanup, { tag: "createObject", object }],
     findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
-    events: [{ type: "Normal", reason: "Recovered", message: sayRecovered(recovery, machine, observed.nowMs) }],
+    events: [{ type: "Normal", reason: "Recovered", message: formatRecovered(recovery, machine, observed.nowMs) }],
   };
 }
 
-function sayRecovered({ point, at, site }: RecoveryStatus, { leftOut }: MadeMachine, nowMs: number): string {
+function formatRecovered({ point, at, site }: RecoveryStatus, { omitted }: RecoveredVmSpec, nowMs: number): string {
   const minutes = Math.max(0, Math.round((nowMs - Date.parse(at)) / 60_000));
-  const without = leftOut.length === 0 ? "" : `; not restored from ${site}: ${leftOut.join(", ")}`;
+  const without = omitted.length === 0 ? "" : `; not restored from ${site}: ${omitted.join(", ")}`;
   return `the VM is restored from point ${point}, which is ${minutes} min old${without}`;
 }
 
 /** Any other response has the manifest of the newest point, which an intruder may have sent. */
-const findAnswerForPoint = ({ answer }: RecoveryFacts, { uid, point }: RecoveryStatus): VaultAnswer | undefined =>
-  answer?.tag === "listed" && (answer.uid !== uid || answer.point !== point) ? undefined : answer;
+const findResponseForPoint = ({ response }: ObservedRecovery, { uid, point }: RecoveryStatus): VaultQueryResult | undefined =>
+  response?.tag === "listed" && (response.uid !== uid || response.point !== point) ? undefined : response;
 
-function askForMachine({ observed, facts }: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
+function requestMachine({ observed, facts }: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
   const { guest, uid, point } = recovery;
-  const answer = findAnswerForPoint(facts, recovery);
-  const isFresh = answer !== undefined && elapsedSince(answer.atMs, observed.nowMs) < VAULT_RESPONSE_TTL_MS;
+  const response = findResponseForPoint(facts, recovery);
+  const isFresh = response !== undefined && elapsedSince(response.atMs, observed.nowMs) < VAULT_RESPONSE_TTL_MS;
   const actions: readonly Action[] = isFresh ? [] : [{ tag: "recover", step: { tag: "askVault", guest, uid, point } }];
-  if (answer === undefined) {
+  if (response === undefined) {
     const waitsFor = "the vault to describe the VM";
     return { actions, findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS }, events: [] };
   }
   const stalled: RecoveryStall =
-    answer.tag === "failed"
-      ? { reason: "VaultUnreachable", message: answer.message }
+    response.tag === "failed"
+      ? { reason: "VaultUnreachable", message: response.message }
       : {
           reason: "PointNotFound",
           message: `the vault has no point ${point} of ${guest} with the uid ${uid} any more`,
@@ -82,7 +82,7 @@ function askForMachine({ observed, facts }: RecoveryContext, recovery: RecoveryS
 }
 
 /** Created halted; the operator starts it when it protects it. */
-function encodeMachine({ namespace, name }: GuestIdentity, machine: MadeMachine, origin: string): ClusterObject {
+function encodeMachine({ namespace, name }: GuestIdentity, machine: RecoveredVmSpec, origin: string): ClusterObject {
   const { labels, spec } = machine;
   return {
     apiVersion: "kubevirt.io/v1",
@@ -92,22 +92,22 @@ function encodeMachine({ namespace, name }: GuestIdentity, machine: MadeMachine,
   };
 }
 
-type Tested = { readonly machine: MadeMachine; readonly origin: string; readonly hadAgent: boolean };
+type TestTarget = { readonly machine: RecoveredVmSpec; readonly origin: string; readonly hadAgent: boolean };
 
-function planTest(context: RecoveryContext, recovery: RecoveryStatus, tested: Tested): RecoveryPlan {
+function planTest(context: RecoveryContext, recovery: RecoveryStatus, target: TestTarget): RecoveryPlan {
   const { observed, identity, facts } = context;
   const { isolation } = facts;
   const { namespace, name, guest } = identity;
   const vmi = observed.findVmi({ namespace, name });
-  if (vmi !== undefined && !isOfRecovery(vmi, tested.origin)) {
+  if (vmi !== undefined && !belongsToRecovery(vmi, target.origin)) {
     return { actions: [], findings: { recovery, stalled: describeNameConflict(vmi) }, events: [] };
   }
   if (vmi !== undefined) {
-    const judged = judgeTest(vmi, { spec: tested.machine.spec, hadAgent: tested.hadAgent }, observed.nowMs);
+    const result = evaluateRecoveryTest(vmi, { spec: target.machine.spec, hadAgent: target.hadAgent }, observed.nowMs);
     const waitsFor = `the VM to boot (${vmi.status?.phase ?? "Pending"})`;
-    return judged === undefined
+    return result === undefined
       ? { actions: [], findings: { recovery, waitsFor }, events: [] }
-      : planJudged(context, { ...recovery, test: judged }, judged);
+      : planTestResult(context, { ...recovery, test: result }, result);
   }
   if (isolation?.tag === "open") {
     const message =
@@ -123,7 +123,7 @@ function planTest(context: RecoveryContext, recovery: RecoveryStatus, tested: Te
   const actions: readonly Action[] =
     isolation === undefined
       ? [{ tag: "recover", step: { tag: "isolate", name: isolationPolicyOf(identity), label: guest } }]
-      : [{ tag: "createObject", object: encodeTestInstance(identity, tested.machine, tested.origin) }];
+      : [{ tag: "createObject", object: encodeTestInstance(identity, target.machine, target.origin) }];
   return {
     actions,
     findings: { recovery, waitsFor: "the test VM", settlesInMs: RECOVERY_REQUEUE_MS },
@@ -139,8 +139,8 @@ const READY_OF = {
   Failed: { status: "False", reason: "TestFailed" },
 } as const;
 
-function planJudged({ observed, facts }: RecoveryContext, recovery: RecoveryStatus, test: TestResult): RecoveryPlan {
-  const says = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
-  const actions = planTestReport(recovery, test, { toldTest: facts.toldTest, nowMs: observed.nowMs });
-  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message: says } }, events: [] };
+function planTestResult({ observed, facts }: RecoveryContext, recovery: RecoveryStatus, test: TestResult): RecoveryPlan {
+  const message = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
+  const actions = planTestReport(recovery, test, { reportedTest: facts.reportedTest, nowMs: observed.nowMs });
+  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message: message } }, events: [] };
 }

@@ -13,20 +13,20 @@
  */
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
-import { RECOVERY_ASKED_BY_ANNOTATION } from "../../../api/recover-from.ts";
+import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
-import { type PointSummary, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { type PointSummary, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
-import { readNodeState } from "../../../cluster/core/objects/node-fitness.ts";
-import { findProbeObstacle } from "../../../cluster/core/objects/node-reports.ts";
+import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
+import { findProbeBlocker } from "../../../cluster/core/objects/node-reports.ts";
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
 import { type Action, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type VaultAnswer } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { ruleOf } from "../../../cluster/core/pair/placement-input.ts";
-import { type Filling, planFilling } from "./fill-volume.ts";
+import { type VolumeFillPlan, planVolumeFill } from "./fill-volume.ts";
 import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
-import { encodeOrigin, nameClaims, RECOVERED_ANNOTATION } from "./recovery-names.ts";
+import { encodeOrigin, toClaimNames, RECOVERED_ANNOTATION } from "./recovery-names.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
@@ -44,7 +44,7 @@ import {
 import { planRecoveredVm } from "./plan-recovered-vm.ts";
 import { planRecoveryCleanup, planRecoveryDeletion } from "./plan-recovery-cleanup.ts";
 
-const PIN_AGAIN_MS = 60_000;
+const PIN_RENEWAL_MS = 60_000;
 const NODES_MAX = 100;
 
 /** Undefined if the guest has no `recoverFrom`, or its recovery is complete. */
@@ -55,46 +55,46 @@ export function planRecovery(observed: Observed, identity: GuestIdentity): Recov
     return undefined;
   }
   const context = { observed, identity, request, facts };
-  const known = previous?.recovery;
+  const current = previous?.recovery;
   if (protectedVm.metadata.deletionTimestamp !== undefined) {
-    return planRecoveryDeletion(context, known);
+    return planRecoveryDeletion(context, current);
   }
-  if (known !== undefined && !isSameRequest(known, request)) {
-    const rest = planRecoveryCleanup(context, known);
+  if (current !== undefined && !isSameRequest(current, request)) {
+    const rest = planRecoveryCleanup(context, current);
     return rest === undefined
       ? planChoice(context)
-      : { actions: rest.actions, findings: { recovery: known, waitsFor: rest.says }, events: [] };
+      : { actions: rest.actions, findings: { recovery: current, waitsFor: rest.waitsFor }, events: [] };
   }
-  return known === undefined ? planChoice(context) : planVolumes(context, known);
+  return current === undefined ? planChoice(context) : planVolumes(context, current);
 }
 
 /** Whether its VirtualMachine has been created. */
 function isRecovered({ protectedVm, previous, virtualMachine }: Observed, { uid, guest }: GuestIdentity): boolean {
   const isRestored = guest !== newGuestName(protectedVm.metadata);
-  const isMade =
+  const isCreated =
     isRestored || virtualMachine?.metadata.annotations?.[RECOVERED_ANNOTATION]?.endsWith(` for ${uid}`) === true;
-  return protectedVm.spec.recoverFrom?.use === "Takeover" && (isMade || previous?.recovery?.completedAt !== undefined);
+  return protectedVm.spec.recoverFrom?.use === "Takeover" && (isCreated || previous?.recovery?.completedAt !== undefined);
 }
 
 /** The status of a completed recovery; undefined if there was none. */
-export function keepRecovery({ protectedVm, previous, pair, nowMs }: Observed): RecoveryStatus | undefined {
-  const known =
+export function readCompletedRecovery({ protectedVm, previous, pair, nowMs }: Observed): RecoveryStatus | undefined {
+  const current =
     protectedVm.spec.recoverFrom === undefined
       ? undefined
       : (previous?.recovery ?? (pair && parseNotes(pair)?.recovered));
   const completedAt = encodeTime(nowMs);
-  return known?.use === "Takeover" && known.completedAt === undefined
-    ? { ...known, completedAt, disks: known.disks.map((disk) => ({ ...disk, filledBytes: disk.bytes })) }
-    : known;
+  return current?.use === "Takeover" && current.completedAt === undefined
+    ? { ...current, completedAt, disks: current.disks.map((disk) => ({ ...disk, filledBytes: disk.bytes })) }
+    : current;
 }
 
 const encodeRequest = ({ use, guest, uid = "", at, reason = "", source = "Lost" }: RecoverFromSpec): string =>
   [use, guest, uid, at, reason, ...(source === "Lost" ? [] : [source])].join(" ");
 
 /** Adding the uid of the VM that was chosen anyway does not restart a recovery. */
-const isSameRequest = (known: RecoveryStatus, request: RecoverFromSpec): boolean =>
-  known.request === encodeRequest(request) ||
-  (known.uid === request.uid && known.request === encodeRequest({ ...request, uid: undefined }));
+const isSameRequest = (current: RecoveryStatus, request: RecoverFromSpec): boolean =>
+  current.request === encodeRequest(request) ||
+  (current.uid === request.uid && current.request === encodeRequest({ ...request, uid: undefined }));
 
 const isMove = ({ use, source }: RecoverFromSpec): boolean => use === "Takeover" && source === "Running";
 
@@ -104,33 +104,33 @@ function stall(reason: StalledReason, message: string, actions: readonly Action[
 
 function planChoice(context: RecoveryContext): RecoveryPlan {
   const { observed, request, facts } = context;
-  const { answer, site } = facts;
-  const ask = askVault(request);
+  const { response, site } = facts;
+  const query = queryVault(request);
   if (site === undefined) {
-    const says =
+    const message =
       "this installation has no vault to recover from: install one (vault.enabled), or name one (vault.endpoint)";
-    return stall("VaultUnreachable", says);
+    return stall("VaultUnreachable", message);
   }
-  if (answer === undefined || isForEarlierRequest(answer, request)) {
-    return waitFor("the vault to list its recovery points", ask);
+  if (response === undefined || isForEarlierRequest(response, request)) {
+    return waitFor("the vault to list its recovery points", query);
   }
-  const isOld = elapsedSince(answer.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS;
-  const choice = judgeAnswer(context, answer);
+  const isOld = elapsedSince(response.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS;
+  const choice = evaluateResponse(context, response);
   if (choice.tag === "stalled") {
-    return stall(choice.reason, choice.message, isOld ? [ask] : []);
+    return stall(choice.reason, choice.message, isOld ? [query] : []);
   }
-  return isOld ? waitFor("the vault to list its current recovery points", ask) : planPoint(context, answer, choice);
+  return isOld ? waitFor("the vault to list its current recovery points", query) : planPoint(context, response, choice);
 }
 
-const askVault = ({ guest, uid }: RecoverFromSpec): Action => ({
+const queryVault = ({ guest, uid }: RecoverFromSpec): Action => ({
   tag: "recover",
   step: { tag: "askVault", guest, uid },
 });
 
 /** Such a response may omit newer points, or other VMs of the same name. */
-const isForEarlierRequest = (answer: VaultAnswer, { uid }: RecoverFromSpec): boolean =>
-  answer.tag === "listed" &&
-  (answer.point !== undefined || ![undefined, uid, answer.started?.uid].includes(answer.uid));
+const isForEarlierRequest = (response: VaultQueryResult, { uid }: RecoverFromSpec): boolean =>
+  response.tag === "listed" &&
+  (response.point !== undefined || ![undefined, uid, response.started?.uid].includes(response.uid));
 
 const waitFor = (waitsFor: string, action: Action): RecoveryPlan => ({
   actions: [action],
@@ -138,17 +138,17 @@ const waitFor = (waitsFor: string, action: Action): RecoveryPlan => ({
   events: [],
 });
 
-type Found = { readonly kept: KeptGuest; readonly point: PointSummary };
-type Judged = (Found & { readonly tag: "found" }) | (RecoveryStall & { readonly tag: "stalled" });
+type Found = { readonly stored: StoredGuest; readonly point: PointSummary };
+type Evaluation = (Found & { readonly tag: "found" }) | (RecoveryStall & { readonly tag: "stalled" });
 
-function judgeAnswer({ observed, identity, request }: RecoveryContext, answer: VaultAnswer): Judged {
-  if (answer.tag === "failed") {
-    return { tag: "stalled", reason: "VaultUnreachable", message: answer.message };
+function evaluateResponse({ observed, identity, request }: RecoveryContext, response: VaultQueryResult): Evaluation {
+  if (response.tag === "failed") {
+    return { tag: "stalled", reason: "VaultUnreachable", message: response.message };
   }
-  if (!hasConsent(answer.sources, request.guest)) {
+  if (!hasConsent(response.sources, request.guest)) {
     return { tag: "stalled", ...refuseWithoutConsent(request, identity) };
   }
-  const allowed = answer.guests.filter(({ site }) => hasConsent(answer.sources, request.guest, site));
+  const allowed = response.guests.filter(({ site }) => hasConsent(response.sources, request.guest, site));
   const guest = chooseGuest(allowed, request);
   if (guest.tag === "missing") {
     const hint = allowed.length === 0 ? `, and ${CONSENT_ANNOTATION} of this Namespace must include that site` : "";
@@ -158,28 +158,28 @@ function judgeAnswer({ observed, identity, request }: RecoveryContext, answer: V
   if (point.tag === "missing") {
     return { tag: "stalled", reason: "PointNotFound", message: point.message };
   }
-  const refusal = findObstacleHere(observed, identity);
+  const refusal = findLocalBlocker(observed, identity);
   return refusal === undefined
-    ? { tag: "found", kept: viewAtPoint(guest.value, point.value.number), point: point.value }
+    ? { tag: "found", stored: viewAtPoint(guest.value, point.value.number), point: point.value }
     : { tag: "stalled", ...refusal };
 }
 
 /** For a takeover the vault must be notified first. */
-function planPoint({ observed, identity, request }: RecoveryContext, answer: VaultAnswer, found: Found): RecoveryPlan {
-  const { uid } = found.kept.guest;
-  const started = answer.tag === "listed" && answer.started?.uid === uid ? answer.started : undefined;
+function planPoint({ observed, identity, request }: RecoveryContext, response: VaultQueryResult, found: Found): RecoveryPlan {
+  const { uid } = found.stored.guest;
+  const started = response.tag === "listed" && response.started?.uid === uid ? response.started : undefined;
   const isTakeover = request.use === "Takeover" && !isMove(request);
   if (isTakeover && started === undefined) {
     return waitFor(
       `the vault to record that ${request.guest} runs here from now on`,
-      supersede(request, uid, found.kept.site),
+      supersede(request, uid, found.stored.site),
     );
   }
   const generation = isTakeover ? started?.generation : undefined;
   const recovery = encodeChoice(identity, request, { ...found, generation });
-  const message = `${request.guest} is being restored from recovery point ${recovery.point} of ${recovery.at}${describeNewerDamage(found.kept, found.point)}`;
+  const message = `${request.guest} is being restored from recovery point ${recovery.point} of ${recovery.at}${describeNewerDamage(found.stored, found.point)}`;
   return {
-    actions: isMove(request) ? [] : planForgetAsker(observed),
+    actions: isMove(request) ? [] : planClearRequester(observed),
     findings: { recovery, waitsFor: "its volumes", settlesInMs: RECOVERY_REQUEUE_MS },
     events: [{ type: "Normal", reason: "Recovering", message }],
   };
@@ -191,10 +191,10 @@ function supersede(request: RecoverFromSpec, uid: string, site: string): Action 
 }
 
 /** Removes the requester's name once the vault has it. Otherwise another person could not restore the object from a backup. */
-const planForgetAsker = ({ protectedVm }: Observed): readonly Action[] =>
-  protectedVm.metadata.annotations?.[RECOVERY_ASKED_BY_ANNOTATION] === undefined
+const planClearRequester = ({ protectedVm }: Observed): readonly Action[] =>
+  protectedVm.metadata.annotations?.[RECOVERY_REQUESTER_ANNOTATION] === undefined
     ? []
-    : [{ tag: "clearRequest", annotation: RECOVERY_ASKED_BY_ANNOTATION }];
+    : [{ tag: "clearRequest", annotation: RECOVERY_REQUESTER_ANNOTATION }];
 
 const refuseWithoutConsent = ({ guest }: RecoverFromSpec, { namespace }: GuestIdentity): RecoveryStall => ({
   reason: "RecoveryNotAllowed",
@@ -202,7 +202,7 @@ const refuseWithoutConsent = ({ guest }: RecoverFromSpec, { namespace }: GuestId
 });
 
 /** Finds blockers before the guest is stopped at its former site. */
-function findObstacleHere(observed: Observed, name: ObjectName): RecoveryStall | undefined {
+function findLocalBlocker(observed: Observed, name: ObjectName): RecoveryStall | undefined {
   const taken = observed.virtualMachine ?? observed.findVmi(name);
   if (taken !== undefined) {
     return describeNameConflict(taken);
@@ -218,26 +218,26 @@ type Chosen = Found & { readonly generation: number | undefined };
 function encodeChoice(
   identity: GuestIdentity,
   request: RecoverFromSpec,
-  { kept, point, generation }: Chosen,
+  { stored, point, generation }: Chosen,
 ): RecoveryStatus {
-  const claims = nameClaims(
+  const claims = toClaimNames(
     identity,
-    kept.disks.map(({ id }) => id),
+    stored.disks.map(({ id }) => id),
   );
   return {
     request: encodeRequest(request),
     use: request.use,
-    guest: kept.guest.name,
-    uid: kept.guest.uid,
-    site: kept.site,
+    guest: stored.guest.name,
+    uid: stored.guest.uid,
+    site: stored.site,
     point: point.number,
     at: point.at,
     ...(generation === undefined ? {} : { generation }),
-    disks: kept.disks.map(({ id, bytes }, index) => ({ name: id, claim: claims[index] ?? "", bytes, filledBytes: 0 })),
+    disks: stored.disks.map(({ id, bytes }, index) => ({ name: id, claim: claims[index] ?? "", bytes, filledBytes: 0 })),
   };
 }
 
-function planVolumes(context: RecoveryContext, known: RecoveryStatus): RecoveryPlan {
+function planVolumes(context: RecoveryContext, current: RecoveryStatus): RecoveryPlan {
   const { observed, identity, facts, request } = context;
   const { site } = facts;
   const hostnames = listHostnames(observed);
@@ -246,22 +246,22 @@ function planVolumes(context: RecoveryContext, known: RecoveryStatus): RecoveryP
       site === undefined
         ? (["VaultUnreachable", "this installation has no vault any more: install it with vault.enabled"] as const)
         : (["NodesMissing", NO_NODE] as const);
-    return { ...stall(reason, message), findings: { recovery: known, stalled: { reason, message } } };
+    return { ...stall(reason, message), findings: { recovery: current, stalled: { reason, message } } };
   }
-  const origin = encodeOrigin(identity, known);
-  const { uid, point, copiedPoint } = known;
-  const isAhead = isMove(request) && known.generation === undefined;
-  const isOurs = request.use === "Test";
-  const wish = { identity, site, uid, point, origin, hostnames, isOurs, isAhead, copiedPoint };
-  const fillings = known.disks.map((disk, index) => planFilling(observed, { ...wish, disk, index }));
-  const disks = known.disks.map((disk, index) => ({ ...disk, filledBytes: fillings[index]?.filledBytes ?? 0 }));
-  const recovery = { ...known, disks };
-  const actions = fillings.flatMap((filling) => filling.actions);
-  const pending = sayPending(fillings);
+  const origin = encodeOrigin(identity, current);
+  const { uid, point, copiedPoint } = current;
+  const isPrecopy = isMove(request) && current.generation === undefined;
+  const isOwned = request.use === "Test";
+  const options = { identity, site, uid, point, origin, hostnames, isOwned, isPrecopy, copiedPoint };
+  const fillPlans = current.disks.map((disk, index) => planVolumeFill(observed, { ...options, disk, index }));
+  const disks = current.disks.map((disk, index) => ({ ...disk, filledBytes: fillPlans[index]?.filledBytes ?? 0 }));
+  const recovery = { ...current, disks };
+  const actions = fillPlans.flatMap((fillPlan) => fillPlan.actions);
+  const pending = summarizePending(fillPlans);
   if (pending !== undefined) {
-    return { actions: [...planPin(context, known), ...actions], findings: { recovery, ...pending }, events: [] };
+    return { actions: [...planPin(context, current), ...actions], findings: { recovery, ...pending }, events: [] };
   }
-  if (isAhead) {
+  if (isPrecopy) {
     return planLastPoint(context, recovery);
   }
   const machine = planRecoveredVm(context, recovery, origin);
@@ -277,7 +277,7 @@ function planPin(
   { uid, point: own, copiedPoint }: RecoveryStatus,
 ): readonly Action[] {
   const point = copiedPoint ?? own;
-  const isPinned = pinned?.point === point && elapsedSince(pinned.atMs, observed.nowMs) < PIN_AGAIN_MS;
+  const isPinned = pinned?.point === point && elapsedSince(pinned.atMs, observed.nowMs) < PIN_RENEWAL_MS;
   return isPinned ? [] : [{ tag: "recover", step: { tag: "pinPoint", uid, point } }];
 }
 
@@ -286,13 +286,13 @@ function planPin(
  */
 function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
   const { observed, request, facts } = context;
-  const { answer } = facts;
+  const { response } = facts;
   const { uid } = recovery;
-  const stalled = findMoveObstacle(context, recovery);
+  const stalled = findMoveBlocker(context, recovery);
   if (stalled !== undefined) {
     return { actions: [], findings: { recovery, stalled }, events: [] };
   }
-  const last = answer === undefined ? undefined : findLastPoint(answer, uid);
+  const last = response === undefined ? undefined : findLastPoint(response, uid);
   if (last === undefined) {
     const waitsFor = `${recovery.site} to stop ${recovery.guest} and to send its last point`;
     return {
@@ -315,43 +315,43 @@ function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): Reco
   const moved = { ...recovery, copiedPoint: recovery.point, ...point, disks };
   const waitsFor = "the VM's writes since its volumes were filled";
   return {
-    actions: planForgetAsker(observed),
+    actions: planClearRequester(observed),
     findings: { recovery: moved, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
     events: [],
   };
 }
 
 /** Undefined also when it is time to try again. */
-function findMoveObstacle(
-  { observed, identity, request, facts: { answer } }: RecoveryContext,
+function findMoveBlocker(
+  { observed, identity, request, facts: { response } }: RecoveryContext,
   { site }: RecoveryStatus,
 ): RecoveryStall | undefined {
-  if (answer === undefined || elapsedSince(answer.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS) {
+  if (response === undefined || elapsedSince(response.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS) {
     return undefined;
   }
-  if (answer.tag === "failed") {
-    return { reason: "VaultUnreachable", message: answer.message };
+  if (response.tag === "failed") {
+    return { reason: "VaultUnreachable", message: response.message };
   }
-  return hasConsent(answer.sources, request.guest, site) ? undefined : refuseWithoutConsent(request, identity);
+  return hasConsent(response.sources, request.guest, site) ? undefined : refuseWithoutConsent(request, identity);
 }
 
 /** Undefined while the vault has not agreed that the guest runs here. */
 function findLastPoint(
-  answer: VaultAnswer,
+  response: VaultQueryResult,
   uid: string,
-): (Pick<RecoveryStatus, "point" | "at" | "generation"> & Pick<KeptGuest, "disks">) | undefined {
-  if (answer.tag === "failed" || answer.started?.uid !== uid) {
+): (Pick<RecoveryStatus, "point" | "at" | "generation"> & Pick<StoredGuest, "disks">) | undefined {
+  if (response.tag === "failed" || response.started?.uid !== uid) {
     return undefined;
   }
-  const { points: [last] = [], disks = [] } = answer.guests.find(({ guest }) => guest.uid === uid) ?? {};
-  return last && { point: last.number, at: last.at, generation: answer.started.generation, disks };
+  const { points: [last] = [], disks = [] } = response.guests.find(({ guest }) => guest.uid === uid) ?? {};
+  return last && { point: last.number, at: last.at, generation: response.started.generation, disks };
 }
 
-function sayPending(fillings: readonly Filling[]): Pick<RecoveryPlan["findings"], "stalled" | "waitsFor"> | undefined {
-  const trouble = fillings.find((filling) => filling.trouble !== undefined)?.trouble;
-  const waitsFor = fillings.find((filling) => filling.waitsFor !== undefined)?.waitsFor;
-  if (trouble !== undefined) {
-    return { stalled: { reason: "RecoveryFailed", message: trouble } };
+function summarizePending(fillPlans: readonly VolumeFillPlan[]): Pick<RecoveryPlan["findings"], "stalled" | "waitsFor"> | undefined {
+  const problem = fillPlans.find((fillPlan) => fillPlan.problem !== undefined)?.problem;
+  const waitsFor = fillPlans.find((fillPlan) => fillPlan.waitsFor !== undefined)?.waitsFor;
+  if (problem !== undefined) {
+    return { stalled: { reason: "RecoveryFailed", message: problem } };
   }
   return waitsFor === undefined ? undefined : { waitsFor };
 }
@@ -360,7 +360,7 @@ function sayPending(fillings: readonly Filling[]): Pick<RecoveryPlan["findings"]
 function listHostnames(observed: Observed): readonly string[] {
   const rule = ruleOf(observed);
   const { nodes, agents } = observed;
-  const isMeant = (node: Observed["nodes"][number]): boolean => {
+  const matchesPlacement = (node: Observed["nodes"][number]): boolean => {
     switch (rule.tag) {
       case "nodes":
         return rule.names.includes(node.metadata.name);
@@ -372,12 +372,12 @@ function listHostnames(observed: Observed): readonly string[] {
         return false;
     }
   };
-  const isFit = ({ metadata }: ClusterObject): boolean =>
-    readNodeState(metadata.name, nodes, agents).obstacle === undefined &&
-    findProbeObstacle(metadata.name, agents) === undefined;
-  const fit = nodes.filter((node) => isMeant(node) && isFit(node));
+  const isEligible = ({ metadata }: ClusterObject): boolean =>
+    readNodeState(metadata.name, nodes, agents).blocker === undefined &&
+    findProbeBlocker(metadata.name, agents) === undefined;
+  const eligible = nodes.filter((node) => matchesPlacement(node) && isEligible(node));
   const rank = ({ metadata }: ClusterObject): number => (rule.tag === "nodes" ? rule.names.indexOf(metadata.name) : 0);
-  return fit
+  return eligible
     .toSorted((one, other) => rank(one) - rank(other))
     .slice(0, NODES_MAX)
     .map(({ metadata }) => metadata.labels?.["kubernetes.io/hostname"] ?? metadata.name);

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { chooseGuest, choosePoint } from "./point-choice.ts";
-import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
-import { encodeDamageNotice } from "../wire/damage-notice.ts";
+import { type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import { encodeDamageMarker } from "../wire/damage-marker.ts";
 
-const point = (number: number, at: string, passed?: boolean): KeptGuest["points"][number] => ({
+const point = (number: number, at: string, passed?: boolean): StoredGuest["points"][number] => ({
   number,
   at,
   kind: "Crash",
@@ -12,7 +12,7 @@ const point = (number: number, at: string, passed?: boolean): KeptGuest["points"
   ...(passed === undefined ? {} : { test: { at, passed, message: "" } }),
 });
 
-const kept = (uid: string, site: string, points: KeptGuest["points"]): KeptGuest => ({
+const stored = (uid: string, site: string, points: StoredGuest["points"]): StoredGuest => ({
   guest: {
     uid,
     name: "shop/web",
@@ -28,15 +28,15 @@ const [old, newer] = ["2026-01-31T08:00:00Z", "2026-01-31T09:00:00Z"];
 
 describe("the guest", () => {
   const [first, again, elsewhere] = [
-    kept("1", "north", [point(9, old)]),
-    kept("2", "north", [point(1, newer)]),
-    kept("3", "south", [point(1, newer)]),
+    stored("1", "north", [point(9, old)]),
+    stored("2", "north", [point(1, newer)]),
+    stored("3", "south", [point(1, newer)]),
   ];
 
   test.each([
     ["a blank VM that was recreated under its name", again],
-    ["a predecessor whose clock was years ahead", kept("2", "north", [point(4, "2036-01-31T08:00:00Z")])],
-    ["a successor without a point", kept("2", "north", [])],
+    ["a predecessor whose clock was years ahead", stored("2", "north", [point(4, "2036-01-31T08:00:00Z")])],
+    ["a successor without a point", stored("2", "north", [])],
   ])("needs its uid beside %s", (_, other) => {
     expect(chooseGuest([first, other], { guest: "shop/web" })).toEqual({
       tag: "missing",
@@ -61,7 +61,7 @@ describe("the guest", () => {
 });
 
 describe("the point", () => {
-  const guest = kept("1", "north", [point(3, newer, false), point(2, "2026-01-31T08:30:00Z"), point(1, old)]);
+  const guest = stored("1", "north", [point(3, newer, false), point(2, "2026-01-31T08:30:00Z"), point(1, old)]);
   const number = (at: string): unknown => {
     const choice = choosePoint(guest, at);
     return choice.tag === "found" ? choice.value.number : choice.message;
@@ -85,11 +85,11 @@ describe("the point", () => {
 
   test("is the newest one if its test was inconclusive, as when the vault had too little memory for it", () => {
     const untried = { ...point(2, newer), test: { at: newer, passed: false, isUnknown: true, message: "" } };
-    expect(choosePoint(kept("1", "north", [untried, point(1, old)]), "Latest")).toMatchObject({ value: { number: 2 } });
+    expect(choosePoint(stored("1", "north", [untried, point(1, old)]), "Latest")).toMatchObject({ value: { number: 2 } });
   });
 
   test("is missing where each has failed its test, and where there is none", () => {
-    const message = (points: KeptGuest["points"]): unknown => choosePoint(kept("1", "north", points), "Latest");
+    const message = (points: StoredGuest["points"]): unknown => choosePoint(stored("1", "north", points), "Latest");
     expect(message([point(1, old, false)])).toMatchObject({ message: textWith() });
     expect(message([])).toMatchObject({ message: textWith() });
   });
@@ -104,8 +104,8 @@ test.each([
   ["2025-12-02T09:00:07Z", undefined],
   ["3", undefined],
 ])("at %s selects point %s, where point 3 is damaged", (at, number) => {
-  const damaged = { ...point(3, "2025-12-02T09:00:07.400Z"), test: encodeDamageNotice(old, "disk root") };
+  const damaged = { ...point(3, "2025-12-02T09:00:07.400Z"), test: encodeDamageMarker(old, "disk root") };
   const points = [damaged, point(2, "2025-12-01T09:00:07.400Z"), point(1, "2025-11-30T09:00:07.400Z")];
-  const choice = choosePoint(kept("1", "north", points), at);
+  const choice = choosePoint(stored("1", "north", points), at);
   expect(choice.tag === "found" ? choice.value.number : undefined).toBe(number);
 });

@@ -1,8 +1,8 @@
 /** Selects the guest and the recovery point that a ProtectedVM refers to. */
-import { type PointSummary, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { type PointSummary, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { isValidAt } from "../../../api/recover-from.ts";
 import { listUpTo, parseDateTime } from "../../../lib/past-time.ts";
-import { isDamageNotice } from "../wire/damage-notice.ts";
+import { isDamageMarker } from "../wire/damage-marker.ts";
 
 export type VaultChoice<Value> =
   { readonly tag: "found"; readonly value: Value } | { readonly tag: "missing"; readonly message: string };
@@ -16,9 +16,9 @@ const LISTED_UIDS_MAX = 10;
  * disaster, or of an intruder, and their times come from the site's clock.
  */
 export function chooseGuest(
-  guests: readonly KeptGuest[],
+  guests: readonly StoredGuest[],
   { guest: name, uid }: { readonly guest: string; readonly uid?: string | undefined },
-): VaultChoice<KeptGuest> {
+): VaultChoice<StoredGuest> {
   const named = guests.filter(({ guest }) => guest.name === name && (uid === undefined || guest.uid === uid));
   const [first] = named;
   if (first === undefined) {
@@ -37,14 +37,14 @@ export function chooseGuest(
   return { tag: "found", value: first };
 }
 
-function describeCandidate({ guest, site, points }: KeptGuest): string {
+function describeCandidate({ guest, site, points }: StoredGuest): string {
   const [newest, oldest] = [points[0], points.at(-1)];
   const range = newest && oldest && `points ${oldest.number} of ${oldest.at} to ${newest.number} of ${newest.at}`;
   return `${guest.uid} of ${site} (${range ?? "no points"})`;
 }
 
 /** `at` as in spec.recoverFrom. */
-export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoice<PointSummary> {
+export function choosePoint({ guest, points }: StoredGuest, at: string): VaultChoice<PointSummary> {
   const [newest, ...others] = points.toSorted((one, other) => other.number - one.number);
   if (newest === undefined) {
     return missing(`the vault has no complete recovery point of ${guest.name} yet: wait for the first one`);
@@ -54,7 +54,7 @@ export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoi
     return missing(`spec.recoverFrom.at is "${at}", a day or time that does not exist: correct it`);
   }
   const candidates = listCandidates(all, at);
-  const point = candidates.find(({ test }) => !isDamageNotice(test));
+  const point = candidates.find(({ test }) => !isDamageMarker(test));
   if (point !== undefined) {
     return { tag: "found", value: point };
   }
@@ -73,8 +73,8 @@ export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoi
 }
 
 /** Text for the event of a recovery from `chosen`; empty unless newer points are damaged. */
-export function describeNewerDamage({ points }: KeptGuest, chosen: PointSummary): string {
-  const damaged = points.filter(({ number, test }) => number > chosen.number && isDamageNotice(test));
+export function describeNewerDamage({ points }: StoredGuest, chosen: PointSummary): string {
+  const damaged = points.filter(({ number, test }) => number > chosen.number && isDamageMarker(test));
   return damaged.length === 0 ? "" : `; newer points are damaged: ${damaged.map(({ number }) => number).join(", ")}`;
 }
 
@@ -82,7 +82,7 @@ export function describeNewerDamage({ points }: KeptGuest, chosen: PointSummary)
 function listCandidates(points: readonly PointSummary[], at: string): readonly PointSummary[] {
   if (at === "Latest") {
     return points.filter(
-      ({ test }) => test === undefined || test.passed || test.isUnknown === true || isDamageNotice(test),
+      ({ test }) => test === undefined || test.passed || test.isUnknown === true || isDamageMarker(test),
     );
   }
   const atMs = parseDateTime(at);

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Json, readObject, readObjects } from "../../../lib/json-merge.ts";
-import { buildMachine, type MadeMachine, nameDisks } from "./recovered-machine.ts";
-import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { buildMachine, type RecoveredVmSpec, toDiskNames } from "./recovered-machine.ts";
+import { type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
-const machine: KeptGuest["guest"]["machine"] = {
+const machine: StoredGuest["guest"]["machine"] = {
   processors: 4,
   memoryMiB: 2_048,
   firmware: "UEFI",
@@ -18,12 +18,12 @@ const machine: KeptGuest["guest"]["machine"] = {
   ],
 };
 
-function build(instance?: Json, more: { readonly metadata?: Json; readonly template?: Json } = {}): MadeMachine {
+function build(instance?: Json, more: { readonly metadata?: Json; readonly template?: Json } = {}): RecoveredVmSpec {
   const { metadata, template } = more;
   const manifest =
     instance === undefined ? undefined : JSON.stringify({ spec: { template: { metadata, spec: instance } } });
   const disks = machine.disks.map(({ id }) => ({ id, bytes: 1 }));
-  const kept = {
+  const stored = {
     guest: { uid: "1", name: "shop/web", machine, manifest },
     site: "far",
     disks,
@@ -34,7 +34,7 @@ function build(instance?: Json, more: { readonly metadata?: Json; readonly templ
     ["ua-system", "web-system"],
     ["ua-data", "web-data"],
   ]);
-  return buildMachine({ kept, claims, template });
+  return buildMachine({ stored, claims, template });
 }
 
 const volumes = [
@@ -45,7 +45,7 @@ const volumes = [
 test("without a manifest the machine is as its engine saw it, with its first NIC on the pod network", () => {
   expect(build()).toEqual({
     labels: {},
-    leftOut: [],
+    omitted: [],
     spec: {
       domain: {
         cpu: { cores: 4 },
@@ -110,7 +110,7 @@ test("topology, firmware, disk order, networks and labels are copied from the ma
 });
 
 test("fields that would give access to this cluster are not copied, and omitted devices are listed", () => {
-  const { spec, leftOut } = build(
+  const { spec, omitted } = build(
     {
       nodeSelector: { role: "master" },
       tolerations: [{ operator: "Exists" }],
@@ -135,7 +135,7 @@ test("fields that would give access to this cluster are not copied, and omitted 
     },
     { metadata: { annotations: { "hooks.kubevirt.io/hookSidecars": "[]" } } },
   );
-  expect(leftOut).toEqual(["disk loot", "interface admin"]);
+  expect(omitted).toEqual(["disk loot", "interface admin"]);
   expect(Object.keys(spec).sort()).toEqual(["domain", "networks", "volumes"]);
   expect(Object.keys(readObject(spec, "domain")).sort()).toEqual(["cpu", "devices", "firmware", "memory"]);
   expect(readObjects(spec, "volumes")).toEqual(volumes);
@@ -148,14 +148,14 @@ describe("an invalid manifest", () => {
     "%s is ignored",
     (manifest) => {
       const disks = [{ id: "ua-system", bytes: 1 }];
-      const kept = {
+      const stored = {
         guest: { uid: "1", name: "web", machine, manifest },
         site: "far",
         disks,
         generation: 0,
         points: [],
       };
-      const { spec } = buildMachine({ kept, claims: new Map([["ua-system", "web-system"]]), template: undefined });
+      const { spec } = buildMachine({ stored, claims: new Map([["ua-system", "web-system"]]), template: undefined });
       expect(readObject(spec, "domain", "memory")).toEqual({ guest: "2048Mi" });
     },
   );
@@ -174,7 +174,7 @@ test("the ProtectedVM's own template takes precedence", () => {
 });
 
 test("each disk gets a unique, valid Kubernetes name", () => {
-  expect(nameDisks(["ua-root", "Root", "---", "disk", "disk 2"])).toEqual([
+  expect(toDiskNames(["ua-root", "Root", "---", "disk", "disk 2"])).toEqual([
     "root",
     "root-2",
     "disk",

@@ -2,7 +2,7 @@
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ProtectedVm } from "../../../api/protected-vm.ts";
 
-/** virtualMachineTemplate applies only while the VM is created; see RecoveryFacts. */
+/** virtualMachineTemplate applies only while the VM is created; see ObservedRecovery. */
 export function viewRecovered(given: ProtectedVm): ProtectedVm {
   if (given.spec.recoverFrom === undefined) {
     return given;

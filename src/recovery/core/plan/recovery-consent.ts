@@ -2,7 +2,7 @@
  * Recovery consent: the VMs that an administrator allows a namespace to recover. A matching namespace name proves
  * nothing, because at another site it may belong to another tenant.
  */
-import { type VaultQuestion } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type VaultQueryStep } from "../../../cluster/core/guest/recovery-types.ts";
 
 /** On a Namespace: a list of SITE:NAMESPACE, where either part may be `*`. An entry without a site applies to all sites. */
 export const CONSENT_ANNOTATION = "twinrun.dev/may-recover";
@@ -18,7 +18,7 @@ export const hasConsent = (sources: readonly string[], guest: string, site?: str
   });
 
 /** The request for a chosen point needs no new consent: the VM may be stopped at its site by then, and has to run somewhere. */
-export const mayAskVault = (sources: readonly string[], { guest, site, point }: VaultQuestion): boolean =>
+export const mayQueryVault = (sources: readonly string[], { guest, site, point }: VaultQueryStep): boolean =>
   point !== undefined || hasConsent(sources, guest, site);
 
 /** Reveals nothing from the vault, not even whether the VM exists. */

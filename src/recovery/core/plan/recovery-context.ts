@@ -3,7 +3,7 @@ import { type StalledReason, type ReadyReason } from "../../../api/conditions.ts
 import { type ProtectedVmSpec, type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { type RecoveryFacts } from "../../../cluster/core/guest/recovery-facts.ts";
+import { type ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 
@@ -15,7 +15,7 @@ export type RecoveryContext = {
   readonly observed: Observed;
   readonly identity: GuestIdentity;
   readonly request: RecoverFromSpec;
-  readonly facts: RecoveryFacts;
+  readonly facts: ObservedRecovery;
 };
 
 export type RecoveryPlan = {

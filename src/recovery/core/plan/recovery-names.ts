@@ -3,7 +3,7 @@ import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { sha256 } from "../../../lib/sha.ts";
 import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
-import { nameDisks } from "./recovered-machine.ts";
+import { toDiskNames } from "./recovered-machine.ts";
 
 /** On claims and the VirtualMachine of a recovery: which point of which guest is in them, and for which ProtectedVM. */
 export const RECOVERED_ANNOTATION = "twinrun.dev/recovered-from";
@@ -14,8 +14,8 @@ export const TEST_LABEL = "twinrun.dev/recovery-test";
 export type RecoveryDisk = RecoveryStatus["disks"][number];
 
 /** Names the claims in the guest's namespace. A name collision is detected through the recovery annotation. */
-export function nameClaims({ name }: GuestIdentity, disks: readonly string[]): readonly string[] {
-  return nameDisks(disks).map((disk) => `${name.slice(0, 60)}-${disk}`);
+export function toClaimNames({ name }: GuestIdentity, disks: readonly string[]): readonly string[] {
+  return toDiskNames(disks).map((disk) => `${name.slice(0, 60)}-${disk}`);
 }
 
 /**
@@ -31,5 +31,5 @@ export const encodeOrigin = (
   { uid, point }: Pick<RecoveryStatus, "uid" | "point">,
 ): string => `${uid}/${point} for ${own}`;
 
-export const isOfRecovery = (object: Pick<ClusterObject, "metadata"> | undefined, origin: string): boolean =>
+export const belongsToRecovery = (object: Pick<ClusterObject, "metadata"> | undefined, origin: string): boolean =>
   object?.metadata.annotations?.[RECOVERED_ANNOTATION] === origin;

@@ -22,7 +22,7 @@ const at = new Date(nowMs).toISOString();
 const usable = [{ type: "Ready", status: "True", reason: "Usable", message: "", lastTransitionTime: at }];
 const fresh = { ...courierStatus, fresh: true, trouble: undefined };
 
-type Situation = {
+type Scenario = {
   readonly couriers?: readonly (Json | undefined)[];
   readonly previous?: Partial<ProtectedVmStatus>;
   readonly isShutDown?: boolean;
@@ -33,19 +33,19 @@ type Situation = {
 };
 
 /** Reports on a guest that runs on node-a, with an in-sync standby on node-b. */
-function report(situation: Situation = {}): RecoveryReport | undefined {
-  const { couriers = [undefined, fresh], previous, afterMs = 0, policy = { conditions: usable } } = situation;
-  const recovery = "recovery" in situation ? situation.recovery : pairRecovery;
+function report(scenario: Scenario = {}): RecoveryReport | undefined {
+  const { couriers = [undefined, fresh], previous, afterMs = 0, policy = { conditions: usable } } = scenario;
+  const recovery = "recovery" in scenario ? scenario.recovery : pairRecovery;
   const sides = (["primary", "standby"] as const).map((role, index) => ({
     ...buildReportedSide(role === "primary" ? "node-a" : "node-b", buildReport({ role, primaryNode: "node-a" })),
     reportedAt: at,
-    ...(situation.isShutDown === true ? { role: "ended", state: "ended" } : {}),
+    ...(scenario.isShutDown === true ? { role: "ended", state: "ended" } : {}),
     ...(couriers[index] === undefined ? {} : { courier: couriers[index] }),
   }));
   const pair = parseGuestPair(buildGuestPair({ ...(recovery && { recovery }) }, { sides }), "pair");
   const observed = {
     protectedVm: parseProtectedVm(buildProtectedVm({ disasterRecovery: { policyRef: { name: "far-away" } } }), "vm"),
-    drPolicy: policy === null ? undefined : parseDrPolicy(buildDrPolicy(situation.spec, policy), "policy"),
+    drPolicy: policy === null ? undefined : parseDrPolicy(buildDrPolicy(scenario.spec, policy), "policy"),
     pair,
     previous,
     nodes: ["node-a", "node-b"].map((name) => ({ metadata: { name }, status: { conditions: [] } })),
@@ -57,10 +57,10 @@ function report(situation: Situation = {}): RecoveryReport | undefined {
 }
 
 /** The stored status, as a later reconcile reads it. */
-function remember({ couriers }: Situation): Partial<ProtectedVmStatus> {
-  const said = report({ ...(couriers === undefined ? {} : { couriers }) });
-  const condition = { type: "RecoveryPointFresh", lastTransitionTime: at, ...said?.verdict } as const;
-  return { disasterRecovery: said?.status, conditions: [condition] } as Partial<ProtectedVmStatus>;
+function buildPreviousStatus({ couriers }: Scenario): Partial<ProtectedVmStatus> {
+  const reported = report({ ...(couriers === undefined ? {} : { couriers }) });
+  const condition = { type: "RecoveryPointFresh", lastTransitionTime: at, ...reported?.verdict } as const;
+  return { disasterRecovery: reported?.status, conditions: [condition] } as Partial<ProtectedVmStatus>;
 }
 
 test("the status has the points, their age and what is not sent yet", () => {
@@ -83,7 +83,7 @@ test("the status has the points, their age and what is not sent yet", () => {
 
 const first = { ...fresh, fresh: undefined, ageSeconds: undefined, state: "copying", points: [] };
 
-test.each<[string, Situation, string]>([
+test.each<[string, Scenario, string]>([
   ["the line is too slow", { couriers: [undefined, courierStatus] }, "False LinkTooSlow"],
   ["nothing is known to stand in the way", { couriers: [{ ...fresh, fresh: false }] }, "False Late"],
   ["everything is sent for the first time", { couriers: [first] }, "False FirstCopy"],
@@ -114,8 +114,8 @@ test.each<[string, Situation, string]>([
     "False Superseded",
   ],
   ["two couriers report, and one has heard of a later point", { couriers: [courierStatus, withLater()] }, "True Fresh"],
-])("%s", (_when, situation, expected) => {
-  const { verdict } = report(situation) ?? {};
+])("%s", (_when, scenario, expected) => {
+  const { verdict } = report(scenario) ?? {};
   expect(`${verdict?.status ?? ""} ${verdict?.reason ?? ""}`).toBe(expected);
 });
 
@@ -128,7 +128,7 @@ describe("while another site runs the guest", () => {
   const away = { state: "standsStill", backlogBytes: 0, points: [], trouble: { reason: "Superseded", message: "ada" } };
 
   test("the points and the last test stay listed, although no side has received them since it started", () => {
-    const { verdict, status } = report({ couriers: [away, away], previous: remember({}) }) ?? {};
+    const { verdict, status } = report({ couriers: [away, away], previous: buildPreviousStatus({}) }) ?? {};
     expect(verdict?.reason).toBe("Superseded");
     expect(status).toMatchObject({ points: courierStatus.points, lastTest: courierStatus.lastTest });
   });
@@ -148,7 +148,7 @@ describe("while the other side begins to send the points", () => {
   test.each([{ couriers: [] }, { couriers: [begins] }])(
     "points that were new enough stay so for a while",
     (silence) => {
-      const previous = remember({});
+      const previous = buildPreviousStatus({});
       const soon = report({ ...silence, previous, afterMs: 60_000 });
       expect(soon?.verdict.reason).toBe("Fresh");
       expect(soon?.status).toMatchObject({ newestPoint: "2026-01-31T08:29:20Z", points: courierStatus.points });
@@ -159,7 +159,7 @@ describe("while the other side begins to send the points", () => {
   );
 
   test("the reason for late points is retained, so the condition does not flap", () => {
-    const previous = remember({ couriers: [courierStatus] });
+    const previous = buildPreviousStatus({ couriers: [courierStatus] });
     expect(report({ couriers: [], previous })?.verdict).toMatchObject({ status: "False", reason: "LinkTooSlow" });
     expect(report({ couriers: [first], previous })?.verdict.reason).toBe("Late");
   });

@@ -1,11 +1,11 @@
 /** Disaster recovery status of a ProtectedVM: RPO compliance, the list of recovery points, and past violations. */
 import { type Condition, isTrue, type ProtectedVmReason } from "../../../api/conditions.ts";
-import { type DisasterRecoveryStatus, RECOVERY_TROUBLES } from "../../../api/recovery-schemas.ts";
-import { type Courier, findCourier, findReturnOrder, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
+import { type DisasterRecoveryStatus, RECOVERY_ERROR_REASONS } from "../../../api/recovery-schemas.ts";
+import { type Courier, findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
-import { recordObjective } from "./objective-record.ts";
+import { updateRpoHistory } from "./rpo-history.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 import { allowsNamespace, type DrPolicy } from "../../../api/dr-policy.ts";
@@ -25,19 +25,19 @@ export type RecoveryReport = {
  * verdict is retained this long after the last known point exceeds the RPO, because that report was itself up to a
  * minute old.
  */
-const KEPT_MS = 120_000;
+const GRACE_MS = 120_000;
 /** The reasons that come from courier reports. */
-const REPORTED = ["FirstCopy", "Late", ...RECOVERY_TROUBLES] as const;
+const REPORTED = ["FirstCopy", "Late", ...RECOVERY_ERROR_REASONS] as const;
 
 /** The facts from which the verdict on a guest's recovery points is made. */
-type Situation = {
+type ReportContext = {
   readonly policy: string;
   readonly objectiveSeconds: number | undefined;
   readonly view: PairView | undefined;
   readonly courier: Courier | undefined;
   /** The last status about the same DRPolicy, and the condition that went with it. */
   readonly previous: DisasterRecoveryStatus | undefined;
-  readonly said: Condition | undefined;
+  readonly previousCondition: Condition | undefined;
   readonly nowMs: number;
 };
 
@@ -47,44 +47,44 @@ export function reportRecovery(observed: Observed, view: PairView | undefined): 
   if (policy === undefined) {
     return undefined;
   }
-  const situation = viewSituation(observed, view, policy);
-  return findReturnOrder(observed.pair) === undefined ? reportPoints(observed, situation) : reportPause(situation);
+  const context = buildContext(observed, view, policy);
+  return findFailbackSpec(observed.pair) === undefined ? reportPoints(observed, context) : reportPause(context);
 }
 
-function reportPoints(observed: Observed, situation: Situation): RecoveryReport {
+function reportPoints(observed: Observed, context: ReportContext): RecoveryReport {
   const verdict =
-    judgeSuperseded(situation) ??
-    judgePolicy(observed, situation) ??
-    judgeFinalPoint(situation) ??
-    judgeGuest(situation.view) ??
-    judgeFreshness(situation) ??
-    sayWhyLate(situation);
-  const isKept = verdict.status === "True" && situation.courier?.fresh === undefined;
+    evaluateSuperseded(context) ??
+    evaluatePolicy(observed, context) ??
+    evaluateFinalPoint(context) ??
+    evaluateGuest(context.view) ??
+    evaluateFreshness(context) ??
+    explainLateness(context);
+  const isInGracePeriod = verdict.status === "True" && context.courier?.fresh === undefined;
   return {
     verdict,
-    status: encodeStatus(situation, verdict),
-    settlesInMs: isKept ? findTimeLeft(situation) : undefined,
+    status: encodeStatus(context, verdict),
+    settlesInMs: isInGracePeriod ? findTimeLeft(context) : undefined,
   };
 }
 
 /** During a failback the courier's points do not belong to the DRPolicy. */
-function reportPause(situation: Situation): RecoveryReport {
-  const message = `no points are sent by DRPolicy ${situation.policy} since the VM's failback started`;
+function reportPause(context: ReportContext): RecoveryReport {
+  const message = `no points are sent by DRPolicy ${context.policy} since the VM's failback started`;
   const verdict = { status: "Unknown", reason: "NotReported", message } as const;
-  return { verdict, status: encodeStatus({ ...situation, courier: undefined }, verdict), settlesInMs: undefined };
+  return { verdict, status: encodeStatus({ ...context, courier: undefined }, verdict), settlesInMs: undefined };
 }
 
-function viewSituation(observed: Observed, view: PairView | undefined, policy: string): Situation {
+function buildContext(observed: Observed, view: PairView | undefined, policy: string): ReportContext {
   const { drPolicy, previous, nowMs } = observed;
   const last = previous?.disasterRecovery;
   const isSame = last?.policy === policy;
   return {
     policy,
-    objectiveSeconds: drPolicy?.spec.recoveryPointObjectiveSeconds ?? readKnownObjective(view),
+    objectiveSeconds: drPolicy?.spec.recoveryPointObjectiveSeconds ?? readKnownRpo(view),
     view,
     courier: findCurrentCourier(view, observed),
     previous: isSame ? last : undefined,
-    said: isSame ? previous?.conditions?.find(({ type }) => type === "RecoveryPointFresh") : undefined,
+    previousCondition: isSame ? previous?.conditions?.find(({ type }) => type === "RecoveryPointFresh") : undefined,
     nowMs,
   };
 }
@@ -97,25 +97,25 @@ function findCurrentCourier(view: PairView | undefined, observed: Observed): Cou
     : undefined;
 }
 
-const readKnownObjective = (view: PairView | undefined): number | undefined =>
+const readKnownRpo = (view: PairView | undefined): number | undefined =>
   view?.pair.spec.recovery?.objectiveSeconds;
 
 /** The time for which the last known point still counts as fresh; undefined if it does not. */
-function findTimeLeft({ previous, said, nowMs }: Situation): number | undefined {
-  if (previous?.newestPoint === undefined || said?.status !== "True") {
+function findTimeLeft({ previous, previousCondition, nowMs }: ReportContext): number | undefined {
+  if (previous?.newestPoint === undefined || previousCondition?.status !== "True") {
     return undefined;
   }
-  const leftMs = 1_000 * previous.objectiveSeconds + KEPT_MS - elapsedSince(Date.parse(previous.newestPoint), nowMs);
+  const leftMs = 1_000 * previous.objectiveSeconds + GRACE_MS - elapsedSince(Date.parse(previous.newestPoint), nowMs);
   return leftMs > 0 ? leftMs : undefined;
 }
 
-function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefined {
+function evaluateSuperseded({ courier, view }: ReportContext): RecoveryVerdict | undefined {
   if (courier === undefined || !isSuperseded(courier)) {
     return undefined;
   }
-  const returning = findReturn(view);
-  if (returning !== undefined) {
-    return { status: "False", reason: "Superseded", message: `the VM is failing back from another site: ${returning}` };
+  const failback = findFailbackMessage(view);
+  if (failback !== undefined) {
+    return { status: "False", reason: "Superseded", message: `the VM is failing back from another site: ${failback}` };
   }
   const message =
     `another site runs the VM, so no more points are sent: ${courier.trouble?.message ?? ""}; there, ` +
@@ -125,21 +125,21 @@ function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefi
 }
 
 /** The message of the side whose disks are being restored. The other side only knows that the guest is superseded. */
-function findReturn(view: PairView | undefined): string | undefined {
-  const couriers = (view?.sides ?? []).flatMap(({ report, isSilent }) => (isSilent ? [] : (report?.courier ?? [])));
+function findFailbackMessage(view: PairView | undefined): string | undefined {
+  const couriers = (view?.sides ?? []).flatMap(({ report, isUnresponsive: isSilent }) => (isSilent ? [] : (report?.courier ?? [])));
   return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
 }
 
 /** Once the agents have an order they keep sending, whatever happens to the credentials. */
-function judgePolicy({ drPolicy, pair, protectedVm }: Observed, { policy }: Situation): RecoveryVerdict | undefined {
+function evaluatePolicy({ drPolicy, pair, protectedVm }: Observed, { policy }: ReportContext): RecoveryVerdict | undefined {
   if (drPolicy === undefined) {
     const message = `there is no DRPolicy ${policy}: create it, or name another in spec.disasterRecovery.policyRef`;
     return { status: "False", reason: "PolicyNotFound", message };
   }
-  return pair?.spec.recovery?.policy === policy ? undefined : judgeFirstUse(drPolicy, protectedVm.metadata.namespace);
+  return pair?.spec.recovery?.policy === policy ? undefined : evaluateFirstUse(drPolicy, protectedVm.metadata.namespace);
 }
 
-function judgeFirstUse(drPolicy: DrPolicy, namespace = ""): RecoveryVerdict | undefined {
+function evaluateFirstUse(drPolicy: DrPolicy, namespace = ""): RecoveryVerdict | undefined {
   const policy = drPolicy.metadata.name;
   if (!allowsNamespace(drPolicy, namespace)) {
     const message = `DRPolicy ${policy} does not allow namespace ${namespace}: have an administrator add it to spec.allowedNamespaces, or name another policy`;
@@ -155,46 +155,46 @@ function judgeFirstUse(drPolicy: DrPolicy, namespace = ""): RecoveryVerdict | un
 }
 
 /** Undefined unless the VM is shut down and its last writes have not reached the vault. */
-function judgeFinalPoint({ view }: Situation): RecoveryVerdict | undefined {
-  const sides = view?.hasEnded === true ? view.sides.filter(({ isSilent }) => !isSilent) : [];
+function evaluateFinalPoint({ view }: ReportContext): RecoveryVerdict | undefined {
+  const sides = view?.hasShutDown === true ? view.sides.filter(({ isUnresponsive: isSilent }) => !isSilent) : [];
   const couriers = sides.flatMap(({ report }) => report?.courier ?? []);
-  const trouble = couriers.find((courier) => courier.trouble !== undefined)?.trouble;
+  const problem = couriers.find((courier) => courier.trouble !== undefined)?.trouble;
   const what = "the VM is shut down, and the vault lacks its last writes";
-  if (trouble !== undefined) {
-    return { status: "False", reason: trouble.reason, message: `${what}: ${trouble.message}` };
+  if (problem !== undefined) {
+    return { status: "False", reason: problem.reason, message: `${what}: ${problem.message}` };
   }
   return couriers.some(({ state }) => state === "copying" || state === "comparing")
     ? { status: "Unknown", reason: "NotRunning", message: `${what}; they are being sent` }
     : undefined;
 }
 
-function judgeGuest(view: PairView | undefined): RecoveryVerdict | undefined {
-  if (view !== undefined && !view.isNew && !view.hasEnded) {
+function evaluateGuest(view: PairView | undefined): RecoveryVerdict | undefined {
+  if (view !== undefined && !view.isNew && !view.hasShutDown) {
     return undefined;
   }
-  const message = view?.hasEnded === true ? "the VM is shut down" : "the VM is not running yet";
+  const message = view?.hasShutDown === true ? "the VM is shut down" : "the VM is not running yet";
   return { status: "Unknown", reason: "NotRunning", message: `${message}, so no recovery points are taken` };
 }
 
 /** Undefined if the newest point is too old, or there is none. */
-function judgeFreshness(situation: Situation): RecoveryVerdict | undefined {
-  const { view, courier, objectiveSeconds = 0, said } = situation;
-  if (courier?.fresh ?? findTimeLeft(situation) !== undefined) {
-    const message = `the newest recovery point is no older than ${objectiveSeconds} s${sayWithoutMachine(view)}`;
+function evaluateFreshness(context: ReportContext): RecoveryVerdict | undefined {
+  const { view, courier, objectiveSeconds = 0, previousCondition } = context;
+  if (courier?.fresh ?? findTimeLeft(context) !== undefined) {
+    const message = `the newest recovery point is no older than ${objectiveSeconds} s${formatMissingManifest(view)}`;
     return { status: "True", reason: "Fresh", message };
   }
-  if (courier !== undefined && !hasJustBegun(courier)) {
+  if (courier !== undefined && !isStarting(courier)) {
     return undefined;
   }
-  const reason = REPORTED.find((each) => each === said?.reason);
-  return said === undefined || reason === undefined
+  const reason = REPORTED.find((each) => each === previousCondition?.reason);
+  return previousCondition === undefined || reason === undefined
     ? { status: "Unknown", reason: "NotReported", message: "no agent reports on the recovery points yet" }
-    : { status: said.status, reason, message: said.message };
+    : { status: previousCondition.status, reason, message: previousCondition.message };
 }
 
-const hasJustBegun = ({ state, trouble }: Courier): boolean => state === "connecting" && trouble === undefined;
+const isStarting = ({ state, trouble }: Courier): boolean => state === "connecting" && trouble === undefined;
 
-function sayWhyLate({ courier, previous, objectiveSeconds = 0 }: Situation): RecoveryVerdict {
+function explainLateness({ courier, previous, objectiveSeconds = 0 }: ReportContext): RecoveryVerdict {
   const isFirst = previous?.newestPoint === undefined && courier?.state !== "current";
   const what = isFirst
     ? "there is no recovery point yet"
@@ -208,13 +208,13 @@ function sayWhyLate({ courier, previous, objectiveSeconds = 0 }: Situation): Rec
     : { status: "False", reason: "Late", message: `${what}; the next one is in progress` };
 }
 
-const sayWithoutMachine = (view: PairView | undefined): string =>
+const formatMissingManifest = (view: PairView | undefined): string =>
   view?.pair.spec.recovery === undefined || view.pair.spec.recovery.guest.manifest !== undefined
     ? ""
     : "; the VirtualMachine is too large to be stored with it, so keep its manifest elsewhere";
 
-function encodeStatus(situation: Situation, { status, reason }: RecoveryVerdict): DisasterRecoveryStatus | undefined {
-  const { policy, objectiveSeconds, courier, previous, nowMs } = situation;
+function encodeStatus(context: ReportContext, { status, reason }: RecoveryVerdict): DisasterRecoveryStatus | undefined {
+  const { policy, objectiveSeconds, courier, previous, nowMs } = context;
   if (objectiveSeconds === undefined) {
     return undefined;
   }
@@ -224,10 +224,10 @@ function encodeStatus(situation: Situation, { status, reason }: RecoveryVerdict)
     policy,
     objectiveSeconds,
     backlogBytes: courier?.backlogBytes ?? previous?.backlogBytes,
-    ...findUnmet(courier, previous),
-    ...findOutlook(courier, previous),
+    ...findConsistencyFailures(courier, previous),
+    ...findVaultHealth(courier, previous),
     ...(points.length === 0 ? {} : { newestPoint, ageSeconds: findAge(courier, previous), points: [...points] }),
-    ...recordObjective(previous, { isFresh: status === "True", reason, newestPoint, objectiveSeconds, nowMs }),
+    ...updateRpoHistory(previous, { isFresh: status === "True", reason, newestPoint, objectiveSeconds, nowMs }),
   };
 }
 
@@ -235,11 +235,11 @@ const findAge = (courier: Courier | undefined, previous: DisasterRecoveryStatus 
   courier?.ageSeconds ?? previous?.ageSeconds;
 
 /** Failed freezes and group snapshots. A courier that has just started has not attempted any yet. */
-function findUnmet(
+function findConsistencyFailures(
   courier: Courier | undefined,
   previous: DisasterRecoveryStatus | undefined,
 ): Pick<DisasterRecoveryStatus, "notFrozen" | "notTogether"> {
-  const { notFrozen, notTogether } = (courier === undefined || hasJustBegun(courier) ? previous : courier) ?? {};
+  const { notFrozen, notTogether } = (courier === undefined || isStarting(courier) ? previous : courier) ?? {};
   return {
     ...(notFrozen === undefined ? {} : { notFrozen }),
     ...(notTogether === undefined ? {} : { notTogether }),
@@ -247,17 +247,17 @@ function findUnmet(
 }
 
 /** Before the vault's `welcome` a courier lists no points, even if some exist. */
-const hasHeardVault = (courier: Courier | undefined): courier is Courier =>
+const hasVaultData = (courier: Courier | undefined): courier is Courier =>
   courier !== undefined && (courier.points.length > 0 || (courier.state !== "connecting" && !isSuperseded(courier)));
 
 function listPoints(courier: Courier | undefined, previous: DisasterRecoveryStatus | undefined): Courier["points"] {
-  return hasHeardVault(courier) ? courier.points : (previous?.points ?? []);
+  return hasVaultData(courier) ? courier.points : (previous?.points ?? []);
 }
 
-function findOutlook(
+function findVaultHealth(
   courier: Courier | undefined,
   previous: DisasterRecoveryStatus | undefined,
 ): Pick<DisasterRecoveryStatus, "lastTest" | "fullInDays"> {
-  const { lastTest, fullInDays } = (hasHeardVault(courier) ? courier : previous) ?? {};
+  const { lastTest, fullInDays } = (hasVaultData(courier) ? courier : previous) ?? {};
   return { ...(lastTest === undefined ? {} : { lastTest }), ...(fullInDays === undefined ? {} : { fullInDays }) };
 }

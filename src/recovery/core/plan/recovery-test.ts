@@ -7,18 +7,18 @@ import { encodeTime } from "../../../lib/encode-time.ts";
 import { mergeJson, readObjects, readPath } from "../../../lib/json-merge.ts";
 import { type ClusterObject, findCondition, isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type Action } from "../../../cluster/core/guest/plan-types.ts";
-import { type RecoveryFacts } from "../../../cluster/core/guest/recovery-facts.ts";
-import { encodeMarks, type GuestIdentity, ownedIn } from "../../../cluster/core/guest/twin-template.ts";
+import { type ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
+import { encodeGuestMetadata, type GuestIdentity, ownedIn } from "../../../cluster/core/guest/twin-template.ts";
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
-import { type MadeMachine } from "./recovered-machine.ts";
+import { type RecoveredVmSpec } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachine, origin: string): ClusterObject {
+export function encodeTestInstance(identity: GuestIdentity, { spec }: RecoveredVmSpec, origin: string): ClusterObject {
   const { namespace, name, guest } = identity;
-  const { labels, annotations } = encodeMarks(identity);
-  const [card] = readObjects(spec, "domain", "devices", "interfaces");
-  const { model, macAddress } = card ?? {};
-  const interfaces = card === undefined ? [] : [{ name: "isolated", masquerade: {}, model, macAddress }];
+  const { labels, annotations } = encodeGuestMetadata(identity);
+  const [nic] = readObjects(spec, "domain", "devices", "interfaces");
+  const { model, macAddress } = nic ?? {};
+  const interfaces = nic === undefined ? [] : [{ name: "isolated", masquerade: {}, model, macAddress }];
   return {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachineInstance",
@@ -40,55 +40,55 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachin
 }
 
 type TestResult = NonNullable<RecoveryStatus["test"]>;
-type Judged = Pick<TestResult, "result" | "message">;
+type Outcome = Pick<TestResult, "result" | "message">;
 
 /** `hadAgent`: a guest agent has frozen one of its points. */
-type TestedMachine = Pick<MadeMachine, "spec"> & { readonly hadAgent: boolean };
+type TestedMachine = Pick<RecoveredVmSpec, "spec"> & { readonly hadAgent: boolean };
 
 /** How long a VM may take until its probe or agent answers, and how long one that may have neither is watched. */
 const BOOT_MS_MAX = 15 * 60_000;
 const WATCHED_MS = 5 * 60_000;
-const TELL_AGAIN_MS = 60_000;
+const REPORT_RETRY_MS = 60_000;
 
 /** Undefined while the test is still running. */
-export function judgeTest(vmi: Vmi, machine: TestedMachine, nowMs: number): TestResult | undefined {
+export function evaluateRecoveryTest(vmi: Vmi, machine: TestedMachine, nowMs: number): TestResult | undefined {
   const ageMs = readAgeMs(vmi, nowMs);
-  const judged = judgeBoot(vmi, machine, ageMs);
-  return judged && { ...judged, at: encodeTime(nowMs), durationSeconds: Math.round(ageMs / 1_000) };
+  const outcome = evaluateBoot(vmi, machine, ageMs);
+  return outcome && { ...outcome, at: encodeTime(nowMs), durationSeconds: Math.round(ageMs / 1_000) };
 }
 
 /** Sends the result until the vault has stored it, for its report and for the source site's `RecoveryTested` condition. */
 export function planTestReport(
   { uid, point, at: pointAt }: RecoveryStatus,
   { at, result, message, durationSeconds = 0 }: TestResult,
-  { toldTest: told, nowMs }: Pick<RecoveryFacts, "toldTest"> & { readonly nowMs: number },
+  { reportedTest: reported, nowMs }: Pick<ObservedRecovery, "reportedTest"> & { readonly nowMs: number },
 ): readonly Action[] {
-  if (told?.at === at && (told.isKept || elapsedSince(told.atMs, nowMs) < TELL_AGAIN_MS)) {
+  if (reported?.at === at && (reported.isStored || elapsedSince(reported.atMs, nowMs) < REPORT_RETRY_MS)) {
     return [];
   }
-  const known = result === "Unproven" ? "Unknown" : result;
-  const test = { point, pointAt, at, result: known, message, durationSeconds } as const;
+  const vaultResult = result === "Unproven" ? "Unknown" : result;
+  const test = { point, pointAt, at, result: vaultResult, message, durationSeconds } as const;
   return [{ tag: "recover", step: { tag: "tellTest", uid, test } }];
 }
 
-function judgeBoot(vmi: Vmi, { spec, hadAgent }: TestedMachine, ageMs: number): Judged | undefined {
+function evaluateBoot(vmi: Vmi, { spec, hadAgent }: TestedMachine, ageMs: number): Outcome | undefined {
   const { phase = "Pending" } = vmi.status ?? {};
   const after = `after ${Math.round(ageMs / 1_000)} s`;
   if (isFinal(vmi)) {
     return { result: "Failed", message: `the VM stopped ${after} (${phase})` };
   }
   const hasProbe = readPath(spec, "readinessProbe") !== undefined;
-  const proof = phase === "Running" ? findProof(vmi, hasProbe) : undefined;
+  const proof = phase === "Running" ? findBootEvidence(vmi, hasProbe) : undefined;
   if (proof !== undefined) {
     return { result: "Passed", message: `${proof} ${after}` };
   }
   if (phase === "Running" && !hasProbe) {
-    return judgeSilence(vmi, hadAgent, ageMs);
+    return evaluateWithoutProbe(vmi, hadAgent, ageMs);
   }
-  return ageMs >= BOOT_MS_MAX ? { result: "Failed", message: `${sayLack(vmi)} ${after}` } : undefined;
+  return ageMs >= BOOT_MS_MAX ? { result: "Failed", message: `${formatBootFailure(vmi)} ${after}` } : undefined;
 }
 
-function judgeSilence({ metadata }: Vmi, hadAgent: boolean, ageMs: number): Judged | undefined {
+function evaluateWithoutProbe({ metadata }: Vmi, hadAgent: boolean, ageMs: number): Outcome | undefined {
   const timeoutMs = hadAgent ? BOOT_MS_MAX : WATCHED_MS;
   const message =
     `the VM runs, but has no readiness probe, and no guest agent has answered within ${timeoutMs / 60_000} minutes: ` +
@@ -100,13 +100,13 @@ const readAgeMs = ({ metadata }: Vmi, nowMs: number): number =>
   Math.max(0, nowMs - (Date.parse(metadata.creationTimestamp ?? "") || nowMs));
 
 /** Evidence that the guest OS has booted, not just QEMU. */
-function findProof(vmi: Vmi, hasProbe: boolean): string | undefined {
+function findBootEvidence(vmi: Vmi, hasProbe: boolean): string | undefined {
   const isTrue = findCondition(vmi, hasProbe ? "Ready" : "AgentConnected")?.status === "True";
-  const who = hasProbe ? "its readiness probe answered" : "the guest agent answered";
-  return isTrue ? who : undefined;
+  const evidence = hasProbe ? "its readiness probe answered" : "the guest agent answered";
+  return isTrue ? evidence : undefined;
 }
 
-function sayLack(vmi: Vmi): string {
+function formatBootFailure(vmi: Vmi): string {
   if (vmi.status?.phase === "Running") {
     return "its readiness probe does not answer";
   }

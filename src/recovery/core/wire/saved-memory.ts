@@ -27,11 +27,11 @@ import {
 export const MEMORY_DISK = "memory";
 export const DEVICES_DISK = "devices";
 /** The positions of the memory and of the device state among the disks of a memory connection. */
-export const MEMORY_PLACE = 0;
-export const DEVICES_PLACE = 1;
+export const MEMORY_DISK_INDEX = 0;
+export const DEVICES_DISK_INDEX = 1;
 /** This size is larger than any device state with its description. */
 export const DEVICES_BYTES = 64 * 1024 * 1024;
-const HEAD_BYTES = 8;
+const HEADER_BYTES = 8;
 const ARGUMENT_LENGTH_MAX = 4096;
 const ARGUMENTS_MAX = 1024;
 const DESCRIPTION_BYTES_MAX = 1024 * 1024;
@@ -73,22 +73,22 @@ const aMemory = anObject({
 /** Encodes the contents of the second disk. */
 export function encodeDevices(memory: SavedMemory, state: Uint8Array): Uint8Array {
   const description = new TextEncoder().encode(JSON.stringify(memory));
-  const bytes = HEAD_BYTES + description.length + state.length;
+  const bytes = HEADER_BYTES + description.length + state.length;
   assert(description.length <= DESCRIPTION_BYTES_MAX && bytes <= DEVICES_BYTES, `${bytes} bytes of device state`);
   const all = new Uint8Array(bytes);
   const view = new DataView(all.buffer);
   view.setUint32(0, description.length, true);
   view.setUint32(4, state.length, true);
-  all.set(description, HEAD_BYTES);
-  all.set(state, HEAD_BYTES + description.length);
+  all.set(description, HEADER_BYTES);
+  all.set(state, HEADER_BYTES + description.length);
   return all;
 }
 
 /** Returns the total length according to the header; undefined if the header is invalid. */
-export function readDevicesBytes(head: Uint8Array): number | undefined {
-  const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
+export function readDevicesBytes(header: Uint8Array): number | undefined {
+  const view = new DataView(header.buffer, header.byteOffset, header.byteLength);
   const [description, state] = [view.getUint32(0, true), view.getUint32(4, true)];
-  const bytes = HEAD_BYTES + description + state;
+  const bytes = HEADER_BYTES + description + state;
   return description > 0 && description <= DESCRIPTION_BYTES_MAX && bytes <= DEVICES_BYTES ? bytes : undefined;
 }
 
@@ -97,8 +97,8 @@ export function decodeDevices(
   bytes: Uint8Array,
 ): { readonly memory: SavedMemory; readonly state: Uint8Array } | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const stateAt = HEAD_BYTES + view.getUint32(0, true);
-  const description = parseJsonText(bytes.subarray(HEAD_BYTES, stateAt));
+  const stateAt = HEADER_BYTES + view.getUint32(0, true);
+  const description = parseJsonText(bytes.subarray(HEADER_BYTES, stateAt));
   const { version } = Object(description) as { readonly version?: unknown };
   return version === 1
     ? { memory: aMemory(description, "memory"), state: bytes.subarray(stateAt, stateAt + view.getUint32(4, true)) }
@@ -108,7 +108,7 @@ export function decodeDevices(
 /**
  * Fingerprints the first CPU in /proc/cpuinfo. A guest with CPU passthrough can move between hosts with equal fingerprints.
  */
-export function describeProcessor(cpuinfo: string): string {
+export function describeHostCpu(cpuinfo: string): string {
   const read = (field: string): string => new RegExp(`^${field}\\s*: (.*)$`, "m").exec(cpuinfo)?.[1] ?? "";
   return ["vendor_id", "cpu family", "model", "stepping", "flags"].map(read).join("/");
 }

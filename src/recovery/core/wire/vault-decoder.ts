@@ -51,13 +51,13 @@ export class VaultDecoder {
       case "zeros": {
         const { runs, end } = decodeRuns(view, 4, 16);
         if (end !== payload.length) {
-          throw bad("a zeros frame with trailing bytes");
+          throw invalidFrame("a zeros frame with trailing bytes");
         }
         return { tag, disk: view.getUint8(0), runs };
       }
       case "hashes":
         if ((payload.length - 8) % HASH_BYTES !== 0 || payload.length === 8) {
-          throw bad("a truncated hash");
+          throw invalidFrame("a truncated hash");
         }
         return { tag, disk: view.getUint8(0), firstGranule: view.getUint32(4, true), hashes: payload.subarray(8) };
     }
@@ -76,10 +76,10 @@ function decodeHeader(view: DataView): Header {
   const tag = TAGS.get(view.getUint8(2));
   const length = view.getUint32(4, true);
   if (view.getUint16(0, true) !== VAULT_MAGIC || tag === undefined || view.getUint8(3) !== 0) {
-    throw bad("an invalid frame header");
+    throw invalidFrame("an invalid frame header");
   }
   if (length < PAYLOAD_BYTES_MIN[tag] || length > VAULT_PAYLOAD_BYTES_MAX[tag]) {
-    throw bad(`a ${tag} frame of ${length} bytes`);
+    throw invalidFrame(`a ${tag} frame of ${length} bytes`);
   }
   return { tag, length };
 }
@@ -91,7 +91,7 @@ function decodeBlocks(payload: Uint8Array, view: DataView): VaultFrame {
   const data = payload.subarray(end);
   const fits = runs.reduce((sum, { bytes }) => sum + bytes, 0) === rawBytes && rawBytes <= BLOCK_BYTES_MAX;
   if (!fits || data.length === 0 || (!isCompressed && data.length !== rawBytes) || view.getUint8(1) > 1) {
-    throw bad("blocks whose data does not match their runs");
+    throw invalidFrame("blocks whose data does not match their runs");
   }
   return { tag: "blocks", disk: view.getUint8(0), runs, isCompressed, rawBytes, data };
 }
@@ -101,26 +101,26 @@ function decodeRuns(view: DataView, at: number, runBytes: 12 | 16): { readonly r
   const count = view.getUint32(at, true);
   const end = at + 4 + count * runBytes;
   if (count === 0 || count > RUNS_PER_FRAME_MAX || end > view.byteLength) {
-    throw bad(`${count} runs`);
+    throw invalidFrame(`${count} runs`);
   }
   const runs = Array.from({ length: count }, (_, index) => {
-    const place = at + 4 + index * runBytes;
-    const offset = Number(view.getBigUint64(place, true));
-    const bytes = runBytes === 12 ? view.getUint32(place + 8, true) : Number(view.getBigUint64(place + 8, true));
+    const position = at + 4 + index * runBytes;
+    const offset = Number(view.getBigUint64(position, true));
+    const bytes = runBytes === 12 ? view.getUint32(position + 8, true) : Number(view.getBigUint64(position + 8, true));
     if (
       offset % SECTOR_BYTES !== 0 ||
       bytes % SECTOR_BYTES !== 0 ||
       bytes === 0 ||
       !Number.isSafeInteger(offset + bytes)
     ) {
-      throw bad(`a run of ${bytes} bytes at ${offset}`);
+      throw invalidFrame(`a run of ${bytes} bytes at ${offset}`);
     }
     return { offset, bytes };
   });
   return { runs, end };
 }
 
-function bad(problem: string): VaultWireFailure {
-  const says = `the peer sent ${problem}: it is not Twinrun, or runs another version`;
-  return new VaultWireFailure({ code: "BadVaultFrame", problem }, says);
+function invalidFrame(problem: string): VaultWireFailure {
+  const message = `the peer sent ${problem}: it is not Twinrun, or runs another version`;
+  return new VaultWireFailure({ code: "BadVaultFrame", problem }, message);
 }

@@ -63,11 +63,11 @@ const frames: readonly VaultFrame[] = [
   { tag: "message", message: end },
 ];
 
-test.each([1, 7, 64, stream.length])("a courier's frames are decoded from chunks of %i bytes", (pieceBytes) => {
+test.each([1, 7, 64, stream.length])("a courier's frames are decoded from chunks of %i bytes", (chunkBytes) => {
   const decoder = new VaultDecoder("courier");
   const decoded: VaultFrame[] = [];
-  for (let at = 0; at < stream.length; at += pieceBytes) {
-    decoded.push(...decoder.push(stream.subarray(at, at + pieceBytes)));
+  for (let at = 0; at < stream.length; at += chunkBytes) {
+    decoded.push(...decoder.push(stream.subarray(at, at + chunkBytes)));
   }
   expect(decoded).toEqual(frames);
 });

@@ -71,20 +71,20 @@
 import { assert } from "../../../lib/assert.ts";
 import { Failure } from "../../../lib/failure.ts";
 import {
-  anOtherSite,
-  anOutlook,
+  aGuestLocation,
+  aVaultHealthSummary,
   aPoint,
   aPointGroup,
   aPointKind,
   aRecoveredGuest,
-  aSentence,
+  aMessageText,
   aStoredGuest,
   clusterTestFields,
-  returnProgressFields,
-  returnRequestFields,
-  someDisks,
+  failbackProgressFields,
+  failbackRequestFields,
+  aDiskList,
   supersessionFields,
-} from "../../../replication/core/journal/recovery-order.ts";
+} from "../../../replication/core/journal/recovery-spec.ts";
 import {
   aBoolean,
   aList,
@@ -92,7 +92,7 @@ import {
   anObject,
   aNumber,
   aVariant,
-  aWord,
+  anEnum,
   optional,
   orNull,
   type ParsedBy,
@@ -125,7 +125,7 @@ export const RUNS_PER_FRAME_MAX = 16 * 1024;
 export const BLOCK_BYTES_MAX = 4 * 1024 * 1024;
 export const HASHES_PER_FRAME_MAX = 16 * 1024;
 /** One differenceWanted names at most as many runs as fit into a message. */
-export const WANTED_RUNS_MAX = 16 * 1024;
+export const REQUESTED_RUNS_MAX = 16 * 1024;
 /** One differenceWanted names at most as many points as an engine remembers. */
 export const SINCE_POINTS_MAX = 64;
 export const VAULT_PAYLOAD_BYTES_MAX: Readonly<Record<VaultFrameTag, number>> = {
@@ -143,14 +143,14 @@ const scopeFields = { uid: optional(aName), point: optional(aNumber) };
 export type DiskRun = ParsedBy<typeof aDiskRun>;
 const aDiskRun = anObject({ offset: aNumber, bytes: aNumber });
 
-const aPlace = { guest: aName, point: aNumber, disk: aNumber };
+const diskRefFields = { guest: aName, point: aNumber, disk: aNumber };
 const somePoints = aList(aPoint, SHORT_LIST_POINTS_MAX);
 
 export type ToVault = ParsedBy<typeof aMessageToVault>;
 export const aMessageToVault = aVariant({
   hello: {
     guest: aRecoveredGuest,
-    disks: someDisks,
+    disks: aDiskList,
     /** The courier's node. An unfinished point from another node or term is discarded. */
     node: aName,
     /** The term of the quorum record. A vault accepts only the courier with the highest term. */
@@ -171,7 +171,7 @@ export const aMessageToVault = aVariant({
   pinWanted: { guest: aName, point: aNumber },
   tested: { guest: aName, ...clusterTestFields },
   /** With `isPlanned` the source stops the guest cleanly, and sends its last point before this is answered. */
-  startWanted: { guest: aName, by: aName, reason: aSentence, isPlanned: optional(aBoolean) },
+  startWanted: { guest: aName, by: aName, reason: aMessageText, isPlanned: optional(aBoolean) },
   /** Queries whether the source site may run the guest. `takesBack`: that site can perform a failback. */
   siteWanted: {
     guest: aName,
@@ -181,15 +181,15 @@ export const aMessageToVault = aVariant({
   },
   /** `since`: ids or numbers of points. `runs` are sent whether or not they have changed. */
   differenceWanted: {
-    ...aPlace,
+    ...diskRefFields,
     since: aList(aName, SINCE_POINTS_MAX),
-    runs: aList(aDiskRun, WANTED_RUNS_MAX),
+    runs: aList(aDiskRun, REQUESTED_RUNS_MAX),
     /** The disk offset at which to resume. */
     from: aNumber,
   },
-  pointHashesWanted: { ...aPlace, firstGranule: aNumber, count: aNumber },
+  pointHashesWanted: { ...diskRefFields, firstGranule: aNumber, count: aNumber },
   returned: { guest: aName, point: aNumber },
-  returnWanted: returnRequestFields,
+  returnWanted: failbackRequestFields,
   returnCalledOff: {
     guest: aName,
     uid: aName,
@@ -218,7 +218,7 @@ export const aMessageToVault = aVariant({
 });
 
 export type VaultRefusalCode = ParsedBy<typeof aRefusalCode>;
-const aRefusalCode = aWord(
+const aRefusalCode = anEnum(
   /** The vault is out of space, and its points are locked. */
   "StorageFull",
   /** A courier with a higher term is connected. */
@@ -242,23 +242,23 @@ export const aMessageFromVault = aVariant({
     newestPoint: orNull(aName),
     generation: aNumber,
     freeBytes: aNumber,
-    outlook: optional(anOutlook),
+    outlook: optional(aVaultHealthSummary),
     nowMs: aNumber,
   },
   guests: { guests: aList(aStoredGuest, GUESTS_MAX) },
   readEnd: {},
   pinned: {},
   testNoted: {},
-  returnProgress: returnProgressFields,
+  returnProgress: failbackProgressFields,
   started: { generation: aNumber },
   /** Null: the requesting site may run the guest. */
-  site: { elsewhere: orNull(anOtherSite) },
+  site: { elsewhere: orNull(aGuestLocation) },
   /** False: the vault has none of the points any more, and sends nothing but the runs. */
   difference: { isKnown: aBoolean },
   /** The guest now runs elsewhere: the source pauses it and deletes nothing. */
   superseded: supersessionFields,
-  refused: { code: aRefusalCode, message: aSentence },
-  pointKept: { id: aName, points: somePoints, freeBytes: aNumber, outlook: optional(anOutlook), nowMs: aNumber },
+  refused: { code: aRefusalCode, message: aMessageText },
+  pointKept: { id: aName, points: somePoints, freeBytes: aNumber, outlook: optional(aVaultHealthSummary), nowMs: aNumber },
 });
 
 export type VaultFrame =
@@ -287,7 +287,7 @@ export const vaultBytesOf = (parts: VaultFrameParts): number =>
 
 export function encodeVaultMessage(message: ToVault | FromVault): VaultFrameParts {
   const text = new TextEncoder().encode(JSON.stringify(message));
-  return [encodeHead("message", 0, text.byteLength), text];
+  return [encodeHeader("message", 0, text.byteLength), text];
 }
 
 /** `rawBytes` is given where `data` is compressed. */
@@ -297,8 +297,8 @@ export function encodeBlocks(
   data: Uint8Array,
   rawBytes?: number,
 ): VaultFrameParts {
-  const head = encodeHead("blocks", 12 + 12 * runs.length, data.byteLength);
-  const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
+  const header = encodeHeader("blocks", 12 + 12 * runs.length, data.byteLength);
+  const view = new DataView(header.buffer, VAULT_HEADER_BYTES);
   const totalBytes = runs.reduce((sum, { bytes }) => sum + bytes, 0);
   assert(totalBytes === (rawBytes ?? data.byteLength), "the data matches the runs");
   assert(totalBytes > 0 && totalBytes <= BLOCK_BYTES_MAX, `${totalBytes} bytes of blocks`);
@@ -306,36 +306,36 @@ export function encodeBlocks(
   view.setUint8(1, rawBytes === undefined ? 0 : 1);
   view.setUint32(4, totalBytes, true);
   writeRuns(view, 8, runs, 12);
-  return [head, data];
+  return [header, data];
 }
 
 export function encodeZeros(disk: number, runs: readonly DiskRun[]): VaultFrameParts {
-  const head = encodeHead("zeros", 8 + 16 * runs.length, 0);
-  const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
+  const header = encodeHeader("zeros", 8 + 16 * runs.length, 0);
+  const view = new DataView(header.buffer, VAULT_HEADER_BYTES);
   view.setUint8(0, checkedDisk(disk));
   writeRuns(view, 4, runs, 16);
-  return [head];
+  return [header];
 }
 
 export function encodeHashes(disk: number, firstGranule: number, hashes: Uint8Array): VaultFrameParts {
   assert(hashes.byteLength > 0 && hashes.byteLength % HASH_BYTES === 0, "whole hashes");
-  const head = encodeHead("hashes", 8, hashes.byteLength);
-  const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
+  const header = encodeHeader("hashes", 8, hashes.byteLength);
+  const view = new DataView(header.buffer, VAULT_HEADER_BYTES);
   view.setUint8(0, checkedDisk(disk));
   view.setUint32(4, firstGranule, true);
-  return [head, hashes];
+  return [header, hashes];
 }
 
 /** An array with the header written and space for `ownBytes` of the payload; `dataBytes` follow it. */
-function encodeHead(tag: VaultFrameTag, ownBytes: number, dataBytes: number): Uint8Array<ArrayBuffer> {
+function encodeHeader(tag: VaultFrameTag, ownBytes: number, dataBytes: number): Uint8Array<ArrayBuffer> {
   const length = ownBytes + dataBytes;
   assert(length > 0 && length <= VAULT_PAYLOAD_BYTES_MAX[tag], `a ${tag} frame of ${length} bytes`);
-  const head = new Uint8Array(VAULT_HEADER_BYTES + ownBytes);
-  const view = new DataView(head.buffer);
+  const header = new Uint8Array(VAULT_HEADER_BYTES + ownBytes);
+  const view = new DataView(header.buffer);
   view.setUint16(0, VAULT_MAGIC, true);
   view.setUint8(2, VAULT_FRAME_TYPES[tag]);
   view.setUint32(4, length, true);
-  return head;
+  return header;
 }
 
 /** Writes the count of runs at `at`, and the runs after it. */
@@ -343,14 +343,14 @@ function writeRuns(view: DataView, at: number, runs: readonly DiskRun[], runByte
   assert(runs.length > 0 && runs.length <= RUNS_PER_FRAME_MAX, `${runs.length} runs in one frame`);
   view.setUint32(at, runs.length, true);
   for (const [index, { offset, bytes }] of runs.entries()) {
-    const isWhole = offset % SECTOR_BYTES === 0 && bytes % SECTOR_BYTES === 0;
-    assert(isWhole && offset >= 0 && bytes > 0 && Number.isSafeInteger(offset + bytes), `${bytes} bytes at ${offset}`);
-    const place = at + 4 + index * runBytes;
-    view.setBigUint64(place, BigInt(offset), true);
+    const isAligned = offset % SECTOR_BYTES === 0 && bytes % SECTOR_BYTES === 0;
+    assert(isAligned && offset >= 0 && bytes > 0 && Number.isSafeInteger(offset + bytes), `${bytes} bytes at ${offset}`);
+    const position = at + 4 + index * runBytes;
+    view.setBigUint64(position, BigInt(offset), true);
     if (runBytes === 12) {
-      view.setUint32(place + 8, bytes, true);
+      view.setUint32(position + 8, bytes, true);
     } else {
-      view.setBigUint64(place + 8, BigInt(bytes), true);
+      view.setBigUint64(position + 8, BigInt(bytes), true);
     }
   }
 }

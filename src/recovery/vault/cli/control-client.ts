@@ -8,18 +8,18 @@ import { CONTROL_SOCKET, type ControlLine, type ControlRequest, type ControlResu
 /** The code is `NotRunning`, or the code of the vault's refusal. */
 export class ControlFailure extends Failure<{ readonly code: string }> {}
 
-export type ControlAnswer<Tag extends keyof ControlResults> = {
+export type VaultControlResponse<Tag extends keyof ControlResults> = {
   readonly result: ControlResults[Tag];
   /** Bytes that follow the result. */
   readonly rest: AsyncIterable<Buffer>;
   readonly close: () => void;
 };
 
-export async function askVault<Request extends ControlRequest>(
+export async function sendVaultControlRequest<Request extends ControlRequest>(
   runDirectory: string,
   request: Request,
-  onProgress: (says: string) => void,
-): Promise<ControlAnswer<Request["tag"]>> {
+  onProgress: (message: string) => void,
+): Promise<VaultControlResponse<Request["tag"]>> {
   const path = join(runDirectory, CONTROL_SOCKET);
   const socket = await open(path);
   socket.write(`${JSON.stringify(request)}\n`);

@@ -9,13 +9,13 @@
  *
  * Clients load this file. `import type` keeps the server out of them; with `import { type … }` Node would load the module.
  */
-import { type PointSummary } from "../../../replication/core/journal/recovery-order.ts";
-import type { Freshness } from "../guests/age-watch.ts";
+import { type PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
+import type { Freshness } from "../guests/rpo-monitor.ts";
 import type { GroupInstant } from "../guests/group-choice.ts";
 import type { PlannedMove, TestEvent } from "../guests/guest-history.ts";
 import type { GuestStart } from "../guests/guest-record.ts";
-import type { ObjectiveDay } from "../guests/objective-days.ts";
-import type { ReturnedGuest } from "../guests/planned-moves.ts";
+import type { RpoDay } from "../guests/rpo-days.ts";
+import type { VaultFailbackResult } from "../guests/planned-moves.ts";
 import type { StoredDisk, StoredPoint } from "../store/stored-point.ts";
 import type { GuestCopyState } from "../guests/vault-copies.ts";
 import type { StoredRun } from "../guests/guest-runs.ts";
@@ -100,7 +100,7 @@ export type GuestPoints = {
   })[];
 };
 
-export type ReportRow = ObjectiveDay & {
+export type ReportRow = RpoDay & {
   readonly site: string;
   readonly guest: string;
   readonly objectiveSeconds: number;
@@ -174,7 +174,7 @@ export type ControlResults = {
   readonly stop: { readonly guest: string; readonly directory: string | null };
   /** `bytes` is the transfer size of the last point. */
   readonly move: ControlResults["start"] & { readonly bytes: number; readonly durationSeconds: number };
-  readonly return: ReturnedGuest & { readonly guest: string; readonly site: string };
+  readonly return: VaultFailbackResult & { readonly guest: string; readonly site: string };
   readonly verify: readonly VerifiedGuest[];
   readonly report: readonly ReportRow[];
   readonly export: { readonly guest: string; readonly pointAt: string; readonly disk: StoredDisk };

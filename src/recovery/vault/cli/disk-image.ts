@@ -50,10 +50,10 @@ async function writeUnlessEmpty(data: Buffer, offset: number, file: FileHandle):
     }
   };
   for (let at = 0; at < data.length; at += HOLE_BYTES) {
-    const piece = data.subarray(at, at + HOLE_BYTES);
-    if (piece.equals(HOLE.subarray(0, piece.length))) {
+    const chunk = data.subarray(at, at + HOLE_BYTES);
+    if (chunk.equals(HOLE.subarray(0, chunk.length))) {
       await writeUpTo(at);
-      from = at + piece.length;
+      from = at + chunk.length;
     }
   }
   await writeUpTo(data.length);

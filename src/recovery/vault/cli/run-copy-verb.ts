@@ -2,17 +2,17 @@
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type CopiesReaderConfig } from "../../api/vault-config.ts";
-import { listUpTo, writeLocalTime } from "../../../lib/past-time.ts";
+import { listUpTo, formatLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
 import { CopyFailure } from "../s3/copy-failure.ts";
 import { findGuests, type FoundCopy, type GuestCopies, restoreDisk } from "../s3/copy-reader.ts";
 import { ObjectStore } from "../s3/object-store.ts";
 import { show, type VerbTerminal } from "./run-vault-verb.ts";
-import { type AskingCommand, type CopyVerb } from "./vault-command.ts";
-import { writeCopiedGuests, writeCopiedPoints } from "./vault-views.ts";
+import { type VaultClientCommand, type CopyVerb } from "./vault-command.ts";
+import { formatCopiedGuests, formatCopiedPoints } from "./vault-views.ts";
 
 type Verb = {
-  readonly command: AskingCommand<CopyVerb>;
+  readonly command: VaultClientCommand<CopyVerb>;
   readonly config: CopiesReaderConfig;
   readonly terminal: VerbTerminal;
 };
@@ -32,11 +32,11 @@ async function listCopies(verb: Verb, objects: ObjectStore): Promise<void> {
   const { guest } = verb.command;
   if (guest === "") {
     const rows = guests.map(({ newest, pointsCount }) => ({ ...newest.manifest, pointsCount }));
-    show(verb, rows, () => writeCopiedGuests(rows, Date.now()));
+    show(verb, rows, () => formatCopiedGuests(rows, Date.now()));
     return;
   }
   const points = (await find(guests, guest).listPoints()).map(({ manifest }) => manifest);
-  show(verb, points, () => writeCopiedPoints(points, Date.now()));
+  show(verb, points, () => formatCopiedPoints(points, Date.now()));
 }
 
 async function restore({ command, config, terminal }: Verb, objects: ObjectStore): Promise<void> {
@@ -49,34 +49,34 @@ async function restore({ command, config, terminal }: Verb, objects: ObjectStore
   }
   const directory = resolve(command.to);
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  const onProgress = (says: string): void => {
-    terminal.say(oneLine(says));
+  const onProgress = (message: string): void => {
+    terminal.printStatus(oneLine(message));
   };
   for (const disk of chosen) {
     const image = await restoreDisk(objects, { copy, disk, directory, keyFile: config.encryptionKeyPath, onProgress });
-    terminal.say(oneLine(`${image} is disk ${disk.id} of ${guest.name} as it was at ${writeLocalTime(at)}`));
+    terminal.printStatus(oneLine(`${image} is disk ${disk.id} of ${guest.name} as it was at ${formatLocalTime(at)}`));
   }
 }
 
 /** Finds a guest by its name, by `SITE:NAME` if several sites have one of that name, or by its uid. */
-function find(guests: readonly GuestCopies[], wanted: string): GuestCopies {
+function find(guests: readonly GuestCopies[], requested: string): GuestCopies {
   const found = guests.filter(({ newest: { manifest } }) =>
-    [manifest.guest.name, `${manifest.site}:${manifest.guest.name}`, manifest.guest.uid].includes(wanted),
+    [manifest.guest.name, `${manifest.site}:${manifest.guest.name}`, manifest.guest.uid].includes(requested),
   );
   const [guest] = found;
   if (guest === undefined) {
-    throw new CopyFailure("NotFound", `the store has no VM ${wanted}; \`twinrun vault copies\` lists all`);
+    throw new CopyFailure("NotFound", `the store has no VM ${requested}; \`twinrun vault copies\` lists all`);
   }
   if (found.length > 1) {
     const names = found.map(
       ({ newest: { manifest } }) => `${manifest.site}:${manifest.guest.name} (${manifest.guest.uid})`,
     );
-    throw new CopyFailure("NotFound", `several VMs are named ${wanted}: use one of ${names.join(", ")}`);
+    throw new CopyFailure("NotFound", `several VMs are named ${requested}: use one of ${names.join(", ")}`);
   }
   return guest;
 }
 
-function choose({ guest, point }: AskingCommand<CopyVerb>, copies: readonly FoundCopy[]): FoundCopy {
+function choose({ guest, point }: VaultClientCommand<CopyVerb>, copies: readonly FoundCopy[]): FoundCopy {
   const [timed] = listUpTo(
     copies.map(({ manifest }) => manifest),
     point.atMs ?? Infinity,

@@ -2,54 +2,54 @@
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { createInterface } from "node:readline/promises";
-import { writeAge } from "../../../lib/age.ts";
+import { formatAge } from "../../../lib/age.ts";
 import { Failure, messageOf } from "../../../lib/failure.ts";
-import { type Paint } from "../../../lib/colors.ts";
-import { writeLocalTime } from "../../../lib/past-time.ts";
+import { type Palette } from "../../../lib/colors.ts";
+import { formatLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
 import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
-import { askVault, type ControlAnswer } from "./control-client.ts";
+import { sendVaultControlRequest, type VaultControlResponse } from "./control-client.ts";
 import { type ControlRequest, type ControlResults } from "./control-messages.ts";
 import { copyDiskFrames } from "./disk-image.ts";
-import { type AskingCommand, type VaultVerb } from "./vault-command.ts";
-import { writeSize } from "../../../lib/size.ts";
+import { type VaultClientCommand, type VaultVerb } from "./vault-command.ts";
+import { formatSize } from "../../../lib/size.ts";
 import {
-  writePoints,
-  writeReportCsv,
-  writeReportTable,
-  writeRunTable,
-  writeStartPlan,
-  writeStatus,
-  writeTest,
-  writeVerifiedPoints,
+  formatVaultPoints,
+  formatVaultReportCsv,
+  formatVaultReportTable,
+  formatRunTable,
+  formatStartPlan,
+  formatVaultStatus,
+  formatBootTest,
+  formatVerifiedPoints,
 } from "./vault-views.ts";
 
 export class NotConfirmed extends Failure<{ readonly code: "NotConfirmed" }> {}
 
 export type VerbTerminal = {
-  readonly paint: Paint;
-  readonly canAsk: boolean;
+  readonly paint: Palette;
+  readonly isInteractive: boolean;
   readonly print: (text: string) => void;
-  readonly say: (line: string) => void;
-  readonly ask: (question: string) => Promise<string>;
+  readonly printStatus: (line: string) => void;
+  readonly prompt: (promptText: string) => Promise<string>;
 };
 
-type Command = AskingCommand<VaultVerb>;
+type Command = VaultClientCommand<VaultVerb>;
 type Verb = { readonly command: Command; readonly runDirectory: string; readonly terminal: VerbTerminal };
 
-const STOP_MS = 180_000;
+const SHUTDOWN_TIMEOUT_MS = 180_000;
 
-export function openVerbTerminal(paint: Paint): VerbTerminal {
+export function openVerbTerminal(paint: Palette): VerbTerminal {
   const { stdin, stdout, stderr } = process;
   return {
     paint,
-    canAsk: stdin.isTTY,
+    isInteractive: stdin.isTTY,
     print: (text) => void stdout.write(text),
-    say: (line) => void stderr.write(`${oneLine(line)}\n`),
-    ask: async (question) => {
+    printStatus: (line) => void stderr.write(`${oneLine(line)}\n`),
+    prompt: async (promptText) => {
       const lines = createInterface({ input: stdin, output: stderr });
       try {
-        return await lines.question(`${question} `);
+        return await lines.question(`${promptText} `);
       } finally {
         lines.close();
       }
@@ -59,63 +59,63 @@ export function openVerbTerminal(paint: Paint): VerbTerminal {
 
 /** Resolves with the exit status. Throws a ControlFailure if the vault refuses. */
 export async function runVaultVerb(verb: Verb): Promise<number> {
-  return RUNS[verb.command.tag](verb);
+  return HANDLERS[verb.command.tag](verb);
 }
 
-const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
+const HANDLERS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
   status: async (verb) => {
-    const result = await ask(verb, { tag: "status" });
-    show(verb, result, () => writeStatus(result, Date.now(), verb.terminal.paint));
+    const result = await query(verb, { tag: "status" });
+    show(verb, result, () => formatVaultStatus(result, Date.now(), verb.terminal.paint));
     return result.isFailing === true || result.guests.some(({ freshness }) => freshness === "Late") ? 1 : 0;
   },
   points: async (verb) => {
     const { guest, point, switches } = verb.command;
     if (switches.has("group")) {
-      const result = await ask(verb, { tag: "group", name: guest, point });
+      const result = await query(verb, { tag: "group", name: guest, point });
       show(verb, result, () => [oneLine(`${result.at}  ${result.guests.map(({ name }) => name).join(", ")}`)]);
       return 0;
     }
-    const result = await ask(verb, { tag: "points", guest: guest === "" ? null : guest });
-    show(verb, result, () => writePoints(result, Date.now(), verb.terminal.paint));
+    const result = await query(verb, { tag: "points", guest: guest === "" ? null : guest });
+    show(verb, result, () => formatVaultPoints(result, Date.now(), verb.terminal.paint));
     return 0;
   },
   test: async (verb) =>
     forEachGuest(verb, await listChosen(verb), async ({ guest, point }) => {
-      const result = await ask(verb, { tag: "test", guest, point });
-      show(verb, result, () => writeTest(result));
+      const result = await query(verb, { tag: "test", guest, point });
+      show(verb, result, () => formatBootTest(result));
       return result.result === "Passed" ? 0 : 1;
     }),
   start: runStart,
   stop: runStop,
   move: runMove,
-  failback: runReturn,
+  failback: runFailback,
   runs: async (verb) => {
     const { guest } = verb.command;
-    const result = await ask(verb, { tag: "runs", guest: guest === "" ? null : guest });
-    show(verb, result, () => writeRunTable(result));
+    const result = await query(verb, { tag: "runs", guest: guest === "" ? null : guest });
+    show(verb, result, () => formatRunTable(result));
     return 0;
   },
   "remove-run": async (verb) => {
     const { guest, run = "" } = verb.command;
     await confirm(verb, [`The data that ${guest} wrote in run ${run} will be deleted. This may be the only copy.`]);
-    const result = await ask(verb, { tag: "removeRun", guest, run, by: nameCaller() });
+    const result = await query(verb, { tag: "removeRun", guest, run, by: getCallerName() });
     show(verb, result, () => [`${result.directory} was deleted`]);
     return 0;
   },
   verify: async (verb) => {
     const { guest } = verb.command;
-    const result = await ask(verb, { tag: "verify", guest: guest === "" ? null : guest });
-    show(verb, result, () => result.map(writeVerifiedPoints));
+    const result = await query(verb, { tag: "verify", guest: guest === "" ? null : guest });
+    show(verb, result, () => result.map(formatVerifiedPoints));
     return result.some(({ badPoints }) => badPoints.length > 0) ? 1 : 0;
   },
   export: runExport,
   report: async (verb) => {
     const { sinceMs, output } = verb.command;
-    const result = await ask(verb, { tag: "report", sinceMs });
+    const result = await query(verb, { tag: "report", sinceMs });
     if (output === "csv") {
-      verb.terminal.print(writeReportCsv(result));
+      verb.terminal.print(formatVaultReportCsv(result));
     } else {
-      show(verb, result, () => writeReportTable(result, verb.terminal.paint));
+      show(verb, result, () => formatVaultReportTable(result, verb.terminal.paint));
     }
     return 0;
   },
@@ -129,11 +129,11 @@ async function listChosen(verb: Verb): Promise<readonly Chosen[]> {
   if (!switches.has("group")) {
     return [{ guest, point, run }];
   }
-  const { at, guests, skippedCount } = await ask(verb, { tag: "group", name: guest, point, isStart: tag === "start" });
+  const { at, guests, skippedCount } = await query(verb, { tag: "group", name: guest, point, isStart: tag === "start" });
   if (skippedCount > 0) {
-    verb.terminal.say(`warning: newer points of ${guest} are damaged, and are skipped`);
+    verb.terminal.printStatus(`warning: newer points of ${guest} are damaged, and are skipped`);
   }
-  verb.terminal.say(`all VMs of ${guest} have a point from ${at}: ${guests.map(({ name }) => name).join(", ")}`);
+  verb.terminal.printStatus(`all VMs of ${guest} have a point from ${at}: ${guests.map(({ name }) => name).join(", ")}`);
   return guests.map(({ site, name, uid }) => ({
     guest: `${site}:${name}@${uid}`,
     point: { ...point, atMs: Date.parse(at) },
@@ -154,7 +154,7 @@ async function forEachGuest(
       if (!verb.command.switches.has("group")) {
         throw error;
       }
-      verb.terminal.say(`${chosen.guest}: ${messageOf(error)}`);
+      verb.terminal.printStatus(`${chosen.guest}: ${messageOf(error)}`);
       return 1;
     });
     statuses.push(status);
@@ -166,8 +166,8 @@ async function runStart(verb: Verb): Promise<number> {
   const { guest: name, reason, switches } = verb.command;
   const planned: Chosen[] = [];
   for (const chosen of await listChosen(verb)) {
-    const plan = await ask(verb, { tag: "startPlan", ...chosen });
-    writeStartPlan(plan).forEach(verb.terminal.say);
+    const plan = await query(verb, { tag: "startPlan", ...chosen });
+    formatStartPlan(plan).forEach(verb.terminal.printStatus);
     planned.push({
       guest: chosen.guest,
       point: { number: plan.point, allowsDamage: chosen.point.allowsDamage },
@@ -180,11 +180,11 @@ async function runStart(verb: Verb): Promise<number> {
   ]);
   const isForced = switches.has("force-owner");
   return forEachGuest(verb, planned, async (chosen) => {
-    const started = await ask(verb, { tag: "start", ...chosen, by: nameCaller(), reason, isForced });
+    const started = await query(verb, { tag: "start", ...chosen, by: getCallerName(), reason, isForced });
     const since = chosen.run === undefined ? "" : ", with the data that it has since written here";
     show(verb, started, () => [
-      `${oneLine(started.guest)} runs here, from the point of ${writeLocalTime(started.pointAt)}${since}`,
-      ...(started.memory === undefined ? [] : [describeMemory(started.memory)]),
+      `${oneLine(started.guest)} runs here, from the point of ${formatLocalTime(started.pointAt)}${since}`,
+      ...(started.memory === undefined ? [] : [formatMemoryResult(started.memory)]),
       `its disks and console log are in ${started.directory}`,
       `its serial console is at ${started.sockets}/console.sock, its VNC console at ${started.sockets}/vnc.sock`,
     ]);
@@ -192,10 +192,10 @@ async function runStart(verb: Verb): Promise<number> {
   });
 }
 
-const describeMemory = (whyNot: string | null): string =>
-  whyNot === null
+const formatMemoryResult = (bootReason: string | null): string =>
+  bootReason === null
     ? "it resumes from saved memory"
-    : `it boots instead of resuming from saved memory: ${oneLine(whyNot)}`;
+    : `it boots instead of resuming from saved memory: ${oneLine(bootReason)}`;
 
 async function runStop(verb: Verb): Promise<number> {
   const { guest, switches } = verb.command;
@@ -204,56 +204,56 @@ async function runStop(verb: Verb): Promise<number> {
     `${guest} will be ${isForced ? "powered off" : "shut down"} on this host.`,
     ...(givesBack ? ["Its source site may run it again with its old data: changes made here are not sent back."] : []),
   ]);
-  const request = { tag: "stop", guest, by: nameCaller(), isForced, givesBack, patienceMs: STOP_MS } as const;
-  const { guest: name, directory } = await ask(verb, request);
+  const request = { tag: "stop", guest, by: getCallerName(), isForced, givesBack, patienceMs: SHUTDOWN_TIMEOUT_MS } as const;
+  const { guest: name, directory } = await query(verb, request);
   const next = givesBack ? "`twinrun vault remove-run` deletes them" : "it continues from them at the next start";
-  const kept = directory === null ? [] : [`its disks stay in ${directory}, and ${next}`];
-  show(verb, { guest: name, directory }, () => [`${oneLine(name)} is not running here`, ...kept]);
+  const diskLines = directory === null ? [] : [`its disks stay in ${directory}, and ${next}`];
+  show(verb, { guest: name, directory }, () => [`${oneLine(name)} is not running here`, ...diskLines]);
   return 0;
 }
 
 async function runMove(verb: Verb): Promise<number> {
   const { guest, reason } = verb.command;
   await confirm(verb, [`${guest} will be paused at its source site, and start on this host without data loss.`]);
-  const moved = await ask(verb, { tag: "move", guest, by: nameCaller(), reason });
+  const moved = await query(verb, { tag: "move", guest, by: getCallerName(), reason });
   show(verb, moved, () => [
-    `${oneLine(moved.guest)} runs here ${writeAge(moved.durationSeconds * 1_000)} after it was paused at its source site, with no data lost`,
+    `${oneLine(moved.guest)} runs here ${formatAge(moved.durationSeconds * 1_000)} after it was paused at its source site, with no data lost`,
     `its disks and console log are in ${moved.directory}`,
     `its serial console is at ${moved.sockets}/console.sock, its VNC console at ${moved.sockets}/vnc.sock`,
   ]);
   return 0;
 }
 
-async function runReturn(verb: Verb): Promise<number> {
+async function runFailback(verb: Verb): Promise<number> {
   const { guest, switches } = verb.command;
   const isForced = switches.has("force");
   await confirm(verb, [
     `${guest} will be ${isForced ? "powered off" : "shut down"} on this host, and start at its source site without data loss.`,
   ]);
-  const request = { tag: "return", guest, by: nameCaller(), isForced, patienceMs: STOP_MS } as const;
-  const returned = await ask(verb, { ...request, allowsDamage: switches.has("allow-damaged") });
+  const request = { tag: "return", guest, by: getCallerName(), isForced, patienceMs: SHUTDOWN_TIMEOUT_MS } as const;
+  const returned = await query(verb, { ...request, allowsDamage: switches.has("allow-damaged") });
   show(verb, returned, () => [
-    `${oneLine(returned.guest)} is back at ${returned.site} ${writeAge(returned.durationSeconds * 1_000)} after it stopped here`,
-    `${writeSize(returned.readBytes)} transferred for disks of ${writeSize(returned.diskBytes)}`,
+    `${oneLine(returned.guest)} is back at ${returned.site} ${formatAge(returned.durationSeconds * 1_000)} after it stopped here`,
+    `${formatSize(returned.readBytes)} transferred for disks of ${formatSize(returned.diskBytes)}`,
   ]);
   return 0;
 }
 
 /** The target stays empty until the temporary file is complete, so that a killed export cannot be mistaken for a disk. */
 async function runExport(verb: Verb): Promise<number> {
-  const { guest, point, run, disk: wanted, to } = verb.command;
-  const answer = await call(verb, { tag: "export", guest, point, run, disk: wanted });
-  const { disk, pointAt } = answer.result;
+  const { guest, point, run, disk: requested, to } = verb.command;
+  const response = await call(verb, { tag: "export", guest, point, run, disk: requested });
+  const { disk, pointAt } = response.result;
   const part = `${to}.${process.pid}.part`;
   await writeFile(to, "", { flag: "wx", mode: 0o600 }).catch((error: unknown) => {
-    answer.close();
+    response.close();
     throw error;
   });
   try {
     const file = await open(part, "wx", 0o600);
     try {
       await file.truncate(disk.bytes);
-      await copyDiskFrames(answer.rest, new VaultDecoder("vault"), file);
+      await copyDiskFrames(response.rest, new VaultDecoder("vault"), file);
       await file.sync();
     } finally {
       await file.close();
@@ -263,15 +263,15 @@ async function runExport(verb: Verb): Promise<number> {
     await Promise.all([to, part].map((path) => rm(path, { force: true })));
     throw error;
   } finally {
-    answer.close();
+    response.close();
   }
-  verb.terminal.say(
-    `${to} is disk ${disk.id} of ${guest} as it was at ${writeLocalTime(pointAt)}, ${writeSize(disk.bytes)}`,
+  verb.terminal.printStatus(
+    `${to} is disk ${disk.id} of ${guest} as it was at ${formatLocalTime(pointAt)}, ${formatSize(disk.bytes)}`,
   );
   return 0;
 }
 
-async function ask<Request extends ControlRequest>(
+async function query<Request extends ControlRequest>(
   verb: Verb,
   request: Request,
 ): Promise<ControlResults[Request["tag"]]> {
@@ -283,9 +283,9 @@ async function ask<Request extends ControlRequest>(
 function call<Request extends ControlRequest>(
   { runDirectory, terminal }: Verb,
   request: Request,
-): Promise<ControlAnswer<Request["tag"]>> {
-  return askVault(runDirectory, request, (says) => {
-    terminal.say(oneLine(says));
+): Promise<VaultControlResponse<Request["tag"]>> {
+  return sendVaultControlRequest(runDirectory, request, (message) => {
+    terminal.printStatus(oneLine(message));
   });
 }
 
@@ -293,36 +293,36 @@ function call<Request extends ControlRequest>(
 export function show(
   { command, terminal }: { readonly command: { readonly output: string }; readonly terminal: VerbTerminal },
   result: unknown,
-  write: () => readonly string[],
+  format: () => readonly string[],
 ): void {
-  const lines = command.output === "json" ? [writeJson(result)] : write();
+  const lines = command.output === "json" ? [formatJson(result)] : format();
   terminal.print(`${lines.join("\n")}\n`);
 }
 
 /** JSON.stringify leaves the C1 control characters as they are, and terminals interpret them. */
-const writeJson = (value: unknown): string =>
+const formatJson = (value: unknown): string =>
   JSON.stringify(value, undefined, 4).replaceAll(
     /[\u007f-\u009f]/g,
-    (sign) => `\\u00${sign.charCodeAt(0).toString(16)}`,
+    (character) => `\\u00${character.charCodeAt(0).toString(16)}`,
   );
 
-async function confirm({ command, terminal }: Verb, explains: readonly string[]): Promise<void> {
-  explains.forEach(terminal.say);
+async function confirm({ command, terminal }: Verb, warnings: readonly string[]): Promise<void> {
+  warnings.forEach(terminal.printStatus);
   if (command.switches.has("yes")) {
     return;
   }
-  if (!terminal.canAsk) {
-    const says = "nothing was done: confirmation is required, and standard input is not a terminal; pass --yes";
-    throw new NotConfirmed({ code: "NotConfirmed" }, says);
+  if (!terminal.isInteractive) {
+    const message = "nothing was done: confirmation is required, and standard input is not a terminal; pass --yes";
+    throw new NotConfirmed({ code: "NotConfirmed" }, message);
   }
-  if (!/^y(es)?$/i.test((await terminal.ask("Continue? [y/N]")).trim())) {
+  if (!/^y(es)?$/i.test((await terminal.prompt("Continue? [y/N]")).trim())) {
     throw new NotConfirmed({ code: "NotConfirmed" }, "nothing was done");
   }
 }
 
 /** The user's name; under sudo that of the original user. */
-function nameCaller(): string {
+function getCallerName(): string {
   const { username } = userInfo();
-  const behind = process.env["SUDO_USER"] ?? "";
-  return behind === "" ? username : `${behind} (as ${username})`;
+  const sudoUser = process.env["SUDO_USER"] ?? "";
+  return sudoUser === "" ? username : `${sudoUser} (as ${username})`;
 }

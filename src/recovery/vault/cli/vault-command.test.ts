@@ -37,7 +37,7 @@ describe("an invalid command line is reported with the fix", () => {
     ["points -o csv", ["-o", "json", "csv"]],
     ["report --since ever", ["--since", "90d"]],
     ["status --wide", "--wide"],
-  ])("%s", (line, says) => {
-    expect(() => parse(line)).toThrow(failureWith("BadFlag", says));
+  ])("%s", (line, message) => {
+    expect(() => parse(line)).toThrow(failureWith("BadFlag", message));
   });
 });

@@ -78,9 +78,9 @@ export type CopyVerb = "copies" | "restore";
 export type VaultVerb = Exclude<Verb, CopyVerb>;
 
 export type VaultCommand =
-  { readonly tag: "serve"; readonly configPath: string } | AskingCommand<VaultVerb> | AskingCommand<CopyVerb>;
+  { readonly tag: "serve"; readonly configPath: string } | VaultClientCommand<VaultVerb> | VaultClientCommand<CopyVerb>;
 
-export type AskingCommand<Tag extends Verb> = {
+export type VaultClientCommand<Tag extends Verb> = {
   readonly tag: Tag;
   readonly configPath: string;
   /** The guest's name, or "" if none was given. */
@@ -97,7 +97,7 @@ export type AskingCommand<Tag extends Verb> = {
 
 const isCopyVerb = (verb: string): verb is CopyVerb => verb === "copies" || verb === "restore";
 
-export const asksStore = (command: VaultCommand): command is AskingCommand<CopyVerb> => isCopyVerb(command.tag);
+export const isCopyCommand = (command: VaultCommand): command is VaultClientCommand<CopyVerb> => isCopyVerb(command.tag);
 
 const REASON_LENGTH_MAX = 1_000;
 
@@ -111,7 +111,7 @@ export function parseVaultCommand(args: readonly string[], nowMs: number): Vault
   if (reason.length > REASON_LENGTH_MAX) {
     throw new FlagFailure(`--reason must be at most ${REASON_LENGTH_MAX} characters long`);
   }
-  const asked = {
+  const fields = {
     configPath: config,
     guest: names.join(""),
     run: values.run,
@@ -123,7 +123,7 @@ export function parseVaultCommand(args: readonly string[], nowMs: number): Vault
     output: parseOutput(verb, values.output),
     switches: new Set(Object.keys(values).filter((flag) => values[flag as keyof Values] === true)),
   };
-  return isCopyVerb(verb) ? { tag: verb, ...asked } : { tag: verb, ...asked };
+  return isCopyVerb(verb) ? { tag: verb, ...fields } : { tag: verb, ...fields };
 }
 
 function parsePoint(verb: Verb, values: Values, nowMs: number): PointSelector {

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { type ReportRow, type VaultGuestStatus } from "./control-messages.ts";
 import { type TestEvent } from "../guests/guest-history.ts";
-import { writeReportCsv, writeReportTable, writeStatus } from "./vault-views.ts";
+import { formatVaultReportCsv, formatVaultReportTable, formatVaultStatus } from "./vault-views.ts";
 
 const now = Date.parse("2026-05-02T12:00:00Z");
 const tested: TestEvent = {
@@ -38,10 +38,10 @@ describe("status", () => {
   test("has a row for each VM, and lists read errors", () => {
     const start = { generation: 1, by: "ann", reason: "flood", at: "2026-05-02T10:00:00Z", run: null };
     const moved: VaultGuestStatus = { ...web, guest: "shop/db", isConnected: false, lastTest: null, start };
-    const lines = writeStatus(
+    const lines = formatVaultStatus(
       { guests: [web, moved], freeBytes: 5e12, growthBytesPerDay: 4e11, problems: ["x\ny"] },
       now,
-      plainPaint,
+      plainPalette,
     );
     expect(lines).toMatchSnapshot();
   });
@@ -53,7 +53,7 @@ test("has a column for copies, and lists copy errors", () => {
     { ...web, copy: { newest, isLate: false, waitingBytes: 0, problem: null } },
     { ...web, copy: { newest: null, isLate: true, waitingBytes: 2 ** 30, problem: "no space" } },
   ];
-  const lines = writeStatus({ guests, freeBytes: 1, growthBytesPerDay: 0, problems: [] }, now, plainPaint);
+  const lines = formatVaultStatus({ guests, freeBytes: 1, growthBytesPerDay: 0, problems: [] }, now, plainPalette);
   expect(lines[0]).toMatch(/ RUNS +COPIED$/);
   expect(lines[1]).toEqual(textWith("3h"));
   expect(lines[2]).toEqual(textWith("1 GiB"));
@@ -77,10 +77,10 @@ test("the report is a table, or CSV that preserves text fields", () => {
     withinObjectivePercent: 99.89,
     frozenPointAt: null,
   };
-  expect(writeReportTable([row], plainPaint)[1]).toMatch(
+  expect(formatVaultReportTable([row], plainPalette)[1]).toMatch(
     /^hamburg +shop\/web +2026-02-01 +60s +2m30s +90s +99.89% +- +99.5% +1 \(0 passed, 1 failed\) +0 +1$/,
   );
-  const lines = writeReportCsv([row]).split("\r\n");
+  const lines = formatVaultReportCsv([row]).split("\r\n");
   expect(lines[1]).toBe("guest,hamburg,shop/web,2026-02-01,60,150,90,99.89,99.5,0,,,,,,,,,,,,,");
   expect(lines[2]).toBe(
     'test,hamburg,shop/web,2026-02-01,60,,,,,,2026-05-01T12:00:00Z,2026-05-01T11:59:00Z,Failed,12.5,"the console says ""halt"", and no more",/e,,,,,,,',

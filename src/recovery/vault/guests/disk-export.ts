@@ -4,7 +4,7 @@ import { type VaultFrameParts } from "../../core/wire/vault-wire.ts";
 import { type StoredDisk, type StoredPoint } from "../store/stored-point.ts";
 import { findRun, type StoredRun } from "./guest-runs.ts";
 import { type GuestStarts } from "./guest-starts.ts";
-import { namesPoint, type PointSelector, selectPoint } from "./point-selection.ts";
+import { isExplicitSelector, type PointSelector, selectPoint } from "./point-selection.ts";
 import { streamPart } from "./point-stream.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
@@ -27,7 +27,7 @@ export async function openDiskExport(guest: VaultGuest, starts: GuestStarts, req
   const selector = run === undefined ? request.point : { ...request.point, number: run.record.point };
   const point = selectPoint(guest, selector, request.onProgress);
   const disk = chooseDisk(guest, point, request.disk);
-  const { store, giveBack } = await guest.store.borrow();
+  const { store, release } = await guest.store.acquire();
   let unlock: (() => void) | undefined;
   try {
     unlock = run && starts.lockForReading(guest, run.record);
@@ -36,13 +36,13 @@ export async function openDiskExport(guest: VaultGuest, starts: GuestStarts, req
     const end = (): Promise<void> =>
       reader.close().finally(() => {
         unlock?.();
-        giveBack();
+        release();
       });
     const frames = streamPart(reader, point.disks.indexOf(disk), { offset: 0, bytes: disk.bytes });
     return { at: run?.writtenAt ?? point.at, disk, frames, end };
   } catch (error) {
     unlock?.();
-    giveBack(error);
+    release(error);
     throw error;
   }
 }
@@ -52,7 +52,7 @@ async function chooseRun(guest: VaultGuest, starts: GuestStarts, request: Reques
     return findRun(guest, request.run);
   }
   const current = guest.record.start?.run ?? undefined;
-  if (current === undefined || namesPoint(request.point)) {
+  if (current === undefined || isExplicitSelector(request.point)) {
     return undefined;
   }
   if (current.isWanted) {
@@ -63,17 +63,17 @@ async function chooseRun(guest: VaultGuest, starts: GuestStarts, request: Reques
   }
   const run = await findRun(guest, basename(current.directory));
   // A point gets the run's data into the S3 copies. It may be a full copy, and the export must work without space for that.
-  const { freeBytes, usedBytes } = await guest.store.use((store) => store.room());
+  const { freeBytes, usedBytes } = await guest.store.use((store) => store.usage());
   if (freeBytes > usedBytes + run.usedBytes) {
-    await starts.keepStopped(guest).catch((error: unknown) => {
+    await starts.commitStoppedRun(guest).catch((error: unknown) => {
       guest.log.warn({ error }, "cannot create a recovery point from the exported run");
     });
   }
   return run;
 }
 
-function chooseDisk({ name }: VaultGuest, { disks }: StoredPoint, wanted: string | null): StoredDisk {
-  const disk = disks.find(({ id }) => (wanted === null ? disks.length === 1 : id === wanted));
+function chooseDisk({ name }: VaultGuest, { disks }: StoredPoint, requested: string | null): StoredDisk {
+  const disk = disks.find(({ id }) => (requested === null ? disks.length === 1 : id === requested));
   if (disk === undefined) {
     const ids = disks.map(({ id }) => id).join(", ");
     throw new VaultRefusal("NotFound", `select one of the disks of ${name} with --disk: ${ids}`);

@@ -30,9 +30,9 @@ export function chooseGroupInstant(
 ): GroupInstant {
   const all = listSelectedInstants(guests, name);
   const found = all.filter(({ at }) => Date.parse(at) <= atMs);
-  const whole = found.filter((instant) => instant.guests.length === instant.size);
+  const complete = found.filter((instant) => instant.guests.length === instant.size);
   const sorted = listUpTo(
-    whole.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at)),
+    complete.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at)),
     atMs,
   );
   const started = atMs === Infinity ? sorted.find(({ isStarted }) => isStarted) : undefined;
@@ -44,17 +44,17 @@ export function chooseGroupInstant(
     return { at: chosen.at, guests: chosen.guests, skippedCount: chosen === started ? 0 : sorted.indexOf(chosen) };
   }
   if (sorted.length > 0) {
-    const says = `the points of ${name} of that time are damaged: choose another time, or add --allow-damaged`;
-    throw new VaultRefusal("NotFound", says).withSubcode("PointDamaged");
+    const message = `the points of ${name} of that time are damaged: choose another time, or add --allow-damaged`;
+    throw new VaultRefusal("NotFound", message).withSubcode("PointDamaged");
   }
-  const says =
+  const message =
     found.length > 0
       ? `the VMs of ${name} have no points from a common instant: select them one by one`
-      : `there is no group ${name} with points of that time; ${sayGroups(guests)}`;
-  throw new VaultRefusal("NotFound", says);
+      : `there is no group ${name} with points of that time; ${formatGroups(guests)}`;
+  throw new VaultRefusal("NotFound", message);
 }
 
-type KeptInstant = {
+type StoredInstant = {
   readonly at: string;
   readonly size: number;
   readonly guests: NamedGuest[];
@@ -63,7 +63,7 @@ type KeptInstant = {
 };
 
 /** The newest instant may be that of blank VMs that were recreated after a disaster, so no time decides between them. */
-function assertUnambiguous(instants: readonly KeptInstant[], group: string): void {
+function assertUnambiguous(instants: readonly StoredInstant[], group: string): void {
   const members = instants.flatMap(({ guests, size }) => (guests.length === size ? guests : []));
   for (const name of new Set(members.map((member) => member.name))) {
     const choices = new Set(members.filter((member) => member.name === name).map(({ uid }) => `${group}@${uid}`));
@@ -73,18 +73,18 @@ function assertUnambiguous(instants: readonly KeptInstant[], group: string): voi
   }
 }
 
-function listSelectedInstants(guests: readonly GroupGuest[], name: string): readonly KeptInstant[] {
+function listSelectedInstants(guests: readonly GroupGuest[], name: string): readonly StoredInstant[] {
   const [group = "", ...uids] = name.split("@");
   return listInstants(guests, group).filter((instant) =>
-    uids.every((wanted) => instant.guests.some(({ uid }) => uid === wanted)),
+    uids.every((requested) => instant.guests.some(({ uid }) => uid === requested)),
   );
 }
 
-function listInstants(all: readonly GroupGuest[], wanted: string): readonly KeptInstant[] {
-  const found = new Map<string, KeptInstant>();
+function listInstants(all: readonly GroupGuest[], requested: string): readonly StoredInstant[] {
+  const found = new Map<string, StoredInstant>();
   for (const { name, uid, site, points, runAt } of all) {
     for (const { at, group, damage } of points.filter(
-      ({ group }) => group !== undefined && [group.name, `${site}:${group.name}`].includes(wanted),
+      ({ group }) => group !== undefined && [group.name, `${site}:${group.name}`].includes(requested),
     )) {
       const key = `${at} ${site}`; // Another site may have a group of the same name.
       const instant = found.get(key) ?? { at, size: group?.size ?? 0, guests: [], isDamaged: false, isStarted: false };
@@ -94,14 +94,14 @@ function listInstants(all: readonly GroupGuest[], wanted: string): readonly Kept
       found.set(key, instant);
     }
   }
-  const sites = new Set([...found.values()].flatMap(({ guests }) => guests.map(({ site }) => `${site}:${wanted}`)));
+  const sites = new Set([...found.values()].flatMap(({ guests }) => guests.map(({ site }) => `${site}:${requested}`)));
   if (sites.size > 1) {
-    throw new VaultRefusal("BadRequest", `several sites have a group ${wanted}: use ${[...sites].join(" or ")}`);
+    throw new VaultRefusal("BadRequest", `several sites have a group ${requested}: use ${[...sites].join(" or ")}`);
   }
   return [...found.values()];
 }
 
-function sayGroups(guests: readonly GroupGuest[]): string {
+function formatGroups(guests: readonly GroupGuest[]): string {
   const groups = new Set(guests.flatMap(({ points }) => points.flatMap(({ group }) => group?.name ?? [])));
   return groups.size === 0 ? "no VM has points of a group" : `groups are ${[...groups].join(", ")}`;
 }

@@ -18,7 +18,7 @@ test("stopping the vault during a save loses no RPO history", async () => {
   const history = await GuestHistory.load(directory);
   const saving: Promise<void>[] = [];
   for (let count = 1; count <= 20; count += 1) {
-    history.noteAge({ nowMs: count * 86_400_000, sinceSeconds: 5, ageSeconds: count, objectiveSeconds: 10 });
+    history.recordAge({ nowMs: count * 86_400_000, sinceSeconds: 5, ageSeconds: count, objectiveSeconds: 10 });
     saving.push(history.save());
   }
   await Promise.all(saving);

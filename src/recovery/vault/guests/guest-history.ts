@@ -4,7 +4,7 @@
  */
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type AgeSample, noteAge, type ObjectiveDays } from "./objective-days.ts";
+import { type AgeSample, addAgeSample, type RpoDays } from "./rpo-days.ts";
 import { type BootVerdict } from "../machine/boot-verdict.ts";
 import { writeDurably } from "../store/durable-files.ts";
 
@@ -49,18 +49,18 @@ export type PlannedMove = {
 
 const DAYS_FILE = "days.json";
 const EVENTS_FILE = "events.jsonl";
-const TESTS_FOLDER = "tests";
+const TESTS_DIRECTORY = "tests";
 const EVENTS_MAX = 10_000;
 const TESTS_MAX = 400;
 
 export class GuestHistory {
   readonly #directory: string;
-  #days: ObjectiveDays;
-  #writtenDays: ObjectiveDays;
+  #days: RpoDays;
+  #writtenDays: RpoDays;
   #events: readonly HistoryEvent[];
   #saved: Promise<void> = Promise.resolve();
 
-  private constructor(directory: string, days: ObjectiveDays, events: readonly HistoryEvent[]) {
+  private constructor(directory: string, days: RpoDays, events: readonly HistoryEvent[]) {
     this.#directory = directory;
     this.#days = days;
     this.#writtenDays = days;
@@ -73,10 +73,10 @@ export class GuestHistory {
       [DAYS_FILE, EVENTS_FILE].map((file) => readFile(join(directory, file), "utf8").catch(() => "")),
     );
     const lines = (events ?? "").split("\n").flatMap((line) => parseJson(line) ?? []);
-    return new GuestHistory(directory, (parseJson(days ?? "") ?? {}) as ObjectiveDays, lines as HistoryEvent[]);
+    return new GuestHistory(directory, (parseJson(days ?? "") ?? {}) as RpoDays, lines as HistoryEvent[]);
   }
 
-  get days(): ObjectiveDays {
+  get days(): RpoDays {
     return this.#days;
   }
 
@@ -89,8 +89,8 @@ export class GuestHistory {
     return this.#events.findLast((event) => event.tag === "tested" && event.isSearch !== true) as TestEvent | undefined;
   }
 
-  noteAge(sample: AgeSample): void {
-    this.#days = noteAge(this.#days, sample);
+  recordAge(sample: AgeSample): void {
+    this.#days = addAgeSample(this.#days, sample);
   }
 
   async add(event: HistoryEvent): Promise<void> {
@@ -99,18 +99,18 @@ export class GuestHistory {
   }
 
   /** Stores a test's console output and screenshot, and returns their directory. */
-  async keepEvidence(name: string, console: string, screenshot: Buffer | undefined): Promise<string> {
-    const folder = join(this.#directory, TESTS_FOLDER);
-    const own = join(folder, name);
-    await mkdir(own, { recursive: true, mode: 0o700 });
-    await writeFile(join(own, "console.txt"), `${console}\n`, { mode: 0o600 });
+  async saveEvidence(name: string, console: string, screenshot: Buffer | undefined): Promise<string> {
+    const directory = join(this.#directory, TESTS_DIRECTORY);
+    const evidenceDirectory = join(directory, name);
+    await mkdir(evidenceDirectory, { recursive: true, mode: 0o700 });
+    await writeFile(join(evidenceDirectory, "console.txt"), `${console}\n`, { mode: 0o600 });
     if (screenshot !== undefined) {
-      await writeFile(join(own, "screen.png"), screenshot, { mode: 0o600 });
+      await writeFile(join(evidenceDirectory, "screen.png"), screenshot, { mode: 0o600 });
     }
-    for (const old of (await readdir(folder)).sort().slice(0, -TESTS_MAX)) {
-      await rm(join(folder, old), { recursive: true, force: true });
+    for (const old of (await readdir(directory)).sort().slice(0, -TESTS_MAX)) {
+      await rm(join(directory, old), { recursive: true, force: true });
     }
-    return own;
+    return evidenceDirectory;
   }
 
   /** Called periodically and at shutdown. Data lost in a crash is a gap in the report. */

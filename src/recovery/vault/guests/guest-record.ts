@@ -9,8 +9,8 @@ import { join } from "node:path";
 import {
   type RecoveredGuest,
   type RecoveredMachine,
-  type Whereabouts,
-} from "../../../replication/core/journal/recovery-order.ts";
+  type GuestLocation,
+} from "../../../replication/core/journal/recovery-spec.ts";
 import { writeDurably } from "../store/durable-files.ts";
 import { type StoredDisk } from "../store/stored-point.ts";
 import { type ChangeRecord } from "./unusual-change.ts";
@@ -26,10 +26,10 @@ export type GuestStart = {
   readonly at: string;
   /** The run on this host; null if the guest was started somewhere else. */
   readonly run: GuestRunRecord | null;
-  /** True for a planned move; see `Whereabouts`. */
+  /** True for a planned move; see `GuestLocation`. */
   readonly isPlanned?: boolean | undefined;
   /** The point offered for a failback; absent if none is in progress. */
-  readonly returning?: GuestReturn | undefined;
+  readonly returning?: FailbackOffer | undefined;
   /** Another start cancelled a failback, so the disks at the source site may hold part of a point. */
   readonly wasReturning?: boolean | undefined;
   /** The user has accepted a failback with damaged data. */
@@ -44,7 +44,7 @@ export type DamageMark = ChainDamage & {
 };
 
 /** The point to which the source site syncs its disks in a failback. */
-export type GuestReturn = {
+export type FailbackOffer = {
   readonly number: number;
   readonly id: string;
   readonly by: string;
@@ -54,8 +54,8 @@ export type GuestReturn = {
   readonly isAhead?: boolean | undefined;
 };
 
-/** A failback of the guest from the cluster in which it was recovered; see cluster-returns.ts. */
-export type ClusterReturn = {
+/** A failback of the guest from the cluster in which it was recovered; see cluster-failbacks.ts. */
+export type ClusterFailback = {
   /** The guest's uid for the cluster's couriers and agents in this failback, and the name in their certificate. */
   readonly uid: string;
   readonly site: string;
@@ -76,7 +76,7 @@ export type ClusterReturn = {
   /** Bytes that the site had read for this failback when it last confirmed a point. */
   readonly readBytes: number;
   /** The location that is reported to the cluster once its last point is here. */
-  readonly left?: Whereabouts | undefined;
+  readonly left?: GuestLocation | undefined;
   readonly end?: "Returned" | "CalledOff" | undefined;
 };
 
@@ -140,7 +140,7 @@ export type GuestRecord = {
   /**
    * Cluster failbacks, the oldest first. A completed one stays, to prevent the guest from running in that cluster again.
    */
-  readonly clusterReturns?: readonly ClusterReturn[] | undefined;
+  readonly clusterReturns?: readonly ClusterFailback[] | undefined;
   /** The latest planned moves, so that a site that stopped the VM for a cancelled one can be released. */
   readonly movesBegunAt?: readonly string[] | undefined;
   readonly start: GuestStart | null;
@@ -164,7 +164,7 @@ export async function writeGuestRecord(directory: string, record: GuestRecord): 
 }
 
 /** True if the source site may have started to overwrite its disks with a point of this vault. */
-export const hasBegunReturn = ({ start }: GuestRecord): boolean =>
+export const hasFailbackStarted = ({ start }: GuestRecord): boolean =>
   start?.returning !== undefined || start?.wasReturning === true;
 
 /** The guest's machine description at the time of that point. */
@@ -206,7 +206,7 @@ export function describeNextPoint(
 }
 
 /** A start as it is reported to the guest's source. */
-export function toOtherSite(start: GuestStart): Whereabouts {
+export function toStartLocation(start: GuestStart): GuestLocation {
   const { by, reason, at, isPlanned, returning } = start;
   return {
     generation: start.generation,

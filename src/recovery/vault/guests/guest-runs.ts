@@ -5,7 +5,7 @@
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { ignoreMissing } from "../store/durable-files.ts";
-import { type DiskFile, followerOf, rebaseOverlays } from "../store/overlay-files.ts";
+import { type DiskFile, topOverlayOf, rebaseOverlays } from "../store/overlay-files.ts";
 import { PointFiles, readPointManifests } from "../store/point-files.ts";
 import { type PointManifest } from "../store/point-manifest.ts";
 import { type GuestRecord, type GuestRunRecord } from "./guest-record.ts";
@@ -22,14 +22,14 @@ export type StoredRun = {
 
 type Guest = { readonly name: string; readonly directory: string; readonly record: GuestRecord };
 
-const FOLDER = "runs";
+const RUNS_DIRECTORY = "runs";
 const STAT_BLOCK_BYTES = 512;
 
-export const runDirectoryOf = (guestDirectory: string, name: string): string => resolve(guestDirectory, FOLDER, name);
+export const runDirectoryOf = (guestDirectory: string, name: string): string => resolve(guestDirectory, RUNS_DIRECTORY, name);
 
 /** Undefined for the overlay of a boot test. */
 export const runNameOf = (overlay: string): string | undefined =>
-  basename(dirname(dirname(overlay))) === FOLDER ? basename(dirname(overlay)) : undefined;
+  basename(dirname(dirname(overlay))) === RUNS_DIRECTORY ? basename(dirname(overlay)) : undefined;
 
 /** The oldest first. */
 export async function listStoredRuns(guest: Guest): Promise<readonly StoredRun[]> {
@@ -71,13 +71,13 @@ export async function relocateRuns(directory: string, record: GuestRecord): Prom
   }
   const move = (disks: readonly DiskFile[]): readonly DiskFile[] =>
     disks.map(({ id, path }) => ({ id, path: relocate(path) }));
-  const home = runDirectoryOf(directory, basename(start.run.directory));
-  const run = { ...start.run, directory: home, disks: move(start.run.disks), cuts: start.run.cuts?.map(move) };
-  return home === start.run.directory ? record : { ...record, start: { ...start, run } };
+  const runDirectory = runDirectoryOf(directory, basename(start.run.directory));
+  const run = { ...start.run, directory: runDirectory, disks: move(start.run.disks), cuts: start.run.cuts?.map(move) };
+  return runDirectory === start.run.directory ? record : { ...record, start: { ...start, run } };
 }
 
 const listNames = async (directory: string): Promise<readonly string[]> =>
-  ((await readdir(join(directory, FOLDER)).catch(ignoreMissing)) ?? []).sort();
+  ((await readdir(join(directory, RUNS_DIRECTORY)).catch(ignoreMissing)) ?? []).sort();
 
 async function readRun(guest: Guest, name: string, points: readonly PointManifest[]): Promise<StoredRun | undefined> {
   const directory = runDirectoryOf(guest.directory, name);
@@ -102,10 +102,10 @@ async function rebuildRecord(directory: string, points: readonly PointManifest[]
     return undefined;
   }
   const disks = point.disks.map(({ id }, index) => ({ id, path: join(directory, `disk-${index}.qcow2`) }));
-  const followers = disks.map(({ id, path }) => ({ id, path: followerOf(path) }));
+  const topOverlays = disks.map(({ id, path }) => ({ id, path: topOverlayOf(path) }));
   const files = await readdir(directory);
   const run = { point: point.number, pointAt: point.at, directory, disks, isWanted: false };
-  return followers.every(({ path }) => files.includes(basename(path)))
-    ? { ...run, disks: followers, cuts: [disks] }
+  return topOverlays.every(({ path }) => files.includes(basename(path)))
+    ? { ...run, disks: topOverlays, cuts: [disks] }
     : run;
 }

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestNetwork, type VaultConfig } from "../../api/vault-config.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { type GuestRecord, type GuestRunRecord, hasBegunReturn } from "./guest-record.ts";
+import { type GuestRecord, type GuestRunRecord, hasFailbackStarted } from "./guest-record.ts";
 import { type ResumeOptions, type ResumeResult, resumeFromMemory } from "./memory-resume.ts";
 import { configOf, planMachine, workDirectoryOf } from "./machine-plan.ts";
 import { GuestRun, type GuestRunState } from "../machine/guest-run.ts";
@@ -47,7 +47,7 @@ export type StartedRun = GuestRunRecord & {
 type PlannedRun = Pick<ResumeOptions, "plan" | "launch"> & { readonly networks: readonly GuestNetwork[] };
 
 /** A source that was seen within this time may still run the guest. */
-const SOURCE_LIVES_MS = 60_000;
+const SOURCE_ALIVE_MS = 60_000;
 /** The time that a start waits for the check of its point. Reading large disks takes hours, which a recovery cannot wait for. */
 const CHECK_WAIT_MS = 5_000;
 const CONSOLE_FILE = "console.log";
@@ -92,8 +92,8 @@ export class GuestStarts {
       run = chosen;
       const { by, reason, isPlanned } = request;
       await this.#check(guest, chosen, request);
-      const gone = "directory" in from ? undefined : await this.#goOn(guest, chosen);
-      const noteStart = async (): Promise<void> => {
+      const resumed = "directory" in from ? undefined : await this.#resumeFromMemory(guest, chosen);
+      const recordStart = async (): Promise<void> => {
         const generation = await guest.supersede({ by, reason, run: chosen, isPlanned });
         if (isPlanned !== true) {
           const event = { tag: "started", at: new Date().toISOString(), by, reason, generation } as const;
@@ -104,9 +104,9 @@ export class GuestStarts {
           "starting the VM here; its source is superseded",
         );
       };
-      const started = await GuestRun.start(this.#optionsOf(guest, chosen), noteStart, gone?.loaded);
+      const started = await GuestRun.start(this.#optionsOf(guest, chosen), recordStart, resumed?.loaded);
       this.#runs.set(guest, started);
-      return { ...chosen, memory: gone?.whyNot };
+      return { ...chosen, memory: resumed?.bootReason };
     } catch (error) {
       if (run !== undefined) {
         await this.#undoStart(guest, run, request);
@@ -118,9 +118,9 @@ export class GuestStarts {
   }
 
   async #undoStart(guest: VaultGuest, run: GuestRunRecord, { from }: StartRequest): Promise<void> {
-    await this.#endCheck(guest);
+    await this.#cancelCheck(guest);
     if (guest.record.start?.run?.directory === run.directory) {
-      await this.#noteOff(guest);
+      await this.#recordStopped(guest);
     } else if (!("directory" in from)) {
       // The guest never ran on these overlays, and they keep their point from expiring.
       await rm(run.directory, { recursive: true, force: true });
@@ -129,7 +129,7 @@ export class GuestStarts {
 
   /** Damage that is found after {@link CHECK_WAIT_MS} shows in `status`, and the guest keeps running. */
   async #check(guest: VaultGuest, { point }: GuestRunRecord, { isPlanned, onProgress }: StartRequest): Promise<void> {
-    await this.#endCheck(guest);
+    await this.#cancelCheck(guest);
     // A move has checked its disks before the guest stopped, and the user was warned of known damage.
     if (isPlanned === true || guest.damagedPoints.includes(point)) {
       return;
@@ -151,7 +151,7 @@ export class GuestStarts {
     }
   }
 
-  async #endCheck(guest: VaultGuest): Promise<void> {
+  async #cancelCheck(guest: VaultGuest): Promise<void> {
     const check = this.#checks.get(guest);
     this.#checks.delete(guest);
     check?.end.abort();
@@ -176,8 +176,8 @@ export class GuestStarts {
   async removeRun(guest: VaultGuest, run: GuestRunRecord): Promise<void> {
     this.#assertNotExported(run);
     if (guest.isChangingRun || guest.record.start?.run?.directory === run.directory) {
-      const says = `${guest.name} still uses this run: fail the VM back, or end the run with stop --give-back`;
-      throw new VaultRefusal("NotAllowed", says).withSubcode("CurrentRun");
+      const message = `${guest.name} still uses this run: fail the VM back, or end the run with stop --give-back`;
+      throw new VaultRefusal("NotAllowed", message).withSubcode("CurrentRun");
     }
     guest.isChangingRun = true;
     try {
@@ -197,19 +197,19 @@ export class GuestStarts {
    * Switches the running guest to new overlay files. Resolves with the files that it has written before, the lowest
    * first, or with undefined if the guest does not run or already has a snapshot.
    */
-  async cut(guest: VaultGuest): Promise<GuestRunRecord["cuts"]> {
+  async snapshotDisks(guest: VaultGuest): Promise<GuestRunRecord["cuts"]> {
     const [run, record] = [this.#runs.get(guest), guest.record.start?.run];
     if (run?.state.isRunning !== true || record === undefined || record === null || record.cuts !== undefined) {
       return undefined;
     }
-    const disks = await guest.store.use((store) => store.followOverlays(record.disks));
+    const disks = await guest.store.use((store) => store.stackOverlays(record.disks));
     const cuts = [record.disks];
     // The record is changed first: a machine that is restarted from here on has all files, whether or not the
     // running one gets to write to the new ones.
-    await guest.change((old) => changeRun(old, (known) => ({ ...known, disks, cuts })));
+    await guest.updateRecord((old) => changeRun(old, (known) => ({ ...known, disks, cuts })));
     const ids = guest.machineAt(record.point).disks.map(({ id }) => id);
     const files = ids.map((id) => disks.find((disk) => disk.id === id)?.path ?? "");
-    await run.cut(files, this.#config().encryptionKeyPath !== undefined);
+    await run.snapshotDisks(files, this.#config().encryptionKeyPath !== undefined);
     return cuts;
   }
 
@@ -217,20 +217,20 @@ export class GuestStarts {
    * Creates a point from a stopped run, so that a reader of the latest point misses no data. Resolves with that run, or
    * with undefined for a guest that is running here or never did.
    */
-  async keepStopped(guest: VaultGuest): Promise<GuestRunRecord | undefined> {
+  async commitStoppedRun(guest: VaultGuest): Promise<GuestRunRecord | undefined> {
     const run = guest.record.start?.run ?? undefined;
     if (run === undefined || run.isWanted) {
       return undefined;
     }
-    if (isRunKept(guest)) {
+    if (isRunCommitted(guest)) {
       return run;
     }
     this.#assertStartable(guest, { isForced: true });
     guest.isChangingRun = true; // A guest that ran meanwhile would change the files that are read.
     try {
       const { point: base, disks, cuts = [] } = run;
-      const { id } = await guest.keepRun({ base, files: [...cuts, disks] });
-      await guest.change((record) => changeRun(record, (known) => ({ ...known, keptAs: id })));
+      const { id } = await guest.commitRun({ base, files: [...cuts, disks] });
+      await guest.updateRecord((record) => changeRun(record, (known) => ({ ...known, keptAs: id })));
       return run;
     } finally {
       guest.isChangingRun = false;
@@ -238,12 +238,12 @@ export class GuestStarts {
   }
 
   /** Launches QEMU from a point, and terminates it before the guest runs. Throws if the launch fails. */
-  async rehearse(guest: VaultGuest, point: StoredPoint): Promise<void> {
+  async dryRun(guest: VaultGuest, point: StoredPoint): Promise<void> {
     this.#assertStartable(guest, { isForced: true });
     guest.isChangingRun = true;
     try {
       const run = await this.#createRun(guest, point);
-      await GuestRun.rehearse(this.#optionsOf(guest, run)).finally(() =>
+      await GuestRun.dryRun(this.#optionsOf(guest, run)).finally(() =>
         rm(run.directory, { recursive: true, force: true }),
       );
     } finally {
@@ -252,26 +252,26 @@ export class GuestStarts {
   }
 
   /** Throws a {@link VaultRefusal} when the guest does not shut down in time. */
-  async stop(guest: VaultGuest, { by, isForced, patienceMs, givesBack }: StopRequest): Promise<void> {
+  async stop(guest: VaultGuest, { by, isForced, patienceMs: timeoutMs, givesBack }: StopRequest): Promise<void> {
     const run = this.#runs.get(guest);
     if (givesBack) {
-      assertUntouched(guest);
+      assertNoFailbackStarted(guest);
     } else if (run === undefined) {
       throw new VaultRefusal("NotFound", `${guest.name} is not running here`);
     }
     if (run !== undefined) {
-      if (!(await run.stop(isForced, patienceMs))) {
-        const says = `${guest.name} did not shut down: shut it down from the guest OS, or power it off with --force`;
-        throw new VaultRefusal("NotAllowed", says);
+      if (!(await run.stop(isForced, timeoutMs))) {
+        const message = `${guest.name} did not shut down: shut it down from the guest OS, or power it off with --force`;
+        throw new VaultRefusal("NotAllowed", message);
       }
       this.#runs.delete(guest);
-      await this.#noteOff(guest);
+      await this.#recordStopped(guest);
       await guest.history.add({ tag: "stopped", at: new Date().toISOString(), by });
       guest.log.warn({ by }, "the recovered VM was stopped");
     }
     if (givesBack && guest.record.start !== null) {
-      await guest.change((record) => {
-        assertUntouched({ name: guest.name, record }); // A failback may have begun while the guest shut down.
+      await guest.updateRecord((record) => {
+        assertNoFailbackStarted({ name: guest.name, record }); // A failback may have begun while the guest shut down.
         return { ...record, start: null };
       });
       await guest.history.add({ tag: "givenBack", at: new Date().toISOString(), by });
@@ -281,14 +281,14 @@ export class GuestStarts {
 
   /** Detaches from the guests, which keep running. */
   async close(): Promise<void> {
-    await Promise.all([...this.#checks.keys()].map((guest) => this.#endCheck(guest)));
+    await Promise.all([...this.#checks.keys()].map((guest) => this.#cancelCheck(guest)));
     await Promise.all([...this.#runs.values()].map((run) => run.detach()));
   }
 
   #assertStartable(guest: VaultGuest, { isForced }: Pick<StartRequest, "isForced">): void {
     const { start } = guest.record;
-    const refuse = (says: string): never => {
-      throw new VaultRefusal("NotAllowed", says);
+    const refuse = (message: string): never => {
+      throw new VaultRefusal("NotAllowed", message);
     };
     if (this.#runs.has(guest) || guest.isChangingRun) {
       refuse(`${guest.name} is already running here: stop it first`);
@@ -301,11 +301,11 @@ export class GuestStarts {
         `${guest.name} was started on another host at ${start.at} by ${start.by}: add --force-owner if it is not running there`,
       );
     }
-    const silentMs = Date.now() - guest.heardAtMs;
-    if (start === null && (guest.isConnected || silentMs < SOURCE_LIVES_MS)) {
-      const heard = guest.isConnected ? "is connected" : `was last seen ${Math.round(silentMs / 1000)} s ago`;
+    const silentMs = Date.now() - guest.lastSeenAtMs;
+    if (start === null && (guest.isConnected || silentMs < SOURCE_ALIVE_MS)) {
+      const contact = guest.isConnected ? "is connected" : `was last seen ${Math.round(silentMs / 1000)} s ago`;
       refuse(
-        `the source of ${guest.name} ${heard} and may be running the VM: power it off there, or add --force-owner if it is not running`,
+        `the source of ${guest.name} ${contact} and may be running the VM: power it off there, or add --force-owner if it is not running`,
       );
     }
   }
@@ -320,13 +320,13 @@ export class GuestStarts {
 
   async #createRun(guest: VaultGuest, point: StoredPoint): Promise<GuestRunRecord> {
     const directory = runDirectoryOf(guest.directory, new Date().toISOString().replaceAll(/[:.]/g, "-"));
-    const overlays = await guest.store.use((store) => store.makeOverlays(point.number, directory));
+    const overlays = await guest.store.use((store) => store.createOverlays(point.number, directory));
     const disks = overlays.map(({ id, path }) => ({ id, path }));
     return { point: point.number, pointAt: point.at, directory, disks, isWanted: true };
   }
 
   /** Undefined if the point has no memory. */
-  async #goOn(guest: VaultGuest, run: GuestRunRecord): Promise<ResumeResult | undefined> {
+  async #resumeFromMemory(guest: VaultGuest, run: GuestRunRecord): Promise<ResumeResult | undefined> {
     const point = guest.points.find(({ number }) => number === run.point);
     if (point === undefined || guest.memory.find(point.id) === undefined) {
       return undefined;
@@ -335,9 +335,9 @@ export class GuestStarts {
     return resumeFromMemory({ guest, point, plan, networks, launch, consoleLog: join(run.directory, CONSOLE_FILE) });
   }
 
-  async #planRun(guest: VaultGuest, { point, disks, directory: home }: GuestRunRecord): Promise<PlannedRun> {
+  async #planRun(guest: VaultGuest, { point, disks, directory: overlayDirectory }: GuestRunRecord): Promise<PlannedRun> {
     const config = this.#config();
-    const plan = await planMachine({ guest, config, point, disks, home, directory: socketsOf(config, guest) });
+    const plan = await planMachine({ guest, config, point, disks, overlayDirectory, directory: socketsOf(config, guest) });
     const networks = networksOf(config, guest, plan.machine.nics.length);
     return { plan, networks, launch: { binary: config.qemu, workDirectory: workDirectoryOf(guest), isNiced: false } };
   }
@@ -349,9 +349,9 @@ export class GuestStarts {
       directory,
       consoleLog,
       log: guest.log,
-      onOff: () => {
+      onPoweredOff: () => {
         this.#runs.delete(guest);
-        void this.#noteOff(guest);
+        void this.#recordStopped(guest);
       },
       prepare: async () => {
         const known = guest.record.start?.run;
@@ -363,25 +363,25 @@ export class GuestStarts {
     };
   }
 
-  async #noteOff(guest: VaultGuest): Promise<void> {
-    await guest.change((record) => changeRun(record, (run) => ({ ...run, isWanted: false })));
+  async #recordStopped(guest: VaultGuest): Promise<void> {
+    await guest.updateRecord((record) => changeRun(record, (run) => ({ ...run, isWanted: false })));
   }
 }
 
 /** After `--give-back`, the site would boot the guest from partly overwritten disks. */
-function assertUntouched({ name, record }: Pick<VaultGuest, "name" | "record">): void {
-  if (hasBegunReturn(record)) {
-    const says =
+function assertNoFailbackStarted({ name, record }: Pick<VaultGuest, "name" | "record">): void {
+  if (hasFailbackStarted(record)) {
+    const message =
       `${record.site} may have started to overwrite the disks of ${name}, so they are inconsistent: finish with ` +
       "failback; to discard the data written here, first stop the VM and start it from an earlier point";
-    throw new VaultRefusal("NotAllowed", says).withSubcode("ReturnInProgress");
+    throw new VaultRefusal("NotAllowed", message).withSubcode("ReturnInProgress");
   }
 }
 
 /**
  * True if the latest point contains all writes of the stopped run. The last step of a failback also creates such a point.
  */
-function isRunKept({ record: { start }, points: [newest] }: VaultGuest): boolean {
+function isRunCommitted({ record: { start }, points: [newest] }: VaultGuest): boolean {
   const { run, returning } = start ?? {};
   const returned = returning?.isAhead === true ? undefined : returning?.id;
   return newest !== undefined && [run?.keptAs, returned].includes(newest.id);

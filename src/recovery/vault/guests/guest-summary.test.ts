@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { type GuestRecord } from "./guest-record.ts";
-import { describeKeptGuest } from "./guest-summary.ts";
+import { summarizeStoredGuest } from "./guest-summary.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 
 const { guest, disks } = helloOf("web", 512);
@@ -34,9 +34,9 @@ test("a truncated list has the latest points, all locked ones, and the failback 
     disks,
     ...(number <= 2 ? { lockedUntil: at } : {}),
   }));
-  expect(describeKeptGuest({ record, points }, 4, true).points.map(({ number }) => number)).toEqual([9, 8, 2, 1]);
+  expect(summarizeStoredGuest({ record, points }, 4, true).points.map(({ number }) => number)).toEqual([9, 8, 2, 1]);
   const returning = { number: 4, id: "4", by: "ann", since: at };
   const start = { generation: 1, by: "ann", reason: "fire", at, run: null, returning };
-  const { points: listed } = describeKeptGuest({ record: { ...record, start }, points }, 4, true);
+  const { points: listed } = summarizeStoredGuest({ record: { ...record, start }, points }, 4, true);
   expect(listed.map(({ number }) => number)).toEqual([9, 4, 2, 1]);
 });

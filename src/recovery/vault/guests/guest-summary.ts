@@ -5,21 +5,21 @@
  */
 import { guestAt, type GuestRecord, machineAt } from "./guest-record.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
-import { type PointHardware, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { type PointHardware, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 type Guest = { readonly record: GuestRecord; readonly points: readonly StoredPoint[] };
 
 /**
- * Describes a guest with at most `pointsMax` points. `isWhole` adds the manifest and the hardware of earlier points.
+ * Describes a guest with at most `pointsMax` points. `isDetailed` adds the manifest and the hardware of earlier points.
  */
-export function describeKeptGuest({ record, points }: Guest, pointsMax: number, isWhole: boolean): KeptGuest {
+export function summarizeStoredGuest({ record, points }: Guest, pointsMax: number, isDetailed: boolean): StoredGuest {
   const listed = choosePoints({ record, points }, pointsMax);
   const [newest] = points;
   const { uid, name, machine, manifest } = newest === undefined ? record.guest : guestAt(record, newest.number);
   const { disks } = newest ?? record;
-  const earlier = isWhole ? listEarlierHardware(listed.map((point) => hardwareAt(record, point))) : [];
+  const earlier = isDetailed ? listEarlierHardware(listed.map((point) => hardwareAt(record, point))) : [];
   return {
-    guest: { uid, name, machine, ...(isWhole && manifest !== undefined ? { manifest } : {}) },
+    guest: { uid, name, machine, ...(isDetailed && manifest !== undefined ? { manifest } : {}) },
     site: record.site,
     disks,
     generation: record.generation,
@@ -44,9 +44,9 @@ function choosePoints({ record, points }: Guest, pointsMax: number): readonly St
 export function samplePoints(points: readonly StoredPoint[], pointsMax: number): readonly StoredPoint[] {
   const frozen = points.find(({ kind }) => kind === "Application");
   const older = points.filter((point, index) => index >= pointsMax / 2 && point !== frozen);
-  const places = pointsMax - (points.length - older.length);
-  const placeOf = (index: number): number => Math.floor((index * places) / older.length);
-  const omitted = new Set(older.filter((_, index) => placeOf(index) === placeOf(index + 1)));
+  const slots = pointsMax - (points.length - older.length);
+  const slotOf = (index: number): number => Math.floor((index * slots) / older.length);
+  const omitted = new Set(older.filter((_, index) => slotOf(index) === slotOf(index + 1)));
   return points.filter((point) => !omitted.has(point));
 }
 

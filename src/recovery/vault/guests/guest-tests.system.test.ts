@@ -4,12 +4,12 @@ import { join } from "node:path";
 import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
 import { encodeBlocks, encodeZeros } from "../../core/wire/vault-wire.ts";
-import { makeBootSector } from "../../../../test/fixtures/replication/boot-sector.ts";
+import { createBootSector } from "../../../../test/fixtures/replication/boot-sector.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { type Vault } from "../vault.ts";
 
-const patienceMs = 600_000;
+const timeoutMs = 600_000;
 const diskBytes = 1024 * 1024;
 
 let bench: VaultBench;
@@ -21,7 +21,7 @@ beforeAll(async () => {
     tests: { everyDays: 0, patienceSeconds: 240, proof: { text: "system is up" } },
   });
 });
-afterAll(() => bench.remove(), patienceMs);
+afterAll(() => bench.remove(), timeoutMs);
 
 /** Creates a point for each word: with a boot sector that prints it, or without one. */
 async function sendPoints(
@@ -34,7 +34,7 @@ async function sendPoints(
   await courier.ask(hello, "welcome");
   for (const [index, word] of words.entries()) {
     const run = { offset: 0, bytes: 512 };
-    await courier.send(word === null ? encodeZeros(0, [run]) : encodeBlocks(0, [run], makeBootSector(word)));
+    await courier.send(word === null ? encodeZeros(0, [run]) : encodeBlocks(0, [run], createBootSector(word)));
     courier.endPoint(`${uid}-${index}`);
     await courier.expect("pointKept");
   }
@@ -67,7 +67,7 @@ test(
     expect(outlook).toEqual({ fullInDays: 0, lastTest: { at: result.at, passed: true, message: result.message } });
     expect(guest.record.testEveryDays).toBe(2);
   },
-  patienceMs,
+  timeoutMs,
 );
 
 test(
@@ -75,15 +75,15 @@ test(
   async () => {
     await sendPoints("broken", ["the system is up", "the system is up", null, null]);
     const guest = find("broken");
-    const said: string[] = [];
-    const result = await vault.tests.test(guest, present(guest.points[0], "a point"), (line) => said.push(line));
+    const messages: string[] = [];
+    const result = await vault.tests.test(guest, present(guest.points[0], "a point"), (line) => messages.push(line));
     expect(result).toMatchObject({ result: "Failed", point: 4 });
     expect(result.message).toEqual(textWith('"No bootable device"', "2", "3"));
     expect(guest.points.map((point) => point.test?.passed)).toEqual([false, false, true, true]);
     expect(guest.history.lastTest).toMatchObject({ point: 4, result: "Failed" });
-    expect(said.filter((line) => line.startsWith("starting"))).toHaveLength(4);
+    expect(messages.filter((line) => line.startsWith("starting"))).toHaveLength(4);
   },
-  patienceMs,
+  timeoutMs,
 );
 
 test("a VM with an invalid description is not launched, but its points are stored", async () => {
@@ -119,7 +119,7 @@ test("a VM that is too large for this host is skipped with a reason", async () =
     isUnknown: true,
     message: textWith("unknown", varying(/\d+/g)),
   });
-  expect(vault.outlookOf(guest, Infinity).lastTest).toMatchObject({ isUnknown: true });
+  expect(vault.healthOf(guest, Infinity).lastTest).toMatchObject({ isUnknown: true });
 });
 
 test("the schedule tests each VM once", async () => {
@@ -131,7 +131,7 @@ test("the schedule tests each VM once", async () => {
     await scheduled.tests.testDue();
     expect(guest.history.lastTest).toBeUndefined(); // Its first test is due tonight.
     const firstHeardAt = new Date(Date.now() - 2 * 86_400_000).toISOString();
-    await guest.change((record) => ({ ...record, firstHeardAt }));
+    await guest.updateRecord((record) => ({ ...record, firstHeardAt }));
     await scheduled.tests.testDue();
     await scheduled.tests.testDue();
     expect(guest.history.events).toMatchObject([{ tag: "tested", result: "Unknown" }]);

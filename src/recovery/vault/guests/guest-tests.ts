@@ -8,17 +8,17 @@ import { join } from "node:path";
 import { type VaultConfig } from "../../api/vault-config.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { type TestEvent } from "./guest-history.ts";
-import { planMachine, proofOf, workDirectoryOf } from "./machine-plan.ts";
+import { planMachine, bootCriteriaOf, workDirectoryOf } from "./machine-plan.ts";
 import { resumeFromMemory } from "./memory-resume.ts";
 import { type BootReport, type BootTestOptions, testBoot, testConsoleOf } from "../machine/boot-test.ts";
-import { endQemu, isQemuThere } from "../machine/qemu-process.ts";
+import { terminateRecoveryQemu, isQemuListening } from "../machine/qemu-process.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { FreeSpace } from "../store/free-space.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
-import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOutcome } from "./test-plan.ts";
+import { chooseEarlierPoint, formatBootSearchResult, applyRequestedTestInterval, isTestDue, type TestOutcome } from "./test-plan.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { toRefusal, VaultRefusal } from "./vault-refusal.ts";
-import { type ClusterTest } from "../../../replication/core/journal/recovery-order.ts";
+import { type ClusterTest } from "../../../replication/core/journal/recovery-spec.ts";
 
 export type GuestTestsOptions = {
   readonly config: () => VaultConfig;
@@ -28,37 +28,37 @@ export type GuestTestsOptions = {
 
 export type OnProgress = (line: string) => void;
 
-const LOOK_EVERY_MS = 60_000;
+const POLL_INTERVAL_MS = 60_000;
 const MIB = 1024 * 1024;
 const MESSAGE_LENGTH_MAX = 4_000;
 
 export class GuestTests {
   readonly #options: GuestTestsOptions;
-  readonly #over = new AbortController();
+  readonly #shutdown = new AbortController();
   readonly #timer: NodeJS.Timeout;
-  #last: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
   #isScheduled = false;
 
   constructor(options: GuestTestsOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => void this.testDue(), LOOK_EVERY_MS);
+    this.#timer = setInterval(() => void this.testDue(), POLL_INTERVAL_MS);
   }
 
   /** Cleans up the tests that a killed vault left running. */
   async clean(): Promise<void> {
-    if (await isQemuThere(this.#directory)) {
-      await endQemu(this.#directory);
+    if (await isQemuListening(this.#directory)) {
+      await terminateRecoveryQemu(this.#directory);
     }
     for (const guest of this.#options.listGuests()) {
-      await rm(homeOf(guest), { recursive: true, force: true });
+      await rm(testDirectoryOf(guest), { recursive: true, force: true });
     }
   }
 
   /** Tests this point, and earlier ones if it does not boot. Requests run in order. */
   test(guest: VaultGuest, point: StoredPoint, onProgress: OnProgress, signal?: AbortSignal): Promise<TestEvent> {
-    const signals = [this.#over.signal, ...(signal === undefined ? [] : [signal])];
-    const tested = this.#last.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
-    this.#last = tested.catch(() => undefined);
+    const signals = [this.#shutdown.signal, ...(signal === undefined ? [] : [signal])];
+    const tested = this.#queue.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
+    this.#queue = tested.catch(() => undefined);
     return tested;
   }
 
@@ -66,7 +66,7 @@ export class GuestTests {
    * Records a test that a cluster ran; idempotent. Only a pass is stored with the point: a failure may be the cluster's
    * fault, and a recovery would skip a point that has failed.
    */
-  async noteOfCluster(guest: VaultGuest, test: ClusterTest): Promise<void> {
+  async recordClusterTest(guest: VaultGuest, test: ClusterTest): Promise<void> {
     const { at, point, pointAt, result, message, durationSeconds, by: evidence } = test;
     if (Number.isNaN(Date.parse(at)) || Number.isNaN(Date.parse(pointAt))) {
       throw new VaultRefusal("BadRequest", "at and pointAt of a test must be ISO 8601 times");
@@ -79,7 +79,7 @@ export class GuestTests {
     const event: TestEvent = { tag: "tested", at, point, pointAt, result, message, durationSeconds, evidence };
     await guest.history.add(event);
     if (result === "Passed" && guest.points.some(({ number }) => number === point)) {
-      await this.#note(guest, event);
+      await this.#recordResult(guest, event);
     }
   }
 
@@ -88,8 +88,8 @@ export class GuestTests {
     const { config, listGuests, log } = this.#options;
     const due = listGuests().find(({ record, points, history }) => {
       const lastTestMs = history.lastTest === undefined ? undefined : Date.parse(history.lastTest.at);
-      const before = { lastTestMs, firstHeardMs: Date.parse(record.firstHeardAt) };
-      const schedule = grantTestWish({ ...config().tests, timeZone: config().timeZone }, record.testEveryDays);
+      const before = { lastTestMs, firstSeenMs: Date.parse(record.firstHeardAt) };
+      const schedule = applyRequestedTestInterval({ ...config().tests, timeZone: config().timeZone }, record.testEveryDays);
       return points.some(isIntact) && isTestDue(schedule, before, Date.now());
     });
     const newest = due?.points.find(isIntact);
@@ -112,8 +112,8 @@ export class GuestTests {
 
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    this.#over.abort(new Error("the vault is shutting down"));
-    await this.#last;
+    this.#shutdown.abort(new Error("the vault is shutting down"));
+    await this.#queue;
   }
 
   get #directory(): string {
@@ -146,8 +146,8 @@ export class GuestTests {
       outcomes.set(earlier.number, event.result);
     }
     if (first.result === "Failed") {
-      first = { ...first, message: `${first.message}; ${explainSince(points, outcomes)}` };
-      await this.#note(guest, first);
+      first = { ...first, message: `${first.message}; ${formatBootSearchResult(points, outcomes)}` };
+      await this.#recordResult(guest, first);
     }
     await guest.history.add(first);
     return first;
@@ -164,7 +164,7 @@ export class GuestTests {
     onProgress(`starting ${guest.name} from its point of ${point.at}`);
     const report = await this.#boot(guest, point, signal);
     const name = `${at.replaceAll(/[:.]/g, "-")}-point-${point.number}`;
-    const evidence = await guest.history.keepEvidence(name, report.lastLines, report.screenshot);
+    const evidence = await guest.history.saveEvidence(name, report.lastLines, report.screenshot);
     const { result, message, durationSeconds } = report;
     const event: TestEvent = {
       tag: "tested",
@@ -176,7 +176,7 @@ export class GuestTests {
       durationSeconds,
       evidence,
     };
-    await this.#note(guest, event);
+    await this.#recordResult(guest, event);
     const fields = { point: point.number, result, durationSeconds, evidence };
     guest.log[result === "Passed" ? "info" : "warn"](fields, `test of a recovery point: ${message}`);
     return event;
@@ -191,27 +191,27 @@ export class GuestTests {
     if (shortage !== undefined) {
       return { ...none, result: "Unknown", message: `not tested: ${shortage}` };
     }
-    const home = homeOf(guest);
+    const overlayDirectory = testDirectoryOf(guest);
     try {
       const plan = async (): Promise<BootTestOptions> => {
-        await rm(home, { recursive: true, force: true }); // Discards the writes of an earlier attempt.
-        const disks = await guest.store.use((store) => store.makeOverlays(point.number, home));
-        const own = { guest, config, point: point.number, disks, home, directory: this.#directory };
+        await rm(overlayDirectory, { recursive: true, force: true }); // Discards the writes of an earlier attempt.
+        const disks = await guest.store.use((store) => store.createOverlays(point.number, overlayDirectory));
+        const planOptions = { guest, config, point: point.number, disks, overlayDirectory, directory: this.#directory };
         const processors = Math.min(machine.processors, availableParallelism());
         return {
-          plan: { ...(await planMachine(own)), machine: { ...machine, processors } },
+          plan: { ...(await planMachine(planOptions)), machine: { ...machine, processors } },
           binary: config.qemu,
           workDirectory: workDirectoryOf(guest),
-          proof: proofOf(config, guest),
-          patienceSeconds: config.tests.patienceSeconds,
+          proof: bootCriteriaOf(config, guest),
+          timeoutSeconds: config.tests.patienceSeconds,
           signal,
         };
       };
       if (guest.memory.find(point.id) === undefined) {
         return await testBoot(await plan());
       }
-      const gone = await testGoingOn(guest, point, await plan());
-      return gone.result === "Passed" ? gone : addMemory(await testBoot(await plan()), gone.message);
+      const resumed = await testResume(guest, point, await plan());
+      return resumed.result === "Passed" ? resumed : withBootReason(await testBoot(await plan()), resumed.message);
     } catch (error) {
       const refusal = toRefusal(error);
       if (refusal === undefined) {
@@ -222,51 +222,51 @@ export class GuestTests {
       const result = isDamaged ? "Failed" : "Unknown";
       return { ...none, result, message: refusal.message };
     } finally {
-      await rm(home, { recursive: true, force: true });
+      await rm(overlayDirectory, { recursive: true, force: true });
     }
   }
 
-  async #note(guest: VaultGuest, { at, point, result, message }: TestEvent): Promise<void> {
-    const says = `${result === "Unknown" ? "unknown: " : ""}${message}`.slice(0, MESSAGE_LENGTH_MAX);
+  async #recordResult(guest: VaultGuest, { at, point, result, message }: TestEvent): Promise<void> {
+    const summary = `${result === "Unknown" ? "unknown: " : ""}${message}`.slice(0, MESSAGE_LENGTH_MAX);
     const test = {
       at,
       passed: result === "Passed",
       ...(result === "Unknown" ? { isUnknown: true } : {}),
-      message: says,
+      message: summary,
     };
     try {
-      await guest.store.use((store) => store.noteTest(point, test));
+      await guest.store.use((store) => store.recordTest(point, test));
     } catch (error) {
       guest.log.warn({ error, point }, "cannot store the test result with its point");
     }
   }
 }
 
-async function testGoingOn(guest: VaultGuest, point: StoredPoint, options: BootTestOptions): Promise<BootReport> {
+async function testResume(guest: VaultGuest, point: StoredPoint, options: BootTestOptions): Promise<BootReport> {
   const { plan, binary, workDirectory } = options;
   const consoleLog = testConsoleOf(plan.directory);
   await rm(consoleLog, { force: true });
   const launch = { binary, workDirectory, isNiced: true };
-  const { loaded, whyNot } = await resumeFromMemory({ guest, point, plan, consoleLog, networks: null, launch });
+  const { loaded, bootReason } = await resumeFromMemory({ guest, point, plan, consoleLog, networks: null, launch });
   return loaded === undefined
-    ? { result: "Unknown", message: whyNot, durationSeconds: 0, lastLines: "" }
+    ? { result: "Unknown", message: bootReason, durationSeconds: 0, lastLines: "" }
     : testBoot({ ...options, loaded });
 }
 
-const addMemory = (report: BootReport, whyNot: string): BootReport => ({
+const withBootReason = (report: BootReport, bootReason: string): BootReport => ({
   ...report,
-  message: `${report.message}; it boots instead of resuming from saved memory: ${whyNot}`,
+  message: `${report.message}; it boots instead of resuming from saved memory: ${bootReason}`,
 });
 
 const isIntact = ({ damage }: StoredPoint): boolean => damage === undefined;
 
-const homeOf = ({ directory }: VaultGuest): string => join(directory, "test");
+const testDirectoryOf = ({ directory }: VaultGuest): string => join(directory, "test");
 
 /** The reason why this host cannot run a test now; undefined if it can. */
 async function findShortage({ directory }: VaultGuest, memoryMiB: number): Promise<string | undefined> {
-  const lacksMiB = memoryMiB - Math.floor(process.availableMemory() / MIB);
-  if (lacksMiB > 0) {
-    return `the VM has ${memoryMiB} MiB of memory, ${lacksMiB} more than is free on this host`;
+  const missingMiB = memoryMiB - Math.floor(process.availableMemory() / MIB);
+  if (missingMiB > 0) {
+    return `the VM has ${memoryMiB} MiB of memory, ${missingMiB} more than is free on this host`;
   }
   const { freeBytes } = await new FreeSpace(directory, undefined).measure();
   return freeBytes > 0 ? undefined : "the vault's volume has only the space reserved for merges and starts; enlarge it";

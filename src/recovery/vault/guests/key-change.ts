@@ -2,14 +2,14 @@
 import { glob, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { messageOf } from "../../../lib/failure.ts";
-import { copiesFolder, readCopyRecord, writeCopyRecord } from "../s3/copy-record.ts";
+import { copiesDirectory, readCopyRecord, writeCopyRecord } from "../s3/copy-record.ts";
 import { ignoreMissing, removeDurably } from "../store/durable-files.ts";
 import { EMPTY_FILE } from "../store/layer-file.ts";
 import { type KeyChange, LayerKeys } from "../store/layer-keys.ts";
 import { checkKeyFile } from "../store/store-record.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { memoryStoreOf } from "./memory-store.ts";
-import { storeOf } from "./guest-folder.ts";
+import { storeOf } from "./guest-directory.ts";
 
 /** A damaged layer does not stop the change of the others. */
 export async function changeGuestKey(directory: string, keys: KeyChange): Promise<void> {
@@ -29,13 +29,13 @@ export async function changeGuestKey(directory: string, keys: KeyChange): Promis
 
 /** New layers get a new master key. S3 copies begin a new chain, because locked layers cannot be given the new key. */
 async function discardOldKey(directory: string): Promise<void> {
-  const copies = copiesFolder(storeOf(directory));
+  const copies = copiesDirectory(storeOf(directory));
   const record = await readCopyRecord(copies);
   if (record !== undefined) {
     await writeCopyRecord(copies, { ...record, chains: [], staged: [] });
   }
   await rm(join(copies, "layers"), { recursive: true, force: true });
-  for (const folder of [storeOf(directory), memoryStoreOf(directory), copies]) {
-    await removeDurably([join(folder, EMPTY_FILE)]).catch(ignoreMissing);
+  for (const storeDirectory of [storeOf(directory), memoryStoreOf(directory), copies]) {
+    await removeDurably([join(storeDirectory, EMPTY_FILE)]).catch(ignoreMissing);
   }
 }

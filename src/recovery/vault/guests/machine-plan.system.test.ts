@@ -6,7 +6,7 @@ import { present } from "../../../lib/assert.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { listMachineArguments } from "../machine/machine-arguments.ts";
-import { endQemu, launchQemu } from "../machine/qemu-process.ts";
+import { terminateRecoveryQemu, launchQemu } from "../machine/qemu-process.ts";
 import { planMachine, workDirectoryOf } from "./machine-plan.ts";
 import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { type Vault } from "../vault.ts";
@@ -33,10 +33,10 @@ beforeAll(async () => {
 afterAll(() => bench.remove());
 
 test("QEMU opens the disks of an encrypted point, and is confined to them", async () => {
-  const [home, directory] = [join(guest.directory, "test"), join(bench.directory, "run", "machine")];
+  const [overlayDirectory, directory] = [join(guest.directory, "test"), join(bench.directory, "run", "machine")];
   mkdirSync(directory);
-  const disks = await guest.store.use((store) => store.makeOverlays(2, home));
-  const plan = await planMachine({ guest, config: vault.config, point: 2, disks, home, directory });
+  const disks = await guest.store.use((store) => store.createOverlays(2, overlayDirectory));
+  const plan = await planMachine({ guest, config: vault.config, point: 2, disks, overlayDirectory, directory });
   const args = listMachineArguments({
     ...plan,
     machine: { ...plan.machine, nics: [] },
@@ -57,14 +57,14 @@ test("QEMU opens the disks of an encrypted point, and is confined to them", asyn
     for (const path of [encryptionKeyPath, bench.pki, workDirectory, join(guest.directory, "guest.json")]) {
       expect([existsSync(path), existsSync(`${proc}/root${path}`)]).toEqual([true, false]);
     }
-    expect(readlinkSync(`${proc}/cwd`)).toBe(home);
+    expect(readlinkSync(`${proc}/cwd`)).toBe(overlayDirectory);
     const fds = readdirSync(`${proc}/fd`);
     expect(fds.filter((fd) => statSync(`${proc}/fd/${fd}`).isDirectory())).toEqual([]);
     const layers = fds.filter((fd) => readlinkSync(`${proc}/fd/${fd}`).startsWith(workDirectory));
     const readOnly: unknown = expect.stringMatching(/^flags:\t\d*0$/m);
     expect(layers.map((fd) => readFileSync(`${proc}/fdinfo/${fd}`, "utf8"))).toEqual([readOnly, readOnly]);
   } finally {
-    await endQemu(directory, qmp);
+    await terminateRecoveryQemu(directory, qmp);
   }
 });
 
@@ -72,15 +72,15 @@ test.each<[string, (image: Buffer) => unknown]>([
   ["backing", (image) => image.write("/public/", image.indexOf("/secret/"))],
   ["data", (image) => image.writeUInt8(image.readUInt8(79) | 4, 79)],
 ])("an overlay that names a foreign %s file is not opened", async (kind, modify) => {
-  const home = join(guest.directory, kind);
-  const below = await guest.store.use((store) => store.makeOverlays(2, home));
-  const above = await guest.store.use((store) => store.followOverlays(below));
+  const overlayDirectory = join(guest.directory, kind);
+  const below = await guest.store.use((store) => store.createOverlays(2, overlayDirectory));
+  const above = await guest.store.use((store) => store.stackOverlays(below));
   const { path } = present(below[0], "an overlay");
   const image = readFileSync(path);
   modify(image);
   writeFileSync(path, image);
   for (const disks of [below, above]) {
-    const planned = planMachine({ guest, config: vault.config, point: 2, disks, home, directory: home });
+    const planned = planMachine({ guest, config: vault.config, point: 2, disks, overlayDirectory, directory: overlayDirectory });
     await expect(planned).rejects.toThrow(failureWith("StoreUnreadable", "disk-0.qcow2"));
   }
 });

@@ -2,23 +2,23 @@
 import { accessSync, constants, existsSync } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type RecoveredGuestConfig, type StartProof, type VaultConfig } from "../../api/vault-config.ts";
+import { type RecoveredGuestConfig, type BootCheck, type VaultConfig } from "../../api/vault-config.ts";
 import { assertMachine, type MachinePlan } from "../machine/machine-arguments.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { prepareSandbox } from "../machine/qemu-sandbox.ts";
 import { assertOwnBacking } from "../store/overlay-files.ts";
-import { storeOf } from "./guest-folder.ts";
+import { storeOf } from "./guest-directory.ts";
 
 export type PlannedMachine = Omit<MachinePlan, "network" | "consoleLog">;
 
-export type MachineWish = {
+export type MachinePlanOptions = {
   readonly guest: VaultGuest;
   readonly config: VaultConfig;
   readonly point: number;
   readonly disks: MachinePlan["disks"];
   /** The directory of the overlays, which also gets the UEFI variables. */
-  readonly home: string;
+  readonly overlayDirectory: string;
   /** The directory for the machine's sockets. */
   readonly directory: string;
 };
@@ -33,12 +33,12 @@ const FIRMWARE = [
 
 /** An entry for `NAME@UID` replaces the one for the name. */
 export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGuestConfig | undefined {
-  const { record, name, namesakes } = guest;
+  const { record, name, sameNameGuests } = guest;
   const guests = sites[record.site]?.guests ?? {};
   const named = guests[name];
   // `isWatched: false` for a guest that is gone must not hide its successor.
   const isSuccessor =
-    namesakes.length > 0 && (!guest.hasSuccessor || namesakes.every(({ heardAtMs }) => heardAtMs <= guest.heardAtMs));
+    sameNameGuests.length > 0 && (!guest.hasSuccessor || sameNameGuests.every(({ lastSeenAtMs }) => lastSeenAtMs <= guest.lastSeenAtMs));
   return (
     guests[`${name}@${record.guest.uid}`] ??
     (named !== undefined && isSuccessor ? { ...named, isWatched: true } : named)
@@ -46,10 +46,10 @@ export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGu
 }
 
 /** Capped by the configuration, because a compromised site could announce an RPO that is never missed. */
-export const objectiveSecondsOf = ({ sites }: VaultConfig, { record }: VaultGuest): number =>
+export const effectiveRpoSeconds = ({ sites }: VaultConfig, { record }: VaultGuest): number =>
   Math.min(record.objectiveSeconds, (sites[record.site]?.objectiveMax ?? Infinity) / 1_000);
 
-export const proofOf = (config: VaultConfig, guest: VaultGuest): StartProof | undefined =>
+export const bootCriteriaOf = (config: VaultConfig, guest: VaultGuest): BootCheck | undefined =>
   configOf(config, guest)?.proof ?? config.tests.proof;
 
 /** QEMU's working directory: the layers of an encrypted store refer to each other without a path. */
@@ -60,9 +60,9 @@ export async function planMachine({
   config,
   point,
   disks,
-  home,
+  overlayDirectory,
   directory,
-}: MachineWish): Promise<PlannedMachine> {
+}: MachinePlanOptions): Promise<PlannedMachine> {
   const machine = guest.machineAt(point);
   assertMachine(
     machine,
@@ -71,7 +71,7 @@ export async function planMachine({
   const { kernel, initrd, append } = configOf(config, guest) ?? {};
   const overlays = disks.map(({ path }) => path);
   await Promise.all(overlays.map((path) => assertOwnBacking(storeOf(guest.directory), path)));
-  const firmware = machine.firmware === "UEFI" ? await provideFirmware(config, home) : undefined;
+  const firmware = machine.firmware === "UEFI" ? await provideFirmware(config, overlayDirectory) : undefined;
   return {
     name: guest.name,
     machine,
@@ -80,7 +80,7 @@ export async function planMachine({
     keyFile: config.encryptionKeyPath,
     accelerator: config.accelerator ?? (hasKvm() ? "kvm" : "tcg"),
     firmware,
-    sandbox: await prepareSandbox(config, home, firmware === undefined ? overlays : [...overlays, firmware.variables]),
+    sandbox: await prepareSandbox(config, overlayDirectory, firmware === undefined ? overlays : [...overlays, firmware.variables]),
     ...(kernel === undefined ? {} : { boot: { kernel, initrd, append } }),
   };
 }
@@ -95,14 +95,14 @@ function hasKvm(): boolean {
 }
 
 /** A machine writes to its variables, so it gets a copy; one that ran before has it already. */
-async function provideFirmware({ firmware }: VaultConfig, home: string): Promise<MachinePlan["firmware"]> {
+async function provideFirmware({ firmware }: VaultConfig, overlayDirectory: string): Promise<MachinePlan["firmware"]> {
   const found = firmware ?? FIRMWARE.find(({ code, variables }) => existsSync(code) && existsSync(variables));
   if (found === undefined) {
-    const says =
+    const message =
       "the VM needs UEFI firmware, and none was found on this host: install ovmf (Debian) or edk2-ovmf (Fedora), or set firmware in the vault's configuration";
-    throw new VaultRefusal("NotFound", says);
+    throw new VaultRefusal("NotFound", message);
   }
-  const variables = join(home, "variables.fd");
+  const variables = join(overlayDirectory, "variables.fd");
   if (!existsSync(variables)) {
     await copyFile(found.variables, variables);
   }

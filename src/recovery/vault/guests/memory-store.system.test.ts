@@ -47,7 +47,7 @@ test("a point whose memory is here is not merged, also after a restart", async (
     await sendPoint(next, `number ${count}`);
   }
   const guest = present(bench.vault?.guests[0], "a guest");
-  await guest.store.use((store) => store.tidy());
+  await guest.store.use((store) => store.compact());
   const ids = guest.points.map(({ id }) => id);
   expect(ids).toContain("one");
   expect(ids).not.toContain("number 2");

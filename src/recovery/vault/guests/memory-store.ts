@@ -7,7 +7,7 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { OpenStore } from "./open-store.ts";
 import { type GuestStore, type StoreOptions } from "../store/guest-store.ts";
 import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
-import { type Hello, nameSender, type PointSink, type ActiveCourier } from "./point-sink.ts";
+import { type Hello, formatSenderId, type PointSink, type ActiveCourier } from "./point-sink.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 export type MemoryStoreOptions = {
@@ -19,7 +19,7 @@ export type MemoryStoreOptions = {
   readonly hasPoint: (id: string) => boolean;
   readonly usedBytes: number;
   /** Records the store's size for the next start of the vault, and resolves when that is done. */
-  readonly noteUsed: (bytes: number) => Promise<void>;
+  readonly recordUsage: (bytes: number) => Promise<void>;
   readonly log: Log;
 };
 
@@ -36,7 +36,7 @@ export class MemoryStore implements PointSink {
   #courier: ActiveCourier | undefined;
   #sender = "";
   /** The id of the point whose memory is arriving now. */
-  #coming: string | undefined;
+  #incomingId: string | undefined;
 
   constructor(options: MemoryStoreOptions) {
     const { directory, points, storeOptions, log } = options;
@@ -61,41 +61,41 @@ export class MemoryStore implements PointSink {
 
   /** True if that disk point must be retained. */
   needs(id: string): boolean {
-    return id === this.#coming || this.find(id) !== undefined;
+    return id === this.#incomingId || this.find(id) !== undefined;
   }
 
-  async seat(courier: ActiveCourier, hello: Hello): Promise<boolean> {
+  async registerCourier(courier: ActiveCourier, hello: Hello): Promise<boolean> {
     const before = this.#courier;
     this.#courier = courier;
-    this.#coming = undefined;
-    await before?.leave(new VaultRefusal("StaleTerm", "another DR sender now sends the VM's memory"));
+    this.#incomingId = undefined;
+    await before?.disconnect(new VaultRefusal("StaleTerm", "another DR sender now sends the VM's memory"));
     this.#disks = hello.disks;
-    return this.#sender !== nameSender(hello);
+    return this.#sender !== formatSenderId(hello);
   }
 
-  noteSender(hello: Hello): Promise<void> {
-    this.#sender = nameSender(hello);
+  recordSender(hello: Hello): Promise<void> {
+    this.#sender = formatSenderId(hello);
     return Promise.resolve();
   }
 
-  unseat(courier: ActiveCourier): void {
+  unregisterCourier(courier: ActiveCourier): void {
     if (this.#courier === courier) {
       this.#courier = undefined;
-      this.#coming = undefined;
+      this.#incomingId = undefined;
     }
   }
 
   expect(point: string): void {
     this.#assertPoint(point);
-    this.#coming = point;
+    this.#incomingId = point;
   }
 
-  async keep(store: GuestStore, point: NewPoint): Promise<StoredPoint> {
+  async commit(store: GuestStore, point: NewPoint): Promise<StoredPoint> {
     this.#assertPoint(point.id);
-    const kept = await store.keep(point);
-    this.usedBytes = (await store.room()).usedBytes;
-    await this.#options.noteUsed(this.usedBytes);
-    return kept;
+    const stored = await store.commit(point);
+    this.usedBytes = (await store.usage()).usedBytes;
+    await this.#options.recordUsage(this.usedBytes);
+    return stored;
   }
 
   #assertPoint(id: string): void {

@@ -12,10 +12,10 @@ test("a point that completes while its store closes is listed", async () => {
   const options = { guest: "web", disks, retention: DEFAULT_RETENTION, log: silentLog };
   const open = new OpenStore(directory, [], () => options, silentLog);
   try {
-    const { store, giveBack } = await open.borrow();
-    const kept = store.keep({ id: "late", atMs: 0, epoch: 0, kind: "Crash", bytes: 0 });
-    await Promise.all([kept, open.close()]);
-    giveBack();
+    const { store, release } = await open.acquire();
+    const stored = store.commit({ id: "late", atMs: 0, epoch: 0, kind: "Crash", bytes: 0 });
+    await Promise.all([stored, open.close()]);
+    release();
     expect(open.points).toMatchObject([{ id: "late" }]);
   } finally {
     await open.close();

@@ -10,10 +10,10 @@ import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 export type StoreHandle = {
   readonly store: GuestStore;
   /** Pass the error that occurred, if any: a broken store is then reopened. */
-  readonly giveBack: (failure?: unknown) => void;
+  readonly release: (failure?: unknown) => void;
 };
 
-type Opened = { readonly store: Promise<GuestStore>; borrowersCount: number };
+type Opened = { readonly store: Promise<GuestStore>; refCount: number };
 
 const IDLE_MS = 60_000;
 
@@ -27,7 +27,7 @@ export class OpenStore {
   /** The points until the store is first opened. */
   readonly #points: readonly StoredPoint[];
   #closing: Promise<void> = Promise.resolve();
-  #idle: NodeJS.Timeout | undefined;
+  #idleTimer: NodeJS.Timeout | undefined;
 
   /** `options` is called each time the store is opened. */
   constructor(directory: string, points: readonly StoredPoint[], options: () => StoreOptions, log: Log) {
@@ -42,44 +42,44 @@ export class OpenStore {
     return this.#current?.points ?? this.#points;
   }
 
-  async borrow(): Promise<StoreHandle> {
-    clearTimeout(this.#idle);
-    const opened = (this.#opened ??= { store: this.#open(), borrowersCount: 0 });
-    opened.borrowersCount += 1;
-    let isOut = true;
-    const giveBack = (failure?: unknown): void => {
-      if (!isOut) {
+  async acquire(): Promise<StoreHandle> {
+    clearTimeout(this.#idleTimer);
+    const opened = (this.#opened ??= { store: this.#open(), refCount: 0 });
+    opened.refCount += 1;
+    let isAcquired = true;
+    const release = (failure?: unknown): void => {
+      if (!isAcquired) {
         return;
       }
-      isOut = false;
-      opened.borrowersCount -= 1;
+      isAcquired = false;
+      opened.refCount -= 1;
       if (failure instanceof VaultStoreFailure && failure.detail.code === "StoreBroken") {
         this.#drop(opened);
       }
       this.#closeWhenIdle();
     };
     try {
-      return { store: await opened.store, giveBack };
+      return { store: await opened.store, release };
     } catch (error) {
       this.#drop(opened);
       throw error;
     }
   }
 
-  async use<Result>(act: (store: GuestStore) => Promise<Result>): Promise<Result> {
-    const { store, giveBack } = await this.borrow();
+  async use<Result>(action: (store: GuestStore) => Promise<Result>): Promise<Result> {
+    const { store, release } = await this.acquire();
     try {
-      const result = await act(store);
-      giveBack();
+      const result = await action(store);
+      release();
       return result;
     } catch (error) {
-      giveBack(error);
+      release(error);
       throw error;
     }
   }
 
   async close(): Promise<void> {
-    clearTimeout(this.#idle);
+    clearTimeout(this.#idleTimer);
     if (this.#opened !== undefined) {
       this.#drop(this.#opened);
     }
@@ -94,9 +94,9 @@ export class OpenStore {
   }
 
   #closeWhenIdle(): void {
-    clearTimeout(this.#idle);
-    if (this.#opened?.borrowersCount === 0) {
-      this.#idle = setTimeout(() => void this.close(), IDLE_MS).unref();
+    clearTimeout(this.#idleTimer);
+    if (this.#opened?.refCount === 0) {
+      this.#idleTimer = setTimeout(() => void this.close(), IDLE_MS).unref();
     }
   }
 

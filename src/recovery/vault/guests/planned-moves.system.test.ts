@@ -11,10 +11,10 @@ import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
-import { type CourierConfig, type FromCourier } from "../../../replication/core/journal/recovery-order.ts";
+import { type CourierConfig, type FromCourier } from "../../../replication/core/journal/recovery-spec.ts";
 import {
-  LACK_HEAD_FILE,
-  LACK_MARKS_FILE,
+  CHANGED_BLOCKS_HEADER_FILE,
+  CHANGED_BLOCKS_MARKS_FILE,
   type ChangedBlocksHeader,
 } from "../../../replication/core/journal/source-port.ts";
 import { encodeBlocks } from "../../core/wire/vault-wire.ts";
@@ -31,7 +31,7 @@ const uid = "web";
 const name = "shop/web";
 
 let bench: VaultBench;
-let said: string[] = [];
+let messages: string[] = [];
 beforeAll(async () => {
   bench = await VaultBench.create([
     { service: "site", name: "hamburg" },
@@ -40,18 +40,18 @@ beforeAll(async () => {
   await bench.start(config);
 });
 afterAll(async () => {
-  await ask({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 }).catch(
+  await sendControl({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 }).catch(
     () => undefined,
   );
   await bench.remove();
 });
 
-async function ask<Request extends ControlRequest>(
+async function sendControl<Request extends ControlRequest>(
   request: Request,
   signal = new AbortController().signal,
 ): Promise<ControlResults[Request["tag"]]> {
   const control = new VaultControl(present(bench.vault, "the vault"));
-  const { result } = await control.carryOut(request, { onProgress: (line) => void said.push(line), signal });
+  const { result } = await control.execute(request, { onProgress: (line) => void messages.push(line), signal });
   return result as ControlResults[Request["tag"]];
 }
 
@@ -77,7 +77,7 @@ async function sendPoint(courier: VaultPeer, offset: number, id: string, lastOf?
 }
 
 /** Runs the courier's failback, and returns the disk image at the source site. */
-async function bringBack(point: { readonly number: number; readonly id: string }): Promise<Buffer> {
+async function failBackTo(point: { readonly number: number; readonly id: string }): Promise<Buffer> {
   const runDirectory = join(bench.directory, "site");
   const order = buildRecoveryOrder({
     vault: { host: "127.0.0.1", port: bench.port },
@@ -91,8 +91,8 @@ async function bringBack(point: { readonly number: number; readonly id: string }
   const child = fork(program, [], { execArgv: [], stdio: ["ignore", "ignore", "inherit", "ipc"] });
   try {
     await new Promise<void>((resolve, reject) => {
-      child.on("message", (heard: FromCourier) => {
-        if (heard.tag === "returned") {
+      child.on("message", (received: FromCourier) => {
+        if (received.tag === "returned") {
           resolve();
         }
       });
@@ -108,17 +108,17 @@ async function bringBack(point: { readonly number: number; readonly id: string }
 }
 
 /** Polls for the guest's location, as the site's agents do. */
-async function askSite(): Promise<{ readonly number: number; readonly id: string } | undefined> {
+async function pollAsSite(): Promise<{ readonly number: number; readonly id: string } | undefined> {
   const agent = await bench.connect("site", "hamburg");
-  const asked = { tag: "siteWanted", guest: uid, takesBack: true } as const;
-  const { elsewhere } = await agent.ask(asked, "site");
+  const locationRequest = { tag: "siteWanted", guest: uid, takesBack: true } as const;
+  const { elsewhere } = await agent.ask(locationRequest, "site");
   agent.close();
   return elsewhere?.returnPoint;
 }
 
-async function awaitReturnPoint(): Promise<{ readonly number: number; readonly id: string }> {
+async function awaitFailbackPoint(): Promise<{ readonly number: number; readonly id: string }> {
   for (;;) {
-    const point = await askSite();
+    const point = await pollAsSite();
     if (point !== undefined) {
       return point;
     }
@@ -136,7 +136,7 @@ function writeAtVault(directory: string, offset: number): void {
 test("a moved VM starts from its last point, and a cancelled move resumes it at its site", async () => {
   const move = { tag: "move", guest: name, by: "ann", reason: "repair" } as const;
   const ofPrimary = await connect();
-  await expect(ask(move)).rejects.toThrow(failureWith("NotAllowed/NoPoint"));
+  await expect(sendControl(move)).rejects.toThrow(failureWith("NotAllowed/NoPoint"));
   await sendPoint(ofPrimary, 0, "first");
 
   // The move is requested just while the standby takes over the sending of points.
@@ -145,7 +145,7 @@ test("a moved VM starts from its last point, and a cancelled move resumes it at 
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
   const leaving = new AbortController();
-  const calledOff = ask(move, leaving.signal);
+  const calledOff = sendControl(move, leaving.signal);
   calledOff.catch(() => undefined);
   const courier = await connect();
   const { elsewhere: former } = await Promise.race([courier.expect("site"), calledOff as Promise<never>]);
@@ -154,7 +154,7 @@ test("a moved VM starts from its last point, and a cancelled move resumes it at 
   await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Cancelled"));
   expect(await courier.expect("site")).toMatchObject({ elsewhere: null });
   // A host that missed the cancellation is released, but not one that was stopped by a start that this vault has no record of.
-  await bench.vault?.guests[0]?.change((record) => record);
+  await bench.vault?.guests[0]?.updateRecord((record) => record);
   const agent = await bench.connect("site", "hamburg");
   const { generation, at } = present(former, "the move");
   const query = { tag: "siteWanted", guest: uid, takesBack: false } as const;
@@ -163,7 +163,7 @@ test("a moved VM starts from its last point, and a cancelled move resumes it at 
   expect(await agent.ask({ ...query, superseded: unknown }, "refused")).toMatchObject({ code: "NotFound" });
   agent.close();
 
-  const moved = ask(move);
+  const moved = sendControl(move);
   const { elsewhere } = await courier.expect("site");
   await sendPoint(courier, MIB, "not the last one");
   await sendPoint(courier, 2 * MIB, "of the move before", former?.at);
@@ -171,7 +171,7 @@ test("a moved VM starts from its last point, and a cancelled move resumes it at 
   expect(await courier.expect("superseded")).toMatchObject({ isPlanned: true, reason: "repair" });
   const { directory } = await moved;
   expect(present(bench.vault, "the vault").guests[0]?.record.start?.run).toMatchObject({ directory, point: 4 });
-  await expect(ask(move)).rejects.toThrow(failureWith("NotAllowed/AlreadyStarted"));
+  await expect(sendControl(move)).rejects.toThrow(failureWith("NotAllowed/AlreadyStarted"));
 });
 
 test("a failback transfers only the changes, and the report lists both moves", async () => {
@@ -179,38 +179,38 @@ test("a failback transfers only the changes, and the report lists both moves", a
   mkdirSync(runDirectory);
   writeFileSync(join(runDirectory, "root.raw"), disk);
   // The state of a paused guest: only one granule was written since the last point.
-  const head: ChangedBlocksHeader = {
+  const header: ChangedBlocksHeader = {
     version: 1,
     disks: [{ id: "root", bytes: diskBytes }],
     points: ["last"],
     writer: null,
   };
-  writeFileSync(join(runDirectory, LACK_HEAD_FILE), JSON.stringify(head));
+  writeFileSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), JSON.stringify(header));
   const marks = Buffer.alloc(diskBytes / GRANULE_BYTES / 8);
   marks[15] = 1;
-  writeFileSync(join(runDirectory, LACK_MARKS_FILE), marks);
+  writeFileSync(join(runDirectory, CHANGED_BLOCKS_MARKS_FILE), marks);
   const site = Buffer.from(disk);
   site.fill(9, 15 * 8 * GRANULE_BYTES, 15 * 8 * GRANULE_BYTES + 512);
   writeFileSync(join(runDirectory, "root.raw"), site);
 
-  const back = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
-  await expect(ask(back)).rejects.toThrow(failureWith("NotAllowed/NoHost", "hamburg", "shop/web"));
-  await askSite();
+  const failback = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
+  await expect(sendControl(failback)).rejects.toThrow(failureWith("NotAllowed/NoHost", "hamburg", "shop/web"));
+  await pollAsSite();
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
-  const { directory } = await ask(stop);
+  const { directory } = await sendControl(stop);
   writeAtVault(directory ?? "", 5 * MIB);
-  const returned = ask(back);
-  const heard = await bringBack(await awaitReturnPoint());
-  expect(heard.equals(disk)).toBe(true);
+  const returned = sendControl(failback);
+  const received = await failBackTo(await awaitFailbackPoint());
+  expect(received.equals(disk)).toBe(true);
   const { readBytes } = await returned;
   expect(readBytes).toBeGreaterThan(0);
   expect(readBytes).toBeLessThan(2 * GRANULE_BYTES);
   expect(existsSync(directory ?? "")).toBe(false);
-  expect(JSON.parse(readFileSync(join(runDirectory, LACK_HEAD_FILE), "utf8"))).toMatchObject({ writer: null });
+  expect(JSON.parse(readFileSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), "utf8"))).toMatchObject({ writer: null });
 
   const courier = await connect();
   courier.close();
-  const [row] = await ask({ tag: "report", sinceMs: 0 });
+  const [row] = await sendControl({ tag: "report", sinceMs: 0 });
   expect(row?.moves).toMatchObject([
     { tag: "moved", by: "ann", reason: "repair", point: 4 },
     { tag: "returned", by: "ann", point: 5, bytes: readBytes },
@@ -218,32 +218,32 @@ test("a failback transfers only the changes, and the report lists both moves", a
 });
 
 test("the writes of a running VM are pre-copied, and the rest follows after it stops", async () => {
-  await askSite();
+  await pollAsSite();
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
-  const { directory } = await ask(start);
-  await ask({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
+  const { directory } = await sendControl(start);
+  await sendControl({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
   writeAtVault(directory, 4 * MIB);
-  await ask(start);
-  await askSite();
-  said = [];
-  const returned = ask({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
-  const first = await awaitReturnPoint();
+  await sendControl(start);
+  await pollAsSite();
+  messages = [];
+  const returned = sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  const first = await awaitFailbackPoint();
   expect(present(bench.vault, "the vault").guests[0]?.record.start?.run?.isWanted).toBe(true);
-  expect((await bringBack(first)).equals(disk)).toBe(true);
+  expect((await failBackTo(first)).equals(disk)).toBe(true);
   await returned;
   // Transfer progress is reported periodically.
-  const steps = said.filter((line) => !line.includes("MiB"));
+  const steps = messages.filter((line) => !line.includes("MiB"));
   expect(steps.join("; ")).toEqual(textWith("shop/web", "hamburg", varying(/\d+/g)));
 });
 
 test("after a power loss the changes are found by hashes, and a repeated command resumes", async () => {
-  await askSite();
+  await pollAsSite();
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
-  const { directory } = await ask(start);
-  await ask({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
+  const { directory } = await sendControl(start);
+  await sendControl({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
   writeAtVault(directory, 6 * MIB);
   const runDirectory = join(bench.directory, "site");
-  [LACK_HEAD_FILE, LACK_MARKS_FILE].forEach((file) => {
+  [CHANGED_BLOCKS_HEADER_FILE, CHANGED_BLOCKS_MARKS_FILE].forEach((file) => {
     rmSync(join(runDirectory, file));
   });
   const site = Buffer.from(disk);
@@ -251,48 +251,48 @@ test("after a power loss the changes are found by hashes, and a repeated command
   writeFileSync(join(runDirectory, "root.raw"), site);
 
   const leaving = new AbortController();
-  const back = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
-  const first = ask(back, leaving.signal);
+  const failback = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
+  const first = sendControl(failback, leaving.signal);
   first.catch(() => undefined);
-  const point = await awaitReturnPoint();
+  const point = await awaitFailbackPoint();
   leaving.abort(new Error("left"));
   await expect(first).rejects.toThrow("left");
   await bench.stop();
   await bench.start(config);
-  await askSite();
-  said = [];
-  const again = ask(back);
+  await pollAsSite();
+  messages = [];
+  const again = sendControl(failback);
   // A restarted courier is configured with the point at which the failback began.
-  expect((await bringBack({ number: point.number - 1, id: "ahead" })).equals(disk)).toBe(true);
+  expect((await failBackTo({ number: point.number - 1, id: "ahead" })).equals(disk)).toBe(true);
   const { readBytes } = await again;
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
-  expect(said).toContainEqual(textWith("hamburg", String(point.number), varying(/\d+/)));
+  expect(messages).toContainEqual(textWith("hamburg", String(point.number), varying(/\d+/)));
 });
 
 test("a VM is not given back if a failback starts while it shuts down", async () => {
-  await ask({ tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true });
+  await sendControl({ tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true });
   const { guests, starts } = present(bench.vault, "the vault");
   const guest = present(guests[0], "a guest");
   const stopped = starts.stop(guest, { by: "ann", isForced: true, patienceMs: 0, givesBack: true });
   const returning = { number: 1, id: "first", by: "bob", since: new Date().toISOString(), isAhead: true };
-  await guest.change((record) => ({ ...record, start: record.start && { ...record.start, returning } }));
+  await guest.updateRecord((record) => ({ ...record, start: record.start && { ...record.start, returning } }));
   await expect(stopped).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
-  await guest.change((record) => ({ ...record, start: null }));
+  await guest.updateRecord((record) => ({ ...record, start: null }));
 });
 
 test("a VM is not given back to a site with a partial failback, even after another start", async () => {
-  await askSite();
+  await pollAsSite();
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
-  await ask(start);
-  await ask(stop);
-  const calledOff = ask({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  await sendControl(start);
+  await sendControl(stop);
+  const calledOff = sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
   calledOff.catch(() => undefined);
-  await awaitReturnPoint();
-  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
-  await ask(start);
+  await awaitFailbackPoint();
+  await expect(sendControl({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
+  await sendControl(start);
   await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Restarted", "shop/web"));
-  await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
+  await expect(sendControl({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
 });
 
 test("exports and cluster recoveries include the writes of a stopped run", async () => {
@@ -307,15 +307,15 @@ test("exports and cluster recoveries include the writes of a stopped run", async
     });
   const exportDisk = async (): Promise<void> => {
     const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
-    const { stream } = await new VaultControl(vault).carryOut(
+    const { stream } = await new VaultControl(vault).execute(
       { tag: "export", guest: name, point: {}, disk: null },
       call,
     );
     await stream?.end();
   };
-  await ask(stop).catch(() => undefined); // The test before leaves it running.
-  const { directory } = await ask(start);
-  await ask(stop);
+  await sendControl(stop).catch(() => undefined); // The test before leaves it running.
+  const { directory } = await sendControl(start);
+  await sendControl(stop);
   writeAtVault(directory, 2 * MIB);
   await exportDisk();
   expect(await readNewest(2 * MIB)).toEqual(disk.subarray(2 * MIB, 2 * MIB + 4096));
@@ -323,8 +323,8 @@ test("exports and cluster recoveries include the writes of a stopped run", async
   await exportDisk();
   expect(guest.points[0]?.id).toBe(exported?.id);
 
-  await ask(start);
-  await ask(stop);
+  await sendControl(start);
+  await sendControl(stop);
   writeAtVault(directory, 3 * MIB);
   const admin = await bench.connect("operator", "admin");
   await admin.ask({ tag: "startWanted", guest: uid, by: "ann", reason: "the cluster is built" }, "started");

@@ -11,9 +11,9 @@
  */
 import { rm } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { writeAge } from "../../../lib/age.ts";
+import { formatAge } from "../../../lib/age.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { type GuestReturn, type GuestRunRecord } from "./guest-record.ts";
+import { type FailbackOffer, type GuestRunRecord } from "./guest-record.ts";
 import { type GuestStarts } from "./guest-starts.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { type VaultGuest } from "./vault-guest.ts";
@@ -27,11 +27,11 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 export type MoveRequest = {
   readonly by: string;
   readonly reason: string;
-  readonly onProgress: (says: string) => void;
+  readonly onProgress: (message: string) => void;
   /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 };
-export type ReturnRequest = Omit<MoveRequest, "reason"> & {
+export type VaultFailbackRequest = Omit<MoveRequest, "reason"> & {
   /** Powers the guest off instead of shutting it down. */
   readonly isForced: boolean;
   readonly patienceMs: number;
@@ -39,7 +39,7 @@ export type ReturnRequest = Omit<MoveRequest, "reason"> & {
 };
 
 export type MovedGuest = { readonly run: GuestRunRecord; readonly bytes: number; readonly durationSeconds: number };
-export type ReturnedGuest = {
+export type VaultFailbackResult = {
   /** The bytes transferred, out of the `diskBytes` that the guest's disks have. */
   readonly readBytes: number;
   readonly diskBytes: number;
@@ -49,27 +49,27 @@ export type ReturnedGuest = {
 /** If the last point has not arrived by then, the move is cancelled. */
 export const MOVE_MS_MAX = 15 * 60_000;
 /** The validity of a host's poll for the guest's location. Hosts poll every 20 s. */
-export const TAKES_BACK_MS = 60_000;
+export const FAILBACK_POLL_VALID_MS = 60_000;
 /** When the other side of a pair takes over the sending of points, no courier is connected for a moment. */
 const COURIER_CHANGE_MS = 15_000;
-const LOOK_MS = 500;
-const TELL_MS = 10_000;
+const POLL_INTERVAL_MS = 500;
+const PROGRESS_INTERVAL_MS = 10_000;
 const MOVE_FIX = "the VM stays at its site; repeat the move when the site has sent a full copy";
-const RETURN_FIX = "restore the layer from a backup and run verify, or repeat failback with --allow-damaged";
+const FAILBACK_FIX = "restore the layer from a backup and run verify, or repeat failback with --allow-damaged";
 
 /** An operator reads no progress, and retries after a disconnect. */
-const UNWATCHED = { onProgress: (): void => undefined, signal: new AbortController().signal };
+const UNATTENDED = { onProgress: (): void => undefined, signal: new AbortController().signal };
 
-const refuse = (subcode: string, says: string): never => {
-  throw new VaultRefusal("NotAllowed", says).withSubcode(subcode);
+const refuse = (subcode: string, message: string): never => {
+  throw new VaultRefusal("NotAllowed", message).withSubcode(subcode);
 };
 const secondsSince = (ms: number): number => Math.round((Date.now() - ms) / 100) / 10;
 
 /** Resolves when a courier of the guest is connected, or the last one has been gone for longer than a change of couriers takes. */
 async function awaitCourier(guest: VaultGuest): Promise<void> {
-  const untilMs = monotonicMs() + COURIER_CHANGE_MS - (Date.now() - guest.heardAtMs);
+  const untilMs = monotonicMs() + COURIER_CHANGE_MS - (Date.now() - guest.lastSeenAtMs);
   while (!guest.isConnected && guest.record.start === null && monotonicMs() < untilMs) {
-    await sleep(LOOK_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
 }
 
@@ -77,12 +77,12 @@ export class PlannedMoves {
   readonly #starts: GuestStarts;
   readonly #log: Log;
   readonly #moving = new Set<VaultGuest>();
-  readonly #returns = new Map<VaultGuest, ReturnUnderWay>();
+  readonly #failbacks = new Map<VaultGuest, ActiveFailback>();
   /** For guests that still run here, the ids of the points that their sites have received by now. */
   readonly #arrived = new Set<string>();
-  readonly #end = new AbortController();
+  readonly #onAbort = new AbortController();
   /** For each failback, the guest's `readBytes` when it was requested. */
-  readonly #readBefore = new WeakMap<GuestReturn, number>();
+  readonly #readBefore = new WeakMap<FailbackOffer, number>();
 
   constructor(starts: GuestStarts, log: Log) {
     this.#starts = starts;
@@ -97,10 +97,10 @@ export class PlannedMoves {
     try {
       request.onProgress(`${guest.name} keeps running while its launch is tested here`);
       const newest = present(guest.points[0], "a movable guest has a point");
-      await this.#starts.rehearse(guest, newest);
+      await this.#starts.dryRun(guest, newest);
       request.onProgress("checking the newest point against its hashes");
-      await checkPoint(guest, (guest.points[0] ?? newest).number, AbortSignal.any([request.signal, this.#end.signal]));
-      return await this.#carryOut(guest, request);
+      await checkPoint(guest, (guest.points[0] ?? newest).number, AbortSignal.any([request.signal, this.#onAbort.signal]));
+      return await this.#executeMove(guest, request);
     } finally {
       guest.endMove();
       this.#moving.delete(guest);
@@ -111,7 +111,7 @@ export class PlannedMoves {
    * Moves the guest to a cluster that reads its points from here. Resolves with the guest's generation when its last
    * point has arrived. It may be called again, for example by an operator that has restarted.
    */
-  async moveElsewhere(guest: VaultGuest, by: string, reason: string): Promise<number> {
+  async moveToCluster(guest: VaultGuest, by: string, reason: string): Promise<number> {
     const { start } = guest.record;
     if (start?.isPlanned === true && start.run === null) {
       return start.generation;
@@ -120,7 +120,7 @@ export class PlannedMoves {
     this.#assertMovable(guest);
     this.#moving.add(guest);
     try {
-      const { point, durationSeconds } = await this.#stopAtSource(guest, { by, reason, ...UNWATCHED });
+      const { point, durationSeconds } = await this.#stopAtSource(guest, { by, reason, ...UNATTENDED });
       const generation = await guest.supersede({ by, reason, run: null, isPlanned: true });
       const moved = { point: point.number, durationSeconds, bytes: point.bytes };
       await guest.history.add({ tag: "moved", at: new Date().toISOString(), by, reason, ...moved });
@@ -135,47 +135,47 @@ export class PlannedMoves {
    * Fails the guest back to its source site. Throws a {@link VaultRefusal} with the remedy. A client's disconnect does
    * not cancel the failback, and a repeated request attaches to it.
    */
-  async bringBack(guest: VaultGuest, request: ReturnRequest): Promise<ReturnedGuest> {
-    const under = this.#returns.get(guest) ?? this.#startReturn(guest, request);
-    under.listeners.add(request.onProgress);
+  async failBack(guest: VaultGuest, request: VaultFailbackRequest): Promise<VaultFailbackResult> {
+    const active = this.#failbacks.get(guest) ?? this.#startFailback(guest, request);
+    active.listeners.add(request.onProgress);
     try {
-      return await orLeft(under.done, request.signal);
+      return await rejectOnAbort(active.done, request.signal);
     } finally {
-      under.listeners.delete(request.onProgress);
+      active.listeners.delete(request.onProgress);
     }
   }
 
-  #startReturn(guest: VaultGuest, request: ReturnRequest): ReturnUnderWay {
+  #startFailback(guest: VaultGuest, request: VaultFailbackRequest): ActiveFailback {
     const listeners = new Set([request.onProgress]);
-    const onProgress = (says: string): void => {
-      listeners.forEach((tell) => {
-        tell(says);
+    const onProgress = (message: string): void => {
+      listeners.forEach((listener) => {
+        listener(message);
       });
     };
-    const done = this.#return(guest, { ...request, onProgress }).finally(() => {
-      this.#returns.delete(guest);
+    const done = this.#runFailback(guest, { ...request, onProgress }).finally(() => {
+      this.#failbacks.delete(guest);
     });
     done.catch((error: unknown) => {
       guest.log.warn({ error }, "the failback did not complete");
     });
-    const under = { done, listeners };
-    this.#returns.set(guest, under);
-    return under;
+    const active = { done, listeners };
+    this.#failbacks.set(guest, active);
+    return active;
   }
 
-  async #return(guest: VaultGuest, request: ReturnRequest): Promise<ReturnedGuest> {
-    assertReturnable(guest);
+  async #runFailback(guest: VaultGuest, request: VaultFailbackRequest): Promise<VaultFailbackResult> {
+    assertCanFailBack(guest);
     if (request.allowsDamage === true) {
-      await guest.change((record) => ({ ...record, start: record.start && { ...record.start, returnsDamaged: true } }));
+      await guest.updateRecord((record) => ({ ...record, start: record.start && { ...record.start, returnsDamaged: true } }));
     }
-    assertReturnIntact(guest);
+    assertFailbackIntact(guest);
     await this.#awaitHost(guest, request);
     const readBefore = guest.readBytes;
-    await this.#sendAhead(guest, request);
+    await this.#preCopy(guest, request);
     const known = guest.record.start?.returning;
     // The run still exists, so a point of it that was damaged since is recreated.
     const isFinal = known !== undefined && known.isAhead !== true && !guest.damagedPoints.includes(known.number);
-    const returning = isFinal ? known : await this.#endHere(guest, request);
+    const returning = isFinal ? known : await this.#stopAndCommit(guest, request);
     this.#readBefore.set(returning, readBefore);
     await this.#awaitSite(guest, returning, request);
     const diskBytes = guest.record.disks.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -184,32 +184,32 @@ export class PlannedMoves {
   }
 
   /** Right after a move, the guest's hosts have not polled for it yet. */
-  async #awaitHost(guest: VaultGuest, { patienceMs, onProgress }: ReturnRequest): Promise<void> {
+  async #awaitHost(guest: VaultGuest, { patienceMs: timeoutMs, onProgress }: VaultFailbackRequest): Promise<void> {
     const { site } = guest.record;
-    const deadlineMs = monotonicMs() + Math.min(patienceMs, TAKES_BACK_MS);
-    const isAsked = (): boolean => elapsedSince(guest.takesBackAtMs, Date.now()) <= TAKES_BACK_MS;
-    if (!isAsked()) {
+    const deadlineMs = monotonicMs() + Math.min(timeoutMs, FAILBACK_POLL_VALID_MS);
+    const isSitePolling = (): boolean => elapsedSince(guest.failbackPolledAtMs, Date.now()) <= FAILBACK_POLL_VALID_MS;
+    if (!isSitePolling()) {
       onProgress(`waiting for a host of ${site} to poll for ${guest.name}`);
     }
-    while (!isAsked()) {
+    while (!isSitePolling()) {
       if (monotonicMs() >= deadlineMs) {
-        const says = `no host of ${site} is polling for ${guest.name}`;
+        const message = `no host of ${site} is polling for ${guest.name}`;
         refuse(
           "NoHost",
-          `${says}: check that an agent there has this VM and can reach the vault, then repeat the command`,
+          `${message}: check that an agent there has this VM and can reach the vault, then repeat the command`,
         );
       }
-      await sleep(LOOK_MS);
-      this.#end.signal.throwIfAborted();
+      await sleep(POLL_INTERVAL_MS);
+      this.#onAbort.signal.throwIfAborted();
     }
   }
 
   /** Sends most of what the guest has written here while it still runs. */
-  async #sendAhead(guest: VaultGuest, request: ReturnRequest): Promise<void> {
+  async #preCopy(guest: VaultGuest, request: VaultFailbackRequest): Promise<void> {
     if (guest.record.start?.returning !== undefined) {
       return;
     }
-    const files = await this.#starts.cut(guest).catch((error: unknown) => {
+    const files = await this.#starts.snapshotDisks(guest).catch((error: unknown) => {
       guest.log.warn({ error }, "cannot snapshot the disks of the running VM: all changes will be sent after it stops");
       return undefined;
     });
@@ -218,17 +218,17 @@ export class PlannedMoves {
       return;
     }
     request.onProgress(`sending the changes of ${guest.name} while it keeps running`);
-    const { number, id } = await guest.keepRun({ base, files });
+    const { number, id } = await guest.commitRun({ base, files });
     const returning = { number, id, by: request.by, since: new Date().toISOString(), isAhead: true };
     await this.#offer(guest, returning, true);
     await this.#awaitSite(guest, returning, request);
   }
 
   /** Allows the site to sync its disks to that point. */
-  async #offer(guest: VaultGuest, returning: GuestReturn, isWanted: boolean): Promise<void> {
-    await guest.change((record) => {
+  async #offer(guest: VaultGuest, returning: FailbackOffer, shouldRun: boolean): Promise<void> {
+    await guest.updateRecord((record) => {
       const { start } = record;
-      if (start?.run?.isWanted !== isWanted) {
+      if (start?.run?.isWanted !== shouldRun) {
         throw new VaultRefusal("NotAllowed", `${guest.name} was started or stopped here in the meantime`);
       }
       return { ...record, start: { ...start, returning } };
@@ -237,7 +237,7 @@ export class PlannedMoves {
   }
 
   /** Called when the guest's site reports that its disks hold that point. */
-  async takeBack(guest: VaultGuest, point: number): Promise<void> {
+  async confirmFailbackPoint(guest: VaultGuest, point: number): Promise<void> {
     const { start } = guest.record;
     if (start === null) {
       return; // The site is retrying because our first response was lost.
@@ -250,9 +250,9 @@ export class PlannedMoves {
       this.#arrived.add(returning.id);
       return;
     }
-    await guest.change((record) => ({ ...record, start: null }));
+    await guest.updateRecord((record) => ({ ...record, start: null }));
     const readBytes = guest.readBytes - (this.#readBefore.get(returning) ?? guest.readBytes);
-    await noteReturned(guest, returning, readBytes);
+    await recordFailback(guest, returning, readBytes);
     if (run !== null) {
       await rm(run.directory, { recursive: true, force: true }); // The point has all of it.
     }
@@ -260,7 +260,7 @@ export class PlannedMoves {
 
   /** Interrupts the failbacks in progress. They resume when requested again. */
   close(): void {
-    this.#end.abort(
+    this.#onAbort.abort(
       new VaultRefusal("NotAllowed", "the vault is shutting down; repeat the command when it is running again"),
     );
   }
@@ -280,7 +280,7 @@ export class PlannedMoves {
       refuse("MoveInProgress", `${guest.name} is already being moved`);
     }
     if (!guest.isConnected) {
-      const silence = writeAge(Date.now() - guest.heardAtMs);
+      const silence = formatAge(Date.now() - guest.lastSeenAtMs);
       refuse(
         "SiteSilent",
         `the site of ${guest.name} has been silent for ${silence}: fix the WAN link, or use start if the site is lost`,
@@ -292,11 +292,11 @@ export class PlannedMoves {
     assertIntact(guest, guest.points[0]?.number, MOVE_FIX);
   }
 
-  async #carryOut(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
+  async #executeMove(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
     const { by, reason } = request;
     const { point } = await this.#stopAtSource(guest, request);
     const run = await this.#starts.start(guest, { from: point, by, reason, isForced: true, isPlanned: true });
-    const durationSeconds = sinceSource(guest, point);
+    const durationSeconds = secondsSincePause(guest, point);
     const moved = { point: point.number, durationSeconds, bytes: point.bytes };
     await guest.history.add({ tag: "moved", at: new Date().toISOString(), by, reason, ...moved });
     return { run, bytes: point.bytes, durationSeconds };
@@ -316,19 +316,19 @@ export class PlannedMoves {
         signal.aborted ? "Cancelled" : "TimedOut",
         signal.aborted
           ? "the move was cancelled; the VM continues at its site"
-          : `its last point did not arrive within ${writeAge(MOVE_MS_MAX)}: the VM continues at its site; check the hosts there for the cause`,
+          : `its last point did not arrive within ${formatAge(MOVE_MS_MAX)}: the VM continues at its site; check the hosts there for the cause`,
       );
     }
     assertIntact(guest, point.number, MOVE_FIX);
-    return { point, durationSeconds: sinceSource(guest, point) };
+    return { point, durationSeconds: secondsSincePause(guest, point) };
   }
 
   /** Resolves when all of the guest's writes here are in a point. */
-  async #endHere(guest: VaultGuest, request: ReturnRequest): Promise<GuestReturn> {
-    const { by, isForced, patienceMs, onProgress } = request;
+  async #stopAndCommit(guest: VaultGuest, request: VaultFailbackRequest): Promise<FailbackOffer> {
+    const { by, isForced, patienceMs: timeoutMs, onProgress } = request;
     if (this.#starts.stateOf(guest) !== undefined) {
       onProgress(`${guest.name} is ${isForced ? "powered off" : "shut down"} here`);
-      await this.#starts.stop(guest, { by, isForced, patienceMs, givesBack: false });
+      await this.#starts.stop(guest, { by, isForced, patienceMs: timeoutMs, givesBack: false });
     }
     const since = new Date().toISOString();
     const { run, returning: ahead } = guest.record.start ?? {};
@@ -337,20 +337,20 @@ export class PlannedMoves {
     }
     onProgress("creating a recovery point from its changes");
     const { point: base, disks, cuts = [] } = run;
-    const { number, id } = await guest.keepRun({ base, files: [...cuts, disks], keptAs: ahead?.id });
+    const { number, id } = await guest.commitRun({ base, files: [...cuts, disks], committedAs: ahead?.id });
     const returning = { number, id, by, since };
     await this.#offer(guest, returning, false);
     return returning;
   }
 
   /** Resolves when its site has the point. */
-  async #awaitSite(guest: VaultGuest, returning: GuestReturn, { onProgress }: ReturnRequest): Promise<void> {
+  async #awaitSite(guest: VaultGuest, returning: FailbackOffer, { onProgress }: VaultFailbackRequest): Promise<void> {
     const { name, record } = guest;
     const readBefore = guest.readBytes;
-    let toldAtMs = Date.now();
+    let reportedAtMs = Date.now();
     onProgress(`${record.site} is syncing its disks to point ${returning.number}`);
     for (;;) {
-      this.#end.signal.throwIfAborted();
+      this.#onAbort.signal.throwIfAborted();
       const { start } = guest.record;
       if (start === null || this.#arrived.delete(returning.id)) {
         return;
@@ -361,17 +361,17 @@ export class PlannedMoves {
       if (start.returnsDamaged !== true) {
         assertIntact(guest, returning.number, "repeat failback, which creates a new point of the VM's disks");
       }
-      if (elapsedSince(toldAtMs, Date.now()) >= TELL_MS) {
-        toldAtMs = Date.now();
+      if (elapsedSince(reportedAtMs, Date.now()) >= PROGRESS_INTERVAL_MS) {
+        reportedAtMs = Date.now();
         onProgress(`${((guest.readBytes - readBefore) / 2 ** 20).toFixed(1)} MiB transferred`);
       }
-      await sleep(LOOK_MS);
+      await sleep(POLL_INTERVAL_MS);
     }
   }
 }
 
 /** Records a completed failback in the guest's history and log. `readBytes` is its transfer size. */
-export async function noteReturned(guest: VaultGuest, returning: GuestReturn, readBytes: number): Promise<void> {
+export async function recordFailback(guest: VaultGuest, returning: FailbackOffer, readBytes: number): Promise<void> {
   const { number: point, by, since } = returning;
   await guest.history.add({
     tag: "returned",
@@ -385,44 +385,44 @@ export async function noteReturned(guest: VaultGuest, returning: GuestReturn, re
   guest.log.warn({ by, point, readBytes }, "failback completed");
 }
 
-type ReturnUnderWay = {
-  readonly done: Promise<ReturnedGuest>;
-  readonly listeners: Set<(says: string) => void>;
+type ActiveFailback = {
+  readonly done: Promise<VaultFailbackResult>;
+  readonly listeners: Set<(message: string) => void>;
 };
 
 /** The seconds since the guest was paused at its source. */
-const sinceSource = (guest: VaultGuest, { at }: StoredPoint): number =>
+const secondsSincePause = (guest: VaultGuest, { at }: StoredPoint): number =>
   secondsSince(Date.parse(at) - guest.record.sourceAheadMs);
 
-function assertReturnable(guest: VaultGuest): void {
+function assertCanFailBack(guest: VaultGuest): void {
   const { start, site } = guest.record;
   if (start === null) {
     return refuse("NotStarted", `${guest.name} is at its site, ${site}`);
   }
   if (start.run === null) {
-    const says = `${guest.name} was started in a cluster by ${start.by}, and the vault does not have its current data`;
-    refuse("StartedInCluster", `${says}: fail it back from there, with kubectl twinrun recovery failback`);
+    const message = `${guest.name} was started in a cluster by ${start.by}, and the vault does not have its current data`;
+    refuse("StartedInCluster", `${message}: fail it back from there, with kubectl twinrun recovery failback`);
   }
 }
 
-function assertReturnIntact(guest: VaultGuest): void {
+function assertFailbackIntact(guest: VaultGuest): void {
   const { start } = guest.record;
   if (start?.returnsDamaged !== true) {
-    assertIntact(guest, start?.run?.point, RETURN_FIX);
+    assertIntact(guest, start?.run?.point, FAILBACK_FIX);
   }
 }
 
 /** Rejects when the client disconnects. */
-async function orLeft<Result>(done: Promise<Result>, signal: AbortSignal): Promise<Result> {
+async function rejectOnAbort<Result>(done: Promise<Result>, signal: AbortSignal): Promise<Result> {
   const { promise, reject } = Promise.withResolvers<never>();
-  const leave = (): void => {
+  const onAbort = (): void => {
     reject(signal.reason as Error);
   };
-  signal.addEventListener("abort", leave);
+  signal.addEventListener("abort", onAbort);
   try {
     return await Promise.race([done, promise]);
   } finally {
-    signal.removeEventListener("abort", leave);
+    signal.removeEventListener("abort", onAbort);
   }
 }
 
@@ -431,15 +431,15 @@ export async function awaitLastPoint(
   last: Promise<StoredPoint>,
   signal: AbortSignal,
 ): Promise<StoredPoint | undefined> {
-  const over = AbortSignal.any([signal, AbortSignal.timeout(MOVE_MS_MAX)]);
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(MOVE_MS_MAX)]);
   const { promise, resolve } = Promise.withResolvers<undefined>();
-  const end = (): void => {
+  const onAbort = (): void => {
     resolve(undefined);
   };
-  over.addEventListener("abort", end);
+  deadline.addEventListener("abort", onAbort);
   try {
-    return over.aborted ? undefined : await Promise.race([last, promise]);
+    return deadline.aborted ? undefined : await Promise.race([last, promise]);
   } finally {
-    over.removeEventListener("abort", end);
+    deadline.removeEventListener("abort", onAbort);
   }
 }

@@ -14,7 +14,7 @@ export type PointSelector = {
 
 type Guest = { readonly name: string; readonly points: readonly StoredPoint[] };
 
-export const namesPoint = ({ number, atMs }: PointSelector): boolean => number !== undefined || atMs !== undefined;
+export const isExplicitSelector = ({ number, atMs }: PointSelector): boolean => number !== undefined || atMs !== undefined;
 
 /** Throws a {@link VaultRefusal}. `warn` is called if damaged points are skipped, or one is selected. */
 export function selectPoint(guest: Guest, selector: PointSelector, warn: (line: string) => void): StoredPoint {
@@ -34,17 +34,17 @@ export function selectPoint(guest: Guest, selector: PointSelector, warn: (line: 
     );
   }
   if (point.damage !== undefined) {
-    warn(`warning: ${describeDamage(guest.name, point)}`);
+    warn(`warning: ${formatPointDamage(guest.name, point)}`);
   }
   return point;
 }
 
-export const describeDamage = (name: string, { number, damage }: StoredPoint): string =>
+export const formatPointDamage = (name: string, { number, damage }: StoredPoint): string =>
   `point ${number} of ${name} is damaged (${damage?.problem ?? ""})`;
 
 /** The wire has no code for damage. Readers of all releases treat NotFound as final. */
 const refuseDamaged = (name: string, point: StoredPoint, fix: string): VaultRefusal =>
-  new VaultRefusal("NotFound", `${describeDamage(name, point)}: ${fix}`).withSubcode("PointDamaged");
+  new VaultRefusal("NotFound", `${formatPointDamage(name, point)}: ${fix}`).withSubcode("PointDamaged");
 
 /** Throws if the point with this number is marked as damaged. */
 export function assertIntact({ name, points }: Guest, number: number | undefined, fix: string): void {

@@ -1,5 +1,5 @@
 /** Destination of a courier's writes (the disk store or the memory store), and the vault's handle on that courier. */
-import { type Whereabouts } from "../../../replication/core/journal/recovery-order.ts";
+import { type GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
 import { type ToVault } from "../../core/wire/vault-wire.ts";
 import { type OpenStore } from "./open-store.ts";
 import { type GuestStore } from "../store/guest-store.ts";
@@ -9,7 +9,7 @@ import { type VaultRefusal } from "./vault-refusal.ts";
 export type Hello = Extract<ToVault, { readonly tag: "hello" }>;
 
 /** Couriers of the same node and term send from the same disks, so each may continue what the previous one began. */
-export const nameSender = ({ node, term }: Hello): string => `${node} ${term}`;
+export const formatSenderId = ({ node, term }: Hello): string => `${node} ${term}`;
 
 /** Metadata of an arriving point that is not stored with it. `lastOf`: see `pointEnd`. */
 export type PointArrival = { readonly lastOf: string | undefined; readonly incompressibleBytes: number };
@@ -17,11 +17,11 @@ export type PointArrival = { readonly lastOf: string | undefined; readonly incom
 /** The courier whose points the vault currently accepts. */
 export interface ActiveCourier {
   /** Disconnects it with this reason. Resolves when its last write has ended. */
-  leave(refusal: VaultRefusal): Promise<void>;
+  disconnect(refusal: VaultRefusal): Promise<void>;
   /** Notifies it that another site now runs the guest. */
   supersede(): void;
   /** Announces a planned move to the vault's site, or cancels it with null. */
-  tellSite(elsewhere: Whereabouts | null): void;
+  sendLocation(location: GuestLocation | null): void;
 }
 
 /** Stores the points of a guest's disks, or of its memory. */
@@ -33,12 +33,12 @@ export interface PointSink {
    * Makes this the only active courier. Resolves with true if another courier sent before, so that the data received
    * since the latest point may be inconsistent with what follows.
    */
-  seat(courier: ActiveCourier, hello: Hello): Promise<boolean>;
+  registerCourier(courier: ActiveCourier, hello: Hello): Promise<boolean>;
   /**
    * Attributes all further writes to this courier. Call it only after another courier's writes were dropped: a vault
    * that exits in between would attribute them to this courier, and commit them in its next point.
    */
-  noteSender(hello: Hello): Promise<void>;
-  unseat(courier: ActiveCourier): void;
-  keep(store: GuestStore, point: NewPoint, arrival: PointArrival): Promise<StoredPoint>;
+  recordSender(hello: Hello): Promise<void>;
+  unregisterCourier(courier: ActiveCourier): void;
+  commit(store: GuestStore, point: NewPoint, arrival: PointArrival): Promise<StoredPoint>;
 }

@@ -12,11 +12,11 @@ import { clipParts, splitParts } from "../store/disk-parts.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { type PointReader } from "../store/point-reader.ts";
 
-const PIECE_BYTES = 1024 * 1024;
-const READ_BYTES = 32 * PIECE_BYTES;
-const LISTED_BYTES = 256 * PIECE_BYTES;
+const CHUNK_BYTES = 1024 * 1024;
+const READ_BYTES = 32 * CHUNK_BYTES;
+const LISTED_BYTES = 256 * CHUNK_BYTES;
 const GAP_BYTES_MAX = 2 * 1024 ** 3;
-const ZEROS = Buffer.alloc(PIECE_BYTES);
+const ZEROS = Buffer.alloc(CHUNK_BYTES);
 const compress = promisify(zstdCompress);
 const FAST = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
@@ -26,9 +26,9 @@ export async function* streamPart(reader: PointReader, disk: number, part: DiskR
   const end = part.offset + part.bytes;
   let zerosFrom = part.offset;
   for (const { offset, bytes } of splitParts(part, LISTED_BYTES)) {
-    for await (const { run, data } of readFilled(reader, disk, { offset, bytes })) {
+    for await (const { run, data } of readNonZero(reader, disk, { offset, bytes })) {
       yield* encodeGap(disk, zerosFrom, run.offset);
-      yield await encodePiece(disk, run, data);
+      yield await encodeChunk(disk, run, data);
       zerosFrom = run.offset + run.bytes;
     }
     // The waiting reader gets a frame periodically, however large a hole is.
@@ -41,18 +41,18 @@ export async function* streamPart(reader: PointReader, disk: number, part: DiskR
 }
 
 /** Yields the chunks that are not all zeros. */
-async function* readFilled(
+async function* readNonZero(
   reader: PointReader,
   disk: number,
   range: DiskRun,
 ): AsyncGenerator<{ readonly run: DiskRun; readonly data: Buffer }> {
-  const parts = clipParts(await reader.listData(disk, range), range, PIECE_BYTES);
+  const parts = clipParts(await reader.listData(disk, range), range, CHUNK_BYTES);
   for (const part of parts.flatMap((each) => [...splitParts(each, READ_BYTES)])) {
     const read = await reader.read(disk, part.offset, part.bytes);
     if (read === "zeros") {
       continue;
     }
-    for (const run of splitParts(part, PIECE_BYTES)) {
+    for (const run of splitParts(part, CHUNK_BYTES)) {
       const data = read.subarray(run.offset - part.offset, run.offset - part.offset + run.bytes);
       if (!data.equals(ZEROS.subarray(0, data.length))) {
         yield { run, data };
@@ -71,9 +71,9 @@ function assertPart({ disks }: PointReader, disk: number, { offset, bytes }: Dis
 const encodeGap = (disk: number, offset: number, end: number): readonly VaultFrameParts[] =>
   end > offset ? [encodeZeros(disk, [{ offset, bytes: end - offset }])] : [];
 
-async function encodePiece(disk: number, run: DiskRun, piece: Buffer): Promise<VaultFrameParts> {
-  const packed = await compress(piece, FAST);
-  return packed.byteLength < run.bytes
-    ? encodeBlocks(disk, [run], packed, run.bytes)
-    : encodeBlocks(disk, [run], piece);
+async function encodeChunk(disk: number, run: DiskRun, chunk: Buffer): Promise<VaultFrameParts> {
+  const compressed = await compress(chunk, FAST);
+  return compressed.byteLength < run.bytes
+    ? encodeBlocks(disk, [run], compressed, run.bytes)
+    : encodeBlocks(disk, [run], chunk);
 }

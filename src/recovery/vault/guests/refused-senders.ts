@@ -10,7 +10,7 @@ type Entry = RefusedSender & {
   readonly newestPoint: string | undefined;
 };
 
-const SHOWN_MS = 10 * 60_000;
+const RETENTION_MS = 10 * 60_000;
 
 export class RefusedSenders {
   readonly #find: (sender: RefusedSender) => VaultGuest | undefined;
@@ -37,7 +37,7 @@ export class RefusedSenders {
   /** The recent refusals that no point has followed. */
   list(): readonly Entry[] {
     return [...this.#entries.values()].filter(
-      (entry) => monotonicMs() - entry.atMs < SHOWN_MS && this.#find(entry)?.points[0]?.id === entry.newestPoint,
+      (entry) => monotonicMs() - entry.atMs < RETENTION_MS && this.#find(entry)?.points[0]?.id === entry.newestPoint,
     );
   }
 }

@@ -33,17 +33,17 @@ test("[vault-scrub] points are verified on schedule, and a full copy follows dam
   const courier = await connect(null);
   await sendPoint(courier, "one");
   const guest = present(vault.guests[0], "the guest");
-  await vault.checks.verify(guest, () => undefined);
+  await vault.scrubber.verify(guest, () => undefined);
 
   const path = join(guest.directory, "store/layers/0001-0000000001.qcow2");
   const file = await open(path, "r+");
   await file.write("damage", (await readFile(path)).indexOf(data.subarray(0, 512)));
   await file.close();
-  await vault.checks.verifyDue();
+  await vault.scrubber.verifyDue();
   expect(guest.damagedPoints).toEqual([]); // It is not due yet.
   const at = new Date(Date.now() - 8 * 86_400_000).toISOString();
-  await guest.change((record) => ({ ...record, firstHeardAt: at, verified: { at, badPoints: [] } }));
-  await vault.checks.verifyDue();
+  await guest.updateRecord((record) => ({ ...record, firstHeardAt: at, verified: { at, badPoints: [] } }));
+  await vault.scrubber.verifyDue();
   expect(vault.metrics.write()).toContain('twinrun_vault_guest_damaged_points{site="hamburg",guest="shop/web"} 1');
   expect(await courier.expect("refused")).toMatchObject({ message: textWith() });
 
@@ -54,7 +54,7 @@ test("[vault-scrub] points are verified on schedule, and a full copy follows dam
   const copier = await connect(null);
   await sendPoint(copier, "two");
   copier.close();
-  const { badPoints } = await next.checks.verify(present(next.guests[0], "the guest"), () => undefined);
+  const { badPoints } = await next.scrubber.verify(present(next.guests[0], "the guest"), () => undefined);
   expect(badPoints).toMatchObject([{ number: 1 }]);
   (await connect("two")).close();
 });

@@ -8,26 +8,26 @@ import { isTestDue } from "./test-plan.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { listLastingMarks } from "./point-damage.ts";
 
-const LOOK_EVERY_MS = 60_000;
+const POLL_INTERVAL_MS = 60_000;
 
-export class GuestChecks {
+export class PointScrubber {
   readonly #config: () => VaultConfig;
   readonly #listGuests: () => readonly VaultGuest[];
-  readonly #over = new AbortController();
+  readonly #shutdown = new AbortController();
   readonly #timer: NodeJS.Timeout;
   /** When the schedule last chose a guest, so that one whose store cannot be read does not keep the others waiting. */
   readonly #chosenAtMs = new Map<VaultGuest, number>();
-  #last: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
 
   constructor(config: () => VaultConfig, listGuests: () => readonly VaultGuest[]) {
     this.#config = config;
     this.#listGuests = listGuests;
-    this.#timer = setInterval(() => void this.verifyDue(), LOOK_EVERY_MS);
+    this.#timer = setInterval(() => void this.verifyDue(), POLL_INTERVAL_MS);
   }
 
   verify(guest: VaultGuest, onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
-    const verified = this.#last.then(() => this.#verify(guest, onProgress));
-    this.#last = verified.catch(() => undefined);
+    const verified = this.#queue.then(() => this.#verify(guest, onProgress));
+    this.#queue = verified.catch(() => undefined);
     return verified;
   }
 
@@ -46,15 +46,15 @@ export class GuestChecks {
 
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    this.#over.abort(new Error("the vault is shutting down"));
-    await this.#last;
+    this.#shutdown.abort(new Error("the vault is shutting down"));
+    await this.#queue;
   }
 
   #isDue(guest: VaultGuest): boolean {
     const { verify, timeZone } = this.#config();
     const { verified, firstHeardAt } = guest.record;
     const isDueAfter = (lastTestMs: number | undefined, everyDays: number): boolean =>
-      isTestDue({ ...verify, everyDays, timeZone }, { lastTestMs, firstHeardMs: Date.parse(firstHeardAt) }, Date.now());
+      isTestDue({ ...verify, everyDays, timeZone }, { lastTestMs, firstSeenMs: Date.parse(firstHeardAt) }, Date.now());
     return (
       guest.points.length > 0 &&
       isDueAfter(verified && Date.parse(verified.at), verify.everyDays) &&
@@ -63,7 +63,7 @@ export class GuestChecks {
   }
 
   async #verify(guest: VaultGuest, onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
-    const { signal } = this.#over;
+    const { signal } = this.#shutdown;
     signal.throwIfAborted();
     const at = new Date().toISOString();
     return guest.store.use(async (store) => {
@@ -80,7 +80,7 @@ export class GuestChecks {
         before.filter((mark) => !lasting.includes(mark)),
       );
       const verified = { at, badPoints: result.badPoints.map(({ number }) => number) };
-      await guest.change((record) => ({ ...record, verified }));
+      await guest.updateRecord((record) => ({ ...record, verified }));
       const badPoints = guest.points.flatMap(({ number, damage }) =>
         damage === undefined ? [] : [{ number, problem: damage.problem }],
       );

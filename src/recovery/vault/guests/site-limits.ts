@@ -3,14 +3,14 @@ import { type SiteConfig } from "../../api/vault-config.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 /** A small site is not divided by default. */
-const NAMESPACE_PLACES_MIN = 10;
+const NAMESPACE_GUESTS_MIN = 10;
 
 export const shareNamespace = (name: string, other: string): boolean =>
   name.includes("/") && other.startsWith(name.slice(0, name.indexOf("/") + 1));
 
 /** Throws a {@link VaultRefusal} unless the site may add the VM `name` to those in `names`. */
-export function assertPlaceLeft(site: string, limits: SiteConfig, names: readonly string[], name: string): void {
-  const { guestsMax, guestsPerNamespaceMax = Math.max(NAMESPACE_PLACES_MIN, Math.ceil(guestsMax / 2)) } = limits;
+export function assertWithinGuestQuota(site: string, limits: SiteConfig, names: readonly string[], name: string): void {
+  const { guestsMax, guestsPerNamespaceMax = Math.max(NAMESPACE_GUESTS_MIN, Math.ceil(guestsMax / 2)) } = limits;
   if (names.length >= guestsMax) {
     const message = `site ${site} has reached its limit of ${guestsMax} VMs: raise sites.${site}.guestsMax in the vault's configuration`;
     throw new VaultRefusal("NotAllowed", message);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOutcome } from "./test-plan.ts";
+import { chooseEarlierPoint, formatBootSearchResult, applyRequestedTestInterval, isTestDue, type TestOutcome } from "./test-plan.ts";
 
 const at = (text: string): number => new Date(text).getTime(); // Local time.
 const weekly = { everyDays: 7, at: "03:00" };
@@ -14,7 +14,7 @@ describe("a test is due after its interval, from the scheduled time on", () => {
     [undefined, "2026-05-01T14:00", false],
     [undefined, "2026-05-02T03:00", true],
   ])("last test %s, now %s: %s", (last, now, isDue) => {
-    const before = { lastTestMs: last === undefined ? undefined : at(last), firstHeardMs: at("2026-05-01T12:00") };
+    const before = { lastTestMs: last === undefined ? undefined : at(last), firstSeenMs: at("2026-05-01T12:00") };
     expect(isTestDue(weekly, before, at(now))).toBe(isDue);
     expect(isTestDue({ ...weekly, everyDays: 0 }, before, at(now))).toBe(false);
   });
@@ -34,7 +34,7 @@ describe("the search for the last bootable point", () => {
       outcomes.set(next, next <= newestGood ? "Passed" : "Failed");
     }
     expect(
-      explainSince(
+      formatBootSearchResult(
         points.map((number) => ({ number, at: `t${number}` })),
         outcomes,
       ),
@@ -75,8 +75,8 @@ test.each([
   [7, 30, 7],
   [7, 0, 1],
   [0, 2, 0],
-])("a vault that tests every %s days and is asked for every %s tests every %s", (everyDays, wished, granted) => {
-  expect(grantTestWish({ everyDays, at: "03:00" }, wished).everyDays).toBe(granted);
+])("a vault that tests every %s days and is asked for every %s tests every %s", (everyDays, requested, granted) => {
+  expect(applyRequestedTestInterval({ everyDays, at: "03:00" }, requested).everyDays).toBe(granted);
 });
 
 test.each([
@@ -88,10 +88,10 @@ test.each([
 ])(
   "in %s a test at %s every %d days runs once across a DST change",
   (timeZone, time, everyDays, ...[last, expected]) => {
-    const firstHeardMs = at(`${last}Z`);
-    const runs = [firstHeardMs];
-    for (let nowMs = firstHeardMs; nowMs < firstHeardMs + 2.5 * everyDays * 86_400_000; nowMs += 1_800_000) {
-      if (isTestDue({ everyDays, at: time, timeZone }, { lastTestMs: runs.at(-1), firstHeardMs }, nowMs)) {
+    const firstSeenMs = at(`${last}Z`);
+    const runs = [firstSeenMs];
+    for (let nowMs = firstSeenMs; nowMs < firstSeenMs + 2.5 * everyDays * 86_400_000; nowMs += 1_800_000) {
+      if (isTestDue({ everyDays, at: time, timeZone }, { lastTestMs: runs.at(-1), firstSeenMs }, nowMs)) {
         runs.push(nowMs);
       }
     }
@@ -101,7 +101,7 @@ test.each([
 
 test("a time from the future does not delay a test, and a little skew does not repeat one", () => {
   const [nowMs, aheadMs] = [at("2026-05-04T12:00"), at("2027-05-04T12:00")];
-  expect(isTestDue(weekly, { lastTestMs: aheadMs, firstHeardMs: 0 }, nowMs)).toBe(true);
-  expect(isTestDue(weekly, { lastTestMs: undefined, firstHeardMs: aheadMs }, nowMs)).toBe(true);
-  expect(isTestDue(weekly, { lastTestMs: nowMs + 5_000, firstHeardMs: aheadMs }, nowMs)).toBe(false);
+  expect(isTestDue(weekly, { lastTestMs: aheadMs, firstSeenMs: 0 }, nowMs)).toBe(true);
+  expect(isTestDue(weekly, { lastTestMs: undefined, firstSeenMs: aheadMs }, nowMs)).toBe(true);
+  expect(isTestDue(weekly, { lastTestMs: nowMs + 5_000, firstSeenMs: aheadMs }, nowMs)).toBe(false);
 });

@@ -6,7 +6,7 @@ export type TestSchedule = { readonly everyDays: number; readonly at: string; re
 
 const DAY_MS = 86_400_000;
 
-export type TestedBefore = { readonly lastTestMs: number | undefined; readonly firstHeardMs: number };
+export type BootTestHistory = { readonly lastTestMs: number | undefined; readonly firstSeenMs: number };
 
 /**
  * True if the guest is due for a test, starting at the scheduled time of day in the schedule's zone. Guests are tested
@@ -14,21 +14,21 @@ export type TestedBefore = { readonly lastTestMs: number | undefined; readonly f
  */
 export function isTestDue(
   { everyDays, at, timeZone }: TestSchedule,
-  { lastTestMs, firstHeardMs }: TestedBefore,
+  { lastTestMs, firstSeenMs }: BootTestHistory,
   nowMs: number,
 ): boolean {
-  const turnOn = (day: number): number => toInstantMs(day * DAY_MS + parseMinuteOfDay(at) * 60_000, timeZone);
+  const scheduledMsOn = (day: number): number => toInstantMs(day * DAY_MS + parseMinuteOfDay(at) * 60_000, timeZone);
   const today = Math.floor(toLocalMs(nowMs, timeZone) / DAY_MS);
-  const latestDay = [today, today - 1].find((day) => turnOn(day) <= nowMs) ?? today - 2;
-  const beforeMs = turnOn(lastTestMs === undefined ? latestDay : latestDay - (everyDays - 1));
-  const sinceMs = lastTestMs ?? firstHeardMs;
+  const latestDay = [today, today - 1].find((day) => scheduledMsOn(day) <= nowMs) ?? today - 2;
+  const beforeMs = scheduledMsOn(lastTestMs === undefined ? latestDay : latestDay - (everyDays - 1));
+  const sinceMs = lastTestMs ?? firstSeenMs;
   return everyDays > 0 && (sinceMs < beforeMs || isFromFuture(sinceMs, nowMs));
 }
 
 /** A source may request more frequent tests, but cannot reduce them, or enable them if the vault has them disabled. */
-export const grantTestWish = (schedule: TestSchedule, wishedDays = Infinity): TestSchedule => ({
+export const applyRequestedTestInterval = (schedule: TestSchedule, requestedDays = Infinity): TestSchedule => ({
   ...schedule,
-  everyDays: Math.min(schedule.everyDays, Math.max(1, wishedDays)),
+  everyDays: Math.min(schedule.everyDays, Math.max(1, requestedDays)),
 });
 
 export type TestOutcome = "Passed" | "Failed" | "Unknown";
@@ -54,7 +54,7 @@ export function chooseEarlierPoint(
   return next === undefined || outcomes.has(next) ? undefined : next;
 }
 
-export function explainSince(
+export function formatBootSearchResult(
   points: readonly { readonly number: number; readonly at: string }[],
   outcomes: ReadonlyMap<number, TestOutcome>,
 ): string {

@@ -28,7 +28,7 @@ const UNUSUAL_FACTOR = 10;
 const UNUSUAL_BYTES_MIN = 1024 ** 3;
 
 /** Adds the incompressible bytes of a point that was just committed. */
-export function noteChange(before: ChangeRecord | undefined, bytes: number, nowMs: number): ChangeRecord {
+export function updateChangeRate(before: ChangeRecord | undefined, bytes: number, nowMs: number): ChangeRecord {
   if (before === undefined || nowMs < before.windowFromMs) {
     return { usualBytesPerMs: 0, learntMs: 0, ...before, windowFromMs: nowMs, windowBytes: 0, previousFromMs: nowMs };
   }
@@ -58,7 +58,7 @@ export const findUnusualChange = (record: ChangeRecord | undefined, nowMs: numbe
   record?.unusual !== undefined && elapsedSince(record.unusual.seenAtMs, nowMs) < DAY_MS ? record.unusual : undefined;
 
 /** Describes the change, and names the newest point before it. `points` are ordered newest first. */
-export function explainUnusualChange(
+export function formatUnusualChange(
   { sinceMs }: UnusualChange,
   points: readonly { readonly number: number; readonly at: string; readonly keptAt: string }[],
 ): string {

@@ -8,13 +8,13 @@ import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { encodeBlocks } from "../../core/wire/vault-wire.ts";
 import { type ControlRequest, type ControlResults } from "../cli/control-messages.ts";
 import { runCopyVerb } from "../cli/run-copy-verb.ts";
 import { parseVaultCommand } from "../cli/vault-command.ts";
 import { VaultControl } from "../vault-control.ts";
-import { writeStatus, writeVerifiedPoints } from "../cli/vault-views.ts";
+import { formatVaultStatus, formatVerifiedPoints } from "../cli/vault-views.ts";
 
 const MIB = 2 ** 20;
 const runIfThere = s3ServerMissing === undefined ? describe : describe.skip;
@@ -29,7 +29,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
       { service: "monitor", name: "prometheus" },
     ]);
     server = await S3Server.start(join(bench.directory, "s3"));
-    await server.makeBucket("copies", true);
+    await server.createBucket("copies", true);
   }, 120_000);
 
   afterAll(async () => {
@@ -37,19 +37,19 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     await bench.remove();
   }, 120_000);
 
-  async function ask<Request extends ControlRequest>(request: Request): Promise<ControlResults[Request["tag"]]> {
+  async function sendControl<Request extends ControlRequest>(request: Request): Promise<ControlResults[Request["tag"]]> {
     const control = new VaultControl(present(bench.vault, "the vault"));
     const call = { onProgress: () => undefined, signal: new AbortController().signal };
-    return (await control.carryOut(request, call)).result as ControlResults[Request["tag"]];
+    return (await control.execute(request, call)).result as ControlResults[Request["tag"]];
   }
 
   /** Polls until the response matches, or the test times out. */
-  async function askUntil<Request extends ControlRequest>(
+  async function pollUntil<Request extends ControlRequest>(
     request: Request,
     isWanted: (result: ControlResults[Request["tag"]]) => boolean,
   ): Promise<ControlResults[Request["tag"]]> {
     for (;;) {
-      const result = await ask(request);
+      const result = await sendControl(request);
       if (isWanted(result)) {
         return result;
       }
@@ -72,37 +72,37 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     courier.endPoint("one");
     await courier.expect("pointKept");
     courier.close();
-    const [listed] = await askUntil({ tag: "points", guest: null }, ([guest]) => guest?.points[0]?.copiedAt !== null);
+    const [listed] = await pollUntil({ tag: "points", guest: null }, ([guest]) => guest?.points[0]?.copiedAt !== null);
     expect(listed?.points).toMatchObject([{ number: 1, copiedAt: expect.any(String) }]);
-    const { guests } = await ask({ tag: "status" });
+    const { guests } = await sendControl({ tag: "status" });
     expect(guests).toMatchObject([{ copy: { newest: { number: 1 }, isLate: false, problem: null } }]);
-    const figures = await bench.readFigures({ service: "monitor", name: "prometheus" });
-    expect(figures).toContain('twinrun_vault_guest_copy_late{site="hamburg",guest="shop/web"} 0');
-    expect(figures).toMatch(/^twinrun_vault_copied_bytes_total\{site="hamburg"\} [1-9][0-9]{6}/m);
+    const metricsText = await bench.readMetrics({ service: "monitor", name: "prometheus" });
+    expect(metricsText).toContain('twinrun_vault_guest_copy_late{site="hamburg",guest="shop/web"} 0');
+    expect(metricsText).toMatch(/^twinrun_vault_copied_bytes_total\{site="hamburg"\} [1-9][0-9]{6}/m);
 
-    await ask({ tag: "verify", guest: null }); // It records the hashes.
+    await sendControl({ tag: "verify", guest: null }); // It records the hashes.
     await damage(join(bench.directory, "points/hamburg/web/store/layers/0001-0000000001.qcow2"), data);
-    const [verified] = await ask({ tag: "verify", guest: null });
-    expect(writeVerifiedPoints(present(verified, "a guest"))).toEqual(
+    const [verified] = await sendControl({ tag: "verify", guest: null });
+    expect(formatVerifiedPoints(present(verified, "a guest"))).toEqual(
       textWith("damaged", "1", "S3", "twinrun vault restore shop/web --point 1 --to DIRECTORY"),
     );
 
     await bench.stop();
     await bench.start({ sites, copies: describeCopies({ bucket: "nowhere" }) });
-    const told = await askUntil({ tag: "status" }, ({ problems }) => problems.length > 1);
-    expect(told.problems[0]).toEqual(textWith("shop/web", "1"));
-    expect(writeStatus(told, Date.now(), plainPaint).at(-1)).toEqual(textWith());
+    const reported = await pollUntil({ tag: "status" }, ({ problems }) => problems.length > 1);
+    expect(reported.problems[0]).toEqual(textWith("shop/web", "1"));
+    expect(formatVaultStatus(reported, Date.now(), plainPalette).at(-1)).toEqual(textWith());
     await bench.stop();
 
     // The vault is gone. Only the store and a file with its address remain.
-    const said: string[] = [];
+    const messages: string[] = [];
     const printed: string[] = [];
     const terminal = {
-      paint: plainPaint,
-      canAsk: false,
-      ask: () => Promise.resolve(""),
+      paint: plainPalette,
+      isInteractive: false,
+      prompt: () => Promise.resolve(""),
       print: (text: string) => void printed.push(text),
-      say: (line: string) => void said.push(line),
+      printStatus: (line: string) => void messages.push(line),
     };
     const config = { copies: server.configOf() };
     const run = async (line: string): Promise<void> => {
@@ -113,7 +113,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     expect(printed.join("")).toMatch(/^SITE +GUEST +POINT .*\nhamburg +shop\/web +1 .* 1\n$/);
     const target = join(bench.directory, "restored");
     await run(`restore shop/web --to ${target}`);
-    expect(said.at(-1)).toEqual(textWith("restored/root.raw", "root", "shop/web"));
+    expect(messages.at(-1)).toEqual(textWith("restored/root.raw", "root", "shop/web"));
     const image = await readFile(join(target, "root.raw"));
     expect(image.equals(Buffer.concat([Buffer.alloc(65_536), data, Buffer.alloc(3 * MIB - 65_536)]))).toBe(true);
     await expect(run(`restore shop/web --to ${target}`)).rejects.toThrow(failureWith("Local", "root.raw"));

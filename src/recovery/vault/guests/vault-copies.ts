@@ -14,7 +14,7 @@ import { ObjectStore } from "../s3/object-store.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { guestAt } from "./guest-record.ts";
-import { storeOf } from "./guest-folder.ts";
+import { storeOf } from "./guest-directory.ts";
 
 export type GuestCopyState = {
   /** The newest point that is in the store; null if there is none yet. */
@@ -29,7 +29,7 @@ export type GuestCopyState = {
 
 type Opened = { readonly key: string; readonly objects: ObjectStore };
 
-const LOOK_EVERY_MS = 10_000;
+const POLL_INTERVAL_MS = 10_000;
 /** The pause after a failure of one guest. It is long, because each attempt may read a lot. */
 const RETRY_MS = 300_000;
 const REPEAT_MS = 3_600_000;
@@ -41,11 +41,11 @@ export class VaultCopies {
   readonly #log: Log;
   readonly #onSent: (guest: VaultGuest, bytes: number) => void;
   readonly #copiers = new Map<VaultGuest, GuestCopier>();
-  readonly #problems = new Map<VaultGuest, { readonly says: string; readonly atMs: number }>();
-  readonly #toldAtMs = new Map<string, number>();
+  readonly #problems = new Map<VaultGuest, { readonly message: string; readonly atMs: number }>();
+  readonly #loggedAtMs = new Map<string, number>();
   readonly #throttle = new Throttle();
-  readonly #ending = new AbortController();
-  #ended: Promise<void> = Promise.resolve();
+  readonly #shutdown = new AbortController();
+  #done: Promise<void> = Promise.resolve();
   #opened: Opened | undefined;
   #problem: string | undefined;
 
@@ -62,12 +62,12 @@ export class VaultCopies {
   }
 
   start(): void {
-    this.takeUpRate();
-    this.#ended = this.#run();
+    this.applyRate();
+    this.#done = this.#run();
   }
 
   /** Applies the configured rate, also to the upload in progress. */
-  takeUpRate(): void {
+  applyRate(): void {
     const { mibPerSecond } = this.#config().copies ?? {};
     this.#throttle.setRate(mibPerSecond === undefined ? undefined : mibPerSecond * MIB);
   }
@@ -89,36 +89,36 @@ export class VaultCopies {
       newest,
       isLate: isCopyLate(guest.points, newest, copies.every, Date.now()),
       waitingBytes: copier?.waitingBytes ?? 0,
-      problem: this.#problems.get(guest)?.says ?? null,
+      problem: this.#problems.get(guest)?.message ?? null,
     };
   }
 
   /** Points of the guest that are in the store and locked there, by their numbers. */
   listPoints(guest: VaultGuest): ReadonlyMap<number, CopiedPoint> {
-    const isThere = ({ lockedUntil }: CopiedPoint): boolean => Date.parse(lockedUntil) > Date.now();
-    return new Map((this.#copiers.get(guest)?.points ?? []).filter(isThere).map((point) => [point.number, point]));
+    const isLocked = ({ lockedUntil }: CopiedPoint): boolean => Date.parse(lockedUntil) > Date.now();
+    return new Map((this.#copiers.get(guest)?.points ?? []).filter(isLocked).map((point) => [point.number, point]));
   }
 
   /** An interrupted upload resumes at the next start. */
   async close(): Promise<void> {
-    this.#ending.abort();
-    await this.#ended;
+    this.#shutdown.abort();
+    await this.#done;
     this.#opened?.objects.close();
   }
 
   async #run(): Promise<void> {
-    const { signal } = this.#ending;
-    const isEnding = (): boolean => signal.aborted;
-    while (!isEnding()) {
+    const { signal } = this.#shutdown;
+    const isStopping = (): boolean => signal.aborted;
+    while (!isStopping()) {
       try {
         await this.#copyAll();
       } catch (error) {
-        if (!isEnding()) {
-          this.#problem = describeError(error);
-          this.#tell(this.#log, error, `points are not copied: ${this.#problem}`);
+        if (!isStopping()) {
+          this.#problem = formatError(error);
+          this.#logError(this.#log, error, `points are not copied: ${this.#problem}`);
         }
       }
-      await sleep(LOOK_EVERY_MS, signal);
+      await sleep(POLL_INTERVAL_MS, signal);
     }
   }
 
@@ -137,14 +137,14 @@ export class VaultCopies {
     }
     const { objects } = await this.#open(copies);
     let busy = guests.filter((guest) => elapsedSince(this.#problems.get(guest)?.atMs ?? 0, Date.now()) >= RETRY_MS);
-    while (busy.length > 0 && !this.#ending.signal.aborted && this.#config().copies === copies) {
-      const still: VaultGuest[] = [];
+    while (busy.length > 0 && !this.#shutdown.signal.aborted && this.#config().copies === copies) {
+      const remaining: VaultGuest[] = [];
       for (const guest of busy) {
         if (await this.#copy(guest, objects, copies)) {
-          still.push(guest);
+          remaining.push(guest);
         }
       }
-      busy = still;
+      busy = remaining;
     }
   }
 
@@ -157,7 +157,7 @@ export class VaultCopies {
     this.#opened?.objects.close();
     this.#opened = undefined;
     const objects = await ObjectStore.open(copies, this.#throttle);
-    await objects.check(this.#ending.signal).catch((error: unknown) => {
+    await objects.check(this.#shutdown.signal).catch((error: unknown) => {
       objects.close();
       throw error;
     });
@@ -170,19 +170,19 @@ export class VaultCopies {
   /** Returns true if there may be more to do. Throws only failures that concern all guests. */
   async #copy(guest: VaultGuest, objects: ObjectStore, copies: CopiesConfig): Promise<boolean> {
     const copier = this.#copiers.get(guest);
-    const { signal } = this.#ending;
+    const { signal } = this.#shutdown;
     try {
       const sentBytes = await copier?.step({
         objects,
         signal,
         keyFile: this.#config().encryptionKeyPath,
         bucket: `${copies.endpoint}/${copies.bucket}`,
-        rules: { everyMs: copies.every, wholeEveryMs: copies.wholeEvery, lockedForMs: copies.lockedFor },
+        rules: { everyMs: copies.every, fullCopyIntervalMs: copies.wholeEvery, lockedForMs: copies.lockedFor },
       });
       this.#problems.delete(guest);
       this.#onSent(guest, sentBytes ?? 0);
       if (objects.hasUnverifiedLocks) {
-        this.#tell(
+        this.#logError(
           this.#log,
           undefined,
           "the locks of copies cannot be verified: give the vault's S3 account the permission s3:GetObjectRetention",
@@ -193,18 +193,18 @@ export class VaultCopies {
       if (signal.aborted || hasCopyCode(error, "Unreachable", "Bucket", "Rights")) {
         throw error;
       }
-      const says = describeError(error);
-      this.#problems.set(guest, { says, atMs: Date.now() });
-      this.#tell(guest.log, error, `its points are not copied: ${says}`);
+      const message = formatError(error);
+      this.#problems.set(guest, { message, atMs: Date.now() });
+      this.#logError(guest.log, error, `its points are not copied: ${message}`);
       return false;
     }
   }
 
   /** Logs the same message at most once an hour. */
-  #tell(log: Log, error: unknown, says: string): void {
-    if (elapsedSince(this.#toldAtMs.get(says) ?? 0, Date.now()) >= REPEAT_MS) {
-      this.#toldAtMs.set(says, Date.now());
-      log.error({ error }, says);
+  #logError(log: Log, error: unknown, message: string): void {
+    if (elapsedSince(this.#loggedAtMs.get(message) ?? 0, Date.now()) >= REPEAT_MS) {
+      this.#loggedAtMs.set(message, Date.now());
+      log.error({ error }, message);
     }
   }
 }
@@ -216,7 +216,7 @@ const loadCopier = (guest: VaultGuest): Promise<GuestCopier> =>
     uid: guest.record.guest.uid,
     describe: (point) => guestAt(guest.record, point),
     listDamaged: () => guest.damagedPoints,
-    useStore: (act) => guest.store.use(act),
+    useStore: (action) => guest.store.use(action),
   });
 
-const describeError = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+const formatError = (error: unknown): string => (error instanceof Error ? error.message : String(error));

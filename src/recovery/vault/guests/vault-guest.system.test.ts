@@ -10,7 +10,7 @@ import { encodeBlocks } from "../../core/wire/vault-wire.ts";
 import { GuestStore } from "../store/guest-store.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { type VaultGuest } from "./vault-guest.ts";
-import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 const MIB = 2 ** 20;
 const diskBytes = 4 * MIB;
@@ -27,7 +27,7 @@ afterEach(() => {
 });
 afterAll(() => bench.remove());
 
-async function greet(hello: Hello, site = "hamburg"): Promise<VaultPeer> {
+async function sendHello(hello: Hello, site = "hamburg"): Promise<VaultPeer> {
   const courier = await bench.connect("site", site);
   await courier.ask(hello, "welcome");
   return courier;
@@ -40,7 +40,7 @@ async function write(courier: VaultPeer, offset: number, bytes = 4096): Promise<
   expect(await courier.hear()).toMatchObject({ tag: "hashes" });
 }
 
-async function keep(courier: VaultPeer, id: string): Promise<void> {
+async function commit(courier: VaultPeer, id: string): Promise<void> {
   courier.endPoint(id);
   await courier.expect("pointKept");
 }
@@ -64,54 +64,54 @@ async function restart(changes: object = {}): Promise<void> {
 }
 
 test("uncommitted writes from before a failover are in no later point, even if the vault fails while dropping them", async () => {
-  const before = await greet(helloOf("taken", diskBytes));
-  await keep(before, "one");
+  const before = await sendHello(helloOf("taken", diskBytes));
+  await commit(before, "one");
   await write(before, MIB); // The takeover rolls this write back.
   const heir = helloOf("taken", diskBytes, { node: "host-b", term: 2 });
   jest.spyOn(GuestStore.prototype, "begin").mockRejectedValueOnce(new VaultStoreFailure("StoreBroken", "it is killed"));
   await (await bench.connect("site", "hamburg")).ask(heir, "refused");
 
-  const after = await greet(heir);
-  await keep(after, "two");
+  const after = await sendHello(heir);
+  await commit(after, "two");
   expect(await isEmptyAt("taken", 2, MIB)).toBe(true);
   after.close();
 });
 
 test("the writes of an aborted failback are in no point of a VM that is given back", async () => {
   const hello = helloOf("returned", diskBytes);
-  const before = await greet(hello);
-  await keep(before, "one");
+  const before = await sendHello(hello);
+  await commit(before, "one");
   before.close();
   const guest = find("returned");
-  jest.spyOn(GuestStore.prototype, "keepOverlays").mockImplementationOnce(async () => {
+  jest.spyOn(GuestStore.prototype, "commitOverlays").mockImplementationOnce(async () => {
     await guest.store.use((store) => store.write(0, MIB, randomBytes(4096)));
     throw new VaultStoreFailure("StoreFull", "no space for the rest");
   });
-  await expect(guest.keepRun({ base: 1, files: [] })).rejects.toThrow(failureWith("StoreFull", "no space"));
+  await expect(guest.commitRun({ base: 1, files: [] })).rejects.toThrow(failureWith("StoreFull", "no space"));
 
-  const after = await greet(hello);
-  await keep(after, "two");
+  const after = await sendHello(hello);
+  await commit(after, "two");
   expect(await isEmptyAt("returned", 2, MIB)).toBe(true);
   after.close();
 });
 
 test("a reader gets the disks and the machine of each point, whatever a source announces later", async () => {
-  const list = async (): Promise<KeptGuest | undefined> => {
+  const list = async (): Promise<StoredGuest | undefined> => {
     const reader = await bench.connect("operator", "admin");
     const { guests } = await reader.ask({ tag: "guestsWanted", name: "shop/grown" }, "guests");
     reader.close();
     return guests[0];
   };
   const first = helloOf("grown", diskBytes);
-  const courier = await greet(first);
-  await keep(courier, "one");
-  await keep(courier, "two");
+  const courier = await sendHello(first);
+  await commit(courier, "one");
+  await commit(courier, "two");
   const machine = { ...plainMachine, processors: 2 };
   const later = helloOf("grown", MIB, { guest: { ...first.guest, machine } });
-  const other = await greet(later);
+  const other = await sendHello(later);
   expect(await list()).toMatchObject({ guest: first.guest, disks: first.disks });
 
-  await keep(other, "three");
+  await commit(other, "three");
   const earlier = [{ untilPoint: 2, disks: first.disks, machine: plainMachine }];
   expect(await list()).toMatchObject({ guest: later.guest, disks: later.disks, earlier });
   other.close();
@@ -121,9 +121,9 @@ test("a point that an operator has pinned is not merged, also after a restart; a
   const retention = { recentMax: 2 };
   await restart({ retention });
   const hello = helloOf("pinned", diskBytes);
-  const before = await greet(hello);
-  await keep(before, "one");
-  await keep(before, "two");
+  const before = await sendHello(hello);
+  await commit(before, "one");
+  await commit(before, "two");
   const pin = { tag: "pinWanted", guest: "pinned", point: 2 } as const;
   expect(await (await bench.connect("site", "hamburg")).ask(pin, "refused")).toMatchObject({ code: "NotAllowed" });
   const admin = await bench.connect("operator", "admin");
@@ -131,11 +131,11 @@ test("a point that an operator has pinned is not merged, also after a restart; a
   expect(await admin.ask({ ...pin, point: 9 }, "refused")).toMatchObject({ code: "NotFound" });
 
   await restart({ retention });
-  const after = await greet(hello);
+  const after = await sendHello(hello);
   for (let number = 3; number <= 22; number += 1) {
-    await keep(after, `point-${number}`);
+    await commit(after, `point-${number}`);
   }
-  await find("pinned").store.use((store) => store.tidy());
+  await find("pinned").store.use((store) => store.compact());
   const numbers = find("pinned").points.map(({ number }) => number);
   expect(numbers).toContain(2);
   expect(numbers).not.toContain(3);
@@ -145,19 +145,19 @@ test("a point that an operator has pinned is not merged, also after a restart; a
 test("a site at its quota reclaims the space of its expired points", async () => {
   await restart();
   const hello = helloOf("tight", diskBytes);
-  const before = await greet(hello, "narrow");
+  const before = await sendHello(hello, "narrow");
   for (const id of ["one", "two", "three", "four", "five"]) {
     await write(before, 0, MIB);
-    await keep(before, id);
+    await commit(before, id);
   }
   await restart({ retention: { recent: "1s" } });
   await sleep(1_000); // So that the points have expired.
-  (await greet(helloOf("neighbour", diskBytes), "narrow")).close();
+  (await sendHello(helloOf("neighbour", diskBytes), "narrow")).close();
   find("neighbour").usedBytes = 1024 * MIB - find("tight").usedBytes + MIB / 2;
 
-  const after = await greet(hello, "narrow");
+  const after = await sendHello(hello, "narrow");
   await write(after, MIB);
-  await keep(after, "six");
+  await commit(after, "six");
   expect(find("tight").points.at(-1)).toMatchObject({ number: 1, lockedUntil: expect.any(String) });
   after.close();
 }, 120_000);

@@ -5,39 +5,39 @@
 import { randomUUID } from "node:crypto";
 import { dirname } from "node:path";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { findClusterReturn, findOpenReturn, findSiteBeyond, listReturnPoints } from "./cluster-return-record.ts";
+import { findClusterFailback, findActiveFailback, findClusterSupersession, listFailbackPoints } from "./cluster-failback-record.ts";
 import { type GuestHistory } from "./guest-history.ts";
 import {
   type DamageMark,
   describeNextPoint,
   guestAt,
   type GuestRecord,
-  hasBegunReturn,
+  hasFailbackStarted,
   machineAt,
   manifestsOf,
-  toOtherSite,
+  toStartLocation,
   writeGuestRecord,
 } from "./guest-record.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { OpenStore } from "./open-store.ts";
 import { type GuestStore, type StoreOptions } from "../store/guest-store.ts";
 import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
-import { type Whereabouts, type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
-import { type Hello, nameSender, type PointArrival, type PointSink, type ActiveCourier } from "./point-sink.ts";
-import { explainUnusualChange, findUnusualChange, noteChange } from "./unusual-change.ts";
+import { type GuestLocation, type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
+import { type Hello, formatSenderId, type PointArrival, type PointSink, type ActiveCourier } from "./point-sink.ts";
+import { formatUnusualChange, findUnusualChange, updateChangeRate } from "./unusual-change.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { runNameOf } from "./guest-runs.ts";
 import { markDamaged } from "./point-damage.ts";
 import { monotonicMs, watchClockStep } from "../../../platform/telemetry/clock.ts";
 import { type WrittenOverlays } from "../store/overlay-files.ts";
 import {
-  createGuestFolder,
-  type GuestFolder,
-  loadGuestFolder,
+  createGuestDirectory,
+  type VaultGuestDirectory,
+  loadGuestDirectory,
   NO_SENDER,
   recordFieldsOf,
   storeOf,
-} from "./guest-folder.ts";
+} from "./guest-directory.ts";
 import { listValidPins, withPin } from "./point-pins.ts";
 
 export type VaultGuestOptions = {
@@ -47,7 +47,7 @@ export type VaultGuestOptions = {
 };
 
 /** The time after the last contact in which a lower term is still refused. The courier of the higher term may be reconnecting. */
-const TERM_COUNTS_MS = 10 * 60_000;
+const TERM_VALID_MS = 10 * 60_000;
 const MOVES_MAX = 16;
 
 export class VaultGuest implements PointSink {
@@ -61,11 +61,11 @@ export class VaultGuest implements PointSink {
   /** Null until there is enough history. */
   growthBytesPerDay: number | null = null;
   /** The time at which its site last reported being ready for a failback; milliseconds since 1970. */
-  takesBackAtMs = -Infinity;
+  failbackPolledAtMs = -Infinity;
   /** Bytes of points that its site has read since this process started. */
   readBytes = 0;
   /** The site's other guests with this name: a guest that was created again has a new uid. */
-  namesakes: readonly VaultGuest[] = [];
+  sameNameGuests: readonly VaultGuest[] = [];
   /** True while a run is being prepared, read into a point or removed. The record may not name that run yet. */
   isChangingRun = false;
   #record: GuestRecord;
@@ -73,18 +73,18 @@ export class VaultGuest implements PointSink {
   #courier: ActiveCourier | undefined;
   #term = 0;
   /** The uid in the hello of that term. A cluster that fails the guest back has a uid and terms of its own. */
-  #termOf: string | undefined;
-  #heardAtMs: number;
+  #termUid: string | undefined;
+  #lastSeenAtMs: number;
   /** Monotonic times of the last contact and the newest point, or of loading. A clock that is set back makes neither newer. */
-  #heardUptimeMs = monotonicMs();
-  #keptUptimeMs = monotonicMs();
+  #lastSeenUptimeMs = monotonicMs();
+  #committedUptimeMs = monotonicMs();
   /** The step of this host's clock since `sourceAheadMs` was recorded. */
   #clockStepMs = watchClockStep();
-  #move: { readonly site: Whereabouts; readonly whenLastKept: (point: StoredPoint) => void } | undefined;
+  #move: { readonly site: GuestLocation; readonly onLastPoint: (point: StoredPoint) => void } | undefined;
 
   private constructor(
     { directory, storeOptions, log }: VaultGuestOptions,
-    { record, points, memoryPoints, history }: GuestFolder,
+    { record, points, memoryPoints, history }: VaultGuestDirectory,
   ) {
     const { uid, name } = record.guest;
     this.history = history;
@@ -92,7 +92,7 @@ export class VaultGuest implements PointSink {
     this.log = log.child({ site: record.site, guest: name });
     this.#record = record;
     this.usedBytes = record.usedBytes;
-    this.#heardAtMs = Date.parse(record.heardAt);
+    this.#lastSeenAtMs = Date.parse(record.heardAt);
     const options = (): StoreOptions => ({
       ...storeOptions(),
       guest: uid,
@@ -100,7 +100,7 @@ export class VaultGuest implements PointSink {
       log: this.log,
       isNeeded: (id) =>
         this.memory.needs(id) ||
-        listReturnPoints(this.#record).includes(id) ||
+        listFailbackPoints(this.#record).includes(id) ||
         listValidPins(this.#record, Date.now()).some((pinned) => pinned.id === id),
       isOverlayOpen: (path) =>
         this.isChangingRun || runNameOf(path) === undefined || dirname(path) === this.#record.start?.run?.directory,
@@ -113,13 +113,13 @@ export class VaultGuest implements PointSink {
       storeOptions: () => ({ ...storeOptions(), guest: uid, log: this.log }),
       hasPoint: (id) => this.points.some((point) => point.id === id),
       usedBytes: record.memoryBytes ?? 0,
-      noteUsed: (memoryBytes) => this.change((before) => ({ ...before, memoryBytes })),
+      recordUsage: (memoryBytes) => this.updateRecord((before) => ({ ...before, memoryBytes })),
       log: this.log,
     });
   }
 
   static async load(options: VaultGuestOptions): Promise<VaultGuest> {
-    return new VaultGuest(options, await loadGuestFolder(options.directory));
+    return new VaultGuest(options, await loadGuestDirectory(options.directory));
   }
 
   static async create(
@@ -128,7 +128,7 @@ export class VaultGuest implements PointSink {
     hello: Hello,
     identity: Pick<GuestRecord, "operatorUid" | "sequence"> = {},
   ): Promise<VaultGuest> {
-    return new VaultGuest(options, await createGuestFolder(options.directory, site, hello, identity));
+    return new VaultGuest(options, await createGuestDirectory(options.directory, site, hello, identity));
   }
 
   get record(): GuestRecord {
@@ -147,7 +147,7 @@ export class VaultGuest implements PointSink {
   get hasSuccessor(): boolean {
     const order = ({ record: { sequence = 0, firstHeardAt, guest } }: VaultGuest): string =>
       `${String(sequence).padStart(10, "0")} ${firstHeardAt} ${guest.uid}`;
-    return this.namesakes.some((other) => order(other) > order(this));
+    return this.sameNameGuests.some((other) => order(other) > order(this));
   }
 
   /** The points, the newest first. Those that are known to be damaged have `damage`. */
@@ -162,8 +162,8 @@ export class VaultGuest implements PointSink {
 
   /** A user-facing message; undefined while the guest writes as usual. */
   get unusualChange(): string | undefined {
-    const change = findUnusualChange(this.#record.changes, Date.now());
-    return change && `${this.name} ${explainUnusualChange(change, this.points)}`;
+    const unusual = findUnusualChange(this.#record.changes, Date.now());
+    return unusual && `${this.name} ${formatUnusualChange(unusual, this.points)}`;
   }
 
   get isConnected(): boolean {
@@ -178,17 +178,17 @@ export class VaultGuest implements PointSink {
       newest === undefined
         ? Date.parse(firstHeardAt)
         : Math.min(Date.parse(newest.at) - sourceAheadMs, Date.parse(newest.keptAt));
-    return Math.max(nowMs - sinceMs, Math.floor(monotonicMs() - this.#keptUptimeMs));
+    return Math.max(nowMs - sinceMs, Math.floor(monotonicMs() - this.#committedUptimeMs));
   }
 
   /** The last contact with the guest's source; milliseconds since 1970, by this host's clock. */
-  get heardAtMs(): number {
-    return Math.min(this.#heardAtMs, Date.now() - Math.floor(monotonicMs() - this.#heardUptimeMs));
+  get lastSeenAtMs(): number {
+    return Math.min(this.#lastSeenAtMs, Date.now() - Math.floor(monotonicMs() - this.#lastSeenUptimeMs));
   }
 
-  noteHeard(): void {
-    this.#heardAtMs = Date.now();
-    this.#heardUptimeMs = monotonicMs();
+  recordContact(): void {
+    this.#lastSeenAtMs = Date.now();
+    this.#lastSeenUptimeMs = monotonicMs();
   }
 
   machineAt(point: number): RecoveredMachine {
@@ -196,9 +196,9 @@ export class VaultGuest implements PointSink {
   }
 
   /** Updates are serialized. Resolves when this one is durable. */
-  change(changed: (record: GuestRecord) => GuestRecord): Promise<void> {
+  updateRecord(update: (record: GuestRecord) => GuestRecord): Promise<void> {
     const next = this.#written.then(async () => {
-      const record = changed(this.#record);
+      const record = update(this.#record);
       if (record !== this.#record) {
         await writeGuestRecord(this.directory, record);
         this.#record = record;
@@ -220,28 +220,28 @@ export class VaultGuest implements PointSink {
    * The location that supersedes the peer using this uid (the source, or a cluster in failback), which must pause and
    * stop sending.
    */
-  findSupersession(uid: string): Whereabouts | null {
-    const back = findClusterReturn(this.#record, uid);
-    if (back !== undefined) {
-      return findSiteBeyond(this.#record, back);
+  findSupersession(uid: string): GuestLocation | null {
+    const failback = findClusterFailback(this.#record, uid);
+    if (failback !== undefined) {
+      return findClusterSupersession(this.#record, failback);
     }
-    return this.isSuperseded ? this.findOtherSite() : null;
+    return this.isSuperseded ? this.findLocation() : null;
   }
 
   /**
    * The guest's location as reported to its source, or null if the source may run the guest. With the uid of a
    * failback, the same for that failback's cluster.
    */
-  findOtherSite(uid = this.#record.guest.uid): Whereabouts | null {
+  findLocation(uid = this.#record.guest.uid): GuestLocation | null {
     const { start } = this.#record;
-    const back = findClusterReturn(this.#record, uid);
-    if (back !== undefined) {
-      return findSiteBeyond(this.#record, back) ?? (back.end === undefined ? this.#findMove() : null);
+    const failback = findClusterFailback(this.#record, uid);
+    if (failback !== undefined) {
+      return findClusterSupersession(this.#record, failback) ?? (failback.end === undefined ? this.#findMove() : null);
     }
-    return start === null ? this.#findMove() : toOtherSite(start);
+    return start === null ? this.#findMove() : toStartLocation(start);
   }
 
-  #findMove(): Whereabouts | null {
+  #findMove(): GuestLocation | null {
     return this.#move?.site ?? null;
   }
 
@@ -253,8 +253,8 @@ export class VaultGuest implements PointSink {
     const { promise, resolve } = Promise.withResolvers<StoredPoint>();
     const at = new Date().toISOString();
     const site = { generation: this.#record.generation + 1, by, reason, at, isPlanned: true };
-    this.#move = { site, whenLastKept: resolve };
-    this.change((record) => ({
+    this.#move = { site, onLastPoint: resolve };
+    this.updateRecord((record) => ({
       ...record,
       movesBegunAt: [...(record.movesBegunAt ?? []), at].slice(-MOVES_MAX),
     })).catch((error: unknown) => {
@@ -263,26 +263,26 @@ export class VaultGuest implements PointSink {
         "cannot record the move; if it is cancelled, the VM may have to be released at its site",
       );
     });
-    this.#courier?.tellSite(site);
+    this.#courier?.sendLocation(site);
     return promise;
   }
 
   /** Notifies the peer using this uid that the guest has moved, or may resume there. */
   endMove(uid = this.#record.guest.uid): void {
     this.#move = undefined;
-    if (this.#termOf !== uid) {
+    if (this.#termUid !== uid) {
       return;
     }
     if (this.findSupersession(uid) === null) {
-      this.#courier?.tellSite(null);
+      this.#courier?.sendLocation(null);
     } else {
       this.#courier?.supersede();
     }
   }
 
   /** Resolves when the last write of the active courier has ended. */
-  async dismissCourier(refusal: VaultRefusal): Promise<void> {
-    await this.#courier?.leave(refusal);
+  async disconnectCourier(refusal: VaultRefusal): Promise<void> {
+    await this.#courier?.disconnect(refusal);
   }
 
   /**
@@ -291,9 +291,9 @@ export class VaultGuest implements PointSink {
    * Resolves with true if another courier sent before: a takeover may have rolled the guest back to before some of that
    * courier's last blocks.
    */
-  async seat(courier: ActiveCourier, hello: Hello): Promise<boolean> {
-    const isRecent = this.#courier !== undefined || Date.now() - this.heardAtMs < TERM_COUNTS_MS;
-    if (hello.term < this.#term && isRecent && hello.guest.uid === this.#termOf) {
+  async registerCourier(courier: ActiveCourier, hello: Hello): Promise<boolean> {
+    const isRecent = this.#courier !== undefined || Date.now() - this.lastSeenAtMs < TERM_VALID_MS;
+    if (hello.term < this.#term && isRecent && hello.guest.uid === this.#termUid) {
       throw new VaultRefusal(
         "StaleTerm",
         `a DR sender of term ${this.#term} sends the points of ${this.name}, not one of ${hello.term}`,
@@ -302,17 +302,17 @@ export class VaultGuest implements PointSink {
     const before = this.#courier;
     this.#courier = courier;
     this.#term = hello.term;
-    this.#termOf = hello.guest.uid;
-    this.noteHeard();
-    await before?.leave(new VaultRefusal("StaleTerm", `another DR sender now sends the points of ${this.name}`));
+    this.#termUid = hello.guest.uid;
+    this.recordContact();
+    await before?.disconnect(new VaultRefusal("StaleTerm", `another DR sender now sends the points of ${this.name}`));
     if (this.#courier !== courier) {
       throw new VaultRefusal("StaleTerm", `another DR sender has connected for ${this.name} meanwhile`);
     }
-    const isOther = this.#record.sender !== nameSender(hello);
-    await this.change((record) => {
+    const isOther = this.#record.sender !== formatSenderId(hello);
+    await this.updateRecord((record) => {
       const { uid } = hello.guest;
       const isOwn = uid === record.guest.uid;
-      if (this.findSupersession(uid) !== null || (!isOwn && findOpenReturn(record)?.uid !== uid)) {
+      if (this.findSupersession(uid) !== null || (!isOwn && findActiveFailback(record)?.uid !== uid)) {
         throw new VaultRefusal("StaleTerm", `${this.name} was started elsewhere a moment ago`);
       }
       if (isOwn) {
@@ -329,12 +329,12 @@ export class VaultGuest implements PointSink {
     return isOther;
   }
 
-  noteSender(hello: Hello): Promise<void> {
-    const sender = nameSender(hello);
-    return this.change((record) => (record.sender === sender ? record : { ...record, sender }));
+  recordSender(hello: Hello): Promise<void> {
+    const sender = formatSenderId(hello);
+    return this.updateRecord((record) => (record.sender === sender ? record : { ...record, sender }));
   }
 
-  unseat(courier: ActiveCourier): void {
+  unregisterCourier(courier: ActiveCourier): void {
     if (this.#courier === courier) {
       this.#courier = undefined;
     }
@@ -346,7 +346,7 @@ export class VaultGuest implements PointSink {
     if (id === undefined) {
       throw new VaultRefusal("NotFound", `${this.name} has no point ${number}; the vault may have merged it meanwhile`);
     }
-    await this.change((record) => withPin(record, id, Date.now()));
+    await this.updateRecord((record) => withPin(record, id, Date.now()));
   }
 
   /**
@@ -362,18 +362,18 @@ export class VaultGuest implements PointSink {
       ({ chain, healedPoint }) => healedPoint === undefined && store.chains.includes(chain),
     );
     const keyOf = ({ chain, fromPoint, healedPoint }: DamageMark): string => [chain, fromPoint, healedPoint].join();
-    await this.change((record) => {
-      const kept = (record.damage ?? []).filter((mark) => !replaced.includes(mark));
-      const damage = [...kept, ...marks.filter((mark) => !kept.map(keyOf).includes(keyOf(mark)))];
+    await this.updateRecord((record) => {
+      const stored = (record.damage ?? []).filter((mark) => !replaced.includes(mark));
+      const damage = [...stored, ...marks.filter((mark) => !stored.map(keyOf).includes(keyOf(mark)))];
       return { ...record, damage, needsWholeCopy: isInherited ? true : record.needsWholeCopy };
     });
     if (marks.length > 0) {
       this.log.error({ damage: marks }, "recovery points are damaged: check the vault's disk");
     }
     if (isInherited) {
-      const says = `the newest point of ${this.name} is damaged on the vault's disk, so a full copy follows`;
+      const message = `the newest point of ${this.name} is damaged on the vault's disk, so a full copy follows`;
       // Not awaited: the courier's own request may be what found the damage.
-      void this.#courier?.leave(new VaultRefusal("StorageFailed", says));
+      void this.#courier?.disconnect(new VaultRefusal("StorageFailed", message));
     }
   }
 
@@ -382,31 +382,31 @@ export class VaultGuest implements PointSink {
     const { needsWholeCopy = false } = this.#record;
     await store.setDisks(disks, needsWholeCopy);
     if (needsWholeCopy) {
-      await this.change((record) => ({ ...record, needsWholeCopy: undefined }));
+      await this.updateRecord((record) => ({ ...record, needsWholeCopy: undefined }));
     }
   }
 
   /** Commits the received data, with the description needed to start the guest from it. */
-  async keep(store: GuestStore, point: NewPoint, { lastOf, incompressibleBytes }: PointArrival): Promise<StoredPoint> {
+  async commit(store: GuestStore, point: NewPoint, { lastOf, incompressibleBytes }: PointArrival): Promise<StoredPoint> {
     // Neither a full copy nor a cluster's backlog since a recovery reflects the guest's write rate.
     const isCatchingUp = store.basePoint === undefined || this.isSuperseded;
     const wasUsual = this.unusualChange === undefined;
     await this.#describeNextPoint(this.isSuperseded ? store.points[0]?.number : undefined);
-    const kept = await this.#noteKept(store, await store.keep(point), isCatchingUp ? 0 : incompressibleBytes);
+    const stored = await this.#recordCommit(store, await store.commit(point), isCatchingUp ? 0 : incompressibleBytes);
     const { unusualChange } = this;
     if (wasUsual && unusualChange !== undefined) {
       this.log.warn({}, unusualChange);
     }
     if (lastOf !== undefined && lastOf === this.#move?.site.at) {
-      this.#move.whenLastKept(kept);
+      this.#move.onLastPoint(stored);
     }
-    return kept;
+    return stored;
   }
 
-  /** Creates a point from the guest's writes here; see {@link GuestStore.keepOverlays}. */
-  async keepRun(written: WrittenOverlays): Promise<StoredPoint> {
+  /** Creates a point from the guest's writes here; see {@link GuestStore.commitOverlays}. */
+  async commitRun(written: WrittenOverlays): Promise<StoredPoint> {
     // If this is aborted and the guest is given back, its courier must not build on the data written here.
-    await this.change((record) => ({ ...record, sender: NO_SENDER }));
+    await this.updateRecord((record) => ({ ...record, sender: NO_SENDER }));
     const point = {
       id: randomUUID(),
       atMs: Date.now() + this.#record.sourceAheadMs - this.#clockStepMs(),
@@ -420,50 +420,50 @@ export class VaultGuest implements PointSink {
         await this.setDisks(store, base.disks); // An intact run must not be laid over damaged layers.
       }
       await this.#describeNextPoint(written.base);
-      const kept = await store.keepOverlays(written, point);
+      const stored = await store.commitOverlays(written, point);
       const damage = findBase()?.damage; // The copy may have found some.
-      if (damage !== undefined && markDamaged(this.#record, kept).damage === undefined) {
+      if (damage !== undefined && markDamaged(this.#record, stored).damage === undefined) {
         await this.addDamage(
-          store.chains.map((chain) => ({ ...damage, chain, fromPoint: kept.number, isCopied: true })),
+          store.chains.map((chain) => ({ ...damage, chain, fromPoint: stored.number, isCopied: true })),
           store,
         );
       }
-      return this.#noteKept(store, kept);
+      return this.#recordCommit(store, stored);
     });
   }
 
   /** A point that the VM's site has not sent inherits the description of `base`. */
   #describeNextPoint(base: number | undefined): Promise<void> {
     const numbers = this.store.points.map(({ number }) => number);
-    return this.change((record) =>
+    return this.updateRecord((record) =>
       describeNextPoint(record, base === undefined ? record.guest : guestAt(record, base), numbers),
     );
   }
 
-  async #noteKept(store: GuestStore, kept: StoredPoint, incompressibleBytes = 0): Promise<StoredPoint> {
-    this.#keptUptimeMs = monotonicMs();
-    const { usedBytes, growthBytesPerDay } = await store.room();
+  async #recordCommit(store: GuestStore, stored: StoredPoint, incompressibleBytes = 0): Promise<StoredPoint> {
+    this.#committedUptimeMs = monotonicMs();
+    const { usedBytes, growthBytesPerDay } = await store.usage();
     this.usedBytes = usedBytes;
     this.growthBytesPerDay = growthBytesPerDay;
     const heardAt = new Date().toISOString();
     const stepMs = this.#clockStepMs();
     this.#clockStepMs = watchClockStep();
-    await this.change((record) => ({
+    await this.updateRecord((record) => ({
       ...record,
       usedBytes,
       heardAt,
       firstHeardAt: record.firstHeardAt > heardAt ? heardAt : record.firstHeardAt,
       sourceAheadMs: record.sourceAheadMs - stepMs,
-      changes: noteChange(record.changes, incompressibleBytes, Date.now()),
+      changes: updateChangeRate(record.changes, incompressibleBytes, Date.now()),
     }));
-    return kept;
+    return stored;
   }
 
   /** Records a start at another site. Resolves with the new generation once it is durable and the source is notified. */
   async supersede(start: Omit<NonNullable<GuestRecord["start"]>, "generation" | "at">): Promise<number> {
-    await this.change((record) => {
+    await this.updateRecord((record) => {
       const generation = record.generation + 1;
-      const wasReturning = hasBegunReturn(record) ? true : undefined;
+      const wasReturning = hasFailbackStarted(record) ? true : undefined;
       return { ...record, generation, start: { ...start, generation, at: new Date().toISOString(), wasReturning } };
     });
     this.#courier?.supersede();

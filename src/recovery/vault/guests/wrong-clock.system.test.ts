@@ -4,7 +4,7 @@ import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
 import { type Vault } from "../vault.ts";
-import { judgeFreshness } from "./age-watch.ts";
+import { evaluatePointFreshness } from "./rpo-monitor.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { configOf } from "./machine-plan.ts";
 
@@ -61,7 +61,7 @@ test.each([
   const { guest, sendPoint } = await connect(uid, wrongByMs);
   aheadMs = 0;
   await sendPoint("second");
-  expect(judgeFreshness(vault.config, guest, Date.now())).toBe("Fresh");
+  expect(evaluatePointFreshness(vault.config, guest, Date.now())).toBe("Fresh");
   expect(Math.abs(guest.record.sourceAheadMs)).toBeLessThan(HOUR_MS);
   expect(Date.parse(guest.record.firstHeardAt)).toBeLessThanOrEqual(Date.now());
 });
@@ -71,15 +71,15 @@ test("a site that dies under a clock that was ahead becomes late and silent", as
   aheadMs = 0;
   const laterMs = performance.now() + HOUR_MS;
   jest.spyOn(performance, "now").mockReturnValue(laterMs);
-  expect(judgeFreshness(vault.config, guest, Date.now())).toBe("Late");
-  expect(Date.now() - guest.heardAtMs).toBeGreaterThan(HOUR_MS / 2);
+  expect(evaluatePointFreshness(vault.config, guest, Date.now())).toBe("Late");
+  expect(Date.now() - guest.lastSeenAtMs).toBeGreaterThan(HOUR_MS / 2);
 });
 
 test("a verification under a clock that was ahead does not delay the next one", async () => {
   const { guest } = await connect("verified", YEAR_MS);
-  await vault.checks.verify(guest, () => undefined);
+  await vault.scrubber.verify(guest, () => undefined);
   aheadMs = 0;
-  await vault.checks.verifyDue();
+  await vault.scrubber.verifyDue();
   expect(Date.parse(guest.record.verified?.at ?? "")).toBeLessThanOrEqual(Date.now());
 });
 

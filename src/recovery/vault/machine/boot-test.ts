@@ -7,17 +7,17 @@ import { join } from "node:path";
 import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import {
-  type BootSigns,
+  type BootObservations,
   type BootVerdict,
-  judgeBoot,
-  judgeGoingOn,
+  evaluateBoot,
+  evaluateResume,
   readConsole,
-  type StartProofWish,
+  type BootCriteria,
 } from "./boot-verdict.ts";
 import { GuestAgentProbe } from "./guest-agent.ts";
 import { listMachineArguments, MACHINE_FILES, type MachinePlan } from "./machine-arguments.ts";
 import { type LoadedGuest } from "./memory-load.ts";
-import { endQemu, launchQemu, QemuStartFailure, readLastWords } from "./qemu-process.ts";
+import { terminateRecoveryQemu, launchQemu, QemuStartFailure, readRecoveryQemuLog } from "./qemu-process.ts";
 import { TestNetwork } from "./test-network.ts";
 import { shareWithQemu } from "./qemu-sandbox.ts";
 
@@ -25,8 +25,8 @@ export type BootTestOptions = {
   readonly plan: Omit<MachinePlan, "network" | "consoleLog">;
   readonly binary: string;
   readonly workDirectory: string;
-  readonly proof?: (StartProofWish & { readonly address?: string | undefined }) | undefined;
-  readonly patienceSeconds: number;
+  readonly proof?: (BootCriteria & { readonly address?: string | undefined }) | undefined;
+  readonly timeoutSeconds: number;
   readonly signal: AbortSignal;
   /** A guest with its memory loaded, which is resumed instead of booted. */
   readonly loaded?: LoadedGuest | undefined;
@@ -40,7 +40,7 @@ export type BootReport = BootVerdict & {
   readonly screenshot?: Buffer | undefined;
 };
 
-const LOOK_EVERY_MS = 500;
+const POLL_INTERVAL_MS = 500;
 const CONSOLE_BYTES_MAX = 256 * 1024;
 const LAST_LINES = 40;
 
@@ -58,14 +58,14 @@ export async function testBoot(options: BootTestOptions): Promise<BootReport> {
   const network = await TestNetwork.open(join(directory, "lan.sock"), { macs, ...proof });
   try {
     const qmp = loaded?.qmp ?? (await launch(options, network.path));
-    await (loaded?.goOn() ?? qmp.execute("cont", {}));
+    await (loaded?.resume() ?? qmp.execute("cont", {}));
     const verdict = await watch(qmp, { options, network, consoleLog, startedMs });
     const screenshot = await takeScreenshot(qmp, plan.sandbox?.root ?? directory);
-    await endQemu(directory, qmp);
+    await terminateRecoveryQemu(directory, qmp);
     signal.throwIfAborted();
     return { ...verdict, durationSeconds: secondsSince(startedMs), lastLines: readLastLines(consoleLog), screenshot };
   } catch (error) {
-    await endQemu(directory);
+    await terminateRecoveryQemu(directory);
     if (!(error instanceof QemuStartFailure)) {
       throw error;
     }
@@ -85,43 +85,43 @@ function launch({ plan, binary, workDirectory }: BootTestOptions, socket: string
   return launchQemu({ binary, args: [...args, "-S"], directory, workDirectory, isNiced: true });
 }
 
-type Watched = {
+type WatchContext = {
   readonly options: BootTestOptions;
   readonly network: TestNetwork;
   readonly consoleLog: string;
   readonly startedMs: number;
 };
 
-async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }: Watched): Promise<BootVerdict> {
-  const { plan, proof, patienceSeconds, signal, loaded } = options;
+async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }: WatchContext): Promise<BootVerdict> {
+  const { plan, proof, timeoutSeconds, signal, loaded } = options;
   const agent = new GuestAgentProbe(join(plan.directory, MACHINE_FILES.agent));
-  let seen: Pick<BootSigns, "hasPanicked" | "resetsCount" | "ended"> = { hasPanicked: false, resetsCount: 0 };
-  const forget = qmp.onEvent(({ event }) => {
+  let seen: Pick<BootObservations, "hasPanicked" | "resetsCount" | "stopReason"> = { hasPanicked: false, resetsCount: 0 };
+  const unsubscribe = qmp.onEvent(({ event }) => {
     seen = {
       hasPanicked: seen.hasPanicked || event === "GUEST_PANICKED",
       resetsCount: seen.resetsCount + (event === "RESET" ? 1 : 0),
-      ended: event === "SHUTDOWN" ? "the VM powered itself off" : seen.ended,
+      stopReason: event === "SHUTDOWN" ? "the VM powered itself off" : seen.stopReason,
     };
   });
   try {
     for (;;) {
       const seconds = secondsSince(startedMs);
-      const signs: BootSigns = {
+      const observed: BootObservations = {
         ...seen,
-        ended: qmp.isOpen ? seen.ended : `QEMU exited: ${readLastWords(plan.directory)}`,
+        stopReason: qmp.isOpen ? seen.stopReason : `QEMU exited: ${readRecoveryQemuLog(plan.directory)}`,
         console: readConsole(readTail(consoleLog)),
-        hasAgentAnswered: agent.hasAnswered,
-        portAnswer: network.answer,
-        overAfterSeconds: seconds < patienceSeconds ? undefined : patienceSeconds,
+        hasAgentResponded: agent.hasResponded,
+        portState: network.portState,
+        timedOutAfterSeconds: seconds < timeoutSeconds ? undefined : timeoutSeconds,
       };
-      const verdict = loaded === undefined ? judgeBoot(signs, proof) : judgeGoingOn(signs, seconds);
+      const verdict = loaded === undefined ? evaluateBoot(observed, proof) : evaluateResume(observed, seconds);
       if (verdict !== undefined || signal.aborted) {
         return verdict ?? { result: "Unknown", message: "the test was aborted" };
       }
-      await sleep(LOOK_EVERY_MS, signal);
+      await sleep(POLL_INTERVAL_MS, signal);
     }
   } finally {
-    forget();
+    unsubscribe();
     agent.close();
   }
 }

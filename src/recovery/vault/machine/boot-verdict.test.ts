@@ -1,59 +1,59 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
-import { type BootSigns, judgeBoot, readConsole, type StartProofWish } from "./boot-verdict.ts";
+import { type BootObservations, evaluateBoot, readConsole, type BootCriteria } from "./boot-verdict.ts";
 
-const calm: BootSigns = {
+const calm: BootObservations = {
   console: "[    0.000000] Linux version 6.1\n",
-  hasAgentAnswered: false,
-  portAnswer: "none",
+  hasAgentResponded: false,
+  portState: "none",
   hasPanicked: false,
   resetsCount: 0,
 };
 
 type Case = {
   readonly when: string;
-  readonly signs: Partial<BootSigns>;
-  readonly proof?: StartProofWish;
-  readonly says: Names | undefined;
+  readonly observed: Partial<BootObservations>;
+  readonly proof?: BootCriteria;
+  readonly expected: Names | undefined;
 };
 
 describe("boot evaluation", () => {
   test.each<Case>([
-    { when: "it boots", signs: {}, says: undefined },
-    { when: "its agent responds", signs: { hasAgentAnswered: true }, says: "Passed" },
-    { when: "it shows a login prompt", signs: { console: "Debian 12\n\nweb login: " }, says: "Passed" },
-    { when: "somebody logged in once", signs: { console: "Last login: Tue\nstarting" }, says: undefined },
-    { when: "its port responds", signs: { portAnswer: "open" }, proof: { port: 80 }, says: ["Passed", "80"] },
+    { when: "it boots", observed: {}, expected: undefined },
+    { when: "its agent responds", observed: { hasAgentResponded: true }, expected: "Passed" },
+    { when: "it shows a login prompt", observed: { console: "Debian 12\n\nweb login: " }, expected: "Passed" },
+    { when: "somebody logged in once", observed: { console: "Last login: Tue\nstarting" }, expected: undefined },
+    { when: "its port responds", observed: { portState: "open" }, proof: { port: 80 }, expected: ["Passed", "80"] },
     {
       when: "only one of two criteria is met",
-      signs: { portAnswer: "open", hasAgentAnswered: true },
+      observed: { portState: "open", hasAgentResponded: true },
       proof: { port: 80, text: "ready" },
-      says: undefined,
+      expected: undefined,
     },
-    { when: "it panics", signs: { hasPanicked: true }, says: "Failed" },
-    { when: "there is no system", signs: { console: "No bootable device." }, says: "Failed" },
-    { when: "it keeps rebooting", signs: { resetsCount: 5 }, says: "Failed" },
+    { when: "it panics", observed: { hasPanicked: true }, expected: "Failed" },
+    { when: "there is no system", observed: { console: "No bootable device." }, expected: "Failed" },
+    { when: "it keeps rebooting", observed: { resetsCount: 5 }, expected: "Failed" },
     {
       when: "nothing is observed",
-      signs: { overAfterSeconds: 300 },
-      says: ["Unknown", "300 s"],
+      observed: { timedOutAfterSeconds: 300 },
+      expected: ["Unknown", "300 s"],
     },
     {
       when: "its port stays closed",
-      signs: { overAfterSeconds: 300, portAnswer: "refused", hasAgentAnswered: true },
+      observed: { timedOutAfterSeconds: 300, portState: "refused", hasAgentResponded: true },
       proof: { port: 80 },
-      says: ["Failed", "300 s", "80"],
+      expected: ["Failed", "300 s", "80"],
     },
     {
       when: "it announces no address",
-      signs: { overAfterSeconds: 300, portAnswer: "nowhere" },
+      observed: { timedOutAfterSeconds: 300, portState: "nowhere" },
       proof: { port: 80 },
-      says: ["Unknown", "300 s", "IPv4"],
+      expected: ["Unknown", "300 s", "IPv4"],
     },
-  ])("$when", ({ signs, proof, says }) => {
-    const verdict = judgeBoot({ ...calm, ...signs }, proof);
+  ])("$when", ({ observed, proof, expected }) => {
+    const verdict = evaluateBoot({ ...calm, ...observed }, proof);
     expect(verdict === undefined ? undefined : `${verdict.result}: ${verdict.message}`).toEqual(
-      says === undefined ? undefined : textWith(says),
+      expected === undefined ? undefined : textWith(expected),
     );
   });
 });

@@ -9,7 +9,7 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { diskNodeOf, encodeDiskNode, MACHINE_FILES } from "./machine-arguments.ts";
 import { type LoadedGuest } from "./memory-load.ts";
-import { endQemu, isQemuThere, launchQemu, type QemuLaunch, readLastWords } from "./qemu-process.ts";
+import { terminateRecoveryQemu, isQemuListening, launchQemu, type QemuLaunch, readRecoveryQemuLog } from "./qemu-process.ts";
 import { shareWithQemu } from "./qemu-sandbox.ts";
 
 export type GuestRunOptions = {
@@ -19,17 +19,17 @@ export type GuestRunOptions = {
   readonly consoleLog: string;
   readonly log: Log;
   /** Called when the guest has powered itself off. */
-  readonly onOff: () => void;
+  readonly onPoweredOff: () => void;
 };
 
 export type GuestRunState = { readonly isRunning: boolean; readonly problem?: string | undefined };
 
-const FIND_MS = 10_000;
+const ATTACH_TIMEOUT_MS = 10_000;
 const RESTART_MS = 5_000;
 const RESTART_MS_MAX = 60_000;
-const LOOK_EVERY_MS = 60_000;
+const POLL_INTERVAL_MS = 60_000;
 const CONSOLE_BYTES_MAX = 16 * 1024 * 1024;
-const STOP_MS = 500;
+const STOP_POLL_MS = 500;
 
 export class GuestRun {
   readonly #options: GuestRunOptions;
@@ -37,40 +37,40 @@ export class GuestRun {
   #qmp: QmpClient | undefined;
   #problem: string | undefined;
   #isOff = false;
-  #living: Promise<void> = Promise.resolve();
+  #supervising: Promise<void> = Promise.resolve();
 
   private constructor(options: GuestRunOptions) {
     this.#options = options;
   }
 
   /**
-   * Launches QEMU paused, calls `mayRun`, and runs the guest when that resolves. So a launch failure is known before
+   * Launches QEMU paused, calls `beforeRun`, and runs the guest when that resolves. So a launch failure is known before
    * the start is announced. With `loaded`, QEMU is already launched and the guest resumes in it.
    */
-  static async start(options: GuestRunOptions, mayRun: () => Promise<void>, loaded?: LoadedGuest): Promise<GuestRun> {
+  static async start(options: GuestRunOptions, beforeRun: () => Promise<void>, loaded?: LoadedGuest): Promise<GuestRun> {
     const run = new GuestRun(options);
     const qmp = loaded?.qmp ?? (await launchPaused(await options.prepare()));
     try {
-      await mayRun();
-      await (loaded?.goOn() ?? qmp.execute("cont", {}));
+      await beforeRun();
+      await (loaded?.resume() ?? qmp.execute("cont", {}));
     } catch (error) {
       loaded?.drop();
-      await endQemu(options.directory, qmp);
+      await terminateRecoveryQemu(options.directory, qmp);
       throw error;
     }
-    run.#living = run.#live(qmp);
+    run.#supervising = run.#supervise(qmp);
     return run;
   }
 
   /** Launches QEMU and terminates it, to throw any launch error that {@link start} would throw. */
-  static async rehearse({ prepare, directory }: GuestRunOptions): Promise<void> {
-    await endQemu(directory, await launchPaused(await prepare()));
+  static async dryRun({ prepare, directory }: GuestRunOptions): Promise<void> {
+    await terminateRecoveryQemu(directory, await launchPaused(await prepare()));
   }
 
   /** Finds or restarts a guest that was running when the vault process exited. */
   static resume(options: GuestRunOptions): GuestRun {
     const run = new GuestRun(options);
-    run.#living = run.#live(undefined);
+    run.#supervising = run.#supervise(undefined);
     return run;
   }
 
@@ -82,7 +82,7 @@ export class GuestRun {
    * Switches all disks at one instant to these files, one for each disk, which are backed by the current ones. Rejects if
    * the switch fails.
    */
-  async cut(paths: readonly string[], isEncrypted: boolean): Promise<void> {
+  async snapshotDisks(paths: readonly string[], isEncrypted: boolean): Promise<void> {
     const qmp = this.#qmp;
     if (qmp === undefined) {
       throw new Error("the VM is not running");
@@ -102,20 +102,20 @@ export class GuestRun {
   }
 
   /**
-   * Presses the power button, and returns false if the guest still runs after `patienceMs`. If forced, or if there is
+   * Presses the power button, and returns false if the guest still runs after `timeoutMs`. If forced, or if there is
    * no open monitor, it terminates QEMU instead.
    */
-  async stop(isForced: boolean, patienceMs: number): Promise<boolean> {
+  async stop(isForced: boolean, timeoutMs: number): Promise<boolean> {
     if (isForced || this.#qmp?.isOpen !== true) {
       this.#detached.abort();
-      await this.#living; // It may be starting QEMU right now.
-      await endQemu(this.#options.directory, this.#qmp);
+      await this.#supervising; // It may be starting QEMU right now.
+      await terminateRecoveryQemu(this.#options.directory, this.#qmp);
       return true;
     }
     await this.#qmp.execute("system_powerdown", {});
-    const deadlineMs = performance.now() + patienceMs;
+    const deadlineMs = performance.now() + timeoutMs;
     while (!this.#isOff && performance.now() < deadlineMs) {
-      await sleep(STOP_MS, this.#detached.signal);
+      await sleep(STOP_POLL_MS, this.#detached.signal);
     }
     return this.#isOff;
   }
@@ -123,36 +123,36 @@ export class GuestRun {
   /** The guest keeps running without this process. */
   async detach(): Promise<void> {
     this.#detached.abort();
-    await this.#living;
+    await this.#supervising;
     this.#qmp?.close();
   }
 
-  async #live(started: QmpClient | undefined): Promise<void> {
-    const { directory, log, onOff } = this.#options;
+  async #supervise(started: QmpClient | undefined): Promise<void> {
+    const { directory, log, onPoweredOff } = this.#options;
     let qmp = started;
     for (let waitMs = RESTART_MS; !this.#isDetached(); waitMs = Math.min(RESTART_MS_MAX, waitMs * 2)) {
-      const beganMs = performance.now();
+      const startedMs = performance.now();
       try {
         qmp ??= await this.#findOrLaunch();
         this.#qmp = qmp;
         this.#problem = undefined;
         if (await this.#watch(qmp)) {
-          await endQemu(directory, qmp);
+          await terminateRecoveryQemu(directory, qmp);
           this.#isOff = true;
           log.warn({}, "the recovered VM powered itself off");
-          onOff();
+          onPoweredOff();
           return;
         }
         if (this.#isDetached()) {
           return;
         }
-        this.#problem = `QEMU exited: ${readLastWords(directory)}`;
+        this.#problem = `QEMU exited: ${readRecoveryQemuLog(directory)}`;
       } catch (error) {
         this.#problem = error instanceof Error ? error.message : String(error);
       }
       qmp = undefined;
       // A QEMU that ran for a long time did not fail at its start, so the backoff is reset.
-      waitMs = performance.now() - beganMs > RESTART_MS_MAX * 10 ? RESTART_MS : waitMs;
+      waitMs = performance.now() - startedMs > RESTART_MS_MAX * 10 ? RESTART_MS : waitMs;
       if (!this.#isDetached()) {
         log.error({ problem: this.#problem, againInMs: waitMs }, "the recovered VM is not running; restarting it");
         await sleep(waitMs, this.#detached.signal);
@@ -166,10 +166,10 @@ export class GuestRun {
 
   async #findOrLaunch(): Promise<QmpClient> {
     const { directory, prepare } = this.#options;
-    const isThere = await isQemuThere(directory);
+    const isRunning = await isQemuListening(directory);
     this.#detached.signal.throwIfAborted();
     const monitor = join(directory, MACHINE_FILES.monitor);
-    const qmp = isThere ? await connectWithRetry(monitor, { withinMs: FIND_MS }) : await launchPaused(await prepare());
+    const qmp = isRunning ? await connectWithRetry(monitor, { withinMs: ATTACH_TIMEOUT_MS }) : await launchPaused(await prepare());
     const { status } = await qmp.execute("query-status", {});
     if (status === "prelaunch" || status === "paused") {
       await qmp.execute("cont", {});
@@ -180,19 +180,19 @@ export class GuestRun {
   /** True when the guest has powered itself off, false when its QEMU has exited or this process detaches. */
   async #watch(qmp: QmpClient): Promise<boolean> {
     const { promise: isOff, resolve } = Promise.withResolvers<boolean>();
-    const leave = (): void => {
+    const onDetach = (): void => {
       resolve(false);
     };
-    this.#detached.signal.addEventListener("abort", leave);
-    const forget = qmp.onEvent(({ event }) => {
+    this.#detached.signal.addEventListener("abort", onDetach);
+    const unsubscribe = qmp.onEvent(({ event }) => {
       if (event === "SHUTDOWN") {
         resolve(true);
       }
     });
     const timer = setInterval(() => {
-      this.#cutConsole();
-      void this.#wake(qmp);
-    }, LOOK_EVERY_MS);
+      this.#truncateConsoleLog();
+      void this.#resumeAfterIoError(qmp);
+    }, POLL_INTERVAL_MS);
     try {
       const { status } = await qmp.execute("query-status", {});
       return (
@@ -200,13 +200,13 @@ export class GuestRun {
       );
     } finally {
       clearInterval(timer);
-      this.#detached.signal.removeEventListener("abort", leave);
-      forget();
+      this.#detached.signal.removeEventListener("abort", onDetach);
+      unsubscribe();
     }
   }
 
   /** QEMU stops a guest whose disk cannot be written, mostly because the volume is full. */
-  async #wake(qmp: QmpClient): Promise<void> {
+  async #resumeAfterIoError(qmp: QmpClient): Promise<void> {
     try {
       const { status } = await qmp.execute("query-status", {});
       this.#problem =
@@ -220,7 +220,7 @@ export class GuestRun {
     }
   }
 
-  #cutConsole(): void {
+  #truncateConsoleLog(): void {
     const { consoleLog, log } = this.#options;
     try {
       if (statSync(consoleLog).size > CONSOLE_BYTES_MAX) {

@@ -7,7 +7,7 @@
  */
 import { join } from "node:path";
 import { Failure } from "../../../lib/failure.ts";
-import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
+import { type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 import { KEY_ID } from "../store/layer-file.ts";
 import { type QemuSandbox } from "./qemu-sandbox.ts";
 
@@ -53,7 +53,7 @@ export const MACHINE_FILES = {
 /** A source sent an invalid machine description. Its points are still stored. */
 export class MachineFailure extends Failure<{ readonly code: "BadMachine"; readonly field: string }> {}
 
-const PROCESSORS_MAX = 255;
+const CPUS_MAX = 255;
 const MEMORY_MIB_MAX = 16 * 1024 * 1024;
 const MAC = /^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/i;
 
@@ -62,11 +62,11 @@ export function assertMachine(
   { processors, memoryMiB, disks, nics }: RecoveredMachine,
   diskIds: readonly string[],
 ): void {
-  const refuse = (field: string, says: string): never => {
-    throw new MachineFailure({ code: "BadMachine", field }, `machine.${field} ${says}`);
+  const refuse = (field: string, message: string): never => {
+    throw new MachineFailure({ code: "BadMachine", field }, `machine.${field} ${message}`);
   };
-  if (processors < 1 || processors > PROCESSORS_MAX) {
-    refuse("processors", `must be from 1 to ${PROCESSORS_MAX}, not ${processors}`);
+  if (processors < 1 || processors > CPUS_MAX) {
+    refuse("processors", `must be from 1 to ${CPUS_MAX}, not ${processors}`);
   }
   if (memoryMiB < 1 || memoryMiB > MEMORY_MIB_MAX) {
     refuse("memoryMiB", `must be from 1 to ${MEMORY_MIB_MAX}, not ${memoryMiB}`);
@@ -78,9 +78,9 @@ export function assertMachine(
   if (unknown !== undefined) {
     refuse("disks", `names ${unknown.id}, which is not sent; disks are ${diskIds.join(", ")}`);
   }
-  const wrong = nics.find(({ mac }) => !MAC.test(mac));
-  if (wrong !== undefined) {
-    refuse("nics", `has the invalid MAC address ${wrong.mac}`);
+  const invalid = nics.find(({ mac }) => !MAC.test(mac));
+  if (invalid !== undefined) {
+    refuse("nics", `has the invalid MAC address ${invalid.mac}`);
   }
 }
 
@@ -88,7 +88,7 @@ export function listMachineArguments(plan: MachinePlan): readonly string[] {
   const { machine, accelerator, network } = plan;
   const isTest = network.tag === "isolated";
   return [
-    ...listSurroundings({ ...plan, isTest, hasBridge: hasBridge(plan) }),
+    ...listHostArguments({ ...plan, isTest, hasBridge: hasBridge(plan) }),
     ...["-accel", accelerator, "-cpu", "max"],
     // Without graphics the BIOS also writes to the serial console, which a test reads.
     ...["-machine", `${machine.chipset},usb=off${isTest ? ",graphics=off" : ""}`],
@@ -107,7 +107,7 @@ export function listMachineArguments(plan: MachinePlan): readonly string[] {
   ];
 }
 
-type Surroundings = Omit<MachinePlan, "network" | "disks" | "accelerator"> & {
+type HostOptions = Omit<MachinePlan, "network" | "disks" | "accelerator"> & {
   readonly isTest: boolean;
   readonly hasBridge: boolean;
 };
@@ -116,7 +116,7 @@ type Surroundings = Omit<MachinePlan, "network" | "disks" | "accelerator"> & {
  * Lists the arguments for everything but the machine itself, so none adds a device that the guest sees. The chardevs
  * `console` and `agent` are created here, and the caller adds their devices.
  */
-export function listSurroundings(plan: Surroundings): readonly string[] {
+export function listHostArguments(plan: HostOptions): readonly string[] {
   const { name, machine, boot, firmware, directory, consoleLog, keyFile, isTest } = plan;
   const file = (which: keyof typeof MACHINE_FILES): string => escape(join(directory, MACHINE_FILES[which]));
   return [
@@ -137,7 +137,7 @@ export function listSurroundings(plan: Surroundings): readonly string[] {
 }
 
 /** Joining a bridge needs a helper program, and QEMU needs setuid to drop root. */
-function listConfinement({ hasBridge, sandbox }: Surroundings): readonly string[] {
+function listConfinement({ hasBridge, sandbox }: HostOptions): readonly string[] {
   const denied = sandbox === undefined ? ",elevateprivileges=deny,spawn=deny" : ",spawn=deny";
   return ["-sandbox", `on,obsolete=deny${hasBridge ? "" : denied}`, ...(sandbox?.args ?? [])];
 }
@@ -199,17 +199,17 @@ function listDisks({ machine, disks, keyFile }: MachinePlan): readonly string[] 
   const controllers = new Set<string>();
   let sataCount = 0;
   const devices = machine.disks.flatMap(({ id, bus }, index) => {
-    const place = `drive=${diskNodeOf(index)},bootindex=${index + 1}`;
+    const driveOptions = `drive=${diskNodeOf(index)},bootindex=${index + 1}`;
     const filename = disks.find((disk) => disk.id === id)?.path ?? "";
     const node = encodeDiskNode(diskNodeOf(index), filename, keyFile !== undefined);
-    let device = `virtio-blk-pci,${place}`;
+    let device = `virtio-blk-pci,${driveOptions}`;
     if (bus === "scsi") {
       controllers.add("virtio-scsi-pci,id=scsi");
-      device = `scsi-hd,bus=scsi.0,${place}`;
+      device = `scsi-hd,bus=scsi.0,${driveOptions}`;
     } else if (bus === "sata") {
       const controller = `sata${Math.floor(sataCount / SATA_PORTS)}`;
       controllers.add(`ich9-ahci,id=${controller}`);
-      device = `ide-hd,bus=${controller}.${sataCount % SATA_PORTS},${place}`;
+      device = `ide-hd,bus=${controller}.${sataCount % SATA_PORTS},${driveOptions}`;
       sataCount += 1;
     }
     return ["-blockdev", JSON.stringify(node), "-device", device];

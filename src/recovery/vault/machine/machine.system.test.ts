@@ -9,12 +9,12 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
-import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
+import { type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { accelerator } from "../../../../test/lab/accelerator.ts";
 import { GuestRun, type GuestRunOptions } from "./guest-run.ts";
 import { listMachineArguments, MACHINE_FILES } from "./machine-arguments.ts";
-import { endQemu, isQemuThere, launchQemu } from "./qemu-process.ts";
+import { terminateRecoveryQemu, isQemuListening, launchQemu } from "./qemu-process.ts";
 
 const binary = "qemu-system-x86_64";
 const firmware = { code: "/usr/share/OVMF/OVMF_CODE_4M.fd", variables: "/usr/share/OVMF/OVMF_VARS_4M.fd" };
@@ -27,7 +27,7 @@ beforeEach(async () => {
   await new Promise<void>((resolve) => lan.listen(join(directory, "lan.sock"), resolve));
 });
 afterEach(async () => {
-  await endQemu(directory);
+  await terminateRecoveryQemu(directory);
   lan.close();
   rmSync(directory, { recursive: true, force: true });
 });
@@ -83,8 +83,8 @@ describe("QEMU accepts the machine of a test", () => {
     expect(await qmp.execute("query-status", {})).toMatchObject({ status: "prelaunch" });
     const blocks = await qmp.execute("query-block", {});
     expect(blocks.filter(({ inserted }) => inserted?.drv === "qcow2")).toHaveLength(disks.length);
-    await endQemu(directory, qmp);
-    expect(await isQemuThere(directory)).toBe(false);
+    await terminateRecoveryQemu(directory, qmp);
+    expect(await isQemuListening(directory)).toBe(false);
   });
 });
 
@@ -100,7 +100,7 @@ describe("a guest that was started", () => {
       directory: own,
       consoleLog: join(own, "console.log"),
       log: silentLog,
-      onOff: () => undefined,
+      onPoweredOff: () => undefined,
     };
   };
   const readPid = (): number => Number(readFileSync(join(directory, "run", "qemu.pid"), "utf8"));
@@ -125,14 +125,14 @@ describe("a guest that was started", () => {
     await untilRunning(next, () => true);
     expect(readPid()).toBe(second);
     expect(await next.stop(true, 0)).toBe(true);
-    expect(await isQemuThere(join(directory, "run"))).toBe(false);
+    expect(await isQemuListening(join(directory, "run"))).toBe(false);
     expect(mayRunCount).toBe(1);
   });
 
   test("does not run if the start cannot be recorded, or QEMU cannot be launched", async () => {
     const refuse = (): Promise<void> => Promise.reject(new Error("the disk is full"));
     await expect(GuestRun.start(optionsOf(), refuse)).rejects.toThrow(failureWith("Error", "the disk is full"));
-    expect(await isQemuThere(join(directory, "run"))).toBe(false);
+    expect(await isQemuListening(join(directory, "run"))).toBe(false);
     const { prepare, ...others } = optionsOf();
     const wrong = async () => ({ ...(await prepare()), args: ["-nothing"] });
     await expect(GuestRun.start({ ...others, prepare: wrong }, refuse)).rejects.toThrow(

@@ -16,8 +16,8 @@ import { announceGuest, isBootBlock, Standby } from "../../../platform/qemu/stan
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
-import { endQemu, launchQemu, type QemuLaunch } from "./qemu-process.ts";
-import { MemoryMisfit } from "./saved-arguments.ts";
+import { terminateRecoveryQemu, launchQemu, type QemuLaunch } from "./qemu-process.ts";
+import { IncompatibleMemoryFailure } from "./saved-arguments.ts";
 import { type QemuSandbox, shareSocket } from "./qemu-sandbox.ts";
 
 export type MemoryLoad = {
@@ -37,7 +37,7 @@ export type MemoryLoad = {
 export type LoadedGuest = {
   readonly qmp: QmpClient;
   /** Lets the guest run. Its clocks catch up afterwards, by a few minutes in each step. */
-  readonly goOn: () => Promise<void>;
+  readonly resume: () => Promise<void>;
   /** Releases the guest without running it. The caller has to terminate its QEMU. */
   readonly drop: () => void;
 };
@@ -46,13 +46,13 @@ const READ_BYTES = 4 * 1024 * 1024;
 /** The largest clock step of the shim, because a guest's timekeeping tolerates no larger jump. */
 const CLOCK_STEP_MS = 290_000;
 /** The pause between clock steps, so that the guest notices each one. */
-const CLOCK_REST_MS = 1_500;
+const CLOCK_STEP_INTERVAL_MS = 1_500;
 /** The time that the guest agent gets to read its command. */
 const AGENT_MS = 10_000;
 /** The most that clock steps make up for. A guest that is further behind has to set its clock by its own means. */
 const CLOCK_MS_MAX = 24 * 3_600_000;
 
-/** Throws a {@link MemoryMisfit} if this QEMU cannot load the guest, and terminates QEMU. */
+/** Throws a {@link IncompatibleMemoryFailure} if this QEMU cannot load the guest, and terminates QEMU. */
 export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
   const { launch, shimPath } = load;
   let shim: Shim | undefined;
@@ -65,18 +65,18 @@ export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
     await fillMemory(load, { qmp, pid, shim });
     const incoming = join(launch.directory, "incoming.sock");
     const standby = await shareSocket(load.sandbox, incoming, () => Standby.prepare(qmp, incoming));
-    putForward(shim, load.ageMs());
+    advanceClocks(shim, load.ageMs());
     await standby.load(load.deviceState);
     const drop = (): void => {
       open.close();
     };
-    return { qmp, goOn: () => goOn(load, qmp, open), drop };
+    return { qmp, resume: () => resume(load, qmp, open), drop };
   } catch (error) {
     shim?.close();
-    await endQemu(launch.directory);
-    throw error instanceof MemoryMisfit
+    await terminateRecoveryQemu(launch.directory);
+    throw error instanceof IncompatibleMemoryFailure
       ? error
-      : new MemoryMisfit(error instanceof Error ? error.message : String(error), error);
+      : new IncompatibleMemoryFailure(error instanceof Error ? error.message : String(error), error);
   }
 }
 
@@ -95,8 +95,8 @@ async function fillMemory({ machine, readPages }: MemoryLoad, { qmp, pid, shim }
     const describe = (blocks: SavedMachine["ramBlocks"]): string =>
       blocks.map(({ name, bytes }) => `${name} ${bytes}`).join(", ");
     if (describe(memory.blocks) !== describe(machine.ramBlocks)) {
-      const says = `its memory was laid out as ${describe(machine.ramBlocks)}, and QEMU here lays out ${describe(memory.blocks)}`;
-      throw new MemoryMisfit(says);
+      const message = `its memory was laid out as ${describe(machine.ramBlocks)}, and QEMU here lays out ${describe(memory.blocks)}`;
+      throw new IncompatibleMemoryFailure(message);
     }
     for (const block of memory.blocks) {
       for (let at = 0; at < block.bytes; at += READ_BYTES) {
@@ -111,15 +111,15 @@ async function fillMemory({ machine, readPages }: MemoryLoad, { qmp, pid, shim }
 }
 
 /** The features of the emulated CPU models `max` and `host` differ between QEMU releases. */
-function assertSameVersion({ accelerator, qemuVersion, arguments: given }: SavedMachine, own: string): void {
+function assertSameVersion({ accelerator, qemuVersion, arguments: given }: SavedMachine, localVersion: string): void {
   const model = /^(model=)?(max|host)\b/.test(given.findLast(({ name }) => name === "cpu")?.value ?? "");
   const release = (version: string): string => version.split(".").slice(0, 2).join(".");
-  if (accelerator === "tcg" && model && release(qemuVersion) !== release(own)) {
-    throw new MemoryMisfit(`its CPU was emulated by QEMU ${qemuVersion}, but this host has ${own}`);
+  if (accelerator === "tcg" && model && release(qemuVersion) !== release(localVersion)) {
+    throw new IncompatibleMemoryFailure(`its CPU was emulated by QEMU ${qemuVersion}, but this host has ${localVersion}`);
   }
 }
 
-type Portion = {
+type PageChunk = {
   readonly block: RamBlock;
   readonly at: number;
   readonly bytes: number;
@@ -128,7 +128,7 @@ type Portion = {
 };
 
 /** In a new QEMU only firmware and tables can be non-zero, so zero pages of guest RAM are skipped. */
-function writePages(memory: GuestMemory, { block, at, bytes, pages }: Portion): void {
+function writePages(memory: GuestMemory, { block, at, bytes, pages }: PageChunk): void {
   const isFresh = !isBootBlock(block);
   if (pages === undefined && isFresh) {
     return;
@@ -150,13 +150,13 @@ function writePages(memory: GuestMemory, { block, at, bytes, pages }: Portion): 
 }
 
 /** Advances the guest's clocks by `ms` when it next runs, but by no more than CLOCK_STEP_MS. */
-const putForward = (shim: Shim, ms: number): void => {
+const advanceClocks = (shim: Shim, ms: number): void => {
   shim.setStateTakenAt(monotonicMs() - Math.min(ms, CLOCK_STEP_MS));
 };
 
-async function goOn({ launch, ageMs, log }: MemoryLoad, qmp: QmpClient, shim: Shim): Promise<void> {
+async function resume({ launch, ageMs, log }: MemoryLoad, qmp: QmpClient, shim: Shim): Promise<void> {
   const behindMs = ageMs();
-  putForward(shim, behindMs);
+  advanceClocks(shim, behindMs);
   await qmp.execute("cont", {});
   announceGuest(qmp).catch((error: unknown) => {
     log.warn({ error }, "cannot announce the VM on the network");
@@ -179,9 +179,9 @@ async function goOn({ launch, ageMs, log }: MemoryLoad, qmp: QmpClient, shim: Sh
 
 async function catchUp(qmp: QmpClient, shim: Shim, behindMs: number): Promise<void> {
   for (let leftMs = Math.min(behindMs, CLOCK_MS_MAX); leftMs > 0 && qmp.isOpen; leftMs -= CLOCK_STEP_MS) {
-    await new Promise((resolve) => setTimeout(resolve, CLOCK_REST_MS));
+    await new Promise((resolve) => setTimeout(resolve, CLOCK_STEP_INTERVAL_MS));
     await qmp.execute("stop", {});
-    putForward(shim, leftMs);
+    advanceClocks(shim, leftMs);
     await qmp.execute("cont", {});
   }
 }

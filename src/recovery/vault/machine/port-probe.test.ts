@@ -5,12 +5,12 @@ const guest = "525400770a0b";
 const bytes = (hex: string): Buffer => Buffer.from(hex.replaceAll(" ", ""), "hex");
 const probeOf = (address?: string): PortProbe => new PortProbe({ macs: ["52:54:00:77:0A:0B"], port: 5432, address });
 
-/** An ARP request from `sender` for `wanted`. */
-const askWho = (sender: string, wanted: string): Buffer =>
-  bytes(`ffffffffffff ${guest} 0806 0001 0800 06 04 0001 ${guest} ${sender} 000000000000 ${wanted}`);
+/** An ARP request from `sender` for `requested`. */
+const arpRequest = (sender: string, requested: string): Buffer =>
+  bytes(`ffffffffffff ${guest} 0806 0001 0800 06 04 0001 ${guest} ${sender} 000000000000 ${requested}`);
 
 /** The guest's reply to a SYN: from its port, with these flags. */
-function answerTo(syn: Buffer, flags: string): Buffer {
+function replyTo(syn: Buffer, flags: string): Buffer {
   const [own, other] = [syn.toString("hex", 30, 34), syn.toString("hex", 26, 30)];
   const ports = `${syn.toString("hex", 36, 38)} ${syn.toString("hex", 34, 36)}`;
   const packet = `4500 0028 0000 4000 4006 0000 ${own} ${other}`;
@@ -21,33 +21,33 @@ function answerTo(syn: Buffer, flags: string): Buffer {
 
 test("replies to an ARP request for the gateway, probes the port, and records the result", () => {
   const probe = probeOf();
-  expect(probe.ask()).toEqual([]);
-  const [claim] = probe.take(askWho("0a4d000a", "0a4d0001"));
+  expect(probe.createProbes()).toEqual([]);
+  const [claim] = probe.receive(arpRequest("0a4d000a", "0a4d0001"));
   // The reply says that 10.77.0.1 is at the probe's own address.
   expect(claim?.toString("hex", 0, 42)).toBe(
     `${guest}0254570000010806000108000604000202545700000` + `10a4d0001${guest}0a4d000a`,
   );
-  expect(probe.answer).toBe("none");
-  const [syn = Buffer.alloc(60)] = probe.ask();
+  expect(probe.state).toBe("none");
+  const [syn = Buffer.alloc(60)] = probe.createProbes();
   expect(syn.toString("hex", 26, 34)).toBe("0a4d00090a4d000a"); // From 10.77.0.9, the other host of even the smallest subnet.
-  expect(probe.take(answerTo(syn, "14"))).toEqual([]);
-  expect(probe.answer).toBe("refused");
-  expect(probe.take(answerTo(syn, "12"))).toHaveLength(1);
-  expect(probe.answer).toBe("open");
+  expect(probe.receive(replyTo(syn, "14"))).toEqual([]);
+  expect(probe.state).toBe("refused");
+  expect(probe.receive(replyTo(syn, "12"))).toHaveLength(1);
+  expect(probe.state).toBe("open");
 });
 
 test("ignores duplicate address detection, and frames from other MAC addresses", () => {
   const probe = probeOf();
-  expect(probe.take(askWho("00000000", "0a4d000a"))).toEqual([]);
-  expect(probe.take(bytes(askWho("0a4d0002", "0a4d0001").toString("hex").replaceAll(guest, "525500000202")))).toEqual(
+  expect(probe.receive(arpRequest("00000000", "0a4d000a"))).toEqual([]);
+  expect(probe.receive(bytes(arpRequest("0a4d0002", "0a4d0001").toString("hex").replaceAll(guest, "525500000202")))).toEqual(
     [],
   );
-  expect(probe.answer).toBe("nowhere");
-  expect(probe.take(Buffer.alloc(60))).toEqual([]);
+  expect(probe.state).toBe("nowhere");
+  expect(probe.receive(Buffer.alloc(60))).toEqual([]);
 });
 
 test("probes a silent guest at the configured address, with correct checksums", () => {
-  const [syn = Buffer.alloc(0)] = probeOf("192.0.2.1").ask();
+  const [syn = Buffer.alloc(0)] = probeOf("192.0.2.1").createProbes();
   const sum = (part: Buffer): number => {
     let total = 0;
     for (let at = 0; at < part.length; at += 2) {

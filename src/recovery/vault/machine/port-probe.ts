@@ -18,7 +18,7 @@ export type ProbedPort = {
 };
 
 /** `nowhere` means that the guest has revealed no address at which it could be probed. */
-export type PortAnswer = "nowhere" | "none" | "refused" | "open";
+export type ProbedPortState = "nowhere" | "none" | "refused" | "open";
 
 const OWN_MAC = Buffer.from("025457000001", "hex");
 const OWN_PORT = 49_152;
@@ -36,7 +36,7 @@ export class PortProbe {
   readonly #port: number | undefined;
   readonly #macs: ReadonlySet<string>;
   readonly #guests = new Map<string, Neighbour>();
-  #answer: PortAnswer = "none";
+  #state: ProbedPortState = "none";
 
   constructor({ macs, port, address }: ProbedPort) {
     const raw = macs.map((mac) => Buffer.from(mac.replaceAll(":", ""), "hex"));
@@ -48,46 +48,46 @@ export class PortProbe {
     }
   }
 
-  get answer(): PortAnswer {
-    return this.#guests.size === 0 ? "nowhere" : this.#answer;
+  get state(): ProbedPortState {
+    return this.#guests.size === 0 ? "nowhere" : this.#state;
   }
 
-  ask(): readonly Buffer[] {
+  createProbes(): readonly Buffer[] {
     const port = this.#port;
     return port === undefined
       ? []
-      : [...this.#guests.values()].map((guest) => writeSegment(guest, port, SYN, randomBytes(4).readUInt32BE()));
+      : [...this.#guests.values()].map((guest) => encodeSegment(guest, port, SYN, randomBytes(4).readUInt32BE()));
   }
 
   /** Returns the frames to send in reply. */
-  take(frame: Buffer): readonly Buffer[] {
+  receive(frame: Buffer): readonly Buffer[] {
     if (frame.length < 34 || !this.#macs.has(frame.toString("hex", 6, 12))) {
       return [];
     }
     const type = frame.readUInt16BE(12);
     if (type === ARP && frame.length >= ARP_BYTES) {
-      return this.#takeArp(frame);
+      return this.#onArp(frame);
     }
-    return type === IPV4 ? this.#takePacket(frame) : [];
+    return type === IPV4 ? this.#onPacket(frame) : [];
   }
 
-  #takeArp(frame: Buffer): readonly Buffer[] {
-    const [sender, wanted] = [frame.subarray(28, 32), frame.subarray(38, 42)];
-    const isQuestion = frame.readUInt16BE(20) === 1;
+  #onArp(frame: Buffer): readonly Buffer[] {
+    const [sender, target] = [frame.subarray(28, 32), frame.subarray(38, 42)];
+    const isRequest = frame.readUInt16BE(20) === 1;
     const isProbe = sender.every((byte) => byte === 0);
     if (!isProbe) {
       this.#learn(sender, frame.subarray(6, 12));
     }
     // A request for the guest's own address is duplicate address detection.
-    if (!isQuestion || isProbe || this.#guests.has(wanted.toString("hex"))) {
+    if (!isRequest || isProbe || this.#guests.has(target.toString("hex"))) {
       return [];
     }
-    const head = Buffer.from("080600010800060400", "hex");
-    const answer = [frame.subarray(6, 12), OWN_MAC, head, Buffer.of(2), OWN_MAC, wanted, frame.subarray(6, 12), sender];
-    return [Buffer.concat(answer)];
+    const header = Buffer.from("080600010800060400", "hex");
+    const reply = [frame.subarray(6, 12), OWN_MAC, header, Buffer.of(2), OWN_MAC, target, frame.subarray(6, 12), sender];
+    return [Buffer.concat(reply)];
   }
 
-  #takePacket(frame: Buffer): readonly Buffer[] {
+  #onPacket(frame: Buffer): readonly Buffer[] {
     const [from, to] = [frame.subarray(26, 30), frame.subarray(30, 34)];
     if (isUnicast(from)) {
       this.#learn(from, frame.subarray(6, 12));
@@ -95,20 +95,20 @@ export class PortProbe {
     const segment = frame.subarray(14 + (frame.readUInt8(14) & 0xf) * 4);
     const guest = this.#guests.get(from.toString("hex"));
     const isTcp = frame.readUInt8(23) === TCP && segment.length >= SEGMENT_BYTES;
-    return guest !== undefined && isTcp && to.equals(neighbourOf(from)) ? this.#takeSegment(guest, segment) : [];
+    return guest !== undefined && isTcp && to.equals(neighbourOf(from)) ? this.#onSegment(guest, segment) : [];
   }
 
-  #takeSegment(guest: Neighbour, segment: Buffer): readonly Buffer[] {
+  #onSegment(guest: Neighbour, segment: Buffer): readonly Buffer[] {
     const [port, ownPort, flags] = [segment.readUInt16BE(0), segment.readUInt16BE(2), segment.readUInt8(13)];
     if (port !== this.#port || ownPort !== OWN_PORT) {
       return [];
     }
     if ((flags & SYN_ACK) === SYN_ACK) {
-      this.#answer = "open";
-      return [writeSegment(guest, port, RST, segment.readUInt32BE(8))];
+      this.#state = "open";
+      return [encodeSegment(guest, port, RST, segment.readUInt32BE(8))];
     }
-    if ((flags & RST) !== 0 && this.#answer === "none") {
-      this.#answer = "refused";
+    if ((flags & RST) !== 0 && this.#state === "none") {
+      this.#state = "refused";
     }
     return [];
   }
@@ -128,11 +128,11 @@ const isUnicast = ([first = 0]: Buffer): boolean => first > 0 && first < 224;
  */
 function neighbourOf(address: Buffer): Buffer {
   const last = address[3] ?? 0;
-  const place = last % 4;
-  return Buffer.from([...address.subarray(0, 3), last - place + (place === 1 || place === 3 ? 2 : 1)]);
+  const position = last % 4;
+  return Buffer.from([...address.subarray(0, 3), last - position + (position === 1 || position === 3 ? 2 : 1)]);
 }
 
-function writeSegment({ address, mac }: Neighbour, port: number, flags: number, sequence: number): Buffer {
+function encodeSegment({ address, mac }: Neighbour, port: number, flags: number, sequence: number): Buffer {
   const own = neighbourOf(address);
   const segment = Buffer.alloc(SEGMENT_BYTES);
   segment.writeUInt16BE(OWN_PORT, 0);
@@ -141,17 +141,17 @@ function writeSegment({ address, mac }: Neighbour, port: number, flags: number, 
   segment.writeUInt8(0x50, 12);
   segment.writeUInt8(flags, 13);
   segment.writeUInt16BE(0x4000, 14);
-  segment.writeUInt16BE(sumUp(Buffer.concat([own, address, Buffer.of(0, TCP, 0, segment.length), segment])), 16);
+  segment.writeUInt16BE(internetChecksum(Buffer.concat([own, address, Buffer.of(0, TCP, 0, segment.length), segment])), 16);
   const packet = Buffer.from("4500002800004000400600000000000000000000", "hex");
   own.copy(packet, 12);
   address.copy(packet, 16);
-  packet.writeUInt16BE(sumUp(packet), 10);
+  packet.writeUInt16BE(internetChecksum(packet), 10);
   // The minimum Ethernet frame size is 60 bytes.
   return Buffer.concat([mac, OWN_MAC, Buffer.of(IPV4 >> 8, IPV4 & 0xff), packet, segment], 60);
 }
 
 /** The checksum of the internet protocols (RFC 1071) over an even number of bytes. */
-function sumUp(bytes: Buffer): number {
+function internetChecksum(bytes: Buffer): number {
   let sum = 0;
   for (let at = 0; at < bytes.length; at += 2) {
     sum += bytes.readUInt16BE(at);

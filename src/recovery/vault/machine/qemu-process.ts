@@ -29,9 +29,9 @@ export type QemuLaunch = {
   readonly preload?: string | undefined;
 };
 
-const START_MS = 30_000;
-const QUIT_MS = 5_000;
-const LAST_WORDS_LENGTH = 600;
+const START_TIMEOUT_MS = 30_000;
+const QUIT_TIMEOUT_MS = 5_000;
+const LOG_TAIL_LENGTH = 600;
 
 const monitorOf = (directory: string): string => join(directory, MACHINE_FILES.monitor);
 const logOf = (directory: string): string => join(directory, "qemu.log");
@@ -54,37 +54,37 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
   });
   closeSync(output);
   child.unref();
-  const given = new AbortController();
-  const isGone = new Promise<never>((_resolve, reject) => {
+  const controller = new AbortController();
+  const exited = new Promise<never>((_resolve, reject) => {
     child.once("error", (cause) => {
-      const says = `${binary} cannot be run (${cause.message}): install QEMU, or set qemu to its path in the vault's configuration`;
-      reject(new QemuStartFailure({ code: "QemuNotStarted" }, says, { cause }));
+      const message = `${binary} cannot be run (${cause.message}): install QEMU, or set qemu to its path in the vault's configuration`;
+      reject(new QemuStartFailure({ code: "QemuNotStarted" }, message, { cause }));
     });
     child.once("exit", (status, signal) => {
-      const says = `QEMU exited with ${signal ?? `status ${status ?? 0}`} at startup: ${readLastWords(directory)}`;
-      reject(new QemuStartFailure({ code: "QemuNotStarted" }, says));
+      const message = `QEMU exited with ${signal ?? `status ${status ?? 0}`} at startup: ${readRecoveryQemuLog(directory)}`;
+      reject(new QemuStartFailure({ code: "QemuNotStarted" }, message));
     });
   });
-  isGone.catch(() => {
-    given.abort();
+  exited.catch(() => {
+    controller.abort();
   });
   writeFileSync(pidOf(directory), String(child.pid ?? 0), { mode: 0o600 });
-  const answers = connectWithRetry(monitorOf(directory), { withinMs: START_MS, signal: given.signal });
-  answers.catch(() => undefined);
-  return Promise.race([answers, isGone]);
+  const connected = connectWithRetry(monitorOf(directory), { withinMs: START_TIMEOUT_MS, signal: controller.signal });
+  connected.catch(() => undefined);
+  return Promise.race([connected, exited]);
 }
 
-export function readLastWords(directory: string): string {
+export function readRecoveryQemuLog(directory: string): string {
   try {
     const text = readFileSync(logOf(directory), "utf8").trim();
-    return text === "" ? "no output" : text.slice(-LAST_WORDS_LENGTH);
+    return text === "" ? "no output" : text.slice(-LOG_TAIL_LENGTH);
   } catch {
     return "no output";
   }
 }
 
 /** True if there is a QEMU whose monitor is in this directory. */
-export function isQemuThere(directory: string): Promise<boolean> {
+export function isQemuListening(directory: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(monitorOf(directory));
     socket.once("connect", () => {
@@ -98,11 +98,11 @@ export function isQemuThere(directory: string): Promise<boolean> {
 }
 
 /** Terminates QEMU, which powers its guest off, and resolves when it has exited. */
-export async function endQemu(directory: string, monitor?: QmpClient): Promise<void> {
-  const qmp = monitor ?? ((await isQemuThere(directory)) ? await findMonitor(directory) : undefined);
-  await qmp?.execute("quit", {}, { timeoutMs: QUIT_MS }).catch(() => undefined);
+export async function terminateRecoveryQemu(directory: string, monitor?: QmpClient): Promise<void> {
+  const qmp = monitor ?? ((await isQemuListening(directory)) ? await findMonitor(directory) : undefined);
+  await qmp?.execute("quit", {}, { timeoutMs: QUIT_TIMEOUT_MS }).catch(() => undefined);
   qmp?.close();
-  const deadlineMs = performance.now() + QUIT_MS;
+  const deadlineMs = performance.now() + QUIT_TIMEOUT_MS;
   for (let pid = findPid(directory); pid !== undefined; pid = findPid(directory)) {
     if (performance.now() > deadlineMs) {
       process.kill(pid, "SIGKILL");
@@ -113,7 +113,7 @@ export async function endQemu(directory: string, monitor?: QmpClient): Promise<v
 
 /** Resolves with undefined if the monitor does not respond, as when QEMU's main loop hangs. */
 const findMonitor = (directory: string): Promise<QmpClient | undefined> =>
-  connectWithRetry(monitorOf(directory), { withinMs: QUIT_MS }).catch(() => undefined);
+  connectWithRetry(monitorOf(directory), { withinMs: QUIT_TIMEOUT_MS }).catch(() => undefined);
 
 /** Process ids are reused, so the recorded one counts only if its process has the monitor's path in its arguments. */
 function findPid(directory: string): number | undefined {

@@ -82,8 +82,8 @@ export async function shareSocket<Result>(
 async function preparePath(root: string, path: string): Promise<string> {
   const inside = join(root, path);
   await mkdir(dirname(inside), { recursive: true });
-  for (let folder = dirname(path); folder !== "/"; folder = dirname(folder)) {
-    await chmod(join(root, folder), 0o711);
+  for (let directory = dirname(path); directory !== "/"; directory = dirname(directory)) {
+    await chmod(join(root, directory), 0o711);
   }
   await rm(inside, { force: true });
   return inside;

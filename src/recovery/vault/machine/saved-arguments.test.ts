@@ -28,7 +28,7 @@ const plan: SavedPlan = {
   directory: "/run/vault",
   consoleLog: "/vault/console.log",
   networks: [{ bridge: "br0" }],
-  processor: "this one",
+  cpu: "this one",
 };
 const describeOf = (words: readonly string[]): Parameters<typeof listSavedArguments>[0] =>
   describeMachine({

@@ -12,15 +12,15 @@ import {
   encodeDiskNode,
   encodeNetwork,
   joinsBridge,
-  listSurroundings,
+  listHostArguments,
   type MachineNetwork,
   type MachinePlan,
 } from "./machine-arguments.ts";
 
 /** The guest cannot resume on this host. The message is a clause that gives the reason. */
-export class MemoryMisfit extends Failure<{ readonly code: "MemoryMisfit" }> {
-  constructor(why: string, cause?: unknown) {
-    super({ code: "MemoryMisfit" }, why, { cause });
+export class IncompatibleMemoryFailure extends Failure<{ readonly code: "MemoryMisfit" }> {
+  constructor(reason: string, cause?: unknown) {
+    super({ code: "MemoryMisfit" }, reason, { cause });
   }
 }
 
@@ -28,7 +28,7 @@ export type SavedPlan = Omit<MachinePlan, "network"> & {
   /** One network for each NIC; the last one serves all further NICs. With null the NICs are not connected. */
   readonly networks: readonly MachineNetwork[] | null;
   /** This host's CPU, in the form that a machine description uses. */
-  readonly processor: string;
+  readonly cpu: string;
 };
 
 /** The devices that a saved machine may have. They neither reach the host nor keep state that QEMU does not save. */
@@ -50,38 +50,38 @@ const DROPPED = new Set([
 ]);
 const AGENT = "org.qemu.guest_agent.0";
 
-/** Throws a {@link MemoryMisfit}. */
+/** Throws a {@link IncompatibleMemoryFailure}. */
 export function listSavedArguments(saved: SavedMachine, plan: SavedPlan): readonly string[] {
-  assertFits(saved, plan);
-  const building = new SavedBuilding(saved, plan);
+  assertCompatible(saved, plan);
+  const builder = new SavedArgumentBuilder(saved, plan);
   return [
-    ...listSurroundings({ ...plan, isTest: plan.networks === null, hasBridge: joinsBridge(plan.networks ?? []) }),
+    ...listHostArguments({ ...plan, isTest: plan.networks === null, hasBridge: joinsBridge(plan.networks ?? []) }),
     ...["-accel", plan.accelerator, "-global", "migration.send-configuration=off"],
-    ...saved.arguments.flatMap((argument) => building.list(argument)),
+    ...saved.arguments.flatMap((argument) => builder.list(argument)),
   ];
 }
 
-function assertFits({ accelerator, processor, unknown, arguments: given }: SavedMachine, plan: SavedPlan): void {
+function assertCompatible({ accelerator, processor, unknown, arguments: given }: SavedMachine, plan: SavedPlan): void {
   const [name] = unknown;
   if (name !== undefined) {
-    throw new MemoryMisfit(`its QEMU was started with -${name}, whose effect is unknown`);
+    throw new IncompatibleMemoryFailure(`its QEMU was started with -${name}, whose effect is unknown`);
   }
   if (accelerator !== plan.accelerator) {
     const names = { kvm: "KVM", tcg: "emulation" } as const;
-    throw new MemoryMisfit(`it ran with ${names[accelerator]}, but this host uses ${names[plan.accelerator]}`);
+    throw new IncompatibleMemoryFailure(`it ran with ${names[accelerator]}, but this host uses ${names[plan.accelerator]}`);
   }
-  if (processor !== null && processor !== plan.processor) {
-    throw new MemoryMisfit("it used host CPU passthrough, and this host has a different CPU").withSubcode("HostCpu");
+  if (processor !== null && processor !== plan.cpu) {
+    throw new IncompatibleMemoryFailure("it used host CPU passthrough, and this host has a different CPU").withSubcode("HostCpu");
   }
   if (!given.some((argument) => argument.name === "nodefaults")) {
-    throw new MemoryMisfit("its QEMU was started without -nodefaults, so its device list is incomplete");
+    throw new IncompatibleMemoryFailure("its QEMU was started without -nodefaults, so its device list is incomplete");
   }
 }
 
 /** A device's backend, and the property that refers to it. */
-type Behind = { readonly key: "drive" | "netdev" | "chardev"; readonly id: string; readonly args: readonly string[] };
+type Backend = { readonly key: "drive" | "netdev" | "chardev"; readonly id: string; readonly args: readonly string[] };
 
-class SavedBuilding {
+class SavedArgumentBuilder {
   readonly #saved: SavedMachine;
   readonly #plan: SavedPlan;
   #othersCount = 0;
@@ -106,45 +106,45 @@ class SavedBuilding {
         return [`-${name}`];
       case "machine":
         // The machine's original name may mean another version here, so the saved type is used.
-        return ["-machine", encodeQemuValues({ ...check(parseQemuValues(value, "type")), type: this.#saved.type })];
+        return ["-machine", encodeQemuValues({ ...sanitize(parseQemuValues(value, "type")), type: this.#saved.type })];
       case "cpu":
-        return ["-cpu", this.#encodeProcessor(value)];
+        return ["-cpu", this.#encodeCpu(value)];
       case "global":
         return value.startsWith("migration.")
           ? []
-          : ["-global", encodeQemuValues(check(parseQemuValues(value, "driver")))];
+          : ["-global", encodeQemuValues(sanitize(parseQemuValues(value, "driver")))];
       case "serial":
       case "parallel":
-        return [`-${name}`, parseQemuValues(value, "chardev")["chardev"] === "none" ? "none" : this.#takeConsole(name)];
+        return [`-${name}`, parseQemuValues(value, "chardev")["chardev"] === "none" ? "none" : this.#claimConsole(name)];
       case "object":
-        return this.#listObject(check(parseQemuValues(value, "qom-type")));
+        return this.#listObject(sanitize(parseQemuValues(value, "qom-type")));
       case "audiodev":
-        return ["-audiodev", encodeQemuValues({ driver: "none", ...check(parseQemuValues(value, "id")) })];
+        return ["-audiodev", encodeQemuValues({ driver: "none", ...sanitize(parseQemuValues(value, "id")) })];
       case "drive":
         return this.#listDrive(parseQemuValues(value, "file"));
       case "device":
         return this.#listDevice(parseQemuValues(value, "driver"));
       case "vga":
-        return ["-vga", check(parseQemuValues(value, "type"))["type"] ?? "std"];
+        return ["-vga", sanitize(parseQemuValues(value, "type"))["type"] ?? "std"];
       case "m":
       case "smp":
       case "numa":
       case "rtc":
-        return [`-${name}`, encodeQemuValues(check(parseQemuValues(value, "type")))];
+        return [`-${name}`, encodeQemuValues(sanitize(parseQemuValues(value, "type")))];
       default:
-        throw new MemoryMisfit(`its QEMU was started with -${name}, which the vault does not support`);
+        throw new IncompatibleMemoryFailure(`its QEMU was started with -${name}, which the vault does not support`);
     }
   }
 
   /** A model that has a name is the same everywhere, or QEMU does not start. */
-  #encodeProcessor(value: string): string {
-    const { model = "", ...features } = check(parseQemuValues(value, "model"));
+  #encodeCpu(value: string): string {
+    const { model = "", ...features } = sanitize(parseQemuValues(value, "model"));
     const isStrict = this.#saved.accelerator === "kvm" && this.#saved.processor === null;
     const others = encodeQemuValues({ ...features, ...(isStrict ? { enforce: "on" } : {}) });
     return others === "" ? model : `${model},${others}`;
   }
 
-  #takeConsole(name: string): string {
+  #claimConsole(name: string): string {
     if (name !== "serial" || this.#hasConsole) {
       return "null";
     }
@@ -163,41 +163,41 @@ class SavedBuilding {
     return type.startsWith("rng-") ? ["-object", `rng-builtin,id=${id}`] : [];
   }
 
-  /** Other drives create devices at unknown addresses. The UEFI flash comes from `listSurroundings`. */
+  /** Other drives create devices at unknown addresses. The UEFI flash comes from `listHostArguments`. */
   #listDrive({ if: kind = "ide" }: QemuValues): readonly string[] {
     if (kind !== "none" && kind !== "pflash") {
-      throw new MemoryMisfit(`its QEMU was started with -drive if=${kind}, not with a -device for that disk`);
+      throw new IncompatibleMemoryFailure(`its QEMU was started with -drive if=${kind}, not with a -device for that disk`);
     }
     return [];
   }
 
   #listDevice({ driver = "", ...given }: QemuValues): readonly string[] {
     if (!DEVICES.some((known) => known.test(driver))) {
-      throw new MemoryMisfit(`it has the device ${driver.slice(0, 64)}, which the vault does not support`);
+      throw new IncompatibleMemoryFailure(`it has the device ${driver.slice(0, 64)}, which the vault does not support`);
     }
-    const values = check(given);
+    const values = sanitize(given);
     if ((values["romfile"] ?? "") !== "") {
-      throw new MemoryMisfit(`its ${driver} has a custom ROM, which is not available here`);
+      throw new IncompatibleMemoryFailure(`its ${driver} has a custom ROM, which is not available here`);
     }
     const { drive, netdev, chardev, name } = values;
-    const behind: readonly (Behind | undefined)[] = [
-      drive === undefined ? undefined : this.#makeNode(drive),
-      netdev === undefined ? undefined : this.#makeNetwork(),
-      chardev === undefined ? undefined : this.#makeLine(chardev, driver, name),
+    const backends: readonly (Backend | undefined)[] = [
+      drive === undefined ? undefined : this.#createBlockNode(drive),
+      netdev === undefined ? undefined : this.#createNetdev(),
+      chardev === undefined ? undefined : this.#createChardev(chardev, driver, name),
     ];
-    const made = behind.filter((each) => each !== undefined);
-    const all = encodeQemuValues({ ...values, ...Object.fromEntries(made.map(({ key, id }) => [key, id])) });
-    return [...made.flatMap(({ args }) => args), "-device", all === "" ? driver : `${driver},${all}`];
+    const created = backends.filter((each) => each !== undefined);
+    const all = encodeQemuValues({ ...values, ...Object.fromEntries(created.map(({ key, id }) => [key, id])) });
+    return [...created.flatMap(({ args }) => args), "-device", all === "" ? driver : `${driver},${all}`];
   }
 
-  #makeNode(drive: string): Behind {
+  #createBlockNode(drive: string): Backend {
     const found = this.#saved.drives.find((each) => each.name === drive);
-    const place = this.#plan.machine.disks.findIndex((disk) => disk.id === found?.disk);
-    this.#othersCount += place < 0 ? 1 : 0;
+    const index = this.#plan.machine.disks.findIndex((disk) => disk.id === found?.disk);
+    this.#othersCount += index < 0 ? 1 : 0;
     // Live snapshots address the disks by node names that are derived from their index in the description.
-    const id = place < 0 ? `other${this.#othersCount}` : diskNodeOf(place);
+    const id = index < 0 ? `other${this.#othersCount}` : diskNodeOf(index);
     if (found === undefined) {
-      throw new MemoryMisfit(`its drive ${drive} is unknown`);
+      throw new IncompatibleMemoryFailure(`its drive ${drive} is unknown`);
     }
     if (found.disk === null) {
       const node = { driver: "null-co", "node-name": id, size: found.bytes, "read-zeroes": true, "read-only": true };
@@ -205,7 +205,7 @@ class SavedBuilding {
     }
     const path = this.#plan.disks.find((disk) => disk.id === found.disk)?.path;
     if (path === undefined) {
-      throw new MemoryMisfit(`the point does not have its disk ${found.disk}`);
+      throw new IncompatibleMemoryFailure(`the point does not have its disk ${found.disk}`);
     }
     return {
       key: "drive",
@@ -218,7 +218,7 @@ class SavedBuilding {
    * A virtio NIC resumes only on a backend that supports the negotiated packet headers, such as a tap. A tap without a
    * bridge is isolated.
    */
-  #makeNetwork(): Behind {
+  #createNetdev(): Backend {
     const index = this.#nicsCount;
     this.#nicsCount += 1;
     const { networks } = this.#plan;
@@ -227,7 +227,7 @@ class SavedBuilding {
     return { key: "netdev", id, args: ["-netdev", value] };
   }
 
-  #makeLine(chardev: string, driver: string, port: string | undefined): Behind {
+  #createChardev(chardev: string, driver: string, port: string | undefined): Backend {
     if (port === AGENT && !this.#hasAgent) {
       this.#hasAgent = true;
       return { key: "chardev", id: "agent", args: [] };
@@ -242,13 +242,13 @@ class SavedBuilding {
 }
 
 /** Returns the values without the dropped keys. Throws if a name or a value has characters that are not allowed. */
-function check(values: QemuValues): QemuValues {
-  const kept = Object.entries(values).filter(([key]) => !DROPPED.has(key));
-  const wrong = kept.find(([key, value]) => !NAME.test(key) || !VALUE.test(value));
-  if (wrong !== undefined) {
-    throw new MemoryMisfit(
-      `its QEMU was started with ${wrong.join("=").slice(0, 128)}, which the vault does not allow`,
+function sanitize(values: QemuValues): QemuValues {
+  const allowed = Object.entries(values).filter(([key]) => !DROPPED.has(key));
+  const invalid = allowed.find(([key, value]) => !NAME.test(key) || !VALUE.test(value));
+  if (invalid !== undefined) {
+    throw new IncompatibleMemoryFailure(
+      `its QEMU was started with ${invalid.join("=").slice(0, 128)}, which the vault does not allow`,
     ).withSubcode("ForbiddenOption");
   }
-  return Object.fromEntries(kept);
+  return Object.fromEntries(allowed);
 }

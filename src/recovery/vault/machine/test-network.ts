@@ -5,9 +5,9 @@
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { FrameSplitter } from "../../../lib/frame-splitter.ts";
-import { type PortAnswer, PortProbe, type ProbedPort } from "./port-probe.ts";
+import { type ProbedPortState, PortProbe, type ProbedPort } from "./port-probe.ts";
 
-const ASK_EVERY_MS = 1_000;
+const PROBE_INTERVAL_MS = 1_000;
 const FRAME_BYTES_MAX = 70_000;
 
 export class TestNetwork {
@@ -29,14 +29,14 @@ export class TestNetwork {
     this.#server = server;
     this.#probe = new PortProbe(probed);
     this.#timer = setInterval(() => {
-      this.#send(this.#probe.answer === "open" ? [] : this.#probe.ask());
-    }, ASK_EVERY_MS);
+      this.#send(this.#probe.state === "open" ? [] : this.#probe.createProbes());
+    }, PROBE_INTERVAL_MS);
     server.on("connection", (socket) => {
       this.#socket?.destroy();
       this.#socket = socket;
       socket.on("error", () => undefined);
       socket.on("data", (chunk: Buffer) => {
-        this.#take(chunk);
+        this.#onData(chunk);
       });
     });
   }
@@ -51,8 +51,8 @@ export class TestNetwork {
     return new TestNetwork(path, server, probed);
   }
 
-  get answer(): PortAnswer {
-    return this.#probe.answer;
+  get portState(): ProbedPortState {
+    return this.#probe.state;
   }
 
   close(): void {
@@ -61,10 +61,10 @@ export class TestNetwork {
     this.#server.close();
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     try {
       this.#frames.push(chunk, ({ buffer }) => {
-        this.#send(this.#probe.take(Buffer.from(buffer)));
+        this.#send(this.#probe.receive(Buffer.from(buffer)));
       });
     } catch {
       this.#socket?.destroy();

@@ -35,7 +35,7 @@ class CountingThrottle extends Throttle {
   sentBytes = 0;
   onPass = (): Promise<void> => Promise.resolve();
 
-  override async pass(bytes: number): Promise<void> {
+  override async acquire(bytes: number): Promise<void> {
     await this.onPass();
     this.sentBytes += bytes;
   }
@@ -50,8 +50,8 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-copies-"));
     server = await S3Server.start(directory);
-    await server.makeBucket("copies", true);
-    await server.makeBucket("plain", false);
+    await server.createBucket("copies", true);
+    await server.createBucket("plain", false);
   }, 120_000);
 
   afterEach(() => {
@@ -70,24 +70,24 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     readonly contents = new Map<number, readonly Buffer[]>();
     readonly disks = [Buffer.alloc(diskBytes), Buffer.alloc(MIB)];
     readonly store: GuestStore;
-    readonly #folder: string;
+    readonly #storeDirectory: string;
     /** The layers that are staged for upload. */
     waitingBytes = (): number => 0;
     damaged: readonly number[] = [];
-    rules = { everyMs: 0, wholeEveryMs: HOUR_MS, lockedForMs: HOUR_MS };
+    rules = { everyMs: 0, fullCopyIntervalMs: HOUR_MS, lockedForMs: HOUR_MS };
     #nowMs = Date.now();
 
-    private constructor(uid: string, folder: string, keyFile: string | undefined, store: GuestStore) {
+    private constructor(uid: string, storeDirectory: string, keyFile: string | undefined, store: GuestStore) {
       this.uid = uid;
       this.keyFile = keyFile;
       this.store = store;
-      this.#folder = folder;
+      this.#storeDirectory = storeDirectory;
     }
 
     static async open(uid: string, keyFile?: string): Promise<CopiedStore> {
-      const folder = join(directory, uid, "store");
+      const storeDirectory = join(directory, uid, "store");
       mkdirSync(join(directory, uid));
-      const store = await GuestStore.open(folder, {
+      const store = await GuestStore.open(storeDirectory, {
         guest: uid,
         keyFile,
         log: silentLog,
@@ -98,7 +98,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
         // Every point but the newest expires when it is copied.
         retention: { ...DEFAULT_RETENTION, recentMs: 0, recentMax: 2, hourlyMs: 0, dailyMs: 0 },
       });
-      return new CopiedStore(uid, folder, keyFile, store);
+      return new CopiedStore(uid, storeDirectory, keyFile, store);
     }
 
     async write(disk: number, offset: number, data: Buffer): Promise<void> {
@@ -106,10 +106,10 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       await this.store.write(disk, offset, data);
     }
 
-    async keep(): Promise<number> {
+    async commit(): Promise<number> {
       this.#nowMs += 1_000;
       const point = { id: `${this.#nowMs}`, atMs: this.#nowMs, epoch: 1, kind: "Crash", bytes: 7 } as const;
-      const { number } = await this.store.keep(point);
+      const { number } = await this.store.commit(point);
       this.contents.set(
         number,
         this.disks.map((disk) => Buffer.from(disk)),
@@ -120,11 +120,11 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     /** Uses a new copier, which has only the stored record of the previous one. */
     async copy(signal = new AbortController().signal, throttle?: Throttle): Promise<void> {
       const copier = await GuestCopier.load({
-        store: this.#folder,
+        store: this.#storeDirectory,
         site: "hamburg",
         uid: this.uid,
         listDamaged: () => this.damaged,
-        useStore: (act) => act(this.store),
+        useStore: (action) => action(this.store),
         describe: () => ({ uid: this.uid, name: `shop/${this.uid}`, machine: plainMachine }),
       });
       this.waitingBytes = () => copier.waitingBytes;
@@ -183,7 +183,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       await guest.write(0, 0, randomBytes(3 * MIB));
       await guest.write(0, 20 * MIB, randomBytes(4 * MIB + 512));
       await guest.write(1, 4096, randomBytes(5120));
-      const copied = [await guest.keep()];
+      const copied = [await guest.commit()];
       await guest.copy();
       for (let round = 0; round < 2; round++) {
         // Several points, of which the vault merges all but the last.
@@ -191,11 +191,11 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
           await guest.write(0, MIB * round + 512 * point, randomBytes(1536));
           guest.disks[0]?.fill(0, 2 * MIB + 65_536 * round, 2 * MIB + 65_536 * round + 8192);
           await guest.store.zero(0, 2 * MIB + 65_536 * round, 8192);
-          await guest.keep();
+          await guest.commit();
         }
         copied.push(Math.max(...guest.contents.keys()));
         await guest.copy();
-        await guest.store.tidy();
+        await guest.store.compact();
       }
       const copies = await listCopies(guest.uid);
       expect(copies.map(({ manifest }) => manifest.number)).toEqual(copied.toReversed());
@@ -206,11 +206,11 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       await guest.store.close();
 
       // The procedure of docs/guides/dr/s3-copies.md.
-      const folder = mkdtempSync(join(directory, "stock-"));
+      const storeDirectory = mkdtempSync(join(directory, "stock-"));
       const newest = present(copies[0], "a copy");
       const objects = await openObjects();
       for (const { key, versionId } of await objects.list(`layers/hamburg/${guest.uid}/${newest.chain}/`)) {
-        await writeFile(join(folder, key.slice(key.lastIndexOf("/") + 1)), await objects.read({ key, versionId }));
+        await writeFile(join(storeDirectory, key.slice(key.lastIndexOf("/") + 1)), await objects.read({ key, versionId }));
       }
       objects.close();
       const layer = present(newest.manifest.disks[0]?.layers.at(-1)?.file, "a layer");
@@ -218,8 +218,8 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       const source = isEncrypted
         ? ["--object", `secret,id=twinrun-vault,file=${keyFile ?? ""}`, "--image-opts", options]
         : [layer];
-      execFileSync("qemu-img", ["convert", "-O", "raw", ...source, "disk.raw"], { cwd: folder });
-      expect(readFileSync(join(folder, "disk.raw")).equals(present(guest.disks[0], "a disk"))).toBe(true);
+      execFileSync("qemu-img", ["convert", "-O", "raw", ...source, "disk.raw"], { cwd: storeDirectory });
+      expect(readFileSync(join(storeDirectory, "disk.raw")).equals(present(guest.disks[0], "a disk"))).toBe(true);
     },
     300_000,
   );
@@ -227,7 +227,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
   test("[s3-resume] an interrupted copy resumes without resending uploaded parts", async () => {
     const guest = await CopiedStore.open("torn");
     await guest.write(0, 0, randomBytes(24 * MIB));
-    const point = await guest.keep();
+    const point = await guest.commit();
     const stop = new AbortController();
     const first = new CountingThrottle();
     // All but the last chunk: one of the two parts is complete.
@@ -251,7 +251,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
   test("a copy cannot be deleted, and overwrites are ignored", async () => {
     const guest = await CopiedStore.open("locked");
     await guest.write(0, 0, randomBytes(MIB));
-    const point = await guest.keep();
+    const point = await guest.commit();
     await guest.copy();
     await guest.store.close();
     const list = { Bucket: "copies", Prefix: "layers/hamburg/locked/" };
@@ -283,14 +283,14 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
   test("a trim that is larger than the vault's free space is copied, and its zeros take no space", async () => {
     const guest = await CopiedStore.open("trimmed");
     await guest.write(0, 0, randomBytes(12 * MIB));
-    await guest.keep();
+    await guest.commit();
     await guest.copy();
     guest.disks[0]?.fill(0, MIB, 24 * MIB);
     await guest.store.zero(0, MIB, 23 * MIB);
     for (let offset = MIB; offset < 12 * MIB; offset += MIB) {
       await guest.write(0, offset + 8192, randomBytes(4096));
     }
-    const point = await guest.keep();
+    const point = await guest.commit();
     const space = await new FreeSpace(directory, undefined).measure();
     const measure = jest.spyOn(FreeSpace.prototype, "measure");
     measure.mockResolvedValue({ ...space, freeBytes: 65_536 });
@@ -306,9 +306,9 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     const guest = await CopiedStore.open("damaged");
     guest.rules = { ...guest.rules, lockedForMs: 600_000 };
     await guest.write(0, 0, randomBytes(4096));
-    const good = await guest.keep();
+    const good = await guest.commit();
     await guest.write(0, 0, randomBytes(4096));
-    const bad = await guest.keep();
+    const bad = await guest.commit();
     const duringUpload = new CountingThrottle();
     duringUpload.onPass = async () => {
       guest.damaged = [bad];
@@ -361,7 +361,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
   test.each([
     ["has no Object Lock", { bucket: "plain" }, ["plain", "Object Lock"]],
     ["is missing", { bucket: "nowhere" }, ["nowhere", "Object Lock", varying(/^.*(?=: make)/)]],
-  ])("a bucket that %s is refused with the remedy", async (_, changes, says) => {
+  ])("a bucket that %s is refused with the remedy", async (_, changes, message) => {
     writeFileSync(join(directory, "admin-id"), "admin");
     writeFileSync(join(directory, "admin-secret"), "admin-secret");
     const admin = {
@@ -369,14 +369,14 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       secretAccessKeyPath: join(directory, "admin-secret"),
     };
     const objects = await ObjectStore.open(server.configOf({ ...admin, ...changes }));
-    await expect(objects.check()).rejects.toThrow(failureWith("Bucket", says));
+    await expect(objects.check()).rejects.toThrow(failureWith("Bucket", message));
     objects.close();
   });
 
   test("an access key that may not write there, or is wrong, is refused with the remedy", async () => {
-    const withoutRights = await ObjectStore.open(server.configOf({ bucket: "plain" }));
-    await expect(withoutRights.check()).rejects.toThrow(failureWith("Rights", "plain"));
-    withoutRights.close();
+    const unauthorized = await ObjectStore.open(server.configOf({ bucket: "plain" }));
+    await expect(unauthorized.check()).rejects.toThrow(failureWith("Rights", "plain"));
+    unauthorized.close();
     const unknown = await ObjectStore.open(server.configOf({ secretAccessKeyPath: join(directory, "id") }));
     await expect(unknown.check()).rejects.toThrow(failureWith("Rights", "accessKeyIdPath"));
     unknown.close();

@@ -27,9 +27,9 @@ export class CopyFailure extends Failure<CopyFailureDetail> {
   }
 }
 
-export type StorePlace = { readonly endpoint: string; readonly bucket: string };
+export type BucketLocation = { readonly endpoint: string; readonly bucket: string };
 
-type Answer = {
+type S3Error = {
   readonly name?: string;
   readonly message?: string;
   readonly code?: string;
@@ -41,51 +41,51 @@ const TLS_ERROR = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|EPROTO/;
 /** Transfer errors, which have the status of an invalid request. */
 const TRANSFER_ERRORS = ["RequestTimeout", "IncompleteBody", "BadDigest"];
 
-type Meaning = {
+type ErrorMapping = {
   /** The S3 error names. */
   readonly names: readonly string[];
   /** The HTTP status that matches if none of the names does. */
   readonly status?: number;
   readonly code: CopyFailureDetail["code"];
-  readonly says: (place: StorePlace, action: string) => string;
+  readonly formatMessage: (location: BucketLocation, action: string) => string;
 };
 
 /** The first entry that matches an error is used. */
-const MEANINGS: readonly Meaning[] = [
+const ERROR_MAPPINGS: readonly ErrorMapping[] = [
   {
     names: ["NoSuchBucket"],
     code: "Bucket",
-    says: ({ endpoint, bucket }) => `there is no bucket ${bucket} at ${endpoint}: ${NO_BUCKET}`,
+    formatMessage: ({ endpoint, bucket }) => `there is no bucket ${bucket} at ${endpoint}: ${NO_BUCKET}`,
   },
   {
     names: ["ObjectLockConfigurationNotFoundError"],
     code: "Bucket",
     // MinIO returns this for a missing bucket too.
-    says: ({ bucket }) => `the bucket ${bucket} is missing or has no Object Lock: ${NO_BUCKET}`,
+    formatMessage: ({ bucket }) => `the bucket ${bucket} is missing or has no Object Lock: ${NO_BUCKET}`,
   },
   {
     names: ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"],
     code: "Rights",
-    says: ({ endpoint }) => `${endpoint} does not accept the access key: check accessKeyIdPath and secretAccessKeyPath`,
+    formatMessage: ({ endpoint }) => `${endpoint} does not accept the access key: check accessKeyIdPath and secretAccessKeyPath`,
   },
   {
     names: ["RequestTimeTooSkewed"],
     code: "Rights",
-    says: ({ endpoint }) => `the clocks of this host and of ${endpoint} differ too much: synchronize them with NTP`,
+    formatMessage: ({ endpoint }) => `the clocks of this host and of ${endpoint} differ too much: synchronize them with NTP`,
   },
   {
     names: ["AccessDenied"],
     status: 403,
     code: "Rights",
-    says: ({ bucket }, action) =>
+    formatMessage: ({ bucket }, action) =>
       `the access key may not ${action} in ${bucket}: give it the permissions that docs/guides/dr/s3-copies.md lists`,
   },
-  { names: ["NoSuchUpload"], code: "UploadGone", says: () => "the store has discarded an unfinished upload" },
+  { names: ["NoSuchUpload"], code: "UploadGone", formatMessage: () => "the store has discarded an unfinished upload" },
   {
     names: ["NoSuchKey", "NoSuchVersion"],
     status: 404,
     code: "NotFound",
-    says: ({ endpoint, bucket }) => `${endpoint} has no such object in ${bucket}`,
+    formatMessage: ({ endpoint, bucket }) => `${endpoint} has no such object in ${bucket}`,
   },
 ];
 
@@ -93,33 +93,33 @@ const MEANINGS: readonly Meaning[] = [
  * Turns an error of the client library into a {@link CopyFailure}; one that is a CopyFailure already is returned as it
  * is. `action` says what was tried, such as "store objects".
  */
-export function explainStoreError(error: unknown, place: StorePlace, action: string): unknown {
+export function toCopyFailure(error: unknown, location: BucketLocation, action: string): unknown {
   if (error instanceof CopyFailure) {
     return error;
   }
-  const answer = error as Answer;
-  const status = answer.$metadata?.httpStatusCode;
-  const meaning = MEANINGS.find(
-    ({ names, status: own }) => names.includes(answer.name ?? "") || (own !== undefined && own === status),
+  const s3Error = error as S3Error;
+  const status = s3Error.$metadata?.httpStatusCode;
+  const mapping = ERROR_MAPPINGS.find(
+    ({ names, status: mappedStatus }) => names.includes(s3Error.name ?? "") || (mappedStatus !== undefined && mappedStatus === status),
   );
-  return meaning === undefined
-    ? new CopyFailure(isRejection(answer) ? "Rejected" : "Unreachable", explainSilence(answer, place, action), error)
-    : new CopyFailure(meaning.code, meaning.says(place, action), error);
+  return mapping === undefined
+    ? new CopyFailure(isRejection(s3Error) ? "Rejected" : "Unreachable", formatUnmappedError(s3Error, location, action), error)
+    : new CopyFailure(mapping.code, mapping.formatMessage(location, action), error);
 }
 
 export const hasCopyCode = (error: unknown, ...codes: readonly CopyFailureDetail["code"][]): boolean =>
   error instanceof CopyFailure && codes.includes(error.detail.code);
 
-const isRejection = ({ name = "", $metadata }: Answer): boolean =>
+const isRejection = ({ name = "", $metadata }: S3Error): boolean =>
   [400, 501].includes($metadata?.httpStatusCode ?? 0) && !TRANSFER_ERRORS.includes(name);
 
-function explainSilence({ name, message, code = "", $metadata }: Answer, place: StorePlace, action: string): string {
+function formatUnmappedError({ name, message, code = "", $metadata }: S3Error, location: BucketLocation, action: string): string {
   if (TLS_ERROR.test(code)) {
     const remedy = "set copies.caPath to its CA certificate";
-    return `the certificate of ${place.endpoint} is not trusted (${code}): ${remedy}`;
+    return `the certificate of ${location.endpoint} is not trusted (${code}): ${remedy}`;
   }
-  const isAnswer = $metadata?.httpStatusCode !== undefined;
-  const remedy = isAnswer ? "check the store's log" : "check the network, the firewall and copies.endpoint";
+  const hasResponse = $metadata?.httpStatusCode !== undefined;
+  const remedy = hasResponse ? "check the store's log" : "check the network, the firewall and copies.endpoint";
   const reason = [code, message].filter((text) => text !== undefined && text !== "").join(", ");
-  return `${place.endpoint} did not ${action} (${reason === "" ? (name ?? "") : reason}): ${remedy}`;
+  return `${location.endpoint} did not ${action} (${reason === "" ? (name ?? "") : reason}): ${remedy}`;
 }

@@ -9,64 +9,64 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { mkdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { writeSize } from "../../../lib/size.ts";
+import { formatSize } from "../../../lib/size.ts";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { type DiskPart, joinParts, splitParts } from "../store/disk-parts.ts";
 import { FreeSpace } from "../store/free-space.ts";
 import { type LayerClient } from "../store/layer-client.ts";
-import { LayerMaker, nameBacking } from "../store/layer-file.ts";
+import { LayerFactory, formatBackingName } from "../store/layer-file.ts";
 import { StorageDaemon } from "../store/storage-daemon.ts";
 import { CopyFailure } from "./copy-failure.ts";
 import { type CopiedLayer, type CopyPart } from "./copy-plan.ts";
-import { runSideBySide } from "./concurrent-map.ts";
+import { forEachWithConcurrency } from "./concurrent-map.ts";
 import { type PointReader } from "../store/point-reader.ts";
 
-export type LayerOrder = {
+export type CopyLayerSpec = {
   readonly part: CopyPart;
   readonly file: string;
   /** The disk's previous layer; undefined for the first one. */
   readonly below: string | undefined;
 };
-export type LayerPlace = {
-  readonly folder: string;
+export type StagingContext = {
+  readonly directory: string;
   readonly keyFile: string | undefined;
   readonly reader: PointReader;
   readonly signal: AbortSignal;
 };
-export type MadeLayer = Omit<CopiedLayer, "versionId">;
+export type PreparedLayer = Omit<CopiedLayer, "versionId">;
 
-export const layersFolder = (folder: string): string => join(folder, "layers");
+export const stagedLayersDirectory = (directory: string): string => join(directory, "layers");
 
 const EXPORT = "copy";
-const PIECES_AT_A_TIME = 4;
+const READ_CONCURRENCY = 4;
 const READ_BYTES = 8 * 1024 * 1024;
 /**
  * Changes are copied in units of this size: smaller writes would have to be completed from the layers below, which are
  * not here.
  */
-const GRAIN_BYTES = 4096;
-const ZEROS = Buffer.alloc(GRAIN_BYTES);
+const GRANULE_BYTES = 4096;
+const ZEROS = Buffer.alloc(GRANULE_BYTES);
 
 /** Creates a layer for each part, in order, or undefined where nothing has changed. Overwrites files of the same name. */
-export async function makeCopyLayers(
-  place: LayerPlace,
-  orders: readonly LayerOrder[],
-): Promise<readonly (MadeLayer | undefined)[]> {
-  const { folder, keyFile, reader } = place;
-  await mkdir(layersFolder(folder), { recursive: true, mode: 0o700 });
-  const changes = await Promise.all(orders.map(({ part }) => listGrains(reader, part)));
-  await assertRoom(place, orders, changes);
-  const maker = new LayerMaker(folder, keyFile);
-  const isNeeded = orders.map(({ below }, index) => below === undefined || (changes[index] ?? []).length > 0);
-  const daemon = await StorageDaemon.start(folder, keyFile);
+export async function createCopyLayers(
+  context: StagingContext,
+  specs: readonly CopyLayerSpec[],
+): Promise<readonly (PreparedLayer | undefined)[]> {
+  const { directory, keyFile, reader } = context;
+  await mkdir(stagedLayersDirectory(directory), { recursive: true, mode: 0o700 });
+  const changes = await Promise.all(specs.map(({ part }) => listChangedGranules(reader, part)));
+  await assertFreeSpace(context, specs, changes);
+  const factory = new LayerFactory(directory, keyFile);
+  const isNeeded = specs.map(({ below }, index) => below === undefined || (changes[index] ?? []).length > 0);
+  const daemon = await StorageDaemon.start(directory, keyFile);
   try {
-    for (const [index, { part, file, below }] of orders.entries()) {
+    for (const [index, { part, file, below }] of specs.entries()) {
       if (isNeeded[index] === true) {
-        const backing = below === undefined ? null : nameBacking(below, keyFile !== undefined);
-        await maker.make(join(layersFolder(folder), file), { bytes: part.disk.bytes, backing });
+        const backing = below === undefined ? null : formatBackingName(below, keyFile !== undefined);
+        await factory.create(join(stagedLayersDirectory(directory), file), { bytes: part.disk.bytes, backing });
         await daemon.openLayer(file, { backing: null, isWritable: true });
         const client = await daemon.exportLayer(file, EXPORT, true);
-        await copyGrains(place, { part, client }, changes[index] ?? []);
+        await copyGranules(context, { part, client }, changes[index] ?? []);
         await client.flush();
         await daemon.endExport(EXPORT, client);
         await daemon.closeLayer(file);
@@ -76,30 +76,30 @@ export async function makeCopyLayers(
     await daemon.stop();
   }
   return Promise.all(
-    orders.map(async ({ file }, index) => (isNeeded[index] === true ? describe(folder, file) : undefined)),
+    specs.map(async ({ file }, index) => (isNeeded[index] === true ? describe(directory, file) : undefined)),
   );
 }
 
 const indexOf = ({ disks }: PointReader, { disk }: CopyPart): number => disks.findIndex(({ id }) => id === disk.id);
 
 /** The changed ranges, aligned to granules. */
-async function listGrains(reader: PointReader, part: CopyPart): Promise<readonly DiskPart[]> {
+async function listChangedGranules(reader: PointReader, part: CopyPart): Promise<readonly DiskPart[]> {
   const changed = await reader.listChanged(indexOf(reader, part), part, part.since);
   return joinParts(
     changed.map(({ offset, bytes }) => {
-      const start = Math.max(part.offset, Math.floor(offset / GRAIN_BYTES) * GRAIN_BYTES);
-      const end = Math.min(part.offset + part.bytes, Math.ceil((offset + bytes) / GRAIN_BYTES) * GRAIN_BYTES);
+      const start = Math.max(part.offset, Math.floor(offset / GRANULE_BYTES) * GRANULE_BYTES);
+      const end = Math.min(part.offset + part.bytes, Math.ceil((offset + bytes) / GRANULE_BYTES) * GRANULE_BYTES);
       return { offset: start, bytes: end - start };
     }),
   );
 }
 
-async function assertRoom(
-  place: LayerPlace,
-  orders: readonly LayerOrder[],
+async function assertFreeSpace(
+  context: StagingContext,
+  specs: readonly CopyLayerSpec[],
   changes: readonly (readonly DiskPart[])[],
 ): Promise<void> {
-  const { freeBytes } = await new FreeSpace(place.folder, undefined).measure();
+  const { freeBytes } = await new FreeSpace(context.directory, undefined).measure();
   // The other half of the free space is left for points that arrive meanwhile.
   const allowedBytes = freeBytes / 2;
   if (changes.flat().reduce((sum, { bytes }) => sum + bytes, 0) <= allowedBytes) {
@@ -107,23 +107,23 @@ async function assertRoom(
   }
   // A trim changes most of a disk, but zeros take no space.
   let neededBytes = 0;
-  for (const [index, { part }] of orders.entries()) {
-    await readRuns(place, part, changes[index] ?? [], ({ data }) => {
+  for (const [index, { part }] of specs.entries()) {
+    await readRuns(context, part, changes[index] ?? [], ({ data }) => {
       neededBytes += data?.length ?? 0;
       if (neededBytes > allowedBytes) {
-        const problem = `the vault's disk has ${writeSize(Math.max(0, freeBytes))} for new files, and preparing a copy takes more than half of it`;
+        const problem = `the vault's disk has ${formatSize(Math.max(0, freeBytes))} for new files, and preparing a copy takes more than half of it`;
         throw new CopyFailure("Local", `${problem}: enlarge it, or keep points for a shorter time`);
       }
     });
   }
 }
 
-async function copyGrains(
-  place: LayerPlace,
+async function copyGranules(
+  context: StagingContext,
   { part, client }: { readonly part: CopyPart; readonly client: LayerClient },
-  grains: readonly DiskPart[],
+  granules: readonly DiskPart[],
 ): Promise<void> {
-  await readRuns(place, part, grains, async ({ offset, bytes, data }) => {
+  await readRuns(context, part, granules, async ({ offset, bytes, data }) => {
     if (data !== undefined) {
       await client.write(offset, data);
     } else if (part.since !== null) {
@@ -136,14 +136,14 @@ async function copyGrains(
 type Run = DiskPart & { readonly data: Buffer | undefined };
 
 async function readRuns(
-  { reader, signal }: LayerPlace,
+  { reader, signal }: StagingContext,
   part: CopyPart,
-  grains: readonly DiskPart[],
+  granules: readonly DiskPart[],
   onRun: (run: Run) => Promise<void> | void,
 ): Promise<void> {
   const disk = indexOf(reader, part);
-  const pieces = grains.flatMap((grain) => [...splitParts(grain, READ_BYTES)]);
-  await runSideBySide(pieces, PIECES_AT_A_TIME, async ({ offset, bytes }) => {
+  const chunks = granules.flatMap((granule) => [...splitParts(granule, READ_BYTES)]);
+  await forEachWithConcurrency(chunks, READ_CONCURRENCY, async ({ offset, bytes }) => {
     signal.throwIfAborted();
     const data = await reader.read(disk, offset, bytes);
     for (const run of data === "zeros" ? [{ offset, bytes, data: undefined }] : splitRuns(offset, data)) {
@@ -154,18 +154,18 @@ async function readRuns(
 
 function* splitRuns(offset: number, data: Buffer): Generator<Run> {
   const isZero = (at: number): boolean =>
-    data.subarray(at, at + GRAIN_BYTES).equals(ZEROS.subarray(0, data.length - at));
+    data.subarray(at, at + GRANULE_BYTES).equals(ZEROS.subarray(0, data.length - at));
   for (let start = 0, end = 0; start < data.length; start = end) {
     const isHole = isZero(start);
     while (end < data.length && isZero(end) === isHole) {
-      end = Math.min(end + GRAIN_BYTES, data.length);
+      end = Math.min(end + GRANULE_BYTES, data.length);
     }
     yield { offset: offset + start, bytes: end - start, data: isHole ? undefined : data.subarray(start, end) };
   }
 }
 
-async function describe(folder: string, file: string): Promise<MadeLayer> {
-  const path = join(layersFolder(folder), file);
+async function describe(directory: string, file: string): Promise<PreparedLayer> {
+  const path = join(stagedLayersDirectory(directory), file);
   await syncPath(path);
   const hash = createHash("sha256");
   for await (const chunk of createReadStream(path)) {

@@ -26,7 +26,7 @@ import {
   type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
-import { aPointKind, aRecoveredGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { aPointKind, aRecoveredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { parseLayerFile } from "../store/layer-file.ts";
 import { pointFile, STORED_DISKS_MAX } from "../store/point-manifest.ts";
 import { CopyFailure } from "./copy-failure.ts";
@@ -96,14 +96,14 @@ export function parseCopyManifest(bytes: Uint8Array, key: string): CopyManifest 
     }
     throw new CopyFailure("Damaged", `${key} was not written by a vault, or is damaged: ${error.message}`, error);
   }
-  const says = `${key} has version ${JSON.stringify(version)}, but this release supports version ${FORMAT_VERSION}; use a newer one`;
-  throw new CopyFailure("Damaged", says);
+  const message = `${key} has version ${JSON.stringify(version)}, but this release supports version ${FORMAT_VERSION}; use a newer one`;
+  throw new CopyFailure("Damaged", message);
 }
 
 /** Layer names become file names, so they must not escape their directory. */
 function assertFiles({ disks }: CopyManifest, key: string): void {
-  const strange = disks.flatMap(({ layers }) => layers).find(({ file }) => parseLayerFile(file) === undefined);
-  if (strange !== undefined) {
-    throw new CopyFailure("Damaged", `${key} names ${JSON.stringify(strange.file)}, which is not a layer`);
+  const invalid = disks.flatMap(({ layers }) => layers).find(({ file }) => parseLayerFile(file) === undefined);
+  if (invalid !== undefined) {
+    throw new CopyFailure("Damaged", `${key} names ${JSON.stringify(invalid.file)}, which is not a layer`);
   }
 }

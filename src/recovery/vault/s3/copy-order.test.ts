@@ -3,9 +3,9 @@ import { sortNewestFirst } from "./copy-order.ts";
 
 const DAY_MS = 86_400_000;
 const at = (day: number) => new Date(day * DAY_MS).toISOString();
-const copy = (name: string, kept: number, copied: number, stored: number) => ({
+const copy = (name: string, committed: number, copied: number, stored: number) => ({
   name,
-  manifest: { keptAt: at(kept), copiedAt: at(copied) },
+  manifest: { keptAt: at(committed), copiedAt: at(copied) },
   storedAtMs: stored * DAY_MS,
 });
 

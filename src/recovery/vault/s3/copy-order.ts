@@ -20,7 +20,7 @@ export function sortNewestFirst<Copy extends DatedCopy>(copies: readonly Copy[])
   for (const { manifest, storedAtMs } of copies) {
     firstStoredAtMs.set(manifest.keptAt, Math.min(storedAtMs, firstStoredAtMs.get(manifest.keptAt) ?? Infinity));
   }
-  const keptMs = ({ manifest: { keptAt } }: Copy): number => correctTime(keptAt, firstStoredAtMs.get(keptAt) ?? 0);
+  const committedMs = ({ manifest: { keptAt } }: Copy): number => correctTime(keptAt, firstStoredAtMs.get(keptAt) ?? 0);
   const copiedMs = ({ manifest, storedAtMs }: Copy): number => correctTime(manifest.copiedAt, storedAtMs);
-  return copies.toSorted((one, other) => keptMs(other) - keptMs(one) || copiedMs(other) - copiedMs(one));
+  return copies.toSorted((one, other) => committedMs(other) - committedMs(one) || copiedMs(other) - copiedMs(one));
 }

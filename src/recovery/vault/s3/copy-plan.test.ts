@@ -5,8 +5,8 @@ import { layerFile } from "../store/layer-file.ts";
 import { isCopyLate } from "./copy-lateness.ts";
 import {
   addPart,
-  areResting,
-  beginChain,
+  areChainsIdle,
+  createCopyChain,
   type CopyChain,
   type CopyRules,
   type CopyStep,
@@ -19,13 +19,13 @@ import {
 const HOUR_MS = 3_600_000;
 const GIB = 1024 ** 3;
 const BLOCKS = 48;
-const rules: CopyRules = { everyMs: HOUR_MS, wholeEveryMs: 24 * HOUR_MS, lockedForMs: 240 * HOUR_MS };
+const rules: CopyRules = { everyMs: HOUR_MS, fullCopyIntervalMs: 24 * HOUR_MS, lockedForMs: 240 * HOUR_MS };
 
 /** For each block of a disk, the point at which it was last written. */
 type Content = readonly number[];
 
 /** A vault and its S3 store in which a disk is an array of a few blocks. */
-class PlayedVault {
+class FakeVault {
   readonly #random: Random;
   readonly contents = new Map<number, readonly Content[]>();
   /** The blocks of each stored layer, by file; undefined for unallocated blocks. */
@@ -41,7 +41,7 @@ class PlayedVault {
   }
 
   /** Meanwhile the guest writes to a few blocks of its two disks. */
-  keep(): void {
+  commit(): void {
     this.nowMs += 0.3 * HOUR_MS;
     const number = (this.points.at(-1)?.number ?? 0) + 1;
     const before = this.contents.get(number - 1) ?? [Array<number>(BLOCKS).fill(0), Array<number>(BLOCKS).fill(0)];
@@ -70,15 +70,15 @@ class PlayedVault {
     if (step === undefined) {
       return false;
     }
-    this.#carryOut(step);
+    this.#execute(step);
     return true;
   }
 
-  #carryOut(step: CopyStep): void {
+  #execute(step: CopyStep): void {
     if (step.tag === "begin") {
       this.wholesCount += 1;
       const whole = this.chains.findLast(({ copiedPoint }) => copiedPoint > 0);
-      this.chains = [...(whole === undefined ? [] : [whole]), beginChain(`${this.wholesCount}`, this.nowMs, rules)];
+      this.chains = [...(whole === undefined ? [] : [whole]), createCopyChain(`${this.wholesCount}`, this.nowMs, rules)];
       return;
     }
     const old = present(
@@ -126,11 +126,11 @@ class PlayedVault {
 test("whatever the vault merges meanwhile, a copied point is what the disks held", () => {
   for (let seed = 1; seed <= 150; seed++) {
     const random = new Random(seed);
-    const vault = new PlayedVault(seed);
+    const vault = new FakeVault(seed);
     for (let step = 0; step < 400; step++) {
       const choice = random.below(8);
       if (choice === 0) {
-        vault.keep();
+        vault.commit();
       } else if (choice === 1) {
         vault.merge();
       } else {
@@ -142,34 +142,34 @@ test("whatever the vault merges meanwhile, a copied point is what the disks held
 });
 
 test("a chain is continued until a full copy is due, and unneeded points are not copied", () => {
-  const vault = new PlayedVault(1);
+  const vault = new FakeVault(1);
   const copyAll = (): void => {
     while (vault.copy()) {
       // The next step.
     }
   };
-  vault.keep();
+  vault.commit();
   copyAll();
   expect(vault.copiedPoints).toEqual([1]);
-  expect(areResting(vault.chains, vault.nowMs, rules)).toBe(true);
+  expect(areChainsIdle(vault.chains, vault.nowMs, rules)).toBe(true);
   for (let point = 0; point < 60; point++) {
-    vault.keep();
+    vault.commit();
     copyAll();
   }
   // 18 hours: those that retention keeps, one every 1.2 hours.
   expect(vault.copiedPoints).toEqual(Array.from({ length: 16 }, (_, index) => index * 4 + 1));
   expect(vault.wholesCount).toBe(1);
   for (let point = 0; point < 60; point++) {
-    vault.keep();
+    vault.commit();
     copyAll();
   }
   expect(vault.wholesCount).toBe(2);
 });
 
 test("an idle VM's last point is copied although it is not locked, and again after each half of the lock", () => {
-  const vault = new PlayedVault(1);
-  vault.keep();
-  vault.keep();
+  const vault = new FakeVault(1);
+  vault.commit();
+  vault.commit();
   const copies: string[] = [];
   for (let hour = 0; hour < 400; hour++, vault.nowMs += HOUR_MS) {
     while (vault.copy()) {
@@ -180,9 +180,9 @@ test("an idle VM's last point is copied although it is not locked, and again aft
 });
 
 test("layers of a newer point are not used for an older one", () => {
-  const vault = new PlayedVault(1);
+  const vault = new FakeVault(1);
   for (let point = 1; point <= 5; point++) {
-    vault.keep();
+    vault.commit();
   }
   vault.copy();
   vault.copy();
@@ -198,7 +198,7 @@ test.each([
   ["has outlived its lock", 288, true],
   ["was begun by a clock that was ahead", -1, true],
 ])("a chain that %s (hour %i) is unusable: %s", (_, hour, isUnusable) => {
-  expect(isChainUnusable(beginChain("one", 0, rules), [], hour * HOUR_MS)).toBe(isUnusable);
+  expect(isChainUnusable(createCopyChain("one", 0, rules), [], hour * HOUR_MS)).toBe(isUnusable);
 });
 
 test("a copy is late if a point waits, locked or not, or if it was not renewed", () => {

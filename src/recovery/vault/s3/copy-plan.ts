@@ -16,7 +16,7 @@ import { aName, anObject, aNumber, aText, type ParsedBy } from "../../../lib/mes
 
 export type CopyRules = {
   readonly everyMs: number;
-  readonly wholeEveryMs: number;
+  readonly fullCopyIntervalMs: number;
   readonly lockedForMs: number;
 };
 
@@ -99,27 +99,27 @@ export function planCopy(
 ): CopyStep | undefined {
   // A locked point is preferred: it is still there when it is sent, and users find it in the vault's list.
   const isPreferred = ({ lockedForMs, keptAt }: SourcePoint): boolean =>
-    lockedForMs > 0 && !isOver(Date.parse(keptAt), LOCKED_POINT_WAIT_MS, time.nowMs);
+    lockedForMs > 0 && !hasElapsed(Date.parse(keptAt), LOCKED_POINT_WAIT_MS, time.nowMs);
   const newest = points.findLast(isPreferred) ?? points.at(-1);
-  if (newest === undefined || areResting(chains, time.nowMs, time.rules)) {
+  if (newest === undefined || areChainsIdle(chains, time.nowMs, time.rules)) {
     return undefined;
   }
-  const usable = chains.filter((chain) => canGoOn(chain, points) && !isAhead(chain, points));
-  const whole = usable.findLast((chain) => chain.copiedPoint > 0);
-  const begun = usable.find((chain) => chain.copiedPoint === 0);
-  if (begun === undefined && isBeginDue(whole, newest, time)) {
+  const usable = chains.filter((chain) => canContinue(chain, points) && !isAhead(chain, points));
+  const current = usable.findLast((chain) => chain.copiedPoint > 0);
+  const seeding = usable.find((chain) => chain.copiedPoint === 0);
+  if (seeding === undefined && isNewChainDue(current, newest, time)) {
     return { tag: "begin" };
   }
-  const next = whole !== undefined && isPointDue(whole, newest, time) ? whole : begun;
+  const next = current !== undefined && isPointDue(current, newest, time) ? current : seeding;
   return next === undefined ? undefined : planPoint(next, points, newest);
 }
 
-function isBeginDue(whole: CopyChain | undefined, newest: SourcePoint, { nowMs, rules }: PlanTime): boolean {
-  if (whole === undefined) {
+function isNewChainDue(current: CopyChain | undefined, newest: SourcePoint, { nowMs, rules }: PlanTime): boolean {
+  if (current === undefined) {
     return true;
   }
-  const isOld = !hasRoom(whole, nowMs + rules.lockedForMs) || isOver(whole.startedAtMs, rules.wholeEveryMs, nowMs);
-  return isNew(newest, whole) ? isOld : isRenewalDue(whole, { nowMs, rules });
+  const isOld = !hasCapacity(current, nowMs + rules.lockedForMs) || hasElapsed(current.startedAtMs, rules.fullCopyIntervalMs, nowMs);
+  return isNew(newest, current) ? isOld : isRenewalDue(current, { nowMs, rules });
 }
 
 /**
@@ -128,7 +128,7 @@ function isBeginDue(whole: CopyChain | undefined, newest: SourcePoint, { nowMs, 
  */
 function isRenewalDue({ targetAtMs, lockedUntilMs }: CopyChain, { nowMs, rules }: PlanTime): boolean {
   const lockEndsMs = Math.min(targetAtMs + rules.lockedForMs, lockedUntilMs);
-  return nowMs >= lockEndsMs - rules.lockedForMs / 2 && isOver(targetAtMs, rules.everyMs, nowMs);
+  return nowMs >= lockEndsMs - rules.lockedForMs / 2 && hasElapsed(targetAtMs, rules.everyMs, nowMs);
 }
 
 /**
@@ -138,31 +138,31 @@ function isRenewalDue({ targetAtMs, lockedUntilMs }: CopyChain, { nowMs, rules }
 export const isChainUnusable = (chain: CopyChain, damagedPoints: readonly number[], nowMs: number): boolean =>
   chain.lockedUntilMs <= nowMs ||
   chain.startedAtMs > nowMs + CLOCK_SKEW_MS ||
-  (isUnderWay(chain) && damagedPoints.includes(chain.target?.number ?? 0));
+  (isInProgress(chain) && damagedPoints.includes(chain.target?.number ?? 0));
 
-function isPointDue(whole: CopyChain, newest: SourcePoint, { nowMs, rules }: PlanTime): boolean {
-  const isDue = isUnderWay(whole) || (isNew(newest, whole) && isOver(whole.targetAtMs, rules.everyMs, nowMs));
-  return isDue && hasRoom(whole, nowMs + rules.lockedForMs);
+function isPointDue(current: CopyChain, newest: SourcePoint, { nowMs, rules }: PlanTime): boolean {
+  const isDue = isInProgress(current) || (isNew(newest, current) && hasElapsed(current.targetAtMs, rules.everyMs, nowMs));
+  return isDue && hasCapacity(current, nowMs + rules.lockedForMs);
 }
 
 /** True if there is nothing to do, whatever points the vault has. */
-export function areResting(chains: readonly CopyChain[], nowMs: number, rules: CopyRules): boolean {
-  const [whole, ...others] = chains;
+export function areChainsIdle(chains: readonly CopyChain[], nowMs: number, rules: CopyRules): boolean {
+  const [current, ...others] = chains;
   return (
-    whole !== undefined &&
+    current !== undefined &&
     others.length === 0 &&
-    whole.copiedPoint > 0 &&
-    !isUnderWay(whole) &&
-    !isOver(whole.targetAtMs, rules.everyMs, nowMs) &&
-    !isOver(whole.startedAtMs, rules.wholeEveryMs, nowMs)
+    current.copiedPoint > 0 &&
+    !isInProgress(current) &&
+    !hasElapsed(current.targetAtMs, rules.everyMs, nowMs) &&
+    !hasElapsed(current.startedAtMs, rules.fullCopyIntervalMs, nowMs)
   );
 }
 
 /** Its layers are locked for as long as points may be added, and then for the whole time of the last one. */
-export const beginChain = (id: string, nowMs: number, rules: CopyRules): CopyChain => ({
+export const createCopyChain = (id: string, nowMs: number, rules: CopyRules): CopyChain => ({
   id,
   startedAtMs: nowMs,
-  lockedUntilMs: nowMs + 2 * rules.wholeEveryMs + rules.lockedForMs,
+  lockedUntilMs: nowMs + 2 * rules.fullCopyIntervalMs + rules.lockedForMs,
   target: null,
   targetAtMs: nowMs,
   copiedPoint: 0,
@@ -194,19 +194,19 @@ export const findChainDisk = (chain: CopyChain, { id, chain: number }: PointDisk
   chain.disks.find((disk) => disk.id === id && disk.chain === number);
 
 const isNew = ({ number }: SourcePoint, { copiedPoint }: CopyChain): boolean => number > copiedPoint;
-const isUnderWay = ({ target, copiedPoint }: CopyChain): boolean => target !== null && target.number > copiedPoint;
+const isInProgress = ({ target, copiedPoint }: CopyChain): boolean => target !== null && target.number > copiedPoint;
 /** Also true if the clock was set back. */
-const isOver = (fromMs: number, durationMs: number, nowMs: number): boolean =>
+const hasElapsed = (fromMs: number, durationMs: number, nowMs: number): boolean =>
   nowMs < fromMs || nowMs - fromMs >= durationMs;
-const hasRoom = ({ disks, lockedUntilMs }: CopyChain, untilMs: number): boolean =>
+const hasCapacity = ({ disks, lockedUntilMs }: CopyChain, untilMs: number): boolean =>
   untilMs <= lockedUntilMs && disks.every(({ layers }) => layers.length < LAYERS_MAX);
 
 /** Layers cannot go back to an older point, which is all that is left if the newer ones are damaged. */
 const isAhead = (chain: CopyChain, points: readonly SourcePoint[]): boolean =>
-  isUnderWay(chain) && points.every(({ number }) => number < (chain.target?.number ?? 0));
+  isInProgress(chain) && points.every(({ number }) => number < (chain.target?.number ?? 0));
 
 /** The changes since a point are known only while the vault has that point, or an earlier one. */
-const canGoOn = ({ disks }: CopyChain, points: readonly SourcePoint[]): boolean =>
+const canContinue = ({ disks }: CopyChain, points: readonly SourcePoint[]): boolean =>
   disks.every(
     (disk) => !points.some((point) => listDisks(point).some(isSame(disk))) || findBase(disk, points) !== undefined,
   );
@@ -224,11 +224,11 @@ const listDisks = ({ disks }: SourcePoint): readonly PointDisk[] =>
   disks.map(({ id, bytes, layer }) => ({ id, bytes, chain: parseLayerFile(layer)?.chain ?? 0 }));
 
 function planPoint(chain: CopyChain, points: readonly SourcePoint[], newest: SourcePoint): CopyStep {
-  const isWhole = (disk: PointDisk, point: number): boolean => {
+  const isComplete = (disk: PointDisk, point: number): boolean => {
     const copy = findChainDisk(chain, disk);
     return copy !== undefined && copy.filledBytes >= disk.bytes && copy.shows === point;
   };
-  if (isUnderWay(chain) && chain.target?.disks.every((disk) => isWhole(disk, chain.target?.number ?? 0)) === true) {
+  if (isInProgress(chain) && chain.target?.disks.every((disk) => isComplete(disk, chain.target?.number ?? 0)) === true) {
     return { tag: "finish", chain: chain.id, target: chain.target };
   }
   const target = describeTarget(choosePoint(chain, points, newest));
@@ -253,9 +253,9 @@ function planPoint(chain: CopyChain, points: readonly SourcePoint[], newest: Sou
  * layers hold cannot be undone.
  */
 function choosePoint(chain: CopyChain, points: readonly SourcePoint[], newest: SourcePoint): SourcePoint {
-  const aimedAt = chain.target?.number ?? 0;
-  const wanted = isUnderWay(chain) ? points.find(({ number }) => number === aimedAt) : undefined;
-  return wanted ?? (newest.number > aimedAt ? newest : (points.at(-1) ?? newest));
+  const targetNumber = chain.target?.number ?? 0;
+  const pending = isInProgress(chain) ? points.find(({ number }) => number === targetNumber) : undefined;
+  return pending ?? (newest.number > targetNumber ? newest : (points.at(-1) ?? newest));
 }
 
 const describeTarget = (point: SourcePoint): CopyTarget => {

@@ -7,7 +7,7 @@ import { createReadStream, createWriteStream } from "node:fs";
 import { mkdir, rename, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { writeSize } from "../../../lib/size.ts";
+import { formatSize } from "../../../lib/size.ts";
 import { isFile } from "../store/durable-files.ts";
 import { CopyFailure } from "./copy-failure.ts";
 import {
@@ -24,7 +24,7 @@ import { sortNewestFirst } from "./copy-order.ts";
 import { type CopiedLayer } from "./copy-plan.ts";
 import { assertPlainLayer, convertLayers } from "./layer-image.ts";
 import { type ListedObject, type ObjectStore, type StoredObject } from "./object-store.ts";
-import { runSideBySide } from "./concurrent-map.ts";
+import { forEachWithConcurrency } from "./concurrent-map.ts";
 
 /** A point in the store. */
 export type FoundCopy = { readonly chain: string; readonly manifest: CopyManifest; readonly storedAtMs: number };
@@ -35,26 +35,26 @@ export type GuestCopies = {
   readonly listPoints: () => Promise<readonly FoundCopy[]>;
 };
 
-export type RestoreOrder = {
+export type DiskRestoreOptions = {
   readonly copy: FoundCopy;
   readonly disk: CopiedDisk;
   /** The directory that receives `NAME.raw`. It also holds a subdirectory `layers` until the restore has ended. */
   readonly directory: string;
   readonly keyFile: string | undefined;
-  readonly onProgress: (says: string) => void;
+  readonly onProgress: (message: string) => void;
 };
 
-const READS_AT_A_TIME = 8;
+const READ_CONCURRENCY = 8;
 
 /** Lists the guests that have copies in the store, sorted by site and name. */
 export async function findGuests(objects: ObjectStore): Promise<readonly GuestCopies[]> {
   const guests = new Map<string, Map<string, ListedObject[]>>();
   for (const object of await objects.list(POINTS_PREFIX)) {
-    const place = parseManifestKey(object.key);
-    if (place !== undefined) {
-      const key = `${place.site}/${place.uid}`;
+    const location = parseManifestKey(object.key);
+    if (location !== undefined) {
+      const key = `${location.site}/${location.uid}`;
       const chains = guests.get(key) ?? new Map<string, ListedObject[]>();
-      guests.set(key, chains.set(place.chain, [...(chains.get(place.chain) ?? []), object]));
+      guests.set(key, chains.set(location.chain, [...(chains.get(location.chain) ?? []), object]));
     }
   }
   const found: GuestCopies[] = [];
@@ -72,38 +72,38 @@ export async function findGuests(objects: ObjectStore): Promise<readonly GuestCo
 }
 
 /** Writes the disk as a sparse raw image. Layers that were downloaded before an interruption are reused. */
-export async function restoreDisk(objects: ObjectStore, order: RestoreOrder): Promise<string> {
-  const { copy, disk, directory, keyFile, onProgress } = order;
+export async function restoreDisk(objects: ObjectStore, options: DiskRestoreOptions): Promise<string> {
+  const { copy, disk, directory, keyFile, onProgress } = options;
   if (copy.manifest.isEncrypted && keyFile === undefined) {
-    const says = "the copies are encrypted: set encryptionKeyPath in the configuration to the vault's key file";
-    throw new CopyFailure("Local", says);
+    const message = "the copies are encrypted: set encryptionKeyPath in the configuration to the vault's key file";
+    throw new CopyFailure("Local", message);
   }
-  const image = join(directory, `${nameDisk(copy.manifest, disk)}.raw`);
+  const image = join(directory, `${formatImageName(copy.manifest, disk)}.raw`);
   if (await isFile(image)) {
     throw new CopyFailure("Local", `${image} already exists: remove it, or choose another directory`);
   }
-  const folder = join(directory, "layers");
-  await mkdir(folder, { recursive: true, mode: 0o700 });
-  await assertRoom(folder, disk.layers);
+  const layersDirectory = join(directory, "layers");
+  await mkdir(layersDirectory, { recursive: true, mode: 0o700 });
+  await assertFreeSpace(layersDirectory, disk.layers);
   for (const [index, layer] of disk.layers.entries()) {
-    onProgress(`disk ${disk.id}: layer ${index + 1} of ${disk.layers.length}, ${writeSize(layer.bytes)}`);
-    const path = join(folder, layer.file);
-    if (!(await isWhole(path, layer))) {
+    onProgress(`disk ${disk.id}: layer ${index + 1} of ${disk.layers.length}, ${formatSize(layer.bytes)}`);
+    const path = join(layersDirectory, layer.file);
+    if (!(await isIntact(path, layer))) {
       await fetchLayer(objects, { copy, layer, path });
     }
     await assertPlainLayer(path);
   }
   onProgress(`disk ${disk.id}: writing ${image}`);
-  const paths = disk.layers.map(({ file }) => join(folder, file));
+  const paths = disk.layers.map(({ file }) => join(layersDirectory, file));
   await convertLayers(paths, `${image}.new`, copy.manifest.isEncrypted ? keyFile : undefined);
   await rename(`${image}.new`, image);
-  await rm(folder, { recursive: true });
+  await rm(layersDirectory, { recursive: true });
   return image;
 }
 
-async function readManifests(objects: ObjectStore, wanted: readonly ListedObject[]): Promise<readonly FoundCopy[]> {
+async function readManifests(objects: ObjectStore, requested: readonly ListedObject[]): Promise<readonly FoundCopy[]> {
   const found: FoundCopy[] = [];
-  await runSideBySide(wanted, READS_AT_A_TIME, async (object) => {
+  await forEachWithConcurrency(requested, READ_CONCURRENCY, async (object) => {
     const manifest = parseCopyManifest(await readSmall(objects, object), object.key);
     found.push({ chain: parseManifestKey(object.key)?.chain ?? "", manifest, storedAtMs: object.storedAtMs });
   });
@@ -130,13 +130,13 @@ async function fetchLayer(objects: ObjectStore, { copy, layer, path }: Fetch): P
   const guest: CopyOwner = { site: manifest.site, uid: manifest.guest.uid };
   const key = layerKey(guest, chain, layer.file);
   await pipeline(await objects.read({ key, versionId: layer.versionId }), createWriteStream(path, { mode: 0o600 }));
-  if (!(await isWhole(path, layer))) {
-    const says = `${key} is damaged: its hash differs. Restore another point`;
-    throw new CopyFailure("Damaged", `${says}, preferably from a chain other than ${chain}`);
+  if (!(await isIntact(path, layer))) {
+    const message = `${key} is damaged: its hash differs. Restore another point`;
+    throw new CopyFailure("Damaged", `${message}, preferably from a chain other than ${chain}`);
   }
 }
 
-async function isWhole(path: string, { sha256 }: CopiedLayer): Promise<boolean> {
+async function isIntact(path: string, { sha256 }: CopiedLayer): Promise<boolean> {
   if (!(await isFile(path))) {
     return false;
   }
@@ -147,15 +147,15 @@ async function isWhole(path: string, { sha256 }: CopiedLayer): Promise<boolean> 
   return hash.digest("hex") === sha256;
 }
 
-async function assertRoom(folder: string, layers: readonly CopiedLayer[]): Promise<void> {
-  const { bavail, bsize } = await statfs(folder);
+async function assertFreeSpace(layersDirectory: string, layers: readonly CopiedLayer[]): Promise<void> {
+  const { bavail, bsize } = await statfs(layersDirectory);
   const neededBytes = layers.reduce((sum, { bytes }) => sum + bytes, 0);
   if (neededBytes > bavail * bsize) {
-    const says = `the layers of the disk take ${writeSize(neededBytes)}, but the free space in ${folder} is`;
-    throw new CopyFailure("Local", `${says} ${writeSize(bavail * bsize)}: choose a directory on a larger disk`);
+    const message = `the layers of the disk take ${formatSize(neededBytes)}, but the free space in ${layersDirectory} is`;
+    throw new CopyFailure("Local", `${message} ${formatSize(bavail * bsize)}: choose a directory on a larger disk`);
   }
 }
 
 /** Returns the disk's id if that is safe as a file name, and otherwise a name made of its position. */
-const nameDisk = ({ disks }: CopyManifest, disk: CopiedDisk): string =>
+const formatImageName = ({ disks }: CopyManifest, disk: CopiedDisk): string =>
   /^[A-Za-z0-9][-A-Za-z0-9._]{0,200}$/.test(disk.id) ? disk.id : `disk-${disks.indexOf(disk)}`;

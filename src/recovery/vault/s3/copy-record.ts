@@ -44,7 +44,7 @@ export type CopyRecord = {
 const FILE = "record.json";
 const POINTS_MAX = 1_000;
 
-export const copiesFolder = (store: string): string => join(store, "copies");
+export const copiesDirectory = (store: string): string => join(store, "copies");
 
 export const newCopyRecord = (bucket: string): CopyRecord => ({
   version: 1,
@@ -55,8 +55,8 @@ export const newCopyRecord = (bucket: string): CopyRecord => ({
 });
 
 /** Returns undefined if there is no record of this version. Then everything is copied again, which loses nothing. */
-export async function readCopyRecord(folder: string): Promise<CopyRecord | undefined> {
-  const bytes = await readFile(join(folder, FILE)).catch(ignoreMissing);
+export async function readCopyRecord(directory: string): Promise<CopyRecord | undefined> {
+  const bytes = await readFile(join(directory, FILE)).catch(ignoreMissing);
   try {
     const record = bytes === undefined ? undefined : (parseJsonText(bytes) as CopyRecord | null);
     // Only vaults write the file, and always atomically, so only its version is checked.
@@ -69,8 +69,8 @@ export async function readCopyRecord(folder: string): Promise<CopyRecord | undef
   }
 }
 
-export async function writeCopyRecord(folder: string, record: CopyRecord): Promise<void> {
-  await writeDurably(join(folder, FILE), `${JSON.stringify(record)}\n`);
+export async function writeCopyRecord(directory: string, record: CopyRecord): Promise<void> {
+  await writeDurably(join(directory, FILE), `${JSON.stringify(record)}\n`);
 }
 
 /** Records that `chain` has copied `point`, and drops the older chains, which are not continued. */

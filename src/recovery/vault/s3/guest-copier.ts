@@ -4,7 +4,7 @@ import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { present } from "../../../lib/assert.ts";
 import { NbdFailure } from "../../../platform/qemu/nbd-client.ts";
-import { type RecoveredGuest } from "../../../replication/core/journal/recovery-order.ts";
+import { type RecoveredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { type GuestStore } from "../store/guest-store.ts";
 import { ignoreMissing } from "../store/durable-files.ts";
 import { layerFile } from "../store/layer-file.ts";
@@ -12,12 +12,12 @@ import { readPointManifests } from "../store/point-files.ts";
 import { type PointManifest } from "../store/point-manifest.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { CopyFailure, hasCopyCode } from "./copy-failure.ts";
-import { layersFolder, type LayerOrder, makeCopyLayers } from "./copy-layer.ts";
+import { stagedLayersDirectory, type CopyLayerSpec, createCopyLayers } from "./copy-layer.ts";
 import { encodeCopyManifest, layerKey, manifestKey } from "./copy-manifest.ts";
 import {
   addPart,
-  areResting,
-  beginChain,
+  areChainsIdle,
+  createCopyChain,
   type CopyChain,
   type CopyRules,
   type CopyStep,
@@ -27,7 +27,7 @@ import {
   planCopy,
 } from "./copy-plan.ts";
 import {
-  copiesFolder,
+  copiesDirectory,
   type CopiedPoint,
   type CopyRecord,
   dropChain,
@@ -48,10 +48,10 @@ export type CopierOptions = {
   /** Describes the guest as it was when the point was made. */
   readonly describe: (point: number) => RecoveredGuest;
   readonly listDamaged: () => readonly number[];
-  readonly useStore: <Result>(act: (store: GuestStore) => Promise<Result>) => Promise<Result>;
+  readonly useStore: <Result>(action: (store: GuestStore) => Promise<Result>) => Promise<Result>;
 };
 
-export type CopyPlace = {
+export type CopyContext = {
   readonly objects: ObjectStore;
   /** Identifies the bucket. */
   readonly bucket: string;
@@ -62,17 +62,17 @@ export type CopyPlace = {
 
 export class GuestCopier {
   readonly #options: CopierOptions;
-  readonly #folder: string;
+  readonly #directory: string;
   #record: CopyRecord;
 
   private constructor(options: CopierOptions, record: CopyRecord) {
     this.#options = options;
-    this.#folder = copiesFolder(options.store);
+    this.#directory = copiesDirectory(options.store);
     this.#record = record;
   }
 
   static async load(options: CopierOptions): Promise<GuestCopier> {
-    const record = await readCopyRecord(copiesFolder(options.store));
+    const record = await readCopyRecord(copiesDirectory(options.store));
     return new GuestCopier(options, record ?? newCopyRecord(""));
   }
 
@@ -87,28 +87,28 @@ export class GuestCopier {
   }
 
   /** Resolves with the bytes that were sent; undefined when there is nothing to do for now. */
-  async step(place: CopyPlace): Promise<number | undefined> {
-    if (this.#record.bucket !== place.bucket) {
-      await this.#keep(newCopyRecord(place.bucket));
+  async step(context: CopyContext): Promise<number | undefined> {
+    if (this.#record.bucket !== context.bucket) {
+      await this.#save(newCopyRecord(context.bucket));
     }
     const nowMs = Date.now();
     const unusable = this.#record.chains.find((chain) => isChainUnusable(chain, this.#options.listDamaged(), nowMs));
     if (unusable !== undefined) {
-      await this.#keep(dropChain(this.#record, unusable));
+      await this.#save(dropChain(this.#record, unusable));
       return 0;
     }
     const [staged] = this.#record.staged;
     if (staged !== undefined) {
-      return this.#send(staged, place);
+      return this.#send(staged, context);
     }
     const { chains } = this.#record;
-    const step = areResting(chains, nowMs, place.rules)
+    const step = areChainsIdle(chains, nowMs, context.rules)
       ? undefined
-      : planCopy(chains, await this.#readPoints(), { nowMs: Date.now(), rules: place.rules });
+      : planCopy(chains, await this.#readPoints(), { nowMs: Date.now(), rules: context.rules });
     if (step === undefined) {
       return undefined;
     }
-    await this.#carryOut(step, place);
+    await this.#execute(step, context);
     return 0;
   }
 
@@ -119,75 +119,75 @@ export class GuestCopier {
     return points.filter(({ number }) => !damaged.includes(number));
   }
 
-  async #carryOut(step: CopyStep, place: CopyPlace): Promise<void> {
+  async #execute(step: CopyStep, context: CopyContext): Promise<void> {
     if (step.tag === "begin") {
       const id = `${new Date().toISOString().replace(/[-:]|[.].*/g, "")}-${randomBytes(6).toString("hex")}`;
-      const whole = this.#record.chains.findLast(({ copiedPoint }) => copiedPoint > 0);
-      const chains = [...(whole === undefined ? [] : [whole]), beginChain(id, Date.now(), place.rules)];
-      await this.#keep({ ...this.#record, chains });
+      const current = this.#record.chains.findLast(({ copiedPoint }) => copiedPoint > 0);
+      const chains = [...(current === undefined ? [] : [current]), createCopyChain(id, Date.now(), context.rules)];
+      await this.#save({ ...this.#record, chains });
     } else if (step.tag === "copy") {
-      await this.#make(step, place);
+      await this.#stage(step, context);
     } else {
-      await this.#finish(this.#findChain(step.chain), step.target, place);
+      await this.#finish(this.#findChain(step.chain), step.target, context);
     }
   }
 
   /** Creates the layers of one point while the vault still has that point. */
-  async #make(
+  async #stage(
     { chain: id, target, parts }: Extract<CopyStep, { tag: "copy" }>,
-    { keyFile, signal }: CopyPlace,
+    { keyFile, signal }: CopyContext,
   ): Promise<void> {
     const old = this.#findChain(id);
     const targetAtMs = old.target?.number === target.number ? old.targetAtMs : Date.now();
     let chain: CopyChain = { ...old, target, targetAtMs };
-    const orders = parts.map((part): LayerOrder => {
+    const specs = parts.map((part): CopyLayerSpec => {
       const { layers = [] } = findChainDisk(chain, part.disk) ?? {};
       return { part, file: layerFile(part.disk.chain, layers.length + 1), below: layers.at(-1)?.file };
     });
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     await this.#clean();
-    const made = await this.#options.useStore(async (store) => {
+    const prepared = await this.#options.useStore(async (store) => {
       const reader = await store.openPoint(target.number);
       try {
-        return await makeCopyLayers({ folder: this.#folder, keyFile, reader, signal }, orders);
+        return await createCopyLayers({ directory: this.#directory, keyFile, reader, signal }, specs);
       } catch (error) {
-        throw explainReadError(error, target.number);
+        throw translateReadError(error, target.number);
       } finally {
         await reader.close();
       }
     });
     const staged: StagedLayer[] = [];
     for (const [index, part] of parts.entries()) {
-      const layer = made[index];
+      const layer = prepared[index];
       if (layer === undefined) {
         chain = addPart(chain, part, target.number, undefined);
       } else {
         staged.push({ chain: id, target, part, layer, uploadId: null });
       }
     }
-    await this.#keep({ ...replaceChain(this.#record, chain), staged });
+    await this.#save({ ...replaceChain(this.#record, chain), staged });
   }
 
-  async #send(staged: StagedLayer, { objects, signal }: CopyPlace): Promise<number> {
+  async #send(staged: StagedLayer, { objects, signal }: CopyContext): Promise<number> {
     const { layer, part, target } = staged;
     const chain = this.#findChain(staged.chain);
-    const path = join(layersFolder(this.#folder), layer.file);
+    const path = join(stagedLayersDirectory(this.#directory), layer.file);
     if ((await stat(path).catch(ignoreMissing))?.size !== layer.bytes) {
-      await this.#keep({ ...this.#record, staged: [] }); // The missing or incomplete layer is recreated.
+      await this.#save({ ...this.#record, staged: [] }); // The missing or incomplete layer is recreated.
       return 0;
     }
-    const note = async (uploadId: string | null): Promise<void> => {
+    const saveUploadId = async (uploadId: string | null): Promise<void> => {
       const [, ...others] = this.#record.staged;
-      await this.#keep({ ...this.#record, staged: [{ ...staged, uploadId }, ...others] });
+      await this.#save({ ...this.#record, staged: [{ ...staged, uploadId }, ...others] });
     };
     const key = layerKey(this.#options, chain.id, layer.file);
     const upload = { key, path, bytes: layer.bytes, lockedUntilMs: chain.lockedUntilMs };
     let versionId: string;
     try {
-      versionId = await objects.upload({ ...upload, uploadId: staged.uploadId, onBegun: note }, signal);
+      versionId = await objects.upload({ ...upload, uploadId: staged.uploadId, onStarted: saveUploadId }, signal);
     } catch (error) {
       if (hasCopyCode(error, "UploadGone", "NotFound", "Rejected")) {
-        await note(null); // Resuming would fail the same way, so the upload restarts: at once, unless it was new.
+        await saveUploadId(null); // Resuming would fail the same way, so the upload restarts: at once, unless it was new.
         if (staged.uploadId !== null) {
           return 0;
         }
@@ -196,14 +196,14 @@ export class GuestCopier {
     }
     const next = addPart(chain, part, target.number, { ...layer, versionId });
     const [, ...others] = this.#record.staged;
-    await this.#keep({ ...replaceChain(this.#record, next), staged: others });
+    await this.#save({ ...replaceChain(this.#record, next), staged: others });
     await rm(path, { force: true });
     return layer.bytes;
   }
 
-  async #finish(chain: CopyChain, target: CopyTarget, place: CopyPlace): Promise<void> {
-    await this.#verifyLocks(chain, place);
-    const { objects, rules, keyFile, signal } = place;
+  async #finish(chain: CopyChain, target: CopyTarget, context: CopyContext): Promise<void> {
+    await this.#verifyLocks(chain, context);
+    const { objects, rules, keyFile, signal } = context;
     const { site, describe } = this.#options;
     const nowMs = Date.now();
     const { number, at, keptAt, kind } = target;
@@ -225,11 +225,11 @@ export class GuestCopier {
       }),
     });
     await objects.put(manifestKey(this.#options, chain.id, number), manifest, lockedUntilMs, signal);
-    await this.#keep(finishPoint(this.#record, { ...chain, target }, { number, at, keptAt, ...times }));
+    await this.#save(finishPoint(this.#record, { ...chain, target }, { number, at, keptAt, ...times }));
   }
 
   /** A point counts as copied only if all layers below it exist and are locked, including those of earlier points. */
-  async #verifyLocks(chain: CopyChain, { objects, signal }: CopyPlace): Promise<void> {
+  async #verifyLocks(chain: CopyChain, { objects, signal }: CopyContext): Promise<void> {
     for (const { file, versionId } of chain.disks.flatMap(({ layers }) => layers)) {
       const key = layerKey(this.#options, chain.id, file);
       try {
@@ -238,7 +238,7 @@ export class GuestCopier {
         if (!hasCopyCode(error, "NotFound")) {
           throw error;
         }
-        await this.#keep(dropChain(this.#record, chain));
+        await this.#save(dropChain(this.#record, chain));
         throw new CopyFailure(
           "NotFound",
           `${key} was deleted from the store, so a new full copy follows: check who can bypass the bucket's locks`,
@@ -257,14 +257,14 @@ export class GuestCopier {
 
   /** Removes the leftovers of a killed vault. No layer may be staged. */
   async #clean(): Promise<void> {
-    const folder = layersFolder(this.#folder);
-    const files = await readdir(folder).catch(() => []);
-    await Promise.all(files.map((file) => rm(join(folder, file), { force: true })));
+    const directory = stagedLayersDirectory(this.#directory);
+    const files = await readdir(directory).catch(() => []);
+    await Promise.all(files.map((file) => rm(join(directory, file), { force: true })));
   }
 
-  async #keep(record: CopyRecord): Promise<void> {
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-    await writeCopyRecord(this.#folder, record);
+  async #save(record: CopyRecord): Promise<void> {
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await writeCopyRecord(this.#directory, record);
     this.#record = record;
   }
 }
@@ -273,11 +273,11 @@ export class GuestCopier {
  * A damaged layer or a full disk must not reopen the store, which would interrupt couriers. The error passes through
  * unchanged only if the storage daemon is gone.
  */
-function explainReadError(error: unknown, point: number): unknown {
+function translateReadError(error: unknown, point: number): unknown {
   const cause = error instanceof VaultStoreFailure ? error.cause : error;
   if (!(cause instanceof NbdFailure) || cause.detail.errno === 0) {
     return error;
   }
-  const says = `no copy of point ${point} could be prepared (error ${cause.detail.errno} of the vault's disk)`;
-  return new CopyFailure("Local", `${says}: check its free space, and run \`twinrun vault verify\``, error);
+  const message = `no copy of point ${point} could be prepared (error ${cause.detail.errno} of the vault's disk)`;
+  return new CopyFailure("Local", `${message}: check its free space, and run \`twinrun vault verify\``, error);
 }

@@ -19,14 +19,14 @@ const FEATURES_USED = 1n << 4n;
 
 /** Throws a {@link CopyFailure} if the file is not in the vault's layer format. */
 export async function assertPlainLayer(path: string): Promise<void> {
-  const head = Buffer.alloc(HEADER_BYTES);
+  const header = Buffer.alloc(HEADER_BYTES);
   const file = await open(path, "r");
   try {
-    await file.read(head, 0, HEADER_BYTES, 0);
+    await file.read(header, 0, HEADER_BYTES, 0);
   } finally {
     await file.close();
   }
-  if (head.readUInt32BE(0) !== MAGIC || (head.readBigUInt64BE(FEATURES_AT) & ~FEATURES_USED) !== 0n) {
+  if (header.readUInt32BE(0) !== MAGIC || (header.readBigUInt64BE(FEATURES_AT) & ~FEATURES_USED) !== 0n) {
     throw new CopyFailure("Damaged", `${path} is not a layer that a vault created`);
   }
 }

@@ -14,8 +14,8 @@ import { type CopiesConfig } from "../../api/vault-config.ts";
 import { present } from "../../../lib/assert.ts";
 import { createProxyAgent } from "../../../platform/net/proxy-agent.ts";
 import { type Throttle } from "../../../platform/telemetry/throttle.ts";
-import { CopyFailure, explainStoreError, hasCopyCode } from "./copy-failure.ts";
-import { runSideBySide } from "./concurrent-map.ts";
+import { CopyFailure, toCopyFailure, hasCopyCode } from "./copy-failure.ts";
+import { forEachWithConcurrency } from "./concurrent-map.ts";
 
 export type StoredObject = { readonly key: string; readonly versionId: string };
 export type ListedObject = StoredObject & { readonly storedAtMs: number };
@@ -28,7 +28,7 @@ export type Upload = {
   /** The id of an interrupted upload of the same file, or null to begin a new one. */
   readonly uploadId: string | null;
   /** Called with the id of a new upload, by which it can be resumed from then on. */
-  readonly onBegun: (uploadId: string) => Promise<void>;
+  readonly onStarted: (uploadId: string) => Promise<void>;
 };
 
 type Part = { readonly number: number; readonly offset: number; readonly bytes: number };
@@ -43,15 +43,15 @@ const MIB = 1024 ** 2;
 const PART_BYTES_MIN = 16 * MIB;
 /** The protocol's limit is 10,000. */
 const PARTS_MAX = 9_000;
-const PARTS_AT_A_TIME = 3;
+const UPLOAD_CONCURRENCY = 3;
 /** Attempts per part. The library itself does not retry a part that is sent through the throttle. */
 const ATTEMPTS_MAX = 3;
 /** The write size when a rate limit is set. */
-const PIECE_BYTES = 64 * 1024;
-const CONNECT_MS = 10_000;
-const SILENCE_MS = 120_000;
+const CHUNK_BYTES = 64 * 1024;
+const CONNECT_TIMEOUT_MS = 10_000;
+const IDLE_TIMEOUT_MS = 120_000;
 /** A changed access key takes effect within this time. */
-const CREDENTIALS_MS = 60_000;
+const CREDENTIALS_TTL_MS = 60_000;
 const SILENT = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 const CHECK_KEY = "layers/check";
 /** Longer than the clock skew that stores tolerate, because they reject a lock that ends in their past. */
@@ -81,13 +81,13 @@ export class ObjectStore {
   /** Sends no request yet. Without a throttle the upload rate is unlimited. */
   static async open(config: CopiesConfig, throttle?: Throttle): Promise<ObjectStore> {
     const library = await import("@aws-sdk/client-s3").catch((error: unknown) => {
-      const says = "the package @aws-sdk/client-s3 is missing: install Twinrun with its optional packages";
-      throw new CopyFailure("Local", says, error);
+      const message = "the package @aws-sdk/client-s3 is missing: install Twinrun with its optional packages";
+      throw new CopyFailure("Local", message, error);
     });
     const { caPath, endpoint, region, pathStyle } = config;
     const ca = caPath === undefined ? undefined : await readLocal(caPath, "copies.caPath");
     const options = { keepAlive: true, ...(ca === undefined ? {} : { ca }) };
-    const proxied = await createProxyAgent(new URL(endpoint), { ...options, timeout: SILENCE_MS });
+    const proxied = await createProxyAgent(new URL(endpoint), { ...options, timeout: IDLE_TIMEOUT_MS });
     const client = new library.S3Client({
       endpoint,
       region,
@@ -98,8 +98,8 @@ export class ObjectStore {
       requestChecksumCalculation: "WHEN_REQUIRED",
       responseChecksumValidation: "WHEN_REQUIRED",
       requestHandler: {
-        connectionTimeout: CONNECT_MS,
-        socketTimeout: SILENCE_MS,
+        connectionTimeout: CONNECT_TIMEOUT_MS,
+        socketTimeout: IDLE_TIMEOUT_MS,
         httpAgent: proxied ?? options,
         httpsAgent: proxied ?? new Agent(options),
       },
@@ -110,7 +110,7 @@ export class ObjectStore {
   /** Throws if the bucket is missing, has no Object Lock, or the access key may not write to it. Leaves nothing there. */
   async check(signal?: AbortSignal): Promise<void> {
     const { GetObjectLockConfigurationCommand: GetLock, AbortMultipartUploadCommand: Abort } = this.#library;
-    const lock = await this.#ask("read the lock of the bucket", () =>
+    const lock = await this.#send("read the lock of the bucket", () =>
       this.#client.send(new GetLock(this.#bucket), abortBy(signal)),
     );
     if (lock.ObjectLockConfiguration?.ObjectLockEnabled !== "Enabled") {
@@ -119,8 +119,8 @@ export class ObjectStore {
         `the bucket ${this.#config.bucket} has no Object Lock: create another one with it`,
       ).withSubcode("NoObjectLock");
     }
-    const UploadId = await this.#begin(CHECK_KEY, Date.now() + CHECK_LOCK_MS, signal);
-    await this.#ask("abort uploads", () =>
+    const UploadId = await this.#createUpload(CHECK_KEY, Date.now() + CHECK_LOCK_MS, signal);
+    await this.#send("abort uploads", () =>
       this.#client.send(new Abort({ ...this.#bucket, Key: CHECK_KEY, UploadId }), abortBy(signal)),
     );
   }
@@ -167,16 +167,16 @@ export class ObjectStore {
    * Uploads a file in parts, so that those that have arrived need not be sent again, and resolves with the object's
    * version. Rejects with the signal's reason when it is aborted.
    */
-  async upload({ key, path, bytes, lockedUntilMs, uploadId, onBegun }: Upload, signal: AbortSignal): Promise<string> {
+  async upload({ key, path, bytes, lockedUntilMs, uploadId, onStarted }: Upload, signal: AbortSignal): Promise<string> {
     const known = uploadId === null ? new Map<number, KnownPart>() : await this.#listParts(key, uploadId, signal);
-    const id = uploadId ?? (await this.#begin(key, lockedUntilMs, signal));
+    const id = uploadId ?? (await this.#createUpload(key, lockedUntilMs, signal));
     if (uploadId === null) {
-      await onBegun(id);
+      await onStarted(id);
     }
     const file = await open(path, "r");
     const sent: SentPart[] = [];
     try {
-      await runSideBySide(listParts(bytes), PARTS_AT_A_TIME, async (part) => {
+      await forEachWithConcurrency(listParts(bytes), UPLOAD_CONCURRENCY, async (part) => {
         signal.throwIfAborted();
         sent.push(await this.#sendPart(file, part, { key, id, known: known.get(part.number), signal }));
       });
@@ -211,8 +211,8 @@ export class ObjectStore {
 
   async read(object: StoredObject): Promise<AsyncIterable<Buffer>> {
     const { GetObjectCommand: Get } = this.#library;
-    const { Body } = await this.#ask("read objects", () => this.#client.send(new Get(this.#locate(object))));
-    return this.#explainAll(present(Body, "an object has a body") as Readable);
+    const { Body } = await this.#send("read objects", () => this.#client.send(new Get(this.#locate(object))));
+    return this.#translateStreamErrors(present(Body, "an object has a body") as Readable);
   }
 
   close(): void {
@@ -243,7 +243,7 @@ export class ObjectStore {
       if (NO_LOCK.includes((error as Error).name)) {
         return false;
       }
-      const failure = explainStoreError(error, this.#config, "read the locks of objects");
+      const failure = toCopyFailure(error, this.#config, "read the locks of objects");
       if (hasCopyCode(failure, "Rights", "Rejected")) {
         return undefined;
       }
@@ -264,10 +264,10 @@ export class ObjectStore {
       },
       { step: "build", priority: "low" },
     );
-    await this.#ask("lock objects", () => this.#client.send(command, abortBy(signal)));
+    await this.#send("lock objects", () => this.#client.send(command, abortBy(signal)));
   }
 
-  async #begin(key: string, lockedUntilMs: number, signal?: AbortSignal): Promise<string> {
+  async #createUpload(key: string, lockedUntilMs: number, signal?: AbortSignal): Promise<string> {
     const { CreateMultipartUploadCommand: Create } = this.#library;
     const object = { ...this.#bucket, Key: key, ...this.#lock(lockedUntilMs) };
     const { UploadId } = await this.#write("store locked objects", (withSha256) =>
@@ -300,7 +300,7 @@ export class ObjectStore {
     const seen = new Set<string>();
     for (let marker: Marker = []; !seen.has(JSON.stringify(marker));) {
       seen.add(JSON.stringify(marker));
-      const page: Page = await this.#ask(action, () => readPage(marker));
+      const page: Page = await this.#send(action, () => readPage(marker));
       pages.push(page);
       if (page.IsTruncated !== true) {
         return pages;
@@ -317,14 +317,14 @@ export class ObjectStore {
   async #write<Result>(action: string, send: (withSha256: boolean) => Promise<Result>): Promise<Result> {
     if (this.#acceptsSha256) {
       try {
-        return await this.#ask(action, () => send(true));
+        return await this.#send(action, () => send(true));
       } catch (error) {
         if (!hasCopyCode(error, "Rejected")) {
           throw error;
         }
       }
     }
-    const result = await this.#ask(action, () => send(false));
+    const result = await this.#send(action, () => send(false));
     this.#acceptsSha256 = false;
     return result;
   }
@@ -345,7 +345,7 @@ export class ObjectStore {
       return { ...sent, ETag: known.ETag };
     }
     const send = (): Promise<string> => this.#sendData(data, { key, id, number, digests, signal });
-    return { ...sent, ETag: await tryAgain(send, signal) };
+    return { ...sent, ETag: await withRetries(send, signal) };
   }
 
   async #sendData(data: Buffer, { key, id, number, digests, signal }: DataUpload): Promise<string> {
@@ -359,26 +359,26 @@ export class ObjectStore {
   }
 
   async *#pace(data: Buffer, throttle: Throttle, signal: AbortSignal): AsyncGenerator<Buffer> {
-    for (let at = 0; at < data.length; at += PIECE_BYTES) {
-      const piece = data.subarray(at, at + PIECE_BYTES);
-      await throttle.pass(piece.length, signal);
-      yield piece;
+    for (let at = 0; at < data.length; at += CHUNK_BYTES) {
+      const chunk = data.subarray(at, at + CHUNK_BYTES);
+      await throttle.acquire(chunk.length, signal);
+      yield chunk;
     }
   }
 
-  async *#explainAll(chunks: Readable): AsyncGenerator<Buffer> {
+  async *#translateStreamErrors(chunks: Readable): AsyncGenerator<Buffer> {
     try {
       yield* chunks as AsyncIterable<Buffer>;
     } catch (error) {
-      throw explainStoreError(error, this.#config, "send all of an object");
+      throw toCopyFailure(error, this.#config, "send all of an object");
     }
   }
 
-  async #ask<Result>(action: string, ask: () => Promise<Result>): Promise<Result> {
+  async #send<Result>(action: string, send: () => Promise<Result>): Promise<Result> {
     try {
-      return await ask();
+      return await send();
     } catch (error) {
-      throw explainStoreError(error, this.#config, action);
+      throw toCopyFailure(error, this.#config, action);
     }
   }
 }
@@ -398,13 +398,13 @@ type DataUpload = {
   readonly signal: AbortSignal;
 };
 
-async function tryAgain<Result>(send: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
+async function withRetries<Result>(send: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await send();
     } catch (error) {
-      const mayPass = hasCopyCode(error, "Unreachable") && !signal.aborted;
-      if (!mayPass || attempt === ATTEMPTS_MAX) {
+      const isTransient = hasCopyCode(error, "Unreachable") && !signal.aborted;
+      if (!isTransient || attempt === ATTEMPTS_MAX) {
         throw error;
       }
     }
@@ -466,7 +466,7 @@ async function readCredentials({
   return {
     accessKeyId: (await readLocal(accessKeyIdPath, "copies.accessKeyIdPath")).trim(),
     secretAccessKey: (await readLocal(secretAccessKeyPath, "copies.secretAccessKeyPath")).trim(),
-    expiration: new Date(Date.now() + CREDENTIALS_MS),
+    expiration: new Date(Date.now() + CREDENTIALS_TTL_MS),
   };
 }
 

@@ -4,12 +4,12 @@
  */
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
-import { isReturnId } from "../../../api/recovery-return.ts";
+import { isFailbackId } from "../../../api/failback.ts";
 import {
   type PointSummary,
   type Supersession,
-  type VaultOutlook,
-} from "../../../replication/core/journal/recovery-order.ts";
+  type VaultHealthSummary,
+} from "../../../replication/core/journal/recovery-spec.ts";
 import {
   encodeHashes,
   encodeVaultMessage,
@@ -23,7 +23,7 @@ import {
   type VaultFrameParts,
   SHORT_LIST_POINTS_MAX,
 } from "../../core/wire/vault-wire.ts";
-import { type ClusterReturn } from "../guests/guest-record.ts";
+import { type ClusterFailback } from "../guests/guest-record.ts";
 import { type StoreHandle } from "../guests/open-store.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
 import { HASHED_BYTES, splitZeros } from "../store/open-disk.ts";
@@ -38,25 +38,25 @@ export interface CourierHost {
   /** Finds the guest, or creates it within its site's limit. Throws a {@link VaultRefusal}. */
   admit(site: string, hello: Hello): Promise<VaultGuest>;
   /** The guest that this site's cluster fails back under this uid, now or in the past. */
-  findReturning(site: string, uid: string): { readonly guest: VaultGuest; readonly back: ClusterReturn } | undefined;
+  findFailback(site: string, uid: string): { readonly guest: VaultGuest; readonly failback: ClusterFailback } | undefined;
   /** True if this site may send the memory of its guests. */
-  takesMemory(site: string): boolean;
+  acceptsMemory(site: string): boolean;
   /**
    * The site's remaining quota in bytes, with `name` also that of the VM's namespace; practically unlimited without a quota.
    */
-  roomOf(site: string, name?: string): number;
+  remainingQuotaOf(site: string, name?: string): number;
   /** Returns the capacity forecast and the guest's last test. `freeBytes` is the free space on the vault's disk. */
-  outlookOf(guest: VaultGuest, freeBytes: number): VaultOutlook;
-  noteReceived(guest: VaultGuest, bytes: number): void;
+  healthOf(guest: VaultGuest, freeBytes: number): VaultHealthSummary;
+  recordReceived(guest: VaultGuest, bytes: number): void;
 }
 
 type PointEnd = Extract<ToVault, { readonly tag: "pointEnd" }>;
-type HashesWanted = Extract<ToVault, { readonly tag: "hashesWanted" }>;
+type HashesRequest = Extract<ToVault, { readonly tag: "hashesWanted" }>;
 type Blocks = Extract<VaultFrame, { readonly tag: "blocks" }>;
 type Zeros = Extract<VaultFrame, { readonly tag: "zeros" }>;
 
-const HASHES_AT_A_TIME = 4_096;
-const HASHES_OF_ZEROS = Buffer.alloc(HASHES_AT_A_TIME * HASH_BYTES);
+const HASH_BATCH_SIZE = 4_096;
+const HASHES_OF_ZEROS = Buffer.alloc(HASH_BATCH_SIZE * HASH_BYTES);
 const decompress = promisify(zstdDecompress);
 
 export class CourierSession {
@@ -64,9 +64,9 @@ export class CourierSession {
   /** The courier's uid for the guest. */
   readonly #uid: string;
   /** The store that this courier fills: disks or memory. */
-  readonly #shelf: PointSink;
+  readonly #sink: PointSink;
   readonly #host: CourierHost;
-  readonly #loan: StoreHandle;
+  readonly #handle: StoreHandle;
   readonly #send: (parts: VaultFrameParts) => void;
   readonly #acceptsZeros: boolean;
   #framesCount = 0;
@@ -77,61 +77,61 @@ export class CourierSession {
   /** Bytes written since the size of the store was last measured. */
   #unmeasuredBytes = 0;
 
-  private constructor(host: CourierHost, { guest, uid, shelf, loan, send, acceptsZeros }: TalkParts) {
+  private constructor(host: CourierHost, { guest, uid, sink, handle, send, acceptsZeros }: SessionParts) {
     this.#acceptsZeros = acceptsZeros;
     this.#uid = uid;
     this.#host = host;
     this.guest = guest;
-    this.#shelf = shelf;
-    this.#loan = loan;
+    this.#sink = sink;
+    this.#handle = handle;
     this.#send = send;
   }
 
   /** Returns undefined if the source is superseded, after telling it so. */
-  static async begin(host: CourierHost, greeting: Greeting): Promise<CourierSession | undefined> {
-    const { courier, isOfMemory, acceptsZeros, send } = greeting;
-    const { guest, hello } = await admitSender(host, greeting);
+  static async start(host: CourierHost, handshake: CourierHandshake): Promise<CourierSession | undefined> {
+    const { courier, isMemoryStream, acceptsZeros, send } = handshake;
+    const { guest, hello } = await admitSender(host, handshake);
     const { uid } = hello.guest;
     const supersession = guest.findSupersession(uid);
     if (supersession !== null) {
-      guest.noteHeard();
+      guest.recordContact();
       send(encodeSuperseded(supersession));
       return undefined;
     }
-    const shelf = isOfMemory ? memoryOf(host, guest) : guest;
-    let loan: StoreHandle | undefined;
+    const sink = isMemoryStream ? memoryOf(host, guest) : guest;
+    let handle: StoreHandle | undefined;
     try {
-      const isOther = await shelf.seat(courier, hello);
-      loan = await shelf.store.borrow();
-      await (isOfMemory ? loan.store.setDisks(hello.disks) : guest.setDisks(loan.store, hello.disks));
-      await loan.store.begin(isOther);
-      await shelf.noteSender(hello);
-      const { freeBytes } = await loan.store.room();
-      const room = Math.min(freeBytes, host.roomOf(guest.record.site, guest.name));
+      const hasSenderChanged = await sink.registerCourier(courier, hello);
+      handle = await sink.store.acquire();
+      await (isMemoryStream ? handle.store.setDisks(hello.disks) : guest.setDisks(handle.store, hello.disks));
+      await handle.store.begin(hasSenderChanged);
+      await sink.recordSender(hello);
+      const { freeBytes } = await handle.store.usage();
+      const availableBytes = Math.min(freeBytes, host.remainingQuotaOf(guest.record.site, guest.name));
       send(
         encodeVaultMessage(
-          welcomeTo(
+          createWelcome(
             guest,
-            { points: listPoints(guest, shelf), basePoint: loan.store.basePoint },
-            room,
-            host.outlookOf(guest, freeBytes),
+            { points: listPoints(guest, sink), basePoint: handle.store.basePoint },
+            availableBytes,
+            host.healthOf(guest, freeBytes),
           ),
         ),
       );
-      const elsewhere = isOfMemory ? null : guest.findOtherSite(uid);
+      const elsewhere = isMemoryStream ? null : guest.findLocation(uid);
       if (elsewhere !== null) {
         send(encodeVaultMessage({ tag: "site", elsewhere }));
       }
-      return new CourierSession(host, { guest, uid, shelf, loan, send, acceptsZeros });
+      return new CourierSession(host, { guest, uid, sink, handle, send, acceptsZeros });
     } catch (error) {
-      shelf.unseat(courier);
-      loan?.giveBack(error);
+      sink.unregisterCourier(courier);
+      handle?.release(error);
       throw error;
     }
   }
 
-  async take(frame: VaultFrame): Promise<void> {
-    this.guest.noteHeard();
+  async receive(frame: VaultFrame): Promise<void> {
+    this.guest.recordContact();
     switch (frame.tag) {
       case "blocks":
         this.#count(12 + 12 * frame.runs.length + frame.data.byteLength);
@@ -142,56 +142,56 @@ export class CourierSession {
       case "hashes":
         throw new VaultRefusal("BadRequest", "a vault does not accept hashes");
       case "message":
-        return this.#answer(frame.message);
+        return this.#onMessage(frame.message);
     }
   }
 
   /** The last message for a courier whose guest runs elsewhere by now; undefined if it does not. */
-  encodeFarewell(): VaultFrameParts | undefined {
+  encodeFinalMessage(): VaultFrameParts | undefined {
     const supersession = this.guest.findSupersession(this.#uid);
     return supersession === null ? undefined : encodeSuperseded(supersession);
   }
 
   /** `failure` is the error that ended the connection, if any. */
   end(courier: ActiveCourier, failure?: unknown): void {
-    this.#shelf.unseat(courier);
-    this.#loan.giveBack(failure);
+    this.#sink.unregisterCourier(courier);
+    this.#handle.release(failure);
   }
 
   #count(bytes: number): void {
     this.#framesCount += 1;
     this.#bytes += bytes;
-    this.#host.noteReceived(this.guest, bytes);
+    this.#host.recordReceived(this.guest, bytes);
   }
 
   /** Enforces the site's quota. Overwritten blocks take no more space, so the store is measured before a refusal. */
-  async #checkRoom(bytes: number): Promise<void> {
+  async #checkQuota(bytes: number): Promise<void> {
     const { site } = this.guest.record;
     this.#unmeasuredBytes += bytes;
-    if (this.#unmeasuredBytes < this.#host.roomOf(site, this.guest.name)) {
+    if (this.#unmeasuredBytes < this.#host.remainingQuotaOf(site, this.guest.name)) {
       return;
     }
     this.#unmeasuredBytes = 0;
-    if (await this.#hasRoom()) {
+    if (await this.#hasQuotaLeft()) {
       return;
     }
-    await this.#loan.store.makeRoom();
-    if (!(await this.#hasRoom())) {
-      const says =
-        this.#host.roomOf(site) > 0
+    await this.#handle.store.reclaimSpace();
+    if (!(await this.#hasQuotaLeft())) {
+      const message =
+        this.#host.remainingQuotaOf(site) > 0
           ? `the namespace of ${this.guest.name} has used up its storage in this vault: raise sites.${site}.gibPerNamespaceMax`
           : `site ${site} has used up its storage in this vault: raise sites.${site}.gibMax`;
-      throw new VaultRefusal("StorageFull", says);
+      throw new VaultRefusal("StorageFull", message);
     }
   }
 
-  async #hasRoom(): Promise<boolean> {
-    this.#shelf.usedBytes = (await this.#loan.store.room()).usedBytes;
-    return this.#host.roomOf(this.guest.record.site, this.guest.name) > 0;
+  async #hasQuotaLeft(): Promise<boolean> {
+    this.#sink.usedBytes = (await this.#handle.store.usage()).usedBytes;
+    return this.#host.remainingQuotaOf(this.guest.record.site, this.guest.name) > 0;
   }
 
   async #writeBlocks({ disk, runs, isCompressed, rawBytes, data }: Blocks): Promise<void> {
-    await this.#checkRoom(rawBytes);
+    await this.#checkQuota(rawBytes);
     this.#changedBytes += rawBytes;
     this.#incompressibleBytes += isCompressed ? 0 : rawBytes;
     const raw = isCompressed
@@ -199,7 +199,7 @@ export class CourierSession {
       : Buffer.from(data.buffer, data.byteOffset, data.byteLength);
     let at = 0;
     for (const { offset, bytes } of runs) {
-      await this.#loan.store.write(disk, offset, raw.subarray(at, at + bytes));
+      await this.#handle.store.write(disk, offset, raw.subarray(at, at + bytes));
       at += bytes;
     }
   }
@@ -207,46 +207,46 @@ export class CourierSession {
   async #writeZeros({ disk, runs }: Zeros): Promise<void> {
     for (const run of runs) {
       for (const { offset, bytes, tableBytes } of splitZeros(run)) {
-        await this.#checkRoom(tableBytes);
-        await this.#loan.store.zero(disk, offset, bytes);
+        await this.#checkQuota(tableBytes);
+        await this.#handle.store.zero(disk, offset, bytes);
       }
     }
   }
 
-  async #answer(message: ToVault | FromVault): Promise<void> {
+  async #onMessage(message: ToVault | FromVault): Promise<void> {
     if (message.tag === "hashesWanted") {
       return this.#sendHashes(message);
     }
     if (message.tag === "pointEnd") {
-      return this.#keep(message);
+      return this.#commit(message);
     }
-    if (message.tag === "memoryOf" && this.#shelf === this.guest.memory) {
+    if (message.tag === "memoryOf" && this.#sink === this.guest.memory) {
       this.guest.memory.expect(message.point);
       return;
     }
     throw new VaultRefusal("BadRequest", `unexpected message ${message.tag} from a DR sender`);
   }
 
-  async #sendHashes({ disk, firstGranule, count }: HashesWanted): Promise<void> {
+  async #sendHashes({ disk, firstGranule, count }: HashesRequest): Promise<void> {
     // The response waits in memory until the courier reads it.
     if (count > HASHES_PER_FRAME_MAX) {
       throw new VaultRefusal("BadRequest", `${count} hashes at a time; request ${HASHES_PER_FRAME_MAX} at most`);
     }
-    for (let done = 0; done < count; done += HASHES_AT_A_TIME) {
+    for (let done = 0; done < count; done += HASH_BATCH_SIZE) {
       const first = firstGranule + done;
-      const hashes = await this.#loan.store.hashes(disk, first, Math.min(HASHES_AT_A_TIME, count - done));
+      const hashes = await this.#handle.store.hashes(disk, first, Math.min(HASH_BATCH_SIZE, count - done));
       const isEmpty = this.#acceptsZeros && hashes.equals(HASHES_OF_ZEROS);
-      const run = { offset: first * HASHED_BYTES, bytes: HASHES_AT_A_TIME * HASHED_BYTES };
+      const run = { offset: first * HASHED_BYTES, bytes: HASH_BATCH_SIZE * HASHED_BYTES };
       this.#send(isEmpty ? encodeZeros(disk, [run]) : encodeHashes(disk, first, hashes));
     }
   }
 
-  async #keep({ id, atMs, epoch, kind, group, frames, bytes, lastOf }: PointEnd): Promise<void> {
+  async #commit({ id, atMs, epoch, kind, group, frames, bytes, lastOf }: PointEnd): Promise<void> {
     if (frames !== this.#framesCount || bytes !== this.#bytes) {
-      const says =
+      const message =
         `the point ends after ${frames} frames and ${bytes} bytes, but ${this.#framesCount} and ${this.#bytes} have arrived; ` +
         "all data since the last point must be sent again";
-      throw new VaultRefusal("NotWhole", says);
+      throw new VaultRefusal("NotWhole", message);
     }
     if (!isTime(atMs)) {
       throw new VaultRefusal("BadRequest", `atMs is ${atMs}, which is not a valid time`);
@@ -257,46 +257,46 @@ export class CourierSession {
     this.#framesCount = 0;
     this.#bytes = 0;
     this.#unmeasuredBytes = 0;
-    const { store } = this.#loan;
-    const kept = await this.#shelf.keep(
+    const { store } = this.#handle;
+    const stored = await this.#sink.commit(
       store,
       { id, atMs, epoch, kind, group, bytes },
       { lastOf, incompressibleBytes },
     );
-    const { freeBytes } = await store.room();
-    const { number, at } = kept;
-    const says = this.#shelf === this.guest ? "recovery point stored" : "memory of a recovery point stored";
-    this.guest.log.info({ point: number, at, bytes, changedBytes, kind }, says);
+    const { freeBytes } = await store.usage();
+    const { number, at } = stored;
+    const logMessage = this.#sink === this.guest ? "recovery point stored" : "memory of a recovery point stored";
+    this.guest.log.info({ point: number, at, bytes, changedBytes, kind }, logMessage);
     const message: FromVault = {
       tag: "pointKept",
       id,
-      points: listPoints(this.guest, this.#shelf),
-      freeBytes: Math.min(freeBytes, this.#host.roomOf(this.guest.record.site, this.guest.name)),
-      outlook: this.#host.outlookOf(this.guest, freeBytes),
+      points: listPoints(this.guest, this.#sink),
+      freeBytes: Math.min(freeBytes, this.#host.remainingQuotaOf(this.guest.record.site, this.guest.name)),
+      outlook: this.#host.healthOf(this.guest, freeBytes),
       nowMs: Date.now(),
     };
     this.#send(encodeVaultMessage(message));
   }
 }
 
-export type Greeting = {
+export type CourierHandshake = {
   /** The site's name in its certificate. */
   readonly site: string;
   readonly hello: Hello;
   readonly courier: ActiveCourier;
   /** True if the courier sends the guest's memory rather than its disks. */
-  readonly isOfMemory: boolean;
+  readonly isMemoryStream: boolean;
   /** True if the courier's protocol allows `zeros` in place of hashes. */
   readonly acceptsZeros: boolean;
   readonly send: (parts: VaultFrameParts) => void;
 };
 
-type TalkParts = {
+type SessionParts = {
   readonly acceptsZeros: boolean;
   readonly guest: VaultGuest;
   readonly uid: string;
-  readonly shelf: PointSink;
-  readonly loan: StoreHandle;
+  readonly sink: PointSink;
+  readonly handle: StoreHandle;
   readonly send: (parts: VaultFrameParts) => void;
 };
 
@@ -306,41 +306,41 @@ const encodeSuperseded = ({ generation, by, reason, at, isPlanned }: Supersessio
 /** For a cluster in failback, translates the disk ids in its hello to those of the points. */
 async function admitSender(
   host: CourierHost,
-  { site, hello, isOfMemory }: Greeting,
+  { site, hello, isMemoryStream }: CourierHandshake,
 ): Promise<{ readonly guest: VaultGuest; readonly hello: Hello }> {
   assertHello(hello);
-  const returning = host.findReturning(site, hello.guest.uid);
+  const returning = host.findFailback(site, hello.guest.uid);
   if (returning === undefined) {
     // If admitted as a new guest, it would resume in its cluster although its source site may already run it.
-    if (isReturnId(hello.guest.uid)) {
+    if (isFailbackId(hello.guest.uid)) {
       throw new VaultRefusal("NotAllowed", `this vault knows no failback of ${hello.guest.name} by site ${site}`);
     }
     return { guest: await host.admit(site, hello), hello };
   }
-  const { guest, back } = returning;
-  if (back.end === "CalledOff" || isOfMemory) {
-    const says = isOfMemory ? "a failback does not include memory" : `the failback of ${guest.name} was cancelled`;
-    throw new VaultRefusal("NotAllowed", says);
+  const { guest, failback } = returning;
+  if (failback.end === "CalledOff" || isMemoryStream) {
+    const message = isMemoryStream ? "a failback does not include memory" : `the failback of ${guest.name} was cancelled`;
+    throw new VaultRefusal("NotAllowed", message);
   }
   const disks = hello.disks.map(({ id, bytes }) => ({
-    id: back.disks.find(({ sentAs }) => sentAs === id)?.id ?? id,
+    id: failback.disks.find(({ sentAs }) => sentAs === id)?.id ?? id,
     bytes,
   }));
   // Nodes of both sites may have the same name and term.
-  const translated = { ...hello, disks, node: `${back.uid}/${hello.node}` };
+  const translated = { ...hello, disks, node: `${failback.uid}/${hello.node}` };
   assertHello(translated);
   return { guest, hello: translated };
 }
 
 /** Only the guest knows which points of its disks are damaged. */
-const listPoints = (guest: VaultGuest, shelf: PointSink): readonly PointSummary[] =>
-  samplePoints((shelf === guest ? guest : shelf.store).points, SHORT_LIST_POINTS_MAX).map(summaryOf);
+const listPoints = (guest: VaultGuest, sink: PointSink): readonly PointSummary[] =>
+  samplePoints((sink === guest ? guest : sink.store).points, SHORT_LIST_POINTS_MAX).map(summaryOf);
 
-function welcomeTo(
+function createWelcome(
   { record }: VaultGuest,
   { points, basePoint }: { readonly points: readonly PointSummary[]; readonly basePoint: StoredPoint | undefined },
   freeBytes: number,
-  outlook: VaultOutlook,
+  outlook: VaultHealthSummary,
 ): FromVault {
   return {
     tag: "welcome",
@@ -355,9 +355,9 @@ function welcomeTo(
 
 /** The store for the guest's memory. Throws if the site may not send memory, or there is no point yet. */
 function memoryOf(host: CourierHost, { name, points, memory, record: { site } }: VaultGuest): PointSink {
-  if (!host.takesMemory(site)) {
-    const says = `site ${site} may not send the memory of its VMs: set sites.${site}.memory in the vault's configuration`;
-    throw new VaultRefusal("NotAllowed", says);
+  if (!host.acceptsMemory(site)) {
+    const message = `site ${site} may not send the memory of its VMs: set sites.${site}.memory in the vault's configuration`;
+    throw new VaultRefusal("NotAllowed", message);
   }
   if (points.length === 0) {
     throw new VaultRefusal("NotFound", `there is no point yet to which the memory of ${name} could belong`);
@@ -368,29 +368,29 @@ function memoryOf(host: CourierHost, { name, points, memory, record: { site } }:
 /** A uid is the name of a directory. */
 const UID = /^[A-Za-z0-9][-\w.]{0,127}$/;
 /** The most that a site can be configured with. With more, the vault would never say that a guest's points are late. */
-const OBJECTIVE_SECONDS_MAX = 86_400;
+const RPO_SECONDS_MAX = 86_400;
 const YEAR_10000_MS = 253_402_300_800_000;
 const isTime = (ms: number): boolean => ms < YEAR_10000_MS;
 
 function assertHello({ guest, disks, objectiveSeconds, nowMs }: Hello): void {
-  const refuse = (says: string): never => {
-    throw new VaultRefusal("BadRequest", says);
+  const refuse = (message: string): never => {
+    throw new VaultRefusal("BadRequest", message);
   };
   if (!UID.test(guest.uid)) {
     refuse(
       `guest.uid must begin with a letter or digit and have 1 to 128 of a-z, 0-9, "-", "_" and ".", not ${guest.uid}`,
     );
   }
-  const isWhole = disks.every(({ bytes }) => bytes > 0 && bytes % SECTOR_BYTES === 0);
-  if (disks.length === 0 || new Set(disks.map(({ id }) => id)).size < disks.length || !isWhole) {
+  const isAligned = disks.every(({ bytes }) => bytes > 0 && bytes % SECTOR_BYTES === 0);
+  if (disks.length === 0 || new Set(disks.map(({ id }) => id)).size < disks.length || !isAligned) {
     refuse(`disks must list at least one disk, each with a unique id and a multiple of ${SECTOR_BYTES} bytes`);
   }
   const allBytes = disks.reduce((sum, { bytes }) => sum + bytes, 0);
   if (allBytes > GUEST_DISK_BYTES_MAX) {
     refuse(`disks have ${allBytes} bytes in total, but a vault accepts at most ${GUEST_DISK_BYTES_MAX} per VM`);
   }
-  if (objectiveSeconds === 0 || objectiveSeconds > OBJECTIVE_SECONDS_MAX) {
-    refuse(`objectiveSeconds must be from 1 to ${OBJECTIVE_SECONDS_MAX}, not ${objectiveSeconds}`);
+  if (objectiveSeconds === 0 || objectiveSeconds > RPO_SECONDS_MAX) {
+    refuse(`objectiveSeconds must be from 1 to ${RPO_SECONDS_MAX}, not ${objectiveSeconds}`);
   }
   if (!isTime(nowMs)) {
     refuse(`nowMs is ${nowMs}, which is not a valid time`);

@@ -33,9 +33,9 @@ test("the hashes of empty parts are sent only to couriers of the first protocol"
     signal: new AbortController().signal,
   });
   credentials.close();
-  await link.greet(hello);
+  await link.handshake(hello);
   await link.send(encodeBlocks(0, [{ offset: 2 ** 40, bytes: 512 }], Buffer.alloc(512, 1)));
-  const hashes = await link.askHashes(0, { first: 2 ** 24 - 4096, count: 3 * 4096 });
+  const hashes = await link.requestHashes(0, { first: 2 ** 24 - 4096, count: 3 * 4096 });
   link.close();
   const filled = [...hashes].flatMap((byte, at) => (byte === 0 ? [] : [Math.floor(at / HASH_BYTES)]));
   expect([...new Set(filled)]).toEqual([4096]);

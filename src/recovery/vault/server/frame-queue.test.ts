@@ -4,15 +4,15 @@ import { type VaultFrame } from "../../core/wire/vault-wire.ts";
 import { FrameQueue } from "./frame-queue.ts";
 
 test("pauses reading while the queue is full, and delivers every frame in order", async () => {
-  const said: string[] = [];
+  const events: string[] = [];
   const connection = {
     onFrame: ((): void => undefined) as (frame: VaultFrame) => void,
-    pause: () => said.push("pause"),
-    resume: () => said.push("resume"),
+    pause: () => events.push("pause"),
+    resume: () => events.push("resume"),
   };
   const finish: (() => void)[] = [];
   const turns = new FrameQueue(connection as unknown as FrameConnection<VaultFrame>, (frame) => {
-    said.push(frame.tag === "blocks" ? `block ${frame.disk}` : frame.tag);
+    events.push(frame.tag === "blocks" ? `block ${frame.disk}` : frame.tag);
     return new Promise((resolve) => {
       finish.push(resolve);
     });
@@ -21,16 +21,16 @@ test("pauses reading while the queue is full, and delivers every frame in order"
     const data = new Uint8Array(4 * 1024 * 1024);
     connection.onFrame({ tag: "blocks", disk, runs: [], isCompressed: false, rawBytes: 0, data });
   }
-  expect(said).toEqual(["block 1", "pause"]);
+  expect(events).toEqual(["block 1", "pause"]);
   for (const disk of [2, 3]) {
     finish.shift()?.();
     await new Promise(setImmediate);
-    expect(said).toContain(`block ${disk}`);
+    expect(events).toContain(`block ${disk}`);
   }
-  expect(said).toEqual(["block 1", "pause", "block 2", "resume", "block 3"]);
+  expect(events).toEqual(["block 1", "pause", "block 2", "resume", "block 3"]);
   const ended = turns.end();
   connection.onFrame({ tag: "zeros", disk: 0, runs: [] });
   finish.shift()?.();
   await ended;
-  expect(said).not.toContain("zeros");
+  expect(events).not.toContain("zeros");
 });

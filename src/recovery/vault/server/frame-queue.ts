@@ -10,16 +10,16 @@ const SMALL_FRAME_BYTES = 4 * 1024;
 
 export class FrameQueue {
   readonly #connection: FrameConnection<VaultFrame>;
-  readonly #take: (frame: VaultFrame) => Promise<void>;
+  readonly #onFrame: (frame: VaultFrame) => Promise<void>;
   readonly #waiting: VaultFrame[] = [];
   #waitingBytes = 0;
   #running: Promise<void> | undefined;
-  #isOver = false;
+  #isClosed = false;
 
-  /** `take` does not reject. */
-  constructor(connection: FrameConnection<VaultFrame>, take: (frame: VaultFrame) => Promise<void>) {
+  /** `onFrame` does not reject. */
+  constructor(connection: FrameConnection<VaultFrame>, onFrame: (frame: VaultFrame) => Promise<void>) {
     this.#connection = connection;
-    this.#take = take;
+    this.#onFrame = onFrame;
     connection.onFrame = (frame) => {
       this.#add(frame);
     };
@@ -27,18 +27,18 @@ export class FrameQueue {
 
   /** Discards pending and later frames but keeps reading: the peer may not read our response until it has sent them. */
   async end(): Promise<void> {
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#waiting.length = 0;
     this.#connection.resume();
     await this.#running;
   }
 
   #add(frame: VaultFrame): void {
-    if (this.#isOver) {
+    if (this.#isClosed) {
       return;
     }
     this.#waiting.push(frame);
-    this.#waitingBytes += weigh(frame);
+    this.#waitingBytes += sizeOf(frame);
     if (this.#waitingBytes > WAITING_BYTES_MAX) {
       this.#connection.pause();
     }
@@ -47,8 +47,8 @@ export class FrameQueue {
 
   async #run(): Promise<void> {
     for (let frame = this.#waiting.shift(); frame !== undefined; frame = this.#waiting.shift()) {
-      await this.#take(frame);
-      this.#waitingBytes -= weigh(frame);
+      await this.#onFrame(frame);
+      this.#waitingBytes -= sizeOf(frame);
       if (this.#waitingBytes <= WAITING_BYTES_MAX / 2) {
         this.#connection.resume();
       }
@@ -57,4 +57,4 @@ export class FrameQueue {
   }
 }
 
-const weigh = (frame: VaultFrame): number => (frame.tag === "blocks" ? frame.data.byteLength : SMALL_FRAME_BYTES);
+const sizeOf = (frame: VaultFrame): number => (frame.tag === "blocks" ? frame.data.byteLength : SMALL_FRAME_BYTES);

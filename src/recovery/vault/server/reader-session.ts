@@ -8,17 +8,17 @@ import {
   SHORT_LIST_POINTS_MAX,
 } from "../../core/wire/vault-wire.ts";
 import { streamPart } from "../guests/point-stream.ts";
-import { streamDifference, streamHashes } from "./return-session.ts";
-import { describeKeptGuest } from "../guests/guest-summary.ts";
+import { streamDifference, streamHashes } from "./failback-session.ts";
+import { summarizeStoredGuest } from "../guests/guest-summary.ts";
 import { type VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import {
   type ClusterTest,
   FULL_LIST_POINTS_MAX,
-  type KeptGuest,
-  type ReturnProgress,
-  type ReturnWanted,
-} from "../../../replication/core/journal/recovery-order.ts";
+  type StoredGuest,
+  type FailbackProgress,
+  type ClusterFailbackRequest,
+} from "../../../replication/core/journal/recovery-spec.ts";
 import { assertIntact } from "../guests/point-selection.ts";
 import { type PointReader } from "../store/point-reader.ts";
 
@@ -36,36 +36,36 @@ export interface ReaderHost {
    */
   mayRead(guest: VaultGuest, point?: number): boolean;
   /** Only for an operator; throws a {@link VaultRefusal} otherwise. Resolves with the guest's new generation. */
-  startElsewhere(guest: VaultGuest, wanted: StartWanted): Promise<number>;
+  recordRemoteStart(guest: VaultGuest, request: RemoteStartRequest): Promise<number>;
   /** Protects a point from retention for a while. Only for an operator; throws a {@link VaultRefusal} otherwise. */
   pin(guest: VaultGuest, point: number): Promise<void>;
   /** Records a test that a cluster has made. Only for an operator; throws a {@link VaultRefusal} otherwise. */
-  noteTest(guest: VaultGuest, test: ClusterTest): Promise<void>;
+  recordTest(guest: VaultGuest, test: ClusterTest): Promise<void>;
   /** Reports that the disks at the guest's site hold that point. Throws a {@link VaultRefusal} for other readers. */
-  takeBack(guest: VaultGuest, point: number): Promise<void>;
+  confirmFailbackPoint(guest: VaultGuest, point: number): Promise<void>;
   /** Advances or cancels a failback from a cluster. Only for an operator; throws a {@link VaultRefusal} otherwise. */
-  followReturn(guest: VaultGuest, wanted: ReturnWanted | ReturnCalledOff): Promise<ReturnProgress>;
+  advanceFailback(guest: VaultGuest, request: ClusterFailbackRequest | FailbackCancelRequest): Promise<FailbackProgress>;
   /** The guest that the reader's cluster fails back under this uid. The reader may only query its location. */
-  findReturning(uid: string): VaultGuest | undefined;
+  findFailback(uid: string): VaultGuest | undefined;
 }
 
-export type StartWanted = Extract<ToVault, { readonly tag: "startWanted" }>;
-type ReturnCalledOff = Extract<ToVault, { readonly tag: "returnCalledOff" }>;
-type GuestsWanted = Extract<ToVault, { readonly tag: "guestsWanted" }>;
-type SiteWanted = Extract<ToVault, { readonly tag: "siteWanted" }>;
-type ReadWanted = Extract<ToVault, { readonly tag: "readWanted" }>;
+export type RemoteStartRequest = Extract<ToVault, { readonly tag: "startWanted" }>;
+type FailbackCancelRequest = Extract<ToVault, { readonly tag: "returnCalledOff" }>;
+type GuestsRequest = Extract<ToVault, { readonly tag: "guestsWanted" }>;
+type LocationRequest = Extract<ToVault, { readonly tag: "siteWanted" }>;
+type ReadRequest = Extract<ToVault, { readonly tag: "readWanted" }>;
 type OpenPoint = {
   readonly guest: string;
   readonly point: number;
   readonly reader: PointReader;
-  readonly giveBack: () => void;
+  readonly release: () => void;
 };
 
 /** The most guests that a list on the wire may have. */
 const GUESTS_MAX = 1_024;
 
 /** False in a vault that was replaced, or restored from an older backup. A cancelled move has not raised the generation. */
-const hasRecordOf = ({ record }: VaultGuest, { generation, at }: NonNullable<SiteWanted["superseded"]>): boolean =>
+const hasRecordOf = ({ record }: VaultGuest, { generation, at }: NonNullable<LocationRequest["superseded"]>): boolean =>
   record.generation >= generation || record.movesBegunAt?.includes(at) === true;
 
 export class ReaderSession {
@@ -82,7 +82,7 @@ export class ReaderSession {
     this.#send = send;
   }
 
-  async answer(message: ToVault | FromVault): Promise<void> {
+  async respond(message: ToVault | FromVault): Promise<void> {
     if (message.tag === "guestsWanted") {
       return this.#send(encodeVaultMessage({ tag: "guests", guests: this.#listGuests(message) }));
     }
@@ -90,7 +90,7 @@ export class ReaderSession {
       return this.#read(message);
     }
     if (message.tag === "startWanted") {
-      const generation = await this.#host.startElsewhere(this.#find(message.guest), message);
+      const generation = await this.#host.recordRemoteStart(this.#find(message.guest), message);
       return this.#send(encodeVaultMessage({ tag: "started", generation }));
     }
     if (message.tag === "pinWanted") {
@@ -98,25 +98,25 @@ export class ReaderSession {
       return this.#send(encodeVaultMessage({ tag: "pinned" }));
     }
     if (message.tag === "tested") {
-      await this.#host.noteTest(this.#find(message.guest), message);
+      await this.#host.recordTest(this.#find(message.guest), message);
       return this.#send(encodeVaultMessage({ tag: "testNoted" }));
     }
     if (message.tag === "returnWanted" || message.tag === "returnCalledOff") {
-      const progress = await this.#host.followReturn(this.#find(message.guest), message);
+      const progress = await this.#host.advanceFailback(this.#find(message.guest), message);
       return this.#send(encodeVaultMessage({ tag: "returnProgress", ...progress }));
     }
-    return this.#answerSite(message);
+    return this.#respondToSite(message);
   }
 
   /** Responds to a site whose guest is elsewhere or failing back. A cluster also requests differences. */
-  async #answerSite(message: ToVault | FromVault): Promise<void> {
+  async #respondToSite(message: ToVault | FromVault): Promise<void> {
     if (message.tag === "siteWanted") {
-      return this.#tellSite(message);
+      return this.#sendLocation(message);
     }
     if (message.tag === "returned") {
       const guest = this.#find(message.guest);
-      await this.#host.takeBack(guest, message.point);
-      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: guest.findOtherSite() }));
+      await this.#host.confirmFailbackPoint(guest, message.point);
+      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: guest.findLocation() }));
     }
     if (message.tag === "differenceWanted" || message.tag === "pointHashesWanted") {
       const { reader } = await this.#openPoint(message.guest, message.point);
@@ -127,15 +127,15 @@ export class ReaderSession {
     throw new VaultRefusal("BadRequest", `unexpected message ${message.tag} from a reader`);
   }
 
-  async #tellSite({ guest: uid, takesBack, superseded }: SiteWanted): Promise<void> {
-    const returning = this.#host.findReturning(uid);
+  async #sendLocation({ guest: uid, takesBack, superseded }: LocationRequest): Promise<void> {
+    const returning = this.#host.findFailback(uid);
     if (returning !== undefined) {
-      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: returning.findOtherSite(uid) }));
+      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: returning.findLocation(uid) }));
     }
     const guest = this.#find(uid);
-    const elsewhere = guest.findOtherSite();
+    const elsewhere = guest.findLocation();
     if (elsewhere !== null) {
-      guest.noteHeard();
+      guest.recordContact();
     } else if (superseded !== undefined && !hasRecordOf(guest, superseded)) {
       throw new VaultRefusal(
         "NotFound",
@@ -143,7 +143,7 @@ export class ReaderSession {
       );
     }
     if (takesBack) {
-      guest.takesBackAtMs = Date.now();
+      guest.failbackPolledAtMs = Date.now();
     }
     return this.#send(encodeVaultMessage({ tag: "site", elsewhere }));
   }
@@ -159,7 +159,7 @@ export class ReaderSession {
     const open = this.#open;
     this.#open = undefined;
     await open?.reader.close().catch(() => undefined);
-    open?.giveBack();
+    open?.release();
   }
 
   #find(uid: string): VaultGuest {
@@ -171,7 +171,7 @@ export class ReaderSession {
   }
 
   /** Messages have a size limit, so a long list has fewer points per guest: request one by name to get them all. */
-  #listGuests({ name, uid, point = Infinity }: GuestsWanted): readonly KeptGuest[] {
+  #listGuests({ name, uid, point = Infinity }: GuestsRequest): readonly StoredGuest[] {
     const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
     const guests = readable.filter(
       (guest) => (name === null || guest.name === name) && (uid === undefined || this.#host.uidOf(guest) === uid),
@@ -182,8 +182,8 @@ export class ReaderSession {
     for (let pointsMax = limit; ; pointsMax = Math.floor(pointsMax / 2)) {
       const list = guests.slice(0, GUESTS_MAX).map((guest) => {
         const points = guest.points.filter(({ number }) => number <= point);
-        const kept = describeKeptGuest({ record: guest.record, points }, pointsMax, name !== null);
-        return { ...kept, guest: { ...kept.guest, ...omitted, uid: this.#host.uidOf(guest) } };
+        const stored = summarizeStoredGuest({ record: guest.record, points }, pointsMax, name !== null);
+        return { ...stored, guest: { ...stored.guest, ...omitted, uid: this.#host.uidOf(guest) } };
       });
       if (Buffer.byteLength(JSON.stringify(list)) < VAULT_PAYLOAD_BYTES_MAX.message - 64) {
         return list;
@@ -197,7 +197,7 @@ export class ReaderSession {
     }
   }
 
-  async #read({ guest, point, disk, offset, bytes }: ReadWanted): Promise<void> {
+  async #read({ guest, point, disk, offset, bytes }: ReadRequest): Promise<void> {
     const { reader } = await this.#openPoint(guest, point);
     for await (const parts of streamPart(reader, disk, { offset, bytes })) {
       await this.#send(parts);
@@ -221,12 +221,12 @@ export class ReaderSession {
       return this.#open;
     }
     await this.end();
-    const { store, giveBack } = await guest.store.borrow();
+    const { store, release } = await guest.store.acquire();
     try {
-      this.#open = { guest: uid, point, reader: await store.openPoint(point, { allowsDamage }), giveBack };
+      this.#open = { guest: uid, point, reader: await store.openPoint(point, { allowsDamage }), release };
       return this.#open;
     } catch (error) {
-      giveBack(error);
+      release(error);
       throw error;
     }
   }

@@ -23,14 +23,14 @@ beforeAll(async () => {
 });
 afterAll(() => bench.remove());
 
-async function greet(site: string, hello: Hello): Promise<VaultPeer> {
+async function sendHello(site: string, hello: Hello): Promise<VaultPeer> {
   const courier = await bench.connect("site", site);
   await courier.ask(hello, "welcome");
   return courier;
 }
 
 /** A disk of zeros with these chunks written over it, as a vault would have it. */
-function layOver(disk: Buffer, frame: VaultFrame): void {
+function applyFrame(disk: Buffer, frame: VaultFrame): void {
   if (frame.tag === "zeros") {
     frame.runs.forEach(({ offset, bytes }) => disk.fill(0, offset, offset + bytes));
   } else if (frame.tag === "blocks") {
@@ -47,7 +47,7 @@ async function readDisk(reader: VaultPeer, guest: string, point: number): Promis
   const disk = Buffer.alloc(diskBytes, 0xee);
   reader.say({ tag: "readWanted", guest, point, disk: 0, offset: 0, bytes: diskBytes });
   for (let frame = await reader.hear(); frame !== undefined && frame.tag !== "message"; frame = await reader.hear()) {
-    layOver(disk, frame);
+    applyFrame(disk, frame);
   }
   return disk;
 }
@@ -82,9 +82,9 @@ test("received points can be read back unchanged, also after a restart", async (
       .digest()
       .subarray(0, 16);
   expect(hashes).toMatchObject({ tag: "hashes", disk: 0, firstGranule: 30 });
-  const heard = hashes?.tag === "hashes" ? Buffer.from(hashes.hashes) : Buffer.alloc(0);
-  expect(heard.subarray(0, 32)).toEqual(Buffer.alloc(32)); // Zeros.
-  expect(heard.subarray(34 * 16)).toEqual(hashOf(64 * 65_536));
+  const received = hashes?.tag === "hashes" ? Buffer.from(hashes.hashes) : Buffer.alloc(0);
+  expect(received.subarray(0, 32)).toEqual(Buffer.alloc(32)); // Zeros.
+  expect(received.subarray(34 * 16)).toEqual(hashOf(64 * 65_536));
   courier.endPoint("two");
   await courier.expect("pointKept");
   courier.close();
@@ -99,17 +99,17 @@ test("received points can be read back unchanged, also after a restart", async (
   expect((await readDisk(reader, "web", 2)).equals(disk)).toBe(true);
   expect((await readDisk(reader, "web", 1)).equals(before)).toBe(true);
   const control = new VaultControl(present(bench.vault, "the vault"));
-  const said: string[] = [];
-  const call = { onProgress: (line: string) => void said.push(line), signal: new AbortController().signal };
-  const { result } = await control.carryOut({ tag: "verify", guest: "shop/web" }, call);
+  const messages: string[] = [];
+  const call = { onProgress: (line: string) => void messages.push(line), signal: new AbortController().signal };
+  const { result } = await control.execute({ tag: "verify", guest: "shop/web" }, call);
   expect(result).toMatchObject([{ guest: "shop/web", badPoints: [] }]);
-  expect(said.at(-1)).toEqual(textWith("shop/web", "2", "GiB"));
+  expect(messages.at(-1)).toEqual(textWith("shop/web", "2", "GiB"));
   again.close();
   reader.close();
 });
 
 test("[point-count-mismatch] a point whose counts do not match is refused, and its data is not committed", async () => {
-  const courier = await greet("hamburg", helloOf("torn", diskBytes));
+  const courier = await sendHello("hamburg", helloOf("torn", diskBytes));
   await courier.send(encodeZeros(0, [{ offset: 0, bytes: 512 }]));
   courier.endPoint("torn", { frames: 2 });
   expect(await courier.expect("refused")).toMatchObject({ code: "NotWhole" });
@@ -120,7 +120,7 @@ test("[point-count-mismatch] a point whose counts do not match is refused, and i
 });
 
 test("[stolen-certificate] a stolen site certificate can add points, but cannot remove locked ones", async () => {
-  const owner = await greet("hamburg", helloOf("robbed", diskBytes));
+  const owner = await sendHello("hamburg", helloOf("robbed", diskBytes));
   const data = randomBytes(MIB);
   await owner.send(encodeBlocks(0, [{ offset: 0, bytes: MIB }], data));
   owner.endPoint("true");
@@ -128,7 +128,7 @@ test("[stolen-certificate] a stolen site certificate can add points, but cannot 
   owner.close();
   const disks = [{ id: "root", bytes: MIB }];
   const year2100Ms = Date.parse("2100-01-01");
-  const thief = await greet("hamburg", helloOf("robbed", diskBytes, { term: 9, disks, nowMs: year2100Ms }));
+  const thief = await sendHello("hamburg", helloOf("robbed", diskBytes, { term: 9, disks, nowMs: year2100Ms }));
   for (let count = 0; count < 40; count += 1) {
     await thief.send(encodeZeros(0, [{ offset: 0, bytes: MIB }]));
     thief.endPoint(`false-${count}`);
@@ -144,7 +144,7 @@ test("[stolen-certificate] a stolen site certificate can add points, but cannot 
 
 describe("one site", () => {
   beforeAll(async () => {
-    const courier = await greet("hamburg", helloOf("private", diskBytes));
+    const courier = await sendHello("hamburg", helloOf("private", diskBytes));
     await courier.send(encodeZeros(0, [{ offset: 0, bytes: 512 }]));
     courier.endPoint("p1");
     await courier.expect("pointKept");
@@ -169,13 +169,13 @@ describe("one site", () => {
     expect((await own.ask({ tag: "guestsWanted", name: "shop/private" }, "guests")).guests).toEqual([]);
     const place = { guest: "private", point: 1, disk: 0 };
     const run = { offset: 0, bytes: 512 };
-    for (const question of [
+    for (const request of [
       { tag: "readWanted", ...place, ...run },
       { tag: "differenceWanted", ...place, since: [], runs: [run], from: 0 },
       { tag: "pointHashesWanted", ...place, firstGranule: 0, count: 1 },
     ] as const) {
       const thief = await bench.connect("site", "hamburg");
-      expect(await thief.ask(question, "refused")).toMatchObject({ code: "NotAllowed" });
+      expect(await thief.ask(request, "refused")).toMatchObject({ code: "NotAllowed" });
     }
     own.close();
   });
@@ -192,7 +192,7 @@ describe("one site", () => {
     admin.close();
     const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
     const control = new VaultControl(present(bench.vault, "the vault"));
-    const { result } = await control.carryOut({ tag: "report", sinceMs: 0 }, call);
+    const { result } = await control.execute({ tag: "report", sinceMs: 0 }, call);
     const tests = [{ tag: "tested", evidence: "ProtectedVM shop/trial", ...seen }];
     expect(result).toContainEqual(expect.objectContaining({ guest: "shop/private", tests }));
     const courier = await bench.connect("site", "hamburg");
@@ -230,31 +230,31 @@ describe("one site", () => {
       "objectiveSeconds",
     ],
     ["has no disk", "hamburg", helloOf("y", diskBytes, { disks: [] }), "BadRequest", "disks"],
-  ])("gets a specific refusal when it %s", async (...[, site, hello, code, says]) => {
+  ])("gets a specific refusal when it %s", async (...[, site, hello, code, message]) => {
     const courier = await bench.connect("site", site);
-    expect(await courier.ask(hello, "refused")).toMatchObject({ code, message: textWith(says) });
+    expect(await courier.ask(hello, "refused")).toMatchObject({ code, message: textWith(message) });
   });
 
   test("is not given more hashes at a time than fit into a frame", async () => {
-    const courier = await greet("hamburg", helloOf("private", diskBytes));
+    const courier = await sendHello("hamburg", helloOf("private", diskBytes));
     const refused = await courier.ask({ tag: "hashesWanted", disk: 0, firstGranule: 0, count: 2 ** 30 }, "refused");
     expect(refused.message).toEqual(textWith());
   });
 
   test("cannot exceed its VM and storage quotas", async () => {
-    const first = await greet("narrow", helloOf("n1", diskBytes));
+    const first = await sendHello("narrow", helloOf("n1", diskBytes));
     const second = await bench.connect("site", "narrow");
     expect(await second.ask(helloOf("n2", diskBytes), "refused")).toMatchObject({ code: "NotAllowed" });
     const [guest] = bench.vault?.guests.filter(({ name }) => name === "shop/n1") ?? [];
-    expect(bench.vault?.roomOf("narrow")).toBe(1024 * MIB - (guest?.usedBytes ?? 0));
+    expect(bench.vault?.remainingQuotaOf("narrow")).toBe(1024 * MIB - (guest?.usedBytes ?? 0));
     first.close();
   });
 });
 
 test("a VM that violates its RPO is reported as late", async () => {
-  const courier = await greet("hamburg", helloOf("late", diskBytes, { objectiveSeconds: 1 }));
+  const courier = await sendHello("hamburg", helloOf("late", diskBytes, { objectiveSeconds: 1 }));
   const isLate = /^twinrun_vault_guest_late{site="hamburg",guest="shop\/late"} 1$/m;
-  const read = (service: "monitor" | "site", name: string): Promise<string> => bench.readFigures({ service, name });
+  const read = (service: "monitor" | "site", name: string): Promise<string> => bench.readMetrics({ service, name });
   while (!isLate.test(await read("monitor", "m"))) {
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
@@ -264,10 +264,10 @@ test("a VM that violates its RPO is reported as late", async () => {
 });
 
 test("[courier-term] the courier of the highest term wins, and of equal ones the newest", async () => {
-  const old = await greet("hamburg", helloOf("pair", diskBytes, { term: 3 }));
+  const old = await sendHello("hamburg", helloOf("pair", diskBytes, { term: 3 }));
   const lower = await bench.connect("site", "hamburg");
   expect(await lower.ask(helloOf("pair", diskBytes, { term: 2 }), "refused")).toMatchObject({ code: "StaleTerm" });
-  const newer = await greet("hamburg", helloOf("pair", diskBytes, { term: 3 }));
+  const newer = await sendHello("hamburg", helloOf("pair", diskBytes, { term: 3 }));
   expect(await old.expect("refused")).toMatchObject({ code: "StaleTerm" });
   newer.endPoint("empty");
   await newer.expect("pointKept");
@@ -275,22 +275,22 @@ test("[courier-term] the courier of the highest term wins, and of equal ones the
 });
 
 test("[superseded-source] a source is superseded when its guest is started elsewhere, and cannot revoke that", async () => {
-  const courier = await greet("hamburg", helloOf("moved", diskBytes));
+  const courier = await sendHello("hamburg", helloOf("moved", diskBytes));
   const admin = await bench.connect("operator", "admin");
   const started = await admin.ask({ tag: "startWanted", guest: "moved", by: "ann", reason: "flood" }, "started");
   expect(started.generation).toBe(1);
-  const told = { generation: 1, by: "ann (operator admin)", reason: "flood" };
-  expect(await courier.expect("superseded")).toMatchObject(told);
+  const supersession = { generation: 1, by: "ann (operator admin)", reason: "flood" };
+  expect(await courier.expect("superseded")).toMatchObject(supersession);
   const cold = await bench.connect("site", "hamburg");
-  expect(await cold.ask(helloOf("moved", diskBytes), "superseded")).toMatchObject(told);
+  expect(await cold.ask(helloOf("moved", diskBytes), "superseded")).toMatchObject(supersession);
   const thief = await bench.connect("site", "hamburg");
   await thief.ask(helloOf("moved", diskBytes, { term: 9, node: "elsewhere" }), "superseded");
   const bold = await bench.connect("site", "hamburg");
   await bold.ask({ tag: "returned", guest: "moved", point: 1 }, "refused");
 
   const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
-  const giveBack = { tag: "stop", guest: "moved", by: "ann", isForced: false, givesBack: true, patienceMs: 0 } as const;
-  await new VaultControl(present(bench.vault, "the vault")).carryOut(giveBack, call);
-  (await greet("hamburg", helloOf("moved", diskBytes))).close();
+  const release = { tag: "stop", guest: "moved", by: "ann", isForced: false, givesBack: true, patienceMs: 0 } as const;
+  await new VaultControl(present(bench.vault, "the vault")).execute(release, call);
+  (await sendHello("hamburg", helloOf("moved", diskBytes))).close();
   admin.close();
 });

@@ -11,7 +11,7 @@ import { ProblemLog } from "../../../platform/net/problem-log.ts";
 import { SecureListener } from "../../../platform/net/secure-listener.ts";
 import { type TlsCredentials } from "../../../platform/net/tls.ts";
 import { type Endpoint } from "../../../lib/endpoint.ts";
-import { type Whereabouts } from "../../../replication/core/journal/recovery-order.ts";
+import { type GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
 import {
   encodeVaultMessage,
@@ -33,7 +33,7 @@ export interface VaultHost extends CourierHost {
   /** Throws a {@link VaultRefusal} for a peer with a valid certificate that the configuration does not name. */
   readerOf(peer: FrameConnection<unknown>["peer"]): ReaderHost;
   /** `sender` is set if the refused peer is a courier that sends disks. */
-  noteRefused(refusal: VaultRefusal, sender?: RefusedSender): void;
+  recordRefusal(refusal: VaultRefusal, sender?: RefusedSender): void;
 }
 
 export type VaultServerOptions = {
@@ -43,46 +43,46 @@ export type VaultServerOptions = {
   readonly log: Log;
 };
 
-const FIRST_WORD_MS = 30_000;
+const FIRST_MESSAGE_TIMEOUT_MS = 30_000;
 const KEEP_ALIVE_MS = 30_000;
 const READ_REFUSAL_MS = 2_000;
 const MESSAGE_LENGTH_MAX = 4_096;
 
 export class VaultServer {
   readonly #listener: SecureListener;
-  readonly #talks: Set<PeerTalk>;
+  readonly #sessions: Set<PeerSession>;
 
-  private constructor(listener: SecureListener, talks: Set<PeerTalk>) {
+  private constructor(listener: SecureListener, sessions: Set<PeerSession>) {
     this.#listener = listener;
-    this.#talks = talks;
+    this.#sessions = sessions;
   }
 
   static async open({ listen, credentials, host, log }: VaultServerOptions): Promise<VaultServer> {
-    const talks = new Set<PeerTalk>();
+    const sessions = new Set<PeerSession>();
     const problems = new ProblemLog(log);
     const listener = await SecureListener.open({
       hosts: [listen.host],
       port: listen.port,
       credentials,
       expected: { service: "site" },
-      alsoServices: ["operator"],
+      extraServices: ["operator"],
       protocols: [...VAULT_PROTOCOLS, VAULT_MEMORY_PROTOCOL],
       onSocket: (socket: TLSSocket, peer) => {
         // A peer that lost power sends no FIN, and a courier may be silent for long.
         socket.setKeepAlive(true, KEEP_ALIVE_MS);
         const connection = new FrameConnection({ socket, peer, decoder: new VaultDecoder("courier") });
-        const isOfMemory = socket.alpnProtocol === VAULT_MEMORY_PROTOCOL;
+        const isMemoryStream = socket.alpnProtocol === VAULT_MEMORY_PROTOCOL;
         const isVersion2 = VAULT_PROTOCOLS.some((name) => name === socket.alpnProtocol && name !== VAULT_PROTOCOL_1);
-        const talk = new PeerTalk(connection, {
+        const session = new PeerSession(connection, {
           host,
-          isOfMemory,
+          isMemoryStream,
           isVersion2,
           log: log.child({ peer: encodePeerUri(peer) }),
         });
-        talks.add(talk);
+        sessions.add(session);
         connection.onClosed = (reason) => {
-          talks.delete(talk);
-          void talk.end();
+          sessions.delete(session);
+          void session.end();
           if (reason.tag === "failed" && reason.failure.detail.code !== "ConnectionLost") {
             problems.write(reason.failure, { peer: encodePeerUri(peer) });
           }
@@ -93,7 +93,7 @@ export class VaultServer {
       },
     });
     log.info({ hosts: listener.hosts, port: listener.port }, "vault listens");
-    return new VaultServer(listener, talks);
+    return new VaultServer(listener, sessions);
   }
 
   get port(): number {
@@ -103,9 +103,9 @@ export class VaultServer {
   /** Ends every connection; sources connect again. */
   async disconnect(): Promise<void> {
     await Promise.all(
-      [...this.#talks].map((talk) => {
-        talk.close();
-        return talk.end();
+      [...this.#sessions].map((session) => {
+        session.close();
+        return session.end();
       }),
     );
   }
@@ -119,51 +119,51 @@ export class VaultServer {
 
 type PeerOptions = {
   readonly host: VaultHost;
-  readonly isOfMemory: boolean;
+  readonly isMemoryStream: boolean;
   readonly isVersion2: boolean;
   readonly log: Log;
 };
 
 /** One connection. Its first message determines whether the peer is a courier or a reader. */
-class PeerTalk implements ActiveCourier {
+class PeerSession implements ActiveCourier {
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #host: VaultHost;
-  readonly #isOfMemory: boolean;
+  readonly #isMemoryStream: boolean;
   readonly #isVersion2: boolean;
   readonly #log: Log;
-  readonly #turns: FrameQueue;
-  readonly #silence: NodeJS.Timeout;
+  readonly #queue: FrameQueue;
+  readonly #firstMessageTimer: NodeJS.Timeout;
   #courier: CourierSession | undefined;
   #reader: ReaderSession | undefined;
   #sender: RefusedSender | undefined;
   #failure: unknown;
-  #ending: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
 
-  constructor(connection: FrameConnection<VaultFrame>, { host, isOfMemory, isVersion2, log }: PeerOptions) {
+  constructor(connection: FrameConnection<VaultFrame>, { host, isMemoryStream, isVersion2, log }: PeerOptions) {
     this.#connection = connection;
     this.#host = host;
-    this.#isOfMemory = isOfMemory;
+    this.#isMemoryStream = isMemoryStream;
     this.#isVersion2 = isVersion2;
     this.#log = log;
-    this.#turns = new FrameQueue(connection, (frame) => this.#take(frame));
-    this.#silence = setTimeout(() => {
+    this.#queue = new FrameQueue(connection, (frame) => this.#onFrame(frame));
+    this.#firstMessageTimer = setTimeout(() => {
       connection.close();
-    }, FIRST_WORD_MS);
+    }, FIRST_MESSAGE_TIMEOUT_MS);
   }
 
-  async leave(refusal: VaultRefusal): Promise<void> {
+  async disconnect(refusal: VaultRefusal): Promise<void> {
     this.#refuse(refusal);
     await this.end();
   }
 
   supersede(): void {
-    const farewell = this.#courier?.encodeFarewell();
-    if (farewell !== undefined) {
-      this.#sayLast(farewell);
+    const finalMessage = this.#courier?.encodeFinalMessage();
+    if (finalMessage !== undefined) {
+      this.#sendAndClose(finalMessage);
     }
   }
 
-  tellSite(elsewhere: Whereabouts | null): void {
+  sendLocation(elsewhere: GuestLocation | null): void {
     this.#connection.send(encodeVaultMessage({ tag: "site", elsewhere }));
   }
 
@@ -173,18 +173,18 @@ class PeerTalk implements ActiveCourier {
 
   /** Resolves when this peer's last write has ended. */
   end(): Promise<void> {
-    clearTimeout(this.#silence);
-    this.#ending ??= this.#turns.end().then(async () => {
+    clearTimeout(this.#firstMessageTimer);
+    this.#closing ??= this.#queue.end().then(async () => {
       this.#courier?.end(this, this.#failure);
       await this.#reader?.end();
     });
-    return this.#ending;
+    return this.#closing;
   }
 
-  async #take(frame: VaultFrame): Promise<void> {
-    clearTimeout(this.#silence);
+  async #onFrame(frame: VaultFrame): Promise<void> {
+    clearTimeout(this.#firstMessageTimer);
     try {
-      await this.#answer(frame);
+      await this.#dispatch(frame);
     } catch (error) {
       const refusal = toRefusal(error);
       if (refusal === undefined) {
@@ -195,24 +195,24 @@ class PeerTalk implements ActiveCourier {
     }
   }
 
-  async #answer(frame: VaultFrame): Promise<void> {
+  async #dispatch(frame: VaultFrame): Promise<void> {
     if (this.#courier !== undefined) {
-      return this.#courier.take(frame);
+      return this.#courier.receive(frame);
     }
     if (frame.tag !== "message") {
       throw new VaultRefusal("BadRequest", "a DR sender must send hello first");
     }
     if (frame.message.tag === "hello") {
-      return this.#greet(frame.message);
+      return this.#onHello(frame.message);
     }
     this.#reader ??= new ReaderSession(this.#host.readerOf(this.#connection.peer), this.#isVersion2, async (parts) => {
       this.#connection.send(parts);
       await this.#connection.drained();
     });
-    return this.#reader.answer(frame.message);
+    return this.#reader.respond(frame.message);
   }
 
-  async #greet(hello: Parameters<VaultHost["admit"]>[1]): Promise<void> {
+  async #onHello(hello: Parameters<VaultHost["admit"]>[1]): Promise<void> {
     const { service, name } = this.#connection.peer;
     if (service !== "site" || this.#reader !== undefined) {
       throw new VaultRefusal(
@@ -220,33 +220,33 @@ class PeerTalk implements ActiveCourier {
         "only a source may send points, over a separate connection and with the certificate of its site",
       );
     }
-    this.#sender = this.#isOfMemory ? undefined : { site: name, uid: hello.guest.uid, name: hello.guest.name };
+    this.#sender = this.#isMemoryStream ? undefined : { site: name, uid: hello.guest.uid, name: hello.guest.name };
     const send = (parts: VaultFrameParts): void => {
       this.#connection.send(parts);
     };
-    const greeting = {
+    const handshake = {
       site: name,
       hello,
       courier: this,
-      isOfMemory: this.#isOfMemory,
+      isMemoryStream: this.#isMemoryStream,
       acceptsZeros: this.#isVersion2,
       send,
     };
-    this.#courier = await CourierSession.begin(this.#host, greeting);
+    this.#courier = await CourierSession.start(this.#host, handshake);
     if (this.#courier === undefined) {
-      this.#sayLast([]);
+      this.#sendAndClose([]);
     }
   }
 
   #refuse(refusal: VaultRefusal, sender?: RefusedSender): void {
     const { code } = refusal.detail;
-    this.#host.noteRefused(refusal, sender);
+    this.#host.recordRefusal(refusal, sender);
     this.#log.warn({ code, guest: this.#courier?.guest.name }, refusal.message);
-    this.#sayLast(encodeVaultMessage({ tag: "refused", code, message: refusal.message.slice(0, MESSAGE_LENGTH_MAX) }));
+    this.#sendAndClose(encodeVaultMessage({ tag: "refused", code, message: refusal.message.slice(0, MESSAGE_LENGTH_MAX) }));
   }
 
   /** Sends a last message. The peer closes when it has read it; otherwise this side closes after a moment. */
-  #sayLast(parts: VaultFrameParts): void {
+  #sendAndClose(parts: VaultFrameParts): void {
     this.#connection.send(parts);
     void this.end();
     setTimeout(() => {

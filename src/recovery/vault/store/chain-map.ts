@@ -4,14 +4,14 @@ import { clipParts, type DiskPart, joinParts, listUnits, subtractParts } from ".
 import { LayerTables, REGION_BYTES, SLICE_SPAN_BYTES } from "./layer-tables.ts";
 import { RequestGate } from "./request-gate.ts";
 
-/** The tables of a store's layers. Files are named relative to `folder`, or by an absolute path. */
+/** The tables of a store's layers. Files are named relative to `directory`, or by an absolute path. */
 export class TableCache {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #tables = new Map<string, LayerTables>();
   readonly #gate = new RequestGate();
 
-  constructor(folder: string) {
-    this.#folder = folder;
+  constructor(directory: string) {
+    this.#directory = directory;
   }
 
   use<Result>(
@@ -21,7 +21,7 @@ export class TableCache {
     return this.#gate.pass(async () => {
       const layers: LayerTables[] = [];
       for (const file of listFiles()) {
-        const tables = this.#tables.get(file) ?? (await LayerTables.read(resolve(this.#folder, file)));
+        const tables = this.#tables.get(file) ?? (await LayerTables.read(resolve(this.#directory, file)));
         this.#tables.set(file, tables);
         layers.push(tables);
       }
@@ -53,7 +53,7 @@ export class ChainMap {
   }
 
   /** Call it before data is written to the top layer. */
-  noteWrite(part: DiskPart): void {
+  recordWrite(part: DiskPart): void {
     for (const slice of listUnits(part, SLICE_SPAN_BYTES)) {
       this.#writtenSlices.add(slice);
     }

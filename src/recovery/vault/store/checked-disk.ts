@@ -14,7 +14,7 @@ import { ignoreMissing } from "./durable-files.ts";
 import { type LayerClient } from "./layer-client.ts";
 import { HASHED_BYTES, hashStoredGranule, hashParts } from "./open-disk.ts";
 import { type LayerExport, type StoreLayers } from "./store-layers.ts";
-import { describePart, type DiskVersion, type DamageFinding, isUnreadable } from "./verification.ts";
+import { formatPartProblem, type DiskVersion, type DamageFinding, isUnreadable } from "./verification.ts";
 
 export type CheckedDiskParts = {
   readonly directory: string;
@@ -57,8 +57,8 @@ export class CheckedDisk {
   }
 
   async read(offset: number, bytes: number): Promise<Buffer | "zeros"> {
-    const [whole] = clipParts([{ offset, bytes }], { offset: 0, bytes: this.#top.bytes }, HASHED_BYTES);
-    const range = present(whole, "the range is within the disk");
+    const [aligned] = clipParts([{ offset, bytes }], { offset: 0, bytes: this.#top.bytes }, HASHED_BYTES);
+    const range = present(aligned, "the range is within the disk");
     const data = await this.#readRange(range);
     const mismatches = await this.#listMismatches(range, data);
     for (const [version, list] of Map.groupBy(mismatches, (each) => each.version)) {
@@ -95,11 +95,11 @@ export class CheckedDisk {
   async #readRange(range: DiskPart): Promise<Buffer | "zeros"> {
     const { client, overlaysCount, onDamage } = this.#parts;
     if (range.bytes > NBD_REQUEST_BYTES_MAX) {
-      const pieces = [...splitParts(range, NBD_REQUEST_BYTES_MAX)].map(async (part) => {
+      const chunks = [...splitParts(range, NBD_REQUEST_BYTES_MAX)].map(async (part) => {
         const data = await this.#readRange(part);
         return data === "zeros" ? Buffer.alloc(part.bytes) : data;
       });
-      return Buffer.concat(await Promise.all(pieces));
+      return Buffer.concat(await Promise.all(chunks));
     }
     return client.read(range.offset, range.bytes).catch((error: unknown) => {
       if (overlaysCount > 0 || !isUnreadable(error)) {
@@ -108,7 +108,7 @@ export class CheckedDisk {
       return onDamage({
         version: this.#top,
         parts: [range],
-        problem: describePart(this.#top, range, "cannot be read"),
+        problem: formatPartProblem(this.#top, range, "cannot be read"),
       });
     });
   }
@@ -141,7 +141,7 @@ export class CheckedDisk {
       await this.#parts.onDamage({
         version,
         parts: [part],
-        problem: describePart(version, part, "do not match their checksum"),
+        problem: formatPartProblem(version, part, "do not match their checksum"),
       });
     }
   }

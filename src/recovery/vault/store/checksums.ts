@@ -10,7 +10,7 @@ import { randomUUID } from "node:crypto";
 import { type FileHandle, mkdir, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
-import { isFile, listWholeFiles, removeBroken, removeDurably } from "./durable-files.ts";
+import { isFile, listCompleteFiles, removeIncompleteFiles, removeDurably } from "./durable-files.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { HASHED_BYTES } from "./open-disk.ts";
 import { type PointManifest } from "./point-manifest.ts";
@@ -18,9 +18,9 @@ import { type PointManifest } from "./point-manifest.ts";
 /** The hashes of consecutive granules of a disk. */
 export type GranuleHashes = { readonly firstGranule: number; readonly hashes: Buffer };
 
-const FOLDER = "checksums";
-const NOTHING = Buffer.alloc(HASH_BYTES);
-const OF_ZEROS = Buffer.alloc(HASH_BYTES, 0xff);
+const SUBDIRECTORY = "checksums";
+const EMPTY_SLOT = Buffer.alloc(HASH_BYTES);
+const ZERO_GRANULE_SLOT = Buffer.alloc(HASH_BYTES, 0xff);
 const READ_BYTES = 64 * 1024;
 const HOLE = Buffer.alloc(4096);
 
@@ -31,11 +31,11 @@ export function listChecksumFiles(directory: string, { number, disks }: PointMan
 
 /** Creates the directory, and removes orphaned files. */
 export async function openChecksums(directory: string, points: readonly PointManifest[]): Promise<void> {
-  const folder = join(directory, FOLDER);
-  await mkdir(folder, { recursive: true, mode: 0o700 });
-  await removeBroken(folder);
+  const subdirectory = join(directory, SUBDIRECTORY);
+  await mkdir(subdirectory, { recursive: true, mode: 0o700 });
+  await removeIncompleteFiles(subdirectory);
   const known = new Set(points.flatMap((point) => listChecksumFiles(directory, point)));
-  const files = (await listWholeFiles(folder)).map((file) => join(folder, file));
+  const files = (await listCompleteFiles(subdirectory)).map((file) => join(subdirectory, file));
   await removeDurably(files.filter((file) => !known.has(file)));
 }
 
@@ -44,7 +44,7 @@ export async function writeChecksums(path: string, parts: AsyncIterable<GranuleH
   const file = await open(newPath, "w", 0o600);
   try {
     for await (const { firstGranule, hashes } of parts) {
-      const slots = replaceHashes(hashes, NOTHING, OF_ZEROS);
+      const slots = replaceHashes(hashes, EMPTY_SLOT, ZERO_GRANULE_SLOT);
       await file.write(slots, 0, slots.length, firstGranule * HASH_BYTES);
     }
     await file.sync();
@@ -71,9 +71,9 @@ export function* decodeChecksums(at: number, slots: Buffer): Generator<GranuleHa
       start += HOLE.length - HASH_BYTES;
       continue;
     }
-    const end = findNothing(slots, start);
+    const end = findEmptySlot(slots, start);
     if (end > start) {
-      const hashes = replaceHashes(slots.subarray(start, end), OF_ZEROS, NOTHING);
+      const hashes = replaceHashes(slots.subarray(start, end), ZERO_GRANULE_SLOT, EMPTY_SLOT);
       yield { firstGranule: (at + start) / HASH_BYTES, hashes };
       start = end;
     }
@@ -99,9 +99,9 @@ export async function joinChecksums(
     );
     const chainPart = path.slice(0, path.lastIndexOf("-"));
     const files = [...older.filter((file) => file.startsWith(`${chainPart}-`)), path];
-    const isThere = await Promise.all(files.map(isFile));
-    if (hasGrown || isThere.includes(false)) {
-      await removeDurably(isThere.at(-1) === true ? [path] : []);
+    const exists = await Promise.all(files.map(isFile));
+    if (hasGrown || exists.includes(false)) {
+      await removeDurably(exists.at(-1) === true ? [path] : []);
     } else if (files.length > 1) {
       await writeChecksums(path, joinParts(files));
     }
@@ -146,22 +146,22 @@ async function* readSlots(path: string): AsyncGenerator<{ readonly at: number; r
 }
 
 export const checksumFile = (directory: string, chain: number, point: number): string =>
-  join(directory, FOLDER, `${String(chain).padStart(4, "0")}-${String(point).padStart(10, "0")}`);
+  join(directory, SUBDIRECTORY, `${String(chain).padStart(4, "0")}-${String(point).padStart(10, "0")}`);
 
 /** Returns the offset of the first empty slot at or after `from`, or the end. */
-function findNothing(slots: Buffer, from: number): number {
+function findEmptySlot(slots: Buffer, from: number): number {
   let at = from;
-  while (at < slots.length && !isHash(slots, at, NOTHING)) {
+  while (at < slots.length && !isHash(slots, at, EMPTY_SLOT)) {
     at += HASH_BYTES;
   }
   return at;
 }
 
-function replaceHashes(hashes: Buffer, old: Buffer, by: Buffer): Buffer {
+function replaceHashes(hashes: Buffer, old: Buffer, replacement: Buffer): Buffer {
   const replaced = Buffer.from(hashes);
   for (let at = 0; at < replaced.length; at += HASH_BYTES) {
     if (isHash(replaced, at, old)) {
-      by.copy(replaced, at);
+      replacement.copy(replaced, at);
     }
   }
   return replaced;

@@ -17,7 +17,7 @@ import { parseLayerFile } from "./layer-file.ts";
 import { type PointFiles } from "./point-files.ts";
 import { moveLayers, type PointManifest } from "./point-manifest.ts";
 import { listExpired, listSettled, type Retention } from "./retention.ts";
-import { type PassStep } from "./storage-daemon.ts";
+import { type StoreStepHook } from "./storage-daemon.ts";
 import { type StoreLayers } from "./store-layers.ts";
 import { rebaseOverlays } from "./overlay-files.ts";
 
@@ -26,38 +26,38 @@ const YIELD_AFTER_POINTS = 8;
 /** New points wait while retention has not been applied to this many. */
 const BACKLOG_POINTS_MAX = 32;
 
-export type HousekeepingParts = {
+export type CompactorParts = {
   readonly directory: string;
   readonly layers: StoreLayers;
   readonly points: PointFiles;
-  readonly room: FreeSpace;
+  readonly space: FreeSpace;
   readonly retention: Retention;
   /** True if the point with this id is exempt from retention. */
   readonly isNeeded: (id: string) => boolean;
   readonly isOverlayOpen: (path: string) => boolean;
   readonly log: Log;
-  readonly passStep: PassStep;
+  readonly onStep: StoreStepHook;
 };
 
-export class Housekeeping {
-  readonly #parts: HousekeepingParts;
+export class Compactor {
+  readonly #parts: CompactorParts;
   /** The number of readers of each point. */
   readonly #holds = new Map<number, number>();
   readonly #hashing: EarlyHashing;
   #running: Promise<void> | undefined;
   /** The number of callers that wait for the merge in progress to end. */
   #interrupts = 0;
-  #isOver = false;
+  #isClosed = false;
   /** The merge in progress leaves points up to this one as they are; 0 if that is not known. */
   #untouchedNumber = 0;
   /** The newest point to which retention has been applied. */
   #retainedNumber: number;
-  #wakePoint: (() => void) | undefined;
+  #wakeWaitingPoint: (() => void) | undefined;
   #isYielding = false;
   /** The merge errors of this pass, by their base. One damaged layer must not stop all other merges. */
   readonly #failures = new Map<string, unknown>();
 
-  constructor(parts: HousekeepingParts) {
+  constructor(parts: CompactorParts) {
     this.#parts = parts;
     this.#retainedNumber = parts.points.all.at(-1)?.number ?? 0;
     this.#hashing = new EarlyHashing({
@@ -68,7 +68,7 @@ export class Housekeeping {
           this.#count(point, -1);
         };
       },
-      whenHashed: () => {
+      onHashed: () => {
         this.start();
       },
     });
@@ -89,15 +89,15 @@ export class Housekeeping {
     while (this.#running !== undefined) {
       await this.#running.catch(() => undefined);
     }
-    this.#running = this.#tidy(fullAtMs)
+    this.#running = this.#compact(fullAtMs)
       .catch((error: unknown) => {
-        if (this.#mayGoOn) {
+        if (this.#canContinue) {
           throw error; // Otherwise it was cancelled.
         }
       })
       .finally(() => {
         this.#running = undefined;
-        this.#wakePoint?.();
+        this.#wakeWaitingPoint?.();
       });
     await this.#running;
   }
@@ -129,13 +129,13 @@ export class Housekeeping {
     while (this.#backlog >= BACKLOG_POINTS_MAX && this.#running !== undefined) {
       this.#parts.log.warn({ points: this.#backlog }, "a new point waits for merges; the vault's volume is too slow");
       await new Promise<void>((resolve) => {
-        this.#wakePoint = resolve;
+        this.#wakeWaitingPoint = resolve;
       });
     }
   }
 
-  async end(): Promise<void> {
-    this.#isOver = true;
+  async stop(): Promise<void> {
+    this.#isClosed = true;
     await this.#interrupt();
     await this.#hashing.stop();
   }
@@ -152,8 +152,8 @@ export class Housekeeping {
     return (this.#parts.points.all.at(-1)?.number ?? 0) - this.#retainedNumber;
   }
 
-  get #mayGoOn(): boolean {
-    return this.#interrupts === 0 && !this.#isOver;
+  get #canContinue(): boolean {
+    return this.#interrupts === 0 && !this.#isClosed;
   }
 
   #count(point: number, change: 1 | -1): void {
@@ -165,19 +165,19 @@ export class Housekeeping {
     }
   }
 
-  async #tidy(fullAtMs: number | undefined): Promise<void> {
+  async #compact(fullAtMs: number | undefined): Promise<void> {
     const { points, retention } = this.#parts;
     const isFull = fullAtMs !== undefined;
     if (isFull) {
       await this.#hashing.stop(); // It holds a point that may have to expire now.
     }
-    await this.#forgetOverlays();
+    await this.#pruneOverlays();
     this.#failures.clear();
     await this.#applyRetention(fullAtMs);
-    if (!isFull && this.#mayGoOn) {
+    if (!isFull && this.#canContinue) {
       // Older points are merged into that of an earlier run, and would lose their hashes if it had none.
-      const ofRuns = points.all.filter(({ number, overlays }) => overlays.length > 0 && number > this.#inUseNumber);
-      await this.#hashing.startNext([...listSettled(points.all, retention), ...ofRuns]);
+      const runBases = points.all.filter(({ number, overlays }) => overlays.length > 0 && number > this.#inUseNumber);
+      await this.#hashing.startNext([...listSettled(points.all, retention), ...runBases]);
     }
     if (this.#failures.size > 0) {
       throw this.#failures.values().next().value;
@@ -194,15 +194,15 @@ export class Housekeeping {
       isNeeded(point.id) || point.overlays.length > 0 ? { ...point, lockedForMs: Infinity } : point,
     );
     const tooLarge: number[] = [];
-    for (const row of listExpired(all, retention, { nowMs, inUseNumber: this.#inUseNumber, isFull })) {
-      tooLarge.push(...(await this.#expire(row)));
+    for (const batch of listExpired(all, retention, { nowMs, inUseNumber: this.#inUseNumber, isFull })) {
+      tooLarge.push(...(await this.#expire(batch)));
     }
     if (tooLarge.length > 0) {
       log.warn({ points: tooLarge }, "the volume has too little space to merge expired points");
     }
-    if (this.#mayGoOn) {
+    if (this.#canContinue) {
       this.#retainedNumber = Math.max(this.#retainedNumber, newestNumber);
-      this.#wakePoint?.();
+      this.#wakeWaitingPoint?.();
     }
   }
 
@@ -210,55 +210,55 @@ export class Housekeeping {
    * Merges consecutive points into the next one. Without space for that, they are tried one by one, so that one large
    * layer does not block all others. Returns the points for which there is no space.
    */
-  async #expire(row: readonly number[]): Promise<readonly number[]> {
-    const { points, directory, passStep } = this.#parts;
-    const going = points.all.filter(({ number }) => row.includes(number));
-    const isFree = (): boolean => this.#mayGoOn && Math.min(...row) > this.#inUseNumber;
-    const fits = isFree() && (await this.#fitsWithout(going));
+  async #expire(batch: readonly number[]): Promise<readonly number[]> {
+    const { points, directory, onStep } = this.#parts;
+    const expiring = points.all.filter(({ number }) => batch.includes(number));
+    const isFree = (): boolean => this.#canContinue && Math.min(...batch) > this.#inUseNumber;
+    const fits = isFree() && (await this.#fitsWithout(expiring));
     if (!isFree()) {
       return [];
     }
     if (!fits) {
-      return row.length === 1 ? row : this.#expireEach(row);
+      return batch.length === 1 ? batch : this.#expireEach(batch);
     }
-    await this.#joinChecksums(going);
-    await points.remove(row);
-    await removeChecksums(directory, going);
-    await passStep("pointsExpired");
+    await this.#joinChecksums(expiring);
+    await points.remove(batch);
+    await removeChecksums(directory, expiring);
+    await onStep("pointsExpired");
     await this.#mergeAll();
     return [];
   }
 
-  async #expireEach(row: readonly number[]): Promise<readonly number[]> {
+  async #expireEach(batch: readonly number[]): Promise<readonly number[]> {
     const tooLarge: number[] = [];
-    for (const number of row) {
+    for (const number of batch) {
       tooLarge.push(...(await this.#expire([number])));
     }
     return tooLarge;
   }
 
   /** True if there is space for each merge that the expiry of these points causes. Merges run sequentially. */
-  async #fitsWithout(going: readonly PointManifest[]): Promise<boolean> {
-    const files = new Set(going.flatMap(({ disks }) => disks.map(({ layer }) => layer)));
-    for (const plan of this.#plan((number) => going.some((point) => point.number === number))) {
-      const isTheirs = plan.tag === "merge" && [plan.base, ...plan.merged].some((file) => files.has(file));
-      if (isTheirs && !(await this.#fits(plan))) {
+  async #fitsWithout(expiring: readonly PointManifest[]): Promise<boolean> {
+    const files = new Set(expiring.flatMap(({ disks }) => disks.map(({ layer }) => layer)));
+    for (const plan of this.#plan((number) => expiring.some((point) => point.number === number))) {
+      const isAffected = plan.tag === "merge" && [plan.base, ...plan.merged].some((file) => files.has(file));
+      if (isAffected && !(await this.#fits(plan))) {
         return false;
       }
     }
     return true;
   }
 
-  async #joinChecksums(going: readonly PointManifest[]): Promise<void> {
+  async #joinChecksums(expiring: readonly PointManifest[]): Promise<void> {
     const { directory, points } = this.#parts;
-    const into = points.all[points.all.findLastIndex((point) => going.includes(point)) + 1];
+    const into = points.all[points.all.findLastIndex((point) => expiring.includes(point)) + 1];
     if (into !== undefined) {
-      await joinChecksums(directory, going, into);
+      await joinChecksums(directory, expiring, into);
     }
   }
 
   async #mergeAll(): Promise<void> {
-    while (this.#mayGoOn) {
+    while (this.#canContinue) {
       const plan = await this.#findFitting();
       if (plan === undefined) {
         return;
@@ -281,7 +281,7 @@ export class Housekeeping {
   }
 
   async #onMergeProgress({ above }: LayerMerge): Promise<void> {
-    if (!this.#mayGoOn) {
+    if (!this.#canContinue) {
       throw new Error("the merge was cancelled");
     }
     if (this.#backlog < YIELD_AFTER_POINTS || this.#isYielding) {
@@ -302,14 +302,14 @@ export class Housekeeping {
   }
 
   async #merge(plan: LayerMerge): Promise<void> {
-    const { layers, points, room, passStep } = this.#parts;
+    const { layers, points, space, onStep } = this.#parts;
     const before = this.#untouchedNumber;
     if (!this.#isYielding) {
       this.#untouchedNumber =
         points.all.find(({ disks }) => disks.some(({ layer }) => layer === plan.below))?.number ?? 0;
     }
     try {
-      await layers.merge(plan, { room, onProgress: () => this.#onMergeProgress(plan) });
+      await layers.merge(plan, { space, onProgress: () => this.#onMergeProgress(plan) });
     } catch (error) {
       this.#failures.set(plan.base, error);
       return;
@@ -324,28 +324,28 @@ export class Housekeeping {
         await rebaseOverlays(this.#parts.directory, points.find(number));
       }
     }
-    await passStep("pointMoved");
+    await onStep("pointMoved");
     await layers.removeMerged(plan.merged);
-    await passStep("layersRemoved");
+    await onStep("layersRemoved");
   }
 
-  #plan(isGoing: (point: number) => boolean): readonly (LayerMerge | LayerDrop)[] {
+  #plan(isExpiring: (point: number) => boolean): readonly (LayerMerge | LayerDrop)[] {
     const { layers, points } = this.#parts;
-    const layersOf = (isMeant: (number: number) => boolean): ReadonlySet<string> =>
+    const layersOf = (matches: (number: number) => boolean): ReadonlySet<string> =>
       new Set(
-        points.all.filter(({ number }) => isMeant(number)).flatMap(({ disks }) => disks.map(({ layer }) => layer)),
+        points.all.filter(({ number }) => matches(number)).flatMap(({ disks }) => disks.map(({ layer }) => layer)),
       );
     const inUseNumber = this.#inUseNumber;
     return layers.plan(
-      layersOf((number) => !isGoing(number)),
+      layersOf((number) => !isExpiring(number)),
       layersOf((number) => number <= inUseNumber),
     );
   }
 
   /** True if there is space for a merge, which copies what the merged layers hold before they are removed. */
   async #fits(plan: LayerMerge): Promise<boolean> {
-    const { layers, room } = this.#parts;
-    const { mergeBytes } = await room.measure();
+    const { layers, space } = this.#parts;
+    const { mergeBytes } = await space.measure();
     return (await layers.storedBytes(plan.merged)) <= mergeBytes || (await layers.measureMerge(plan)) <= mergeBytes;
   }
 
@@ -356,13 +356,13 @@ export class Housekeeping {
   }
 
   /** Forgets overlays whose files are gone: the code that ran a guest on a point removes them when it is done. */
-  async #forgetOverlays(): Promise<void> {
+  async #pruneOverlays(): Promise<void> {
     for (const { number, overlays } of this.#parts.points.all) {
-      const isThere = await Promise.all(overlays.map(isFile));
-      if (isThere.includes(false)) {
+      const exists = await Promise.all(overlays.map(isFile));
+      if (exists.includes(false)) {
         await this.#parts.points.change(number, (point) => ({
           ...point,
-          overlays: point.overlays.filter((path) => isThere[overlays.indexOf(path)] !== false),
+          overlays: point.overlays.filter((path) => exists[overlays.indexOf(path)] !== false),
         }));
       }
     }

@@ -22,14 +22,14 @@ export async function removeDurably(paths: readonly string[]): Promise<void> {
 }
 
 /** The files of a directory, without temporary ones. */
-export async function listWholeFiles(directory: string): Promise<readonly string[]> {
+export async function listCompleteFiles(directory: string): Promise<readonly string[]> {
   return (await readdir(directory)).filter((name) => !name.endsWith(TEMPORARY_SUFFIX)).sort();
 }
 
 /** Removes the leftovers of interrupted writes. No write may be in progress. */
-export async function removeBroken(directory: string): Promise<void> {
-  const broken = (await readdir(directory)).filter((name) => name.endsWith(TEMPORARY_SUFFIX));
-  await removeDurably(broken.map((name) => join(directory, name)));
+export async function removeIncompleteFiles(directory: string): Promise<void> {
+  const incomplete = (await readdir(directory)).filter((name) => name.endsWith(TEMPORARY_SUFFIX));
+  await removeDurably(incomplete.map((name) => join(directory, name)));
 }
 
 export async function isFile(path: string): Promise<boolean> {

@@ -17,14 +17,14 @@ export type EarlyHashingParts = {
   readonly log: Log;
   /** Keeps the point from being merged until the returned function is called. */
   readonly hold: (point: number) => () => void;
-  readonly whenHashed: () => void;
+  readonly onHashed: () => void;
 };
 
 export class EarlyHashing {
   readonly #parts: EarlyHashingParts;
   /** Points that could not be hashed. They are left to the next verification, which reports what is wrong with them. */
   readonly #failed = new Set<number>();
-  #running: { readonly over: AbortController; readonly ended: Promise<void> } | undefined;
+  #running: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
 
   constructor(parts: EarlyHashingParts) {
     this.#parts = parts;
@@ -37,8 +37,8 @@ export class EarlyHashing {
     }
     for (const point of points.filter(({ number }) => !this.#failed.has(number))) {
       if ((await Promise.all(listChecksumFiles(this.#parts.directory, point).map(isFile))).includes(false)) {
-        const over = new AbortController();
-        this.#running = { over, ended: this.#hash(point, over.signal) };
+        const controller = new AbortController();
+        this.#running = { controller, done: this.#hash(point, controller.signal) };
         return;
       }
     }
@@ -47,12 +47,12 @@ export class EarlyHashing {
   /** Aborts the point in progress, and resolves when it is no longer held. */
   async stop(): Promise<void> {
     const running = this.#running;
-    running?.over.abort();
-    await running?.ended;
+    running?.controller.abort();
+    await running?.done;
   }
 
   async #hash(point: PointManifest, signal: AbortSignal): Promise<void> {
-    const { directory, layers, log, hold, whenHashed } = this.#parts;
+    const { directory, layers, log, hold, onHashed } = this.#parts;
     const release = hold(point.number);
     await recordHashes(directory, point, { openLayer: (layer) => layers.export(layer), signal }).catch(
       (error: unknown) => {
@@ -65,7 +65,7 @@ export class EarlyHashing {
     release();
     this.#running = undefined;
     if (!signal.aborted) {
-      whenHashed();
+      onHashed();
     }
   }
 }

@@ -18,13 +18,13 @@ export type MeasuredSpace = {
 
 const RESERVE_BYTES_MAX = 2 * 1024 ** 3;
 const RESERVE_SHARE = 20;
-const LOOK_AGAIN_BYTES = 16 * 1024 * 1024;
+const REMEASURE_BYTES = 16 * 1024 * 1024;
 /** So small a merge may use any free space. It is the only way in which a full volume gains some. */
 const SMALL_MERGE_BYTES = 1024 * 1024;
 
 export class FreeSpace {
   // All stores of a vault share one volume. Counted for each alone, many of them together would overrun the reserves.
-  static #uncheckedBytes = LOOK_AGAIN_BYTES;
+  static #uncheckedBytes = REMEASURE_BYTES;
   static #claimedBytes = 0;
   readonly #directory: string;
   readonly #mergeReserveBytes: number | undefined;
@@ -35,9 +35,9 @@ export class FreeSpace {
   }
 
   /** Counts `bytes` as written. Returns false when it is time to measure the free space again. */
-  take(bytes: number): boolean {
+  consume(bytes: number): boolean {
     FreeSpace.#uncheckedBytes += bytes;
-    return FreeSpace.#uncheckedBytes < LOOK_AGAIN_BYTES;
+    return FreeSpace.#uncheckedBytes < REMEASURE_BYTES;
   }
 
   async measure(): Promise<MeasuredSpace> {
@@ -47,7 +47,7 @@ export class FreeSpace {
       this.#mergeReserveBytes ?? Math.min(RESERVE_BYTES_MAX, Math.floor((blocks * bsize) / RESERVE_SHARE));
     const forStarts = Math.floor(forMerges / 2);
     const freeBytes = availableBytes - forMerges - forStarts;
-    FreeSpace.#uncheckedBytes = Math.max(0, LOOK_AGAIN_BYTES - freeBytes);
+    FreeSpace.#uncheckedBytes = Math.max(0, REMEASURE_BYTES - freeBytes);
     const mergeBytes = Math.max(availableBytes - forStarts, Math.min(availableBytes, SMALL_MERGE_BYTES));
     return { freeBytes, reserveBytes: forMerges + forStarts, mergeBytes };
   }

@@ -24,13 +24,13 @@ const MINUTE_MS = 60_000;
 const YEAR_MS = 365 * 24 * 60 * MINUTE_MS;
 
 let directory: string;
-let folder: string;
+let storeDirectory: string;
 let store: GuestStore;
 let uptimeMs: number;
 let wallMs: number;
 let disks: Buffer[];
 /** The disk content at each point. */
-const kept = new Map<number, Buffer[]>();
+const stored = new Map<number, Buffer[]>();
 
 const optionsOf = (changes: Partial<StoreOptions> = {}): StoreOptions => ({
   guest: "guest",
@@ -45,16 +45,16 @@ const optionsOf = (changes: Partial<StoreOptions> = {}): StoreOptions => ({
 });
 
 async function openStore(changes?: Partial<StoreOptions>): Promise<void> {
-  store = await GuestStore.open(folder, optionsOf(changes));
+  store = await GuestStore.open(storeDirectory, optionsOf(changes));
 }
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-store-"));
-  folder = join(directory, "store");
+  storeDirectory = join(directory, "store");
   uptimeMs = 0;
   wallMs = Date.parse("2026-01-01T00:00:00Z");
   disks = [Buffer.alloc(4 * MIB), Buffer.alloc(MIB + 512)];
-  kept.clear();
+  stored.clear();
 });
 
 afterEach(async () => {
@@ -68,20 +68,20 @@ async function write(disk: number, offset: number, data: Buffer): Promise<void> 
 }
 
 /** Commits a point a minute later. */
-async function keep(): Promise<number> {
+async function commit(): Promise<number> {
   uptimeMs += MINUTE_MS;
   wallMs += MINUTE_MS;
   const point = { id: `at ${uptimeMs}`, atMs: wallMs, epoch: 1, kind: "Crash", bytes: 7 } as const;
   const contents = disks.map((disk) => Buffer.from(disk));
-  const { number } = await store.keep(point);
-  kept.set(number, contents);
+  const { number } = await store.commit(point);
+  stored.set(number, contents);
   return number;
 }
 
-async function keepMany(count: number): Promise<void> {
+async function commitMany(count: number): Promise<void> {
   for (let index = 0; index < count; index++) {
     await write(0, (index % 8) * 128 * 1024, randomBytes(4096));
-    await keep();
+    await commit();
   }
 }
 
@@ -103,10 +103,10 @@ const numbers = (): readonly number[] => store.points.map(({ number }) => number
 
 /** The numbers of the points whose content has changed since their commit. */
 async function listChanged(): Promise<number[]> {
-  await store.tidy(); // Compaction may also run by itself at any time.
+  await store.compact(); // Compaction may also run by itself at any time.
   const changed: number[] = [];
   for (const number of numbers()) {
-    if (!areEqual(kept.get(number), await read(number))) {
+    if (!areEqual(stored.get(number), await read(number))) {
       changed.push(number);
     }
   }
@@ -122,42 +122,42 @@ async function refusalOf(attempt: Promise<unknown>): Promise<unknown> {
 }
 
 function editRecord(old: string, by: string): void {
-  const path = join(folder, "store.json");
+  const path = join(storeDirectory, "store.json");
   writeFileSync(path, readFileSync(path, "utf8").replace(old, by));
 }
 
 /** Changes some letters of a text in the layer that holds it. */
 function damage(text: string): void {
-  for (const file of readdirSync(join(folder, "layers"))) {
-    const bytes = readFileSync(join(folder, "layers", file));
+  for (const file of readdirSync(join(storeDirectory, "layers"))) {
+    const bytes = readFileSync(join(storeDirectory, "layers", file));
     if (bytes.includes(text + text)) {
       bytes.write(text.toUpperCase(), bytes.indexOf(text + text));
-      writeFileSync(join(folder, "layers", file), bytes);
+      writeFileSync(join(storeDirectory, "layers", file), bytes);
     }
   }
 }
 
 async function waitForHashes(point: number): Promise<void> {
-  const path = join(folder, "checksums", `0002-${String(point).padStart(10, "0")}`);
+  const path = join(storeDirectory, "checksums", `0002-${String(point).padStart(10, "0")}`);
   for (const endMs = Date.now() + 60_000; !existsSync(path) && Date.now() < endMs;) {
     await sleep(10);
   }
 }
 
-async function onVolume(mebibytes: number, act: () => Promise<void>): Promise<void> {
-  mkdirSync(folder);
-  execFileSync("mount", ["-t", "tmpfs", "-o", `size=${mebibytes}m`, "tmpfs", folder]);
+async function onVolume(mebibytes: number, action: () => Promise<void>): Promise<void> {
+  mkdirSync(storeDirectory);
+  execFileSync("mount", ["-t", "tmpfs", "-o", `size=${mebibytes}m`, "tmpfs", storeDirectory]);
   try {
-    await act();
+    await action();
     await store.close();
   } finally {
-    execFileSync("umount", ["--lazy", folder]);
+    execFileSync("umount", ["--lazy", storeDirectory]);
   }
 }
 
 /** Fills the volume with another file, leaving `bytes` free. */
 async function leaveFree(bytes: number): Promise<void> {
-  writeFileSync(join(folder, "other"), Buffer.alloc((await store.room()).freeBytes - bytes));
+  writeFileSync(join(storeDirectory, "other"), Buffer.alloc((await store.usage()).freeBytes - bytes));
 }
 
 describe("a store", () => {
@@ -170,15 +170,15 @@ describe("a store", () => {
     await write(1, MIB, randomBytes(512));
     disks[0]?.fill(0, 65536, 65536 + 1536);
     await store.zero(0, 65536, 1536);
-    const point = keep();
+    const point = commit();
     await store.write(0, 0, randomBytes(8192));
-    expect(areEqual(kept.get(await point), await read(1))).toBe(true);
+    expect(areEqual(stored.get(await point), await read(1))).toBe(true);
     const out = join(directory, "out.raw");
-    const layer = join(folder, "layers", "0001-0000000001.qcow2");
+    const layer = join(storeDirectory, "layers", "0001-0000000001.qcow2");
     execFileSync("qemu-img", ["convert", "-U", "-O", "raw", layer, out]);
-    expect(readFileSync(out).equals(kept.get(1)?.[0] ?? first)).toBe(true);
+    expect(readFileSync(out).equals(stored.get(1)?.[0] ?? first)).toBe(true);
     await store.close();
-    expect(await GuestStore.readPoints(folder)).toEqual([
+    expect(await GuestStore.readPoints(storeDirectory)).toEqual([
       {
         number: 1,
         id: "at 60000",
@@ -192,22 +192,22 @@ describe("a store", () => {
       },
     ]);
     await openStore();
-    expect(areEqual(kept.get(1), await read(1))).toBe(true);
+    expect(areEqual(stored.get(1), await read(1))).toBe(true);
   });
 
   test("drops what another courier has sent since the newest point, and nothing of the same one", async () => {
     await openStore();
     await write(0, 0, randomBytes(65536));
     await store.begin(true); // No point yet: hashes will identify the missing data.
-    await keep();
+    await commit();
     await write(1, 0, randomBytes(65536));
     await store.begin(false);
-    await keep();
+    await commit();
     await store.write(0, 0, randomBytes(4096));
     await store.write(1, MIB, randomBytes(512));
     await store.begin(true);
     await write(0, 512, randomBytes(512));
-    await keep();
+    await commit();
     expect(await listChanged()).toEqual([]);
   });
 
@@ -230,65 +230,65 @@ describe("a store", () => {
 
   test("[merge-wrong-clock] merges expired points regardless of the clock, except those being read", async () => {
     await openStore({ retention: { ...optionsOf().retention, dailyMs: 10 * 24 * 60 * MINUTE_MS } });
-    await keepMany(6);
+    await commitMany(6);
     wallMs += 10 * YEAR_MS;
-    await keepMany(2);
+    await commitMany(2);
     const reader = await store.openPoint(8); // The newest: older ones may expire at any moment.
-    await keepMany(12);
-    await store.tidy();
+    await commitMany(12);
+    await store.compact();
     expect(numbers()).toEqual(expect.arrayContaining([20, 8, 1]));
     expect(numbers().length).toBeLessThan(15);
     expect(store.points.at(-1)?.lockedUntil).toBe("2026-01-11T00:01:00.000Z");
     expect(await listChanged()).toEqual([]);
     await reader.close();
-    await keepMany(6);
-    await store.tidy();
+    await commitMany(6);
+    await store.compact();
     expect(numbers()).not.toContain(8);
     expect(numbers()).toContain(1);
-    expect(readdirSync(join(folder, "layers")).length).toBeLessThan(2 * 10);
+    expect(readdirSync(join(storeDirectory, "layers")).length).toBeLessThan(2 * 10);
     expect(await listChanged()).toEqual([]);
   });
 
   test("[point-held] creates overlays to boot from, and holds the point until they are gone", async () => {
     await openStore();
-    await keepMany(3);
-    const files = await store.makeOverlays(2, join(directory, "test"));
+    await commitMany(3);
+    const files = await store.createOverlays(2, join(directory, "test"));
     expect(files.map(({ id }) => id)).toEqual(["root", "data"]);
     execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 0 1M", files[0]?.path ?? ""]);
-    await keepMany(8);
+    await commitMany(8);
     await store.close();
     await openStore();
-    await store.tidy();
+    await store.compact();
     expect(numbers()).toContain(2);
     expect(await listChanged()).toEqual([]);
     execFileSync("qemu-img", ["check", "-q", files[0]?.path ?? ""]);
     rmSync(join(directory, "test"), { recursive: true });
-    await keepMany(3);
-    await store.tidy();
+    await commitMany(3);
+    await store.compact();
     expect(numbers()).not.toContain(2);
   });
 
   test("creates a point from a run's overlays, and lists the changed ranges", async () => {
     await openStore();
     await write(1, 0, randomBytes(65536));
-    await keepMany(1);
+    await commitMany(1);
     const [first] = store.points;
     await write(0, MIB, randomBytes(65536));
     await write(1, 512, randomBytes(512));
-    await keepMany(2);
+    await commitMany(2);
     await store.write(0, 2 * MIB, randomBytes(512)); // Part of a point that was never committed.
-    const [root, data] = await store.makeOverlays(1, join(directory, "run"));
+    const [root, data] = await store.createOverlays(1, join(directory, "run"));
     const overlays = [root, data].flatMap((file) => file ?? []);
     const writes = ["-c", "write -P 7 3M 64k", "-c", "discard 0 64k"];
     execFileSync("qemu-io", ["-f", "qcow2", "-d", "unmap", ...writes, root?.path ?? ""]);
-    disks = (kept.get(1) ?? []).map((disk) => Buffer.from(disk));
+    disks = (stored.get(1) ?? []).map((disk) => Buffer.from(disk));
     disks[0]?.fill(7, 3 * MIB, 3 * MIB + 65536).fill(0, 0, 65536);
     const contents = disks.map((disk) => Buffer.from(disk));
-    const { number } = await store.keepOverlays(
+    const { number } = await store.commitOverlays(
       { base: 1, files: [overlays] },
       { id: "back", atMs: wallMs, epoch: 0, kind: "Crash" },
     );
-    kept.set(number, contents);
+    stored.set(number, contents);
     expect(await listChanged()).toEqual([]);
     const reader = await store.openPoint(number);
     const changed = await reader.listChangedSince(1, ["no such point", store.points[1]?.id ?? ""]);
@@ -302,13 +302,13 @@ describe("a store", () => {
     // A full copy has just begun, so there is nothing below the new point.
     await store.setDisks(store.disks, true);
     expect(store.basePoint).toBeUndefined();
-    const whole = await store.keepOverlays(
+    const whole = await store.commitOverlays(
       { base: 1, files: [overlays] },
       { id: "whole", atMs: wallMs, epoch: 0, kind: "Crash" },
     );
-    kept.set(whole.number, contents);
+    stored.set(whole.number, contents);
     expect(await listChanged()).toEqual([]);
-    const others = store.keepOverlays(
+    const others = store.commitOverlays(
       { base: 1, files: [overlays.slice(1)] },
       { id: "x", atMs: wallMs, epoch: 0, kind: "Crash" },
     );
@@ -318,7 +318,7 @@ describe("a store", () => {
   test("[vault-disk-changes] follows disks that are enlarged, added, removed or recreated", async () => {
     await openStore();
     await write(0, 4 * MIB - 512, randomBytes(512));
-    await keepMany(2);
+    await commitMany(2);
     expect(await store.setDisks(optionsOf().disks ?? [])).toEqual([]);
     const [root = Buffer.alloc(0), data = Buffer.alloc(0)] = disks;
     disks = [Buffer.concat([root, Buffer.alloc(4 * MIB)]), Buffer.alloc(2 * MIB), data];
@@ -331,32 +331,32 @@ describe("a store", () => {
     ).toEqual(["more"]);
     await write(0, 7 * MIB, randomBytes(MIB));
     await write(1, 0, randomBytes(4096));
-    await keepMany(2);
+    await commitMany(2);
     expect(await listChanged()).toEqual([]);
     disks = [Buffer.alloc(MIB)];
     expect(await store.setDisks([{ id: "root", bytes: MIB }])).toEqual(["root"]);
-    await keepMany(9);
-    await store.tidy();
+    await commitMany(9);
+    await store.compact();
     expect(Math.min(...numbers())).toBeGreaterThan(4);
     expect(await listChanged()).toEqual([]);
     await store.close();
     await openStore();
     expect(store.disks).toEqual([{ id: "root", bytes: MIB }]);
     expect(await listChanged()).toEqual([]);
-    expect(readdirSync(join(folder, "layers")).filter((file) => file.startsWith("0002"))).toEqual([]);
+    expect(readdirSync(join(storeDirectory, "layers")).filter((file) => file.startsWith("0002"))).toEqual([]);
   });
 
   test("[vault-damage] finds damage on its disk, and the points that show it", async () => {
     await openStore();
     await write(0, 0, Buffer.alloc(65536, "first"));
-    await keep();
+    await commit();
     await write(0, MIB, Buffer.alloc(65536, "second"));
-    await keep();
+    await commit();
     await write(0, 0, Buffer.alloc(65536, "third"));
-    await keep();
+    await commit();
     expect((await store.verify(() => undefined)).badPoints).toEqual([]);
     await store.close();
-    const layer = join(folder, "layers", "0001-0000000001.qcow2");
+    const layer = join(storeDirectory, "layers", "0001-0000000001.qcow2");
     const bytes = readFileSync(layer);
     bytes.write("FIRST", bytes.indexOf("firstfirst"));
     writeFileSync(layer, bytes);
@@ -371,14 +371,14 @@ describe("a store", () => {
   test("finds damage to hourly and daily points from before its first verification", async () => {
     await openStore({ retention: { ...optionsOf().retention, hourlyMs: 24 * 60 * MINUTE_MS } });
     await write(0, 0, Buffer.alloc(65536, "first"));
-    await waitForHashes(await keep());
+    await waitForHashes(await commit());
     await write(0, MIB, Buffer.alloc(65536, "passing")); // Its point is merged into the next hourly one.
-    await keep();
+    await commit();
     uptimeMs += 60 * MINUTE_MS;
     await write(0, 0, randomBytes(65536));
-    const hourly = await keep();
+    const hourly = await commit();
     uptimeMs += 5 * MINUTE_MS;
-    const newest = await keep();
+    const newest = await commit();
     await waitForHashes(hourly);
     await store.close();
     damage("first");
@@ -395,47 +395,47 @@ describe("a store", () => {
   test("does not mistake a disk that has grown for a damaged one", async () => {
     await openStore();
     await write(1, MIB, randomBytes(512));
-    await keep();
+    await commit();
     await store.setDisks([
       { id: "root", bytes: 4 * MIB },
       { id: "data", bytes: 2 * MIB },
     ]);
     uptimeMs += 2 * MINUTE_MS;
-    await keep();
+    await commit();
     await store.verify(() => undefined);
     uptimeMs += MINUTE_MS;
-    await keep();
-    await store.tidy();
+    await commit();
+    await store.compact();
     expect(numbers()).toEqual([3, 2]);
     expect((await store.verify(() => undefined)).badPoints).toEqual([]);
   });
 
   test("keeps its disks and points when a disk change fails", async () => {
     await openStore();
-    await keepMany(1);
+    await commitMany(1);
     const root = { id: "root", bytes: 8 * MIB };
     expect(await refusalOf(store.setDisks([{ id: "root", bytes: 2 ** 52 }]))).toEqual(textWith("StoreOptions"));
-    const blocker = join(folder, "layers", "0003-0000000002.qcow2");
+    const blocker = join(storeDirectory, "layers", "0003-0000000002.qcow2");
     mkdirSync(blocker);
     expect(await refusalOf(store.setDisks([root, { id: "more", bytes: MIB }]))).toMatch(/^StoreBroken/);
     await store.close();
     rmSync(blocker, { recursive: true });
     await openStore();
     expect(store.disks).toEqual(optionsOf().disks);
-    await keepMany(1);
+    await commitMany(1);
     expect(await listChanged()).toEqual([]);
   });
 
   test("opens although its record names sizes that no layer can have", async () => {
     await openStore();
-    await keepMany(1);
+    await commitMany(1);
     await store.close();
     editRecord(`"bytes": ${4 * MIB}`, `"bytes": ${2 ** 52}`);
     editRecord('"disks": [', `"disks": [{ "id": "more", "bytes": ${2 ** 52}, "chain": 7 },`);
     await openStore();
     expect(await listChanged()).toEqual([]);
     expect(await store.setDisks(optionsOf().disks ?? [])).toEqual([]);
-    await keepMany(1);
+    await commitMany(1);
     expect(await listChanged()).toEqual([]);
   });
 
@@ -446,8 +446,8 @@ describe("a store", () => {
     await openStore();
     await store.setDisks(store.disks, true);
     await write(1, 0, randomBytes(4096));
-    await keepMany(7);
-    await store.tidy();
+    await commitMany(7);
+    await store.compact();
     await store.close();
     await openStore();
     expect(numbers()).not.toContain(1);
@@ -460,48 +460,48 @@ describe("a store", () => {
     writeFileSync(keyFile, randomBytes(48).toString("base64"));
     await openStore({ keyFile });
     await write(0, 0, Buffer.alloc(65536, "plain text"));
-    await keepMany(9);
-    await store.tidy();
+    await commitMany(9);
+    await store.compact();
     expect(await listChanged()).toEqual([]);
     const number = numbers()[0] ?? 0;
-    const files = readdirSync(join(folder, "layers"));
-    expect(files.filter((file) => readFileSync(join(folder, "layers", file)).includes("plain text"))).toEqual([]);
-    const manifest = readFileSync(join(folder, "points", `${String(number).padStart(10, "0")}.json`), "utf8");
+    const files = readdirSync(join(storeDirectory, "layers"));
+    expect(files.filter((file) => readFileSync(join(storeDirectory, "layers", file)).includes("plain text"))).toEqual([]);
+    const manifest = readFileSync(join(storeDirectory, "points", `${String(number).padStart(10, "0")}.json`), "utf8");
     const { layer } =
       (JSON.parse(manifest) as { readonly disks: readonly { readonly layer: string }[] }).disks[0] ?? {};
     const image = `driver=qcow2,encrypt.key-secret=twinrun-vault,file.filename=${layer ?? ""}`;
     const secret = `secret,id=twinrun-vault,file=${keyFile}`;
     const out = join(directory, "out.raw");
     const args = ["convert", "-U", "-O", "raw", "--object", secret, "--image-opts", image, out];
-    execFileSync("qemu-img", args, { cwd: join(folder, "layers") });
-    expect(readFileSync(out).equals(kept.get(number)?.[0] ?? Buffer.alloc(0))).toBe(true);
+    execFileSync("qemu-img", args, { cwd: join(storeDirectory, "layers") });
+    expect(readFileSync(out).equals(stored.get(number)?.[0] ?? Buffer.alloc(0))).toBe(true);
     await store.close();
 
-    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toEqual(textWith("StoreKey"));
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf()))).toEqual(textWith("StoreKey"));
     writeFileSync(keyFile, randomBytes(48).toString("base64"));
-    expect(await refusalOf(GuestStore.open(folder, optionsOf({ keyFile })))).toEqual(textWith("StoreKey"));
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ keyFile })))).toEqual(textWith("StoreKey"));
     writeFileSync(keyFile, "short");
-    expect(await refusalOf(GuestStore.open(folder, optionsOf({ keyFile })))).toMatch(/^StoreKey: .*32 characters/);
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ keyFile })))).toMatch(/^StoreKey: .*32 characters/);
   }, 180_000);
 
   test("refuses invalid requests with a remedy", async () => {
-    expect(await refusalOf(GuestStore.open(folder, optionsOf({ disks: undefined })))).toEqual(textWith());
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ disks: undefined })))).toEqual(textWith());
     await openStore();
-    await keep();
+    await commit();
     expect(await refusalOf(store.write(0, 100, Buffer.alloc(512)))).toEqual(textWith("BadRange", "root", "512"));
     expect(await refusalOf(store.write(1, MIB, Buffer.alloc(1024)))).toMatch(/^BadRange/);
     expect(await refusalOf(store.openPoint(7))).toMatch(/^NoSuchPoint/);
-    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toEqual(textWith("StoreInUse"));
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf()))).toEqual(textWith("StoreInUse"));
     await store.close();
-    expect(await refusalOf(GuestStore.open(folder, optionsOf({ guest: "other" })))).toEqual(
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ guest: "other" })))).toEqual(
       textWith("StoreOptions", "other"),
     );
-    const point = join(folder, "points", "0000000001.json");
+    const point = join(storeDirectory, "points", "0000000001.json");
     const text = readFileSync(point, "utf8");
     writeFileSync(point, text.replace('"version": 1', '"version": 2'));
-    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toEqual(textWith("StoreUnreadable", "2"));
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf()))).toEqual(textWith("StoreUnreadable", "2"));
     writeFileSync(point, text.slice(0, 100));
-    expect(await refusalOf(GuestStore.open(folder, optionsOf()))).toEqual(textWith("StoreUnreadable"));
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf()))).toEqual(textWith("StoreUnreadable"));
     writeFileSync(point, text);
     await openStore();
     expect(await listChanged()).toEqual([]);
@@ -509,50 +509,50 @@ describe("a store", () => {
 });
 
 test("[vault-volume-full] a full volume loses no point, and accepts new ones as soon as it has space", async () => {
-  mkdirSync(folder);
-  execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m", "tmpfs", folder]);
+  mkdirSync(storeDirectory);
+  execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m", "tmpfs", storeDirectory]);
   try {
     await openStore({ reserveBytes: 6 * MIB });
     await write(0, 0, randomBytes(4 * MIB));
-    await keep();
-    writeFileSync(join(folder, "other"), Buffer.alloc(11 * MIB));
+    await commit();
+    writeFileSync(join(storeDirectory, "other"), Buffer.alloc(11 * MIB));
     const before = disks.map((disk) => Buffer.from(disk));
     const refusal = await refusalOf(
       (async () => {
         for (;;) {
           await write(0, 0, randomBytes(4 * MIB));
-          await keep();
+          await commit();
         }
       })(),
     );
     expect(refusal).toEqual(textWith("StoreFull", varying(/\d+/)));
     expect(await refusalOf(store.write(0, 0, Buffer.alloc(512)))).toBe(refusal);
-    expect((await store.room()).freeBytes).toBe(0);
+    expect((await store.usage()).freeBytes).toBe(0);
     expect(await listChanged()).toEqual([]);
-    expect(areEqual(kept.get(1), before)).toBe(true);
-    rmSync(join(folder, "other"));
+    expect(areEqual(stored.get(1), before)).toBe(true);
+    rmSync(join(storeDirectory, "other"));
     await store.begin();
     await write(0, 0, randomBytes(4 * MIB));
-    await keep();
+    await commit();
     expect(await listChanged()).toEqual([]);
-    expect(statSync(join(folder, "store.json")).size).toBeGreaterThan(0);
+    expect(statSync(join(storeDirectory, "store.json")).size).toBeGreaterThan(0);
     await store.close();
   } finally {
-    execFileSync("umount", ["--lazy", folder]);
+    execFileSync("umount", ["--lazy", storeDirectory]);
   }
 });
 
 test("opens after a loss of power that left an open layer with the size of the empty one that it is a copy of", () =>
   onVolume(24, async () => {
     await openStore({ reserveBytes: 0 });
-    await keepMany(1);
+    await commitMany(1);
     await store.close();
-    const path = join(folder, "layers", "0001-0000000002.qcow2");
+    const path = join(storeDirectory, "layers", "0001-0000000002.qcow2");
     const layer = readFileSync(path);
-    readFileSync(join(folder, "empty.qcow2")).copy(layer, 0, 0, 32);
+    readFileSync(join(storeDirectory, "empty.qcow2")).copy(layer, 0, 0, 32);
     writeFileSync(path, layer);
     await openStore({ reserveBytes: 0 });
-    await keepMany(1);
+    await commitMany(1);
     expect(numbers()).toEqual([2, 1]);
     expect(await listChanged()).toEqual([]);
   }));
@@ -563,21 +563,21 @@ describe("a nearly full volume", () => {
   /** Commits a point with 3 MiB of new data, and two small ones. Then lets all expire, with one MiB free. */
   async function expireLargePoint(): Promise<void> {
     await write(0, MIB, randomBytes(3 * MIB));
-    await keep();
-    await keepMany(2);
-    await store.tidy();
+    await commit();
+    await commitMany(2);
+    await store.compact();
     await leaveFree(MIB);
     uptimeMs += 60 * MINUTE_MS;
-    await store.makeRoom();
+    await store.reclaimSpace();
   }
 
   test("[vault-nearly-full] merges what fits, also behind points that do not", () =>
     onVolume(24, async () => {
       await openStore(options);
-      await keep();
+      await commit();
       await expireLargePoint();
       expect(numbers()).toEqual([4, 3, 1]);
-      expect(readdirSync(join(folder, "layers"))).toHaveLength(2 * 4);
+      expect(readdirSync(join(storeDirectory, "layers"))).toHaveLength(2 * 4);
       expect(await listChanged()).toEqual([]);
     }));
 
@@ -585,10 +585,10 @@ describe("a nearly full volume", () => {
     onVolume(24, async () => {
       await openStore(options);
       await write(0, MIB, randomBytes(3 * MIB));
-      await keep();
+      await commit();
       await expireLargePoint();
       expect(numbers()).toEqual([4, 3]);
-      expect((await store.room()).freeBytes).toBeGreaterThan(3 * MIB);
+      expect((await store.usage()).freeBytes).toBeGreaterThan(3 * MIB);
       expect(await listChanged()).toEqual([]);
     }));
 

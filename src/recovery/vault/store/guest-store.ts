@@ -7,7 +7,7 @@
  * - When a courier connects, call `setDisks` with the disks of its hello (a no-op if unchanged), then `begin`. Send it
  *   `basePoint` as the newest point; without one it compares hashes.
  * - Writes are applied in call order. The data must not change after the call. `write` and `zero` resolve when the
- *   buffer has capacity, so a failed write is reported by a later call: at the latest by `keep`, which then commits
+ *   buffer has capacity, so a failed write is reported by a later call: at the latest by `commit`, which then commits
  *   nothing.
  * - After a failure `begin` starts over, except after StoreBroken: then close the store and reopen it.
  * - A guest on overlays of an encrypted store is started in the store's `layers` directory, with
@@ -18,21 +18,21 @@
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { openChecksums } from "./checksums.ts";
 import { FreeSpace, growthPerDay } from "./free-space.ts";
-import { Housekeeping } from "./compaction.ts";
+import { Compactor } from "./compaction.ts";
 import { type StoredPoint, type NewPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
 import { checkRange, type OpenDisk, splitZeros } from "./open-disk.ts";
 import { PointFiles, readPointManifests } from "./point-files.ts";
-import { moveLayers, type PointManifest, type StoreRecord, toKeptPoint } from "./point-manifest.ts";
+import { moveLayers, type PointManifest, type StoreRecord, toStoredPoint } from "./point-manifest.ts";
 import { checkRetention, decideTier, type Retention } from "./retention.ts";
 import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
-import { type PassStep, StorageDaemon } from "./storage-daemon.ts";
+import { type StoreStepHook, StorageDaemon } from "./storage-daemon.ts";
 import { StoreLayers, throwFirst, VOLATILE_BYTES_MAX, type WriteHold } from "./store-layers.ts";
-import { provideStoreRecord, withPossibleSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
+import { ensureStoreRecord, withValidDiskSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
 import { type ChainDamage, verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
-import { type DiskFile, followerOf, type PointOverlay, rebaseOverlays, type WrittenOverlays } from "./overlay-files.ts";
+import { type DiskFile, topOverlayOf, type PointOverlay, rebaseOverlays, type WrittenOverlays } from "./overlay-files.ts";
 import { rethrow, toStoreFailure } from "./store-errors.ts";
 import { openPointReader, type PointReader, type ReaderOptions, type StoreContents } from "./point-reader.ts";
 import { createPointOverlays, importOverlays } from "./point-overlays.ts";
@@ -59,10 +59,10 @@ export type StoreOptions = {
   /** Called when a reader finds damage. The read fails when this has resolved. */
   readonly onDamage?: ((damage: ChainDamage, store: GuestStore) => Promise<void>) | undefined;
   readonly log: Log;
-  readonly passStep?: PassStep | undefined;
+  readonly onStep?: StoreStepHook | undefined;
 };
 
-export type StoreRoom = {
+export type StoreUsage = {
   /** The space for new points, without the reserves for merges and starts. */
   readonly freeBytes: number;
   /** The size of this guest's points. */
@@ -75,11 +75,11 @@ export class GuestStore {
   readonly #directory: string;
   readonly #options: StoreOptions;
   readonly #time: StoreTime;
-  readonly #room: FreeSpace;
+  readonly #space: FreeSpace;
   readonly #layers: StoreLayers;
   readonly #points: PointFiles;
   #record: StoreRecord;
-  readonly #housekeeping: Housekeeping;
+  readonly #compactor: Compactor;
   readonly #contents: StoreContents;
   /** The error with which writes are refused until {@link begin}. */
   #refusal: VaultStoreFailure | undefined;
@@ -95,20 +95,20 @@ export class GuestStore {
     this.#record = parts.record;
     this.#options = options;
     this.#time = options.time ?? systemTime();
-    this.#room = new FreeSpace(parts.directory, options.reserveBytes);
-    const { retention, log, passStep = passNothing, isNeeded = () => false, isOverlayOpen = () => false } = options;
-    this.#housekeeping = new Housekeeping({
+    this.#space = new FreeSpace(parts.directory, options.reserveBytes);
+    const { retention, log, onStep = ignoreStep, isNeeded = () => false, isOverlayOpen = () => false } = options;
+    this.#compactor = new Compactor({
       ...parts,
-      room: this.#room,
+      space: this.#space,
       retention,
       isNeeded,
       isOverlayOpen,
       log,
-      passStep,
+      onStep,
     });
     this.#contents = {
       ...parts,
-      housekeeping: this.#housekeeping,
+      compactor: this.#compactor,
       onDamage: (damage) => options.onDamage?.(damage, this),
     };
   }
@@ -119,20 +119,20 @@ export class GuestStore {
    */
   static async open(directory: string, options: StoreOptions): Promise<GuestStore> {
     checkRetention(options.retention);
-    const { record: written, keyFile } = await provideStoreRecord(directory, options).catch(rethrow);
+    const { record: written, keyFile } = await ensureStoreRecord(directory, options).catch(rethrow);
     const daemon = await StorageDaemon.start(directory, keyFile);
     try {
       const points = await PointFiles.open(directory);
       const found = await findLayers(directory, written.disks, points.all);
-      const record = await withPossibleSizes(directory, written, found.chains);
+      const record = await withValidDiskSizes(directory, written, found.chains);
       for (const { number, disks } of points.all) {
         if (disks.some(({ layer }) => found.moved.has(layer))) {
           await points.change(number, (point) => moveLayers(point, found.moved));
         }
       }
       await openChecksums(directory, points.all);
-      const { log, passStep = passNothing } = options;
-      const layers = new StoreLayers({ directory, keyFile, log, passStep }, daemon);
+      const { log, onStep = ignoreStep } = options;
+      const layers = new StoreLayers({ directory, keyFile, log, onStep }, daemon);
       await layers.open(found, record.disks, points.all.at(-1)?.number ?? 0);
       return new GuestStore({ directory, layers, points, record }, options);
     } catch (error) {
@@ -143,12 +143,12 @@ export class GuestStore {
 
   /** The points of a store that need not be open, the newest first. */
   static async readPoints(directory: string): Promise<readonly StoredPoint[]> {
-    return (await readPointManifests(directory)).map(toKeptPoint).reverse();
+    return (await readPointManifests(directory)).map(toStoredPoint).reverse();
   }
 
   /** The points, the newest first. */
   get points(): readonly StoredPoint[] {
-    return this.#points.all.map(toKeptPoint).reverse();
+    return this.#points.all.map(toStoredPoint).reverse();
   }
 
   /** The base of new writes: the newest point. Undefined without one, or if a disk has started a new chain since. */
@@ -156,7 +156,7 @@ export class GuestStore {
     const newest = this.#points.all.at(-1);
     const chains = newest?.disks.map(({ layer }) => parseLayerFile(layer)?.chain) ?? [];
     return newest !== undefined && this.#record.disks.every(({ chain }) => chains.includes(chain))
-      ? toKeptPoint(newest)
+      ? toStoredPoint(newest)
       : undefined;
   }
 
@@ -171,16 +171,16 @@ export class GuestStore {
 
   /**
    * Prepares for a courier that starts to send the changes since the newest point, and clears earlier write errors.
-   * `isOther` means that another courier sent before, so what was written since that point is dropped. Without a point
+   * `hasSenderChanged` means that another courier sent before, so what was written since that point is dropped. Without a point
    * it stays, because then both sides' hashes are compared.
    */
-  begin(isOther = false): Promise<void> {
-    return this.#inTurn(async () => {
+  begin(hasSenderChanged = false): Promise<void> {
+    return this.#enqueue(async () => {
       for (const { writes } of this.#layers.disks) {
         (await writes.barrier())();
-        writes.forget();
+        writes.clearFailure();
       }
-      if (isOther && this.#points.all.length > 0) {
+      if (hasSenderChanged && this.#points.all.length > 0) {
         await this.#layers.dropWritten();
       }
       this.#refusal = undefined;
@@ -191,15 +191,15 @@ export class GuestStore {
   async write(disk: number, offset: number, data: Buffer): Promise<void> {
     const open = this.#openDisk(disk);
     open.write(offset, data);
-    if (!this.#room.take(data.length + TABLE_SLICE_BYTES)) {
-      await this.#checkRoom();
+    if (!this.#space.consume(data.length + TABLE_SLICE_BYTES)) {
+      await this.#checkSpace();
     }
     this.#unsizedBytes += data.length;
     if (this.#unsizedBytes >= VOLATILE_BYTES_MAX / 8) {
       this.#unsizedBytes = 0;
-      await this.#inTurn(() => this.#layers.secureLargeLayers());
+      await this.#enqueue(() => this.#layers.persistLargeLayers());
     }
-    await open.writes.room();
+    await open.writes.awaitCapacity();
   }
 
   /** Resolves when the write buffer has capacity. */
@@ -208,10 +208,10 @@ export class GuestStore {
     checkRange(open, offset, bytes);
     for (const part of splitZeros({ offset, bytes })) {
       this.#openDisk(disk).zero(part.offset, part.bytes);
-      if (!this.#room.take(part.tableBytes)) {
-        await this.#checkRoom();
+      if (!this.#space.consume(part.tableBytes)) {
+        await this.#checkSpace();
       }
-      await open.writes.room();
+      await open.writes.awaitCapacity();
     }
   }
 
@@ -222,13 +222,13 @@ export class GuestStore {
   }
 
   /** Commits a point and resolves when it is durable. Writes requested meanwhile belong to the next point. */
-  async keep(point: NewPoint): Promise<StoredPoint> {
+  async commit(point: NewPoint): Promise<StoredPoint> {
     this.#throwRefusal();
     const hold = this.#layers.holdWrites();
-    return this.#inTurn(() => this.#keep(point, hold)).finally(hold.release);
+    return this.#enqueue(() => this.#commit(point, hold)).finally(hold.release);
   }
 
-  async noteTest(point: number, result: PointTest): Promise<void> {
+  async recordTest(point: number, result: PointTest): Promise<void> {
     await this.#points.change(point, (manifest) => ({ ...manifest, test: result })).catch(rethrow);
   }
 
@@ -237,7 +237,7 @@ export class GuestStore {
    * shrank, or all of them with `isRenewed`. Points keep the disks that they have.
    */
   setDisks(disks: readonly StoredDisk[], isRenewed = false): Promise<readonly string[]> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       const record = withStoredDisks(isRenewed ? { ...this.#record, disks: [] } : this.#record, disks);
       const old = this.#record;
       if (JSON.stringify(record.disks) !== JSON.stringify(old.disks)) {
@@ -256,8 +256,8 @@ export class GuestStore {
       await this.#layers.setDisks(record.disks);
       await writeStoreRecord(this.#directory, record);
     } catch (error) {
-      const says = `the disks were not changed: ${String(error)}; check the store's volume, then open the store again`;
-      this.#refusal = new VaultStoreFailure("StoreBroken", says, error);
+      const message = `the disks were not changed: ${String(error)}; check the store's volume, then open the store again`;
+      this.#refusal = new VaultStoreFailure("StoreBroken", message, error);
       throw this.#refusal;
     }
     this.#record = record;
@@ -270,33 +270,33 @@ export class GuestStore {
 
   /** Call it before QEMU opens existing overlays of this point, once `isOverlayOpen` is true for them. */
   async prepareOverlays(point: number): Promise<void> {
-    const release = await this.#housekeeping.hold(point).catch(rethrow);
+    const release = await this.#compactor.hold(point).catch(rethrow);
     await rebaseOverlays(this.#directory, this.#points.find(point)).catch(rethrow).finally(release);
   }
 
   /**
    * Creates overlay files to boot from, so the point stays as it is. Retention keeps it for as long as the files exist.
    */
-  makeOverlays(point: number, directory: string): Promise<readonly PointOverlay[]> {
+  createOverlays(point: number, directory: string): Promise<readonly PointOverlay[]> {
     return createPointOverlays(this.#contents, point, directory);
   }
 
-  /** Creates files on top of those of {@link makeOverlays}, for a live snapshot. */
-  async followOverlays(overlays: readonly DiskFile[]): Promise<readonly DiskFile[]> {
-    const followers = overlays.map(({ id, path }) => ({ id, path: followerOf(path), below: path }));
-    for (const { path, below } of followers) {
-      await this.#layers.makeFollower(path, below).catch(rethrow);
+  /** Creates files on top of those of {@link createOverlays}, for a live snapshot. */
+  async stackOverlays(overlays: readonly DiskFile[]): Promise<readonly DiskFile[]> {
+    const topOverlays = overlays.map(({ id, path }) => ({ id, path: topOverlayOf(path), below: path }));
+    for (const { path, below } of topOverlays) {
+      await this.#layers.createTopOverlay(path, below).catch(rethrow);
     }
-    return followers.map(({ id, path }) => ({ id, path }));
+    return topOverlays.map(({ id, path }) => ({ id, path }));
   }
 
   /**
    * Creates a point from overlays that are no longer written to. Drops the data and the disk changes that a courier has
    * sent since the newest point.
    */
-  async keepOverlays(written: WrittenOverlays, point: Omit<NewPoint, "bytes">): Promise<StoredPoint> {
+  async commitOverlays(written: WrittenOverlays, point: Omit<NewPoint, "bytes">): Promise<StoredPoint> {
     const newest = this.#points.all.at(-1);
-    const release = await this.#housekeeping.hold(newest?.number ?? written.base).catch(rethrow);
+    const release = await this.#compactor.hold(newest?.number ?? written.base).catch(rethrow);
     try {
       await this.begin(true);
       await this.setDisks(this.#points.find(written.base).disks);
@@ -304,7 +304,7 @@ export class GuestStore {
       for (const disk of this.#layers.disks) {
         bytes += await importOverlays(this.#contents, disk, written);
       }
-      return await this.keep({ ...point, bytes });
+      return await this.commit({ ...point, bytes });
     } catch (error) {
       throw toStoreFailure(error);
     } finally {
@@ -313,19 +313,19 @@ export class GuestStore {
   }
 
   /** Merges expired points. Also runs automatically after each commit, concurrently with writes. */
-  async tidy(): Promise<void> {
-    await this.#housekeeping.run().catch(rethrow);
+  async compact(): Promise<void> {
+    await this.#compactor.run().catch(rethrow);
   }
 
   /**
    * Merges all that has expired by now. Otherwise points age only when newer ones come, for which there may be no space.
    */
-  async makeRoom(): Promise<void> {
-    await this.#housekeeping.run(readRunTime(this.#time, this.#points.all.at(-1)).ranMs).catch(rethrow);
+  async reclaimSpace(): Promise<void> {
+    await this.#compactor.run(readRunTime(this.#time, this.#points.all.at(-1)).ranMs).catch(rethrow);
   }
 
-  async room(): Promise<StoreRoom> {
-    const { freeBytes } = await this.#room.measure();
+  async usage(): Promise<StoreUsage> {
+    const { freeBytes } = await this.#space.measure();
     const usedBytes = await this.#layers.storedBytes();
     return { freeBytes: Math.max(0, freeBytes), usedBytes, growthBytesPerDay: growthPerDay(this.#points.all) };
   }
@@ -336,7 +336,7 @@ export class GuestStore {
     if (newest === undefined) {
       return { readBytes: 0, badPoints: [], damage: [] };
     }
-    const release = await this.#housekeeping.hold(newest.number);
+    const release = await this.#compactor.hold(newest.number);
     try {
       const points = this.#points.all.filter(({ number }) => number <= newest.number);
       return await verifyPoints(this.#directory, points, { layers: this.#layers, onProgress });
@@ -354,19 +354,19 @@ export class GuestStore {
   }
 
   async #close(): Promise<void> {
-    await this.#housekeeping.end(); // First, because a point may be waiting for merges.
+    await this.#compactor.stop(); // First, because a point may be waiting for merges.
     await this.#lastChange;
     await Promise.all(this.#layers.disks.map(({ writes }) => writes.barrier()));
     this.#refusal ??= new VaultStoreFailure("StoreBroken", "the store is closed; open it again");
-    await this.#housekeeping.end(); // That point has started another pass.
+    await this.#compactor.stop(); // That point has started another pass.
     await this.#layers.close();
   }
 
-  async #keep(point: NewPoint, hold: WriteHold): Promise<StoredPoint> {
-    await this.#housekeeping.admitPoint();
-    await this.#checkRoom();
+  async #commit(point: NewPoint, hold: WriteHold): Promise<StoredPoint> {
+    await this.#compactor.admitPoint();
+    await this.#checkSpace();
     const number = this.#layers.nextNumber;
-    const disks = await this.#layers.cut(hold);
+    const disks = await this.#layers.snapshot(hold);
     const all = this.#points.all;
     const ran = readRunTime(this.#time, all.at(-1));
     const times = { at: new Date(point.atMs).toISOString(), keptAt: new Date(this.#time.wallMs()).toISOString() };
@@ -387,12 +387,12 @@ export class GuestStore {
     };
     await this.#points.add(manifest).catch((error: unknown) => {
       // Its layers are already sealed: only reopening the store assigns them to the next point again.
-      const says = `point ${manifest.number} was not written: ${String(error)}; check the store's volume`;
-      throw new VaultStoreFailure("StoreBroken", says, error);
+      const message = `point ${manifest.number} was not written: ${String(error)}; check the store's volume`;
+      throw new VaultStoreFailure("StoreBroken", message, error);
     });
-    await this.#options.passStep?.("pointKept");
-    this.#housekeeping.start();
-    return toKeptPoint(manifest);
+    await this.#options.onStep?.("pointKept");
+    this.#compactor.start();
+    return toStoredPoint(manifest);
   }
 
   #openDisk(disk: number): OpenDisk {
@@ -415,19 +415,19 @@ export class GuestStore {
     }
   }
 
-  #inTurn<Result>(change: () => Promise<Result>): Promise<Result> {
+  #enqueue<Result>(change: () => Promise<Result>): Promise<Result> {
     const done = this.#lastChange.then(change).catch(rethrow);
     this.#lastChange = done.catch(() => undefined);
     return done;
   }
 
   /** Throws StoreFull when even merging frees no space. */
-  async #checkRoom(): Promise<void> {
-    if ((await this.#room.measure()).freeBytes > 0) {
+  async #checkSpace(): Promise<void> {
+    if ((await this.#space.measure()).freeBytes > 0) {
       return;
     }
-    await this.makeRoom();
-    const { freeBytes, reserveBytes } = await this.#room.measure();
+    await this.reclaimSpace();
+    const { freeBytes, reserveBytes } = await this.#space.measure();
     if (freeBytes <= 0) {
       const locked = this.points.flatMap(({ lockedUntil }) => lockedUntil ?? []).sort()[0];
       this.#refusal = new VaultStoreFailure(
@@ -447,4 +447,4 @@ type StoreParts = {
   readonly record: StoreRecord;
 };
 
-const passNothing: PassStep = () => Promise.resolve();
+const ignoreStep: StoreStepHook = () => Promise.resolve();

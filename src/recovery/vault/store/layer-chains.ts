@@ -41,14 +41,14 @@ export function arrangeLayers({ layers, points, currentChains }: FoundFiles): Ar
   const numbers = new Set([...currentChains, ...named.map(chainOf).filter((chain) => chain !== undefined)]);
   const moved = new Map<string, string>();
   const chains = [...numbers].map((chain): LayerChain => {
-    const ofChain = named.filter((file) => chainOf(file) === chain);
-    const sealed = listDown(layers, ofChain.at(-1));
-    for (const file of ofChain.filter((each) => !sealed.includes(each))) {
-      const place = listDown(layers, file).findLast((each) => sealed.includes(each));
-      if (place === undefined || named.includes(place)) {
+    const chainFiles = named.filter((file) => chainOf(file) === chain);
+    const sealed = listBackingChain(layers, chainFiles.at(-1));
+    for (const file of chainFiles.filter((each) => !sealed.includes(each))) {
+      const target = listBackingChain(layers, file).findLast((each) => sealed.includes(each));
+      if (target === undefined || named.includes(target)) {
         throw damaged(file, "is in no chain of layers");
       }
-      moved.set(file, place);
+      moved.set(file, target);
     }
     const top = sealed.at(-1) ?? null;
     const open = [...layers.keys()]
@@ -61,7 +61,7 @@ export function arrangeLayers({ layers, points, currentChains }: FoundFiles): Ar
 }
 
 /** The layer and all below it, the lowest first. */
-function listDown(layers: ReadonlyMap<string, string | null>, top: string | undefined): string[] {
+function listBackingChain(layers: ReadonlyMap<string, string | null>, top: string | undefined): string[] {
   const found: string[] = [];
   for (let file = top ?? null; file !== null;) {
     const below = layers.get(file);

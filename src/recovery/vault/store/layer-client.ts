@@ -32,7 +32,7 @@ export class LayerClient {
 
   /** The data must not change until the write completes. */
   async write(offset: number, data: Buffer): Promise<void> {
-    this.#map?.noteWrite({ offset, bytes: data.length });
+    this.#map?.recordWrite({ offset, bytes: data.length });
     await this.#gate.pass(() => this.#client.write(offset, data));
   }
 

@@ -15,14 +15,14 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** Creates a layer with a qemu-img that fails `failuresCount` times with `words` and is the real one after that. */
-function makeLayer(words: string, failuresCount: number): { readonly said: string; readonly callsCount: number } {
+/** Creates a layer with a qemu-img that fails `failuresCount` times with `message` and is the real one after that. */
+function createLayer(message: string, failuresCount: number): { readonly output: string; readonly callsCount: number } {
   const searchPath = process.env["PATH"] ?? "";
   const calls = join(directory, "calls");
   const script = `#!/bin/sh
 PATH='${searchPath}'
 echo >> '${calls}'
-if [ "$(wc -l < '${calls}')" -le ${failuresCount} ]; then echo 'qemu-img: ${words}' >&2; exit 1; fi
+if [ "$(wc -l < '${calls}')" -le ${failuresCount} ]; then echo 'qemu-img: ${message}' >&2; exit 1; fi
 exec qemu-img "$@"
 `;
   writeFileSync(join(directory, "qemu-img"), script, { mode: 0o755 });
@@ -33,19 +33,19 @@ exec qemu-img "$@"
     env: { ...process.env, PATH: `${directory}:${searchPath}` },
     encoding: "utf8",
   });
-  return { said: stderr, callsCount: readFileSync(calls).length };
+  return { output: stderr, callsCount: readFileSync(calls).length };
 }
 
 test("a layer is created although qemu-img's CPU benchmark fails at first", async () => {
-  expect(makeLayer(timingFailure, 3).callsCount).toBe(4);
+  expect(createLayer(timingFailure, 3).callsCount).toBe(4);
   expect(await readLayerHeader(join(directory, "layer.qcow2"))).toEqual({ bytes: 2 ** 20, backing: null });
 });
 
 test("a CPU benchmark that always fails is reported with qemu-img's message", () => {
-  expect(makeLayer(timingFailure, 1000)).toEqual({ said: expect.stringContaining(timingFailure), callsCount: 30 });
+  expect(createLayer(timingFailure, 1000)).toEqual({ output: expect.stringContaining(timingFailure), callsCount: 30 });
 });
 
 test("any other failure of qemu-img is reported at once", () => {
-  const words = "No space left on device";
-  expect(makeLayer(words, 1)).toEqual({ said: expect.stringContaining(words), callsCount: 1 });
+  const message = "No space left on device";
+  expect(createLayer(message, 1)).toEqual({ output: expect.stringContaining(message), callsCount: 1 });
 });

@@ -53,7 +53,7 @@ export function parseLayerFile(file: string): { readonly chain: number; readonly
  * Returns the backing name for the header of a layer over `file`. QEMU opens an encrypted backing file by itself only
  * if that name gives the key's id.
  */
-export function nameBacking(file: string, isEncrypted: boolean): string {
+export function formatBackingName(file: string, isEncrypted: boolean): string {
   const encrypt = { format: "luks", "key-secret": KEY_ID };
   return isEncrypted
     ? `json:${JSON.stringify({ driver: "qcow2", encrypt, file: { driver: "file", filename: file } })}`
@@ -68,17 +68,17 @@ export const listKeyOptions = (keyFile: string | undefined): readonly string[] =
 export async function readLayerHeader(path: string): Promise<LayerHeader | undefined> {
   const file = await open(path, "r");
   try {
-    const head = Buffer.alloc(HEADER_BYTES);
-    await file.read(head, 0, HEADER_BYTES, 0);
-    const nameAt = Number(head.readBigUInt64BE(8));
-    const nameLength = head.readUInt32BE(16);
-    if (head.readUInt32BE(0) !== MAGIC || nameLength > BACKING_LENGTH_MAX) {
+    const header = Buffer.alloc(HEADER_BYTES);
+    await file.read(header, 0, HEADER_BYTES, 0);
+    const nameAt = Number(header.readBigUInt64BE(8));
+    const nameLength = header.readUInt32BE(16);
+    if (header.readUInt32BE(0) !== MAGIC || nameLength > BACKING_LENGTH_MAX) {
       return undefined;
     }
     const name = Buffer.alloc(nameLength);
     await file.read(name, 0, nameLength, nameAt);
     const backing = LAYER_NAME.exec(name.toString("utf8"))?.[0] ?? null;
-    return { bytes: Number(head.readBigUInt64BE(24)), backing };
+    return { bytes: Number(header.readBigUInt64BE(24)), backing };
   } finally {
     await file.close();
   }
@@ -111,20 +111,20 @@ type SparseFile = {
 
 async function readSparse(path: string): Promise<SparseFile> {
   const all = await readFile(path);
-  const cut = ({ offset, bytes }: DiskPart): Buffer => all.subarray(offset, offset + bytes);
+  const slice = ({ offset, bytes }: DiskPart): Buffer => all.subarray(offset, offset + bytes);
   const blocks = [...splitParts({ offset: 0, bytes: all.length }, EMPTY_BLOCK.length)];
-  const filled = joinParts(blocks.filter((block) => !cut(block).equals(EMPTY_BLOCK)));
-  return { bytes: all.length, runs: filled.map((run) => ({ offset: run.offset, data: Buffer.from(cut(run)) })) };
+  const filled = joinParts(blocks.filter((block) => !slice(block).equals(EMPTY_BLOCK)));
+  return { bytes: all.length, runs: filled.map((run) => ({ offset: run.offset, data: Buffer.from(slice(run)) })) };
 }
 
 export type EmptyLayer = {
   readonly bytes: number;
-  /** The backing name from {@link nameBacking}; null for the first layer of a disk. */
+  /** The backing name from {@link formatBackingName}; null for the first layer of a disk. */
   readonly backing: string | null;
 };
 
 /** Creates new layers of one store. */
-export class LayerMaker {
+export class LayerFactory {
   readonly #directory: string;
   readonly #keyFile: string | undefined;
   #emptyBytes = 0;
@@ -136,8 +136,8 @@ export class LayerMaker {
   }
 
   /** Creates an empty layer at `path`, overwriting any file that is there. */
-  async make(path: string, { bytes, backing }: EmptyLayer): Promise<void> {
-    await this.#provideEmpty(bytes);
+  async create(path: string, { bytes, backing }: EmptyLayer): Promise<void> {
+    await this.#ensureTemplate(bytes);
     const empty = (this.#empty ??= await readSparse(join(this.#directory, EMPTY_FILE)));
     const name = Buffer.from(backing ?? "", "utf8");
     if (name.length > BACKING_LENGTH_MAX) {
@@ -152,21 +152,21 @@ export class LayerMaker {
           done += (await file.write(data, done, data.length - done, offset + done)).bytesWritten;
         }
       }
-      const head = Buffer.alloc(HEADER_BYTES);
-      await file.read(head, 0, HEADER_BYTES, 0);
-      await file.write(name, 0, name.length, Number(head.readBigUInt64BE(8)));
+      const header = Buffer.alloc(HEADER_BYTES);
+      await file.read(header, 0, HEADER_BYTES, 0);
+      await file.write(name, 0, name.length, Number(header.readBigUInt64BE(8)));
       if (backing === null) {
-        head.writeBigUInt64BE(0n, 8);
+        header.writeBigUInt64BE(0n, 8);
       }
-      head.writeUInt32BE(name.length, 16);
-      head.writeBigUInt64BE(BigInt(bytes), 24);
-      await file.write(head, 0, HEADER_BYTES, 0);
+      header.writeUInt32BE(name.length, 16);
+      header.writeBigUInt64BE(BigInt(bytes), 24);
+      await file.write(header, 0, HEADER_BYTES, 0);
     } finally {
       await file.close();
     }
   }
 
-  async #provideEmpty(bytes: number): Promise<void> {
+  async #ensureTemplate(bytes: number): Promise<void> {
     const path = join(this.#directory, EMPTY_FILE);
     if (this.#emptyBytes === 0) {
       this.#emptyBytes = (await readLayerHeader(path).catch(() => undefined))?.bytes ?? 0;
@@ -178,7 +178,7 @@ export class LayerMaker {
     const isEncrypted = this.#keyFile !== undefined;
     // The key is not a guessable password, so it needs no slow derivation.
     const encryption = isEncrypted ? `,encrypt.format=luks,encrypt.key-secret=${KEY_ID},encrypt.iter-time=10` : "";
-    const backing = ["-u", "-F", "qcow2", "-b", nameBacking(layerFile(0, 0), isEncrypted)];
+    const backing = ["-u", "-F", "qcow2", "-b", formatBackingName(layerFile(0, 0), isEncrypted)];
     const options = ["-o", `extended_l2=on${encryption}`];
     await runLayerTool("could not create an empty layer", [
       "create",

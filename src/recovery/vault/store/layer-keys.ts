@@ -36,16 +36,16 @@ export class LayerKeys {
     }
     const file = await open(path, "r+");
     try {
-      const place = await findLuksHeader(file);
-      const headers = place && (await this.#provideHeaders(await readPart(file, place)));
-      if (place === undefined || headers === undefined) {
+      const range = await findLuksHeader(file);
+      const headers = range && (await this.#provideHeaders(await readPart(file, range)));
+      if (range === undefined || headers === undefined) {
         return;
       }
       await beforeWriting();
       const { atime, mtime } = await file.stat();
-      await writeChanges(file, place.offset + BLOCK_BYTES, headers.withBoth.subarray(BLOCK_BYTES));
-      await writeChanges(file, place.offset, headers.withNew.subarray(0, BLOCK_BYTES));
-      await writeChanges(file, place.offset, headers.withNew);
+      await writeChanges(file, range.offset + BLOCK_BYTES, headers.withBoth.subarray(BLOCK_BYTES));
+      await writeChanges(file, range.offset, headers.withNew.subarray(0, BLOCK_BYTES));
+      await writeChanges(file, range.offset, headers.withNew);
       await file.utimes(atime, mtime); // `vault runs` shows it as the time of the VM's last write.
     } finally {
       await file.close();
@@ -84,14 +84,14 @@ const readPart = async (file: FileHandle, { offset, bytes }: DiskPart): Promise<
 
 /** Walks the extensions of the qcow2 header. Undefined for a layer that is not encrypted. */
 async function findLuksHeader(file: FileHandle): Promise<DiskPart | undefined> {
-  const head = await readPart(file, { offset: 0, bytes: BLOCK_BYTES });
-  let at = head.readUInt32BE(HEADER_LENGTH_AT);
-  while (head.readUInt32BE(at) !== 0) {
-    if (head.readUInt32BE(at) === LUKS_EXTENSION) {
-      const bytes = Math.min(Number(head.readBigUInt64BE(at + 16)), LUKS_BYTES_MAX);
-      return { offset: Number(head.readBigUInt64BE(at + 8)), bytes };
+  const header = await readPart(file, { offset: 0, bytes: BLOCK_BYTES });
+  let at = header.readUInt32BE(HEADER_LENGTH_AT);
+  while (header.readUInt32BE(at) !== 0) {
+    if (header.readUInt32BE(at) === LUKS_EXTENSION) {
+      const bytes = Math.min(Number(header.readBigUInt64BE(at + 16)), LUKS_BYTES_MAX);
+      return { offset: Number(header.readBigUInt64BE(at + 8)), bytes };
     }
-    at += 8 + 8 * Math.ceil(head.readUInt32BE(at + 4) / 8);
+    at += 8 + 8 * Math.ceil(header.readUInt32BE(at + 4) / 8);
   }
   return undefined;
 }

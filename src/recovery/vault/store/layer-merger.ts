@@ -16,7 +16,7 @@ import { OpenDisk } from "./open-disk.ts";
 import { type StorageDaemon } from "./storage-daemon.ts";
 
 export type MergeControl = {
-  readonly room: FreeSpace;
+  readonly space: FreeSpace;
   /** Called between chunks of the copy. It cancels the merge by throwing. */
   readonly onProgress: () => Promise<void>;
 };
@@ -94,7 +94,7 @@ export class LayerMerger {
       for (const region of await from.map.listRegions({ offset, bytes: from.bytes - offset })) {
         offset = region.offset;
         const parts = await from.listAllocated(region, Infinity);
-        await control.room.claim(await this.#measureRegion(plan, from.map, region), () =>
+        await control.space.claim(await this.#measureRegion(plan, from.map, region), () =>
           into.copy(from, parts, control.onProgress),
         );
       }

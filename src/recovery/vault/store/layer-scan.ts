@@ -11,9 +11,9 @@ export async function findLayers(
   disks: readonly CurrentDisk[],
   points: readonly PointManifest[],
 ): Promise<ArrangedLayers> {
-  const folder = join(directory, "layers");
-  const files = (await readdir(folder)).filter((file) => parseLayerFile(file) !== undefined);
-  const headers = await Promise.all(files.map((file) => readLayerHeader(join(folder, file))));
+  const layersDirectory = join(directory, "layers");
+  const files = (await readdir(layersDirectory)).filter((file) => parseLayerFile(file) !== undefined);
+  const headers = await Promise.all(files.map((file) => readLayerHeader(join(layersDirectory, file))));
   const layers = new Map(
     files.flatMap((file, index) => {
       const header = headers[index];

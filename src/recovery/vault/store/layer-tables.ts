@@ -44,15 +44,15 @@ export class LayerTables {
   static async read(path: string): Promise<LayerTables> {
     const file = await open(path, "r");
     try {
-      const head = await readAt(file, 0, HEADER.bytes);
-      const count = Math.ceil(Number(head.getBigUint64(HEADER.diskBytesAt)) / REGION_BYTES);
-      const isExtended = (head.getUint8(HEADER.featuresAt) & EXTENDED_L2) !== 0;
-      const isCovered = count <= Math.min(L1_COUNT_MAX, head.getUint32(HEADER.l1CountAt));
-      if (head.getUint32(HEADER.clusterBitsAt) !== CLUSTER_BITS || !isExtended || !isCovered) {
+      const header = await readAt(file, 0, HEADER.bytes);
+      const count = Math.ceil(Number(header.getBigUint64(HEADER.diskBytesAt)) / REGION_BYTES);
+      const isExtended = (header.getUint8(HEADER.featuresAt) & EXTENDED_L2) !== 0;
+      const isCovered = count <= Math.min(L1_COUNT_MAX, header.getUint32(HEADER.l1CountAt));
+      if (header.getUint32(HEADER.clusterBitsAt) !== CLUSTER_BITS || !isExtended || !isCovered) {
         const problem = `${path} is not a qcow2 image with cluster_size=64k and extended_l2=on`;
         throw new VaultStoreFailure("StoreUnreadable", `${problem}; restore the file from a backup of the store`);
       }
-      const l1 = await readAt(file, Number(head.getBigUint64(HEADER.l1At)), count * L1_ENTRY_BYTES);
+      const l1 = await readAt(file, Number(header.getBigUint64(HEADER.l1At)), count * L1_ENTRY_BYTES);
       const positions = new Map<number, number>();
       for (let region = 0; region < count; region++) {
         const at = region * L1_ENTRY_BYTES;
@@ -78,8 +78,8 @@ export class LayerTables {
       return { allocated: [], data: [] };
     }
     if (position % CLUSTER_BYTES !== 0 || !Number.isSafeInteger(position)) {
-      const whole = [{ offset: region * REGION_BYTES, bytes: REGION_BYTES }];
-      return { allocated: whole, data: whole };
+      const fullRegion = [{ offset: region * REGION_BYTES, bytes: REGION_BYTES }];
+      return { allocated: fullRegion, data: fullRegion };
     }
     const file = await open(this.#path, "r");
     const table = await readAt(file, position, CLUSTER_BYTES).finally(() => file.close());

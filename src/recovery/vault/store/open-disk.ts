@@ -16,7 +16,7 @@ const ZERO_HASH = Buffer.alloc(HASH_BYTES);
 const REQUEST_BYTES = 512;
 /** A layer records zeros in its tables, with 16 bytes for 64 KiB. */
 const ZEROS_PER_TABLE_BYTE = 4096;
-const ZEROS_AT_A_TIME = 2 ** 32;
+const ZERO_BATCH_BYTES = 2 ** 32;
 /** QEMU syncs for each changed slice that its table cache evicts. One flush when half of the cache has changed replaces them all. */
 const CHANGED_SLICES_MAX = 128;
 
@@ -39,8 +39,8 @@ export class OpenDisk {
     checkRange(this, offset, data.length);
     for (const part of splitParts({ offset, bytes: data.length }, NBD_REQUEST_BYTES_MAX)) {
       const from = part.offset - offset;
-      const own = data.subarray(from, from + part.bytes);
-      this.writes.add({ ...part, bufferedBytes: part.bytes, run: () => this.#write(part, own) });
+      const chunk = data.subarray(from, from + part.bytes);
+      this.writes.add({ ...part, bufferedBytes: part.bytes, run: () => this.#write(part, chunk) });
     }
   }
 
@@ -59,14 +59,14 @@ export class OpenDisk {
     }
     const span = { offset: first.offset, bytes: last.offset + last.bytes - first.offset };
     const zeros = subtractParts(parts, await from.map.listData(span));
-    const awaitRoom = async (): Promise<void> => {
-      await this.writes.room();
+    const awaitCapacity = async (): Promise<void> => {
+      await this.writes.awaitCapacity();
       this.throwFailure();
       await onProgress?.();
     };
     for (const { offset, bytes } of zeros.flatMap((part) => [...splitZeros(part)])) {
       this.zero(offset, bytes);
-      await awaitRoom();
+      await awaitCapacity();
     }
     for (const { offset, bytes } of subtractParts(parts, zeros).flatMap((part) => [...splitParts(part, READ_BYTES)])) {
       const data = await from.read(offset, bytes);
@@ -75,7 +75,7 @@ export class OpenDisk {
       } else {
         this.write(offset, data);
       }
-      await awaitRoom();
+      await awaitCapacity();
     }
     return parts.reduce((sum, { bytes }) => sum + bytes, 0);
   }
@@ -95,25 +95,25 @@ export class OpenDisk {
 
   /** Hashes granules after all earlier writes have ended. */
   async hash(firstGranule: number, count: number): Promise<Buffer> {
-    const goOn = await this.writes.barrier();
-    goOn();
+    const resume = await this.writes.barrier();
+    resume();
     return hashDiskGranules(this, this.client, firstGranule, count);
   }
 
   async #write(part: DiskPart, data: Buffer): Promise<void> {
     await this.client.write(part.offset, data);
-    await this.#noteChanged(part);
+    await this.#recordChanged(part);
   }
 
   /** Records zeros only over data, so a trim of free space stores nothing. QEMU frees only clusters that are fully zeroed. */
   async #zero(range: DiskPart): Promise<void> {
     for (const part of clipParts(await this.client.map.listData(range), range, CLUSTER_BYTES)) {
       await this.client.zero(part.offset, part.bytes);
-      await this.#noteChanged(part);
+      await this.#recordChanged(part);
     }
   }
 
-  async #noteChanged(part: DiskPart): Promise<void> {
+  async #recordChanged(part: DiskPart): Promise<void> {
     for (const slice of listUnits(part, SLICE_SPAN_BYTES)) {
       this.#changedSlices.add(slice);
     }
@@ -126,7 +126,7 @@ export class OpenDisk {
 
 /** Zeros over data take space, 256 MiB for a TiB. They are written in parts, so that the space can be checked in between. */
 export function* splitZeros(zeros: DiskPart): Generator<DiskPart & { readonly tableBytes: number }> {
-  for (const part of splitParts(zeros, ZEROS_AT_A_TIME)) {
+  for (const part of splitParts(zeros, ZERO_BATCH_BYTES)) {
     yield { ...part, tableBytes: Math.ceil(part.bytes / ZEROS_PER_TABLE_BYTE) };
   }
 }
@@ -160,8 +160,8 @@ export async function hashParts(client: LayerClient, offset: number, bytes: numb
 }
 
 export function checkRange(disk: { readonly id: string; readonly bytes: number }, offset: number, bytes: number): void {
-  const isWhole = offset % SECTOR_BYTES === 0 && bytes % SECTOR_BYTES === 0;
-  if (!isWhole || offset < 0 || bytes <= 0 || offset + bytes > disk.bytes) {
+  const isAligned = offset % SECTOR_BYTES === 0 && bytes % SECTOR_BYTES === 0;
+  if (!isAligned || offset < 0 || bytes <= 0 || offset + bytes > disk.bytes) {
     const range = `${bytes} bytes at ${offset}`;
     throw new VaultStoreFailure(
       "BadRange",

@@ -1,7 +1,7 @@
 /**
  * Write queue of one disk. Writes run concurrently, but overlapping ones run in order, so the last one wins.
  *
- * After a failed write the later ones are dropped, until `forget`.
+ * After a failed write the later ones are dropped, until `clearFailure`.
  */
 import { type DiskPart } from "./disk-parts.ts";
 
@@ -13,7 +13,7 @@ export type OrderedWrite = DiskPart & {
 type Barrier = { readonly reached: () => void };
 
 /** Matches the number of requests that QEMU executes at a time. */
-const AT_A_TIME = 16;
+const CONCURRENCY = 16;
 const BUFFERED_BYTES_MAX = 16 * 1024 * 1024;
 
 export class OrderedWrites {
@@ -21,7 +21,7 @@ export class OrderedWrites {
   #running = new Set<OrderedWrite>();
   #bufferedBytes = 0;
   #failure: unknown;
-  #wakeUps: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
 
   get failure(): unknown {
     return this.#failure;
@@ -35,10 +35,10 @@ export class OrderedWrites {
     }
   }
 
-  async room(): Promise<void> {
+  async awaitCapacity(): Promise<void> {
     while (this.#bufferedBytes > BUFFERED_BYTES_MAX) {
       await new Promise<void>((resolve) => {
-        this.#wakeUps.push(resolve);
+        this.#waiters.push(resolve);
       });
     }
   }
@@ -61,12 +61,12 @@ export class OrderedWrites {
     });
   }
 
-  forget(): void {
+  clearFailure(): void {
     this.#failure = undefined;
   }
 
   #startNext(): void {
-    while (this.#running.size < AT_A_TIME) {
+    while (this.#running.size < CONCURRENCY) {
       const [next] = this.#waiting;
       if (next === undefined) {
         return;
@@ -77,15 +77,15 @@ export class OrderedWrites {
         }
         return;
       }
-      if (this.#isBusy(next)) {
+      if (this.#overlapsRunning(next)) {
         return;
       }
       this.#waiting.shift();
-      void this.#carryOut(next);
+      void this.#execute(next);
     }
   }
 
-  #isBusy({ offset, bytes }: DiskPart): boolean {
+  #overlapsRunning({ offset, bytes }: DiskPart): boolean {
     for (const other of this.#running) {
       if (offset < other.offset + other.bytes && other.offset < offset + bytes) {
         return true;
@@ -94,7 +94,7 @@ export class OrderedWrites {
     return false;
   }
 
-  async #carryOut(write: OrderedWrite): Promise<void> {
+  async #execute(write: OrderedWrite): Promise<void> {
     this.#running.add(write);
     try {
       await write.run();
@@ -116,7 +116,7 @@ export class OrderedWrites {
   #release(bytes: number): void {
     this.#bufferedBytes -= bytes;
     if (this.#bufferedBytes <= BUFFERED_BYTES_MAX) {
-      for (const wakeUp of this.#wakeUps.splice(0)) {
+      for (const wakeUp of this.#waiters.splice(0)) {
         wakeUp();
       }
     }

@@ -2,7 +2,7 @@
 import { open } from "node:fs/promises";
 import { basename, dirname, resolve, sep } from "node:path";
 import { ignoreMissing } from "./durable-files.ts";
-import { nameBacking, readLayerHeader } from "./layer-file.ts";
+import { formatBackingName, readLayerHeader } from "./layer-file.ts";
 import { type PointManifest } from "./point-manifest.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
@@ -19,7 +19,7 @@ export type WrittenOverlays = {
   readonly base: number;
   readonly files: readonly (readonly DiskFile[])[];
   /** The id of a point that already holds all but the last set of files; undefined if there is none. */
-  readonly keptAs?: string | undefined;
+  readonly committedAs?: string | undefined;
 };
 
 /** Offsets in a qcow2 header. */
@@ -33,7 +33,7 @@ const DATA_FILE_FEATURE = 1 << 2;
 const CLUSTER_BYTES = 65_536;
 
 /** The file to which a guest writes after a live snapshot of its overlay. */
-export const followerOf = (overlay: string): string => overlay.replace(/[.]qcow2$/, "+.qcow2");
+export const topOverlayOf = (overlay: string): string => overlay.replace(/[.]qcow2$/, "+.qcow2");
 
 /** Makes the overlays of a point name its present layers. It can be repeated after an interruption. */
 export async function rebaseOverlays(directory: string, { disks, overlays }: PointManifest): Promise<void> {
@@ -42,7 +42,7 @@ export async function rebaseOverlays(directory: string, { disks, overlays }: Poi
     const disk = disks.find((_, index) => basename(path) === `disk-${index}.qcow2`);
     if (disk !== undefined) {
       await setBacking(path, resolve(directory, "layers", disk.layer)).catch(ignoreMissing);
-      await setBacking(followerOf(path), path).catch(ignoreMissing);
+      await setBacking(topOverlayOf(path), path).catch(ignoreMissing);
     }
   }
 }
@@ -50,23 +50,23 @@ export async function rebaseOverlays(directory: string, { disks, overlays }: Poi
 /** A VM that has taken over its QEMU can rewrite its overlay's header, to have the vault open any file as a part of the disk. */
 export async function readSafeHeader(overlay: string): Promise<Buffer> {
   const file = await open(overlay, "r");
-  const { buffer: head } = await file.read(Buffer.alloc(CLUSTER_BYTES), { position: 0 }).finally(() => file.close());
-  if (head.readUInt32BE(VERSION_AT) !== 3 || (head.readUInt8(FEATURES_AT) & DATA_FILE_FEATURE) !== 0) {
+  const { buffer: header } = await file.read(Buffer.alloc(CLUSTER_BYTES), { position: 0 }).finally(() => file.close());
+  if (header.readUInt32BE(VERSION_AT) !== 3 || (header.readUInt8(FEATURES_AT) & DATA_FILE_FEATURE) !== 0) {
     throw foreignHeader(overlay);
   }
-  return head;
+  return header;
 }
 
 /** Throws unless the overlay's header leads to a layer of the store in `directory`, and to no other file. */
 export async function assertOwnBacking(directory: string, overlay: string): Promise<void> {
-  const head = await readSafeHeader(overlay);
+  const header = await readSafeHeader(overlay);
   const below = overlay.replace(/[+][.]qcow2$/, ".qcow2");
   const layer = (await readLayerHeader(overlay))?.backing ?? "none";
   const expected = below === overlay ? resolve(directory, "layers", layer) : below;
-  const at = Number(head.readBigUInt64BE(NAME_OFFSET_AT));
-  const name = head.toString("utf8", at, at + head.readUInt32BE(NAME_LENGTH_AT));
-  const isCutOff = at + head.readUInt32BE(NAME_LENGTH_AT) > head.length;
-  if (isCutOff || name !== nameBacking(expected, head.readUInt32BE(ENCRYPTION_AT) !== 0)) {
+  const at = Number(header.readBigUInt64BE(NAME_OFFSET_AT));
+  const name = header.toString("utf8", at, at + header.readUInt32BE(NAME_LENGTH_AT));
+  const isTruncated = at + header.readUInt32BE(NAME_LENGTH_AT) > header.length;
+  if (isTruncated || name !== formatBackingName(expected, header.readUInt32BE(ENCRYPTION_AT) !== 0)) {
     throw foreignHeader(overlay);
   }
   if (below !== overlay) {
@@ -86,15 +86,15 @@ async function setBacking(path: string, backing: string): Promise<void> {
   }
   const file = await open(path, "r+");
   try {
-    const { buffer: head } = await file.read(Buffer.alloc(ENCRYPTION_AT + 4), { position: 0 });
-    const position = Number(head.readBigUInt64BE(NAME_OFFSET_AT));
-    const { buffer: old } = await file.read(Buffer.alloc(head.readUInt32BE(NAME_LENGTH_AT)), { position });
-    const name = Buffer.from(nameBacking(backing, head.readUInt32BE(ENCRYPTION_AT) !== 0));
+    const { buffer: header } = await file.read(Buffer.alloc(ENCRYPTION_AT + 4), { position: 0 });
+    const position = Number(header.readBigUInt64BE(NAME_OFFSET_AT));
+    const { buffer: old } = await file.read(Buffer.alloc(header.readUInt32BE(NAME_LENGTH_AT)), { position });
+    const name = Buffer.from(formatBackingName(backing, header.readUInt32BE(ENCRYPTION_AT) !== 0));
     if (position > 0 && !name.equals(old)) {
       const { atime, mtime } = await file.stat();
-      head.writeUInt32BE(name.length, NAME_LENGTH_AT);
+      header.writeUInt32BE(name.length, NAME_LENGTH_AT);
       await file.write(name, 0, name.length, position);
-      await file.write(head, NAME_LENGTH_AT, 4, NAME_LENGTH_AT);
+      await file.write(header, NAME_LENGTH_AT, 4, NAME_LENGTH_AT);
       await file.utimes(atime, mtime); // `vault runs` shows it as the time of the guest's last write.
       await file.sync();
     }

@@ -1,16 +1,16 @@
 /** The manifests of a store's points, on disk and cached in memory. Changes are serialized. */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { ignoreMissing, listWholeFiles, removeBroken, removeDurably, writeDurably } from "./durable-files.ts";
+import { ignoreMissing, listCompleteFiles, removeIncompleteFiles, removeDurably, writeDurably } from "./durable-files.ts";
 import { encodeStoreFile, parsePointManifest, pointFile, type PointManifest } from "./point-manifest.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
-const FOLDER = "points";
+const SUBDIRECTORY = "points";
 
 export class PointFiles {
   readonly #directory: string;
   #points: readonly PointManifest[];
-  #last: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
 
   private constructor(directory: string, points: readonly PointManifest[]) {
     this.#directory = directory;
@@ -18,8 +18,8 @@ export class PointFiles {
   }
 
   static async open(directory: string): Promise<PointFiles> {
-    await mkdir(join(directory, FOLDER), { recursive: true, mode: 0o700 });
-    await removeBroken(join(directory, FOLDER));
+    await mkdir(join(directory, SUBDIRECTORY), { recursive: true, mode: 0o700 });
+    await removeIncompleteFiles(join(directory, SUBDIRECTORY));
     return new PointFiles(directory, await readPointManifests(directory));
   }
 
@@ -37,14 +37,14 @@ export class PointFiles {
   }
 
   add(point: PointManifest): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       await this.#write(point);
       this.#points = [...this.#points, point];
     });
   }
 
   change(number: number, changed: (point: PointManifest) => PointManifest): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       const point = changed(this.find(number));
       await this.#write(point);
       this.#points = this.#points.map((each) => (each.number === number ? point : each));
@@ -52,29 +52,29 @@ export class PointFiles {
   }
 
   remove(numbers: readonly number[]): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       this.#points = this.#points.filter(({ number }) => !numbers.includes(number));
-      await removeDurably(numbers.map((number) => join(this.#directory, FOLDER, pointFile(number))));
+      await removeDurably(numbers.map((number) => join(this.#directory, SUBDIRECTORY, pointFile(number))));
     });
   }
 
   async #write(point: PointManifest): Promise<void> {
-    await writeDurably(join(this.#directory, FOLDER, pointFile(point.number)), encodeStoreFile(point));
+    await writeDurably(join(this.#directory, SUBDIRECTORY, pointFile(point.number)), encodeStoreFile(point));
   }
 
-  #inTurn(change: () => Promise<void>): Promise<void> {
-    const done = this.#last.then(change);
-    this.#last = done.catch(() => undefined);
+  #enqueue(change: () => Promise<void>): Promise<void> {
+    const done = this.#queue.then(change);
+    this.#queue = done.catch(() => undefined);
     return done;
   }
 }
 
 /** Reads the manifests, the oldest first. The store may be open elsewhere. */
 export async function readPointManifests(directory: string): Promise<readonly PointManifest[]> {
-  const folder = join(directory, FOLDER);
+  const subdirectory = join(directory, SUBDIRECTORY);
   const points = await Promise.all(
-    (await listWholeFiles(folder)).map(async (file) => {
-      const path = join(folder, file);
+    (await listCompleteFiles(subdirectory)).map(async (file) => {
+      const path = join(subdirectory, file);
       const bytes = await readFile(path).catch(ignoreMissing); // Retention may have removed it meanwhile.
       return bytes === undefined ? [] : [parsePointManifest(bytes, path)];
     }),

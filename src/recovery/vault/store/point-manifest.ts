@@ -31,7 +31,7 @@ import {
   type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
-import { aPointGroup, aPointKind, aPointTest } from "../../../replication/core/journal/recovery-order.ts";
+import { aPointGroup, aPointKind, aPointTest } from "../../../replication/core/journal/recovery-spec.ts";
 import { type StoredPoint } from "./stored-point.ts";
 import { aPointTier } from "./retention.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -95,7 +95,7 @@ export const encodeStoreFile = (content: StoreRecord | PointManifest): string =>
 
 export const pointFile = (number: number): string => `${String(number).padStart(10, "0")}.json`;
 
-export function toKeptPoint(manifest: PointManifest): StoredPoint {
+export function toStoredPoint(manifest: PointManifest): StoredPoint {
   const { number, id, at, keptAt, epoch, kind, group, bytes, lockedForMs, test } = manifest;
   return {
     number,

@@ -12,13 +12,13 @@ import { type PointOverlay, type WrittenOverlays } from "./overlay-files.ts";
 import { rethrow, toStoreFailure } from "./store-errors.ts";
 import { openPointReader, type StoreContents } from "./point-reader.ts";
 
-/** Files over the layer `below`; `top` is that of the newest point, which has all but the last file if `isKept`. */
+/** Files over the layer `below`; `top` is that of the newest point, which has all but the last file if `isCommitted`. */
 type FoundOverlays = {
   readonly base: number;
   readonly paths: readonly string[];
   readonly below: string;
   readonly top: string;
-  readonly isKept: boolean;
+  readonly isCommitted: boolean;
 };
 
 export async function createPointOverlays(
@@ -26,7 +26,7 @@ export async function createPointOverlays(
   point: number,
   directory: string,
 ): Promise<readonly PointOverlay[]> {
-  const release = await store.housekeeping.hold(point).catch(rethrow);
+  const release = await store.compactor.hold(point).catch(rethrow);
   try {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const overlays: PointOverlay[] = [];
@@ -35,7 +35,7 @@ export async function createPointOverlays(
       if (await isFile(path)) {
         throw new VaultStoreFailure("StoreOptions", `${path} already exists; remove it, or choose another directory`);
       }
-      await store.layers.makeOverlay(path, disk);
+      await store.layers.createOverlay(path, disk);
       overlays.push({ id: disk.id, path, format: "qcow2" });
     }
     const paths = overlays.map(({ path }) => path);
@@ -48,27 +48,27 @@ export async function createPointOverlays(
   }
 }
 
-function findOverlays(store: StoreContents, { id }: OpenDisk, { base, files, keptAs }: WrittenOverlays): FoundOverlays {
+function findOverlays(store: StoreContents, { id }: OpenDisk, { base, files, committedAs }: WrittenOverlays): FoundOverlays {
   const below = store.points.find(base).disks.find((disk) => disk.id === id);
   const paths = files.flatMap((disks) => disks.find((disk) => disk.id === id)?.path ?? []);
   if (below === undefined || paths.length < files.length) {
-    const says = `the run has no file for disk ${id}; restore its directory from a backup`;
-    throw new VaultStoreFailure("StoreOptions", says);
+    const message = `the run has no file for disk ${id}; restore its directory from a backup`;
+    throw new VaultStoreFailure("StoreOptions", message);
   }
   const newest = store.points.all.at(-1);
   const top = newest?.disks.find((disk) => disk.id === id)?.layer ?? below.layer;
-  return { base, paths, below: below.layer, top, isKept: keptAs !== undefined && newest?.id === keptAs };
+  return { base, paths, below: below.layer, top, isCommitted: committedAs !== undefined && newest?.id === committedAs };
 }
 
 /** Resolves with the number of bytes copied. */
 export async function importOverlays(store: StoreContents, disk: OpenDisk, written: WrittenOverlays): Promise<number> {
-  const { base, paths, below, top, isKept } = findOverlays(store, disk, written);
+  const { base, paths, below, top, isCommitted } = findOverlays(store, disk, written);
   const all = { offset: 0, bytes: disk.bytes };
-  const since = isKept ? [] : await listChangedParts(store.layers, below, top);
+  const since = isCommitted ? [] : await listChangedParts(store.layers, below, top);
   const isEmpty = parseLayerFile(top)?.chain !== disk.chain;
   const parts = isEmpty || since === undefined ? [all] : [...since];
   await checkParts(store, base, disk.id, parts);
-  for (let count = isKept ? paths.length : 1; count <= paths.length; count += 1) {
+  for (let count = isCommitted ? paths.length : 1; count <= paths.length; count += 1) {
     const { client, end } = await store.layers.exportOverlays(paths.slice(0, count), below);
     parts.push(...(await client.listAllocated(all).finally(end)));
   }

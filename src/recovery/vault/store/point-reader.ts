@@ -2,7 +2,7 @@
 import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
 import { type DiskPart } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
-import { type Housekeeping } from "./compaction.ts";
+import { type Compactor } from "./compaction.ts";
 import { type StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { checkRange, hashDiskGranules } from "./open-disk.ts";
@@ -45,7 +45,7 @@ export type StoreContents = {
   readonly directory: string;
   readonly layers: StoreLayers;
   readonly points: PointFiles;
-  readonly housekeeping: Housekeeping;
+  readonly compactor: Compactor;
   readonly onDamage: (damage: ChainDamage) => Promise<void> | undefined;
 };
 
@@ -56,7 +56,7 @@ export async function openPointReader(
   point: number,
   options: ReaderOptions = {},
 ): Promise<PointReader> {
-  const release = await store.housekeeping.hold(point).catch(rethrow);
+  const release = await store.compactor.hold(point).catch(rethrow);
   const { disks } = store.points.find(point);
   const exports: DiskReader[] = [];
   const close = async (): Promise<void> => {
@@ -138,7 +138,7 @@ async function openReader(
 
 async function reportDamage(store: StoreContents, point: number, finding: DamageFinding): Promise<never> {
   const newest = store.points.all.at(-1)?.number ?? point;
-  const release = await store.housekeeping.hold(newest);
+  const release = await store.compactor.hold(newest);
   const held = store.points.all.filter(({ number }) => number <= newest);
   const damage = await traceDamage(store.layers, held, finding).finally(release);
   await store.onDamage(damage);

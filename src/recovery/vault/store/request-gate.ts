@@ -4,16 +4,16 @@ export class RequestGate {
   #reopened: Promise<unknown> | undefined;
 
   /** Makes the request at once, or when the gate is open again. */
-  async pass<Answer>(request: () => Promise<Answer>): Promise<Answer> {
+  async pass<Result>(request: () => Promise<Result>): Promise<Result> {
     while (this.#reopened !== undefined) {
       await this.#reopened;
     }
-    const answer = request();
-    this.#running.add(answer);
+    const response = request();
+    this.#running.add(response);
     try {
-      return await answer;
+      return await response;
     } finally {
-      this.#running.delete(answer);
+      this.#running.delete(response);
     }
   }
 

@@ -10,7 +10,7 @@ const MINUTE_MS = 60 * SECOND_MS;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 
-type Life = {
+type Simulation = {
   readonly everyMs: number;
   readonly forMs: number;
   /** The first point after each hour shows frozen file systems. */
@@ -19,7 +19,7 @@ type Life = {
 };
 
 /** Commits points at an interval. Returns the final points, and the peak count after a merge. */
-function live({ everyMs, forMs, isFrozenHourly = false, retention: changes }: Life): {
+function simulate({ everyMs, forMs, isFrozenHourly = false, retention: changes }: Simulation): {
   points: AgedPoint[];
   pointsMax: number;
 } {
@@ -62,7 +62,7 @@ describe("the schedule of retention", () => {
     ["5 minutes, for 2 years", 5 * MINUTE_MS, 730 * DAY_MS],
     ["6 hours, for 10 years", 6 * HOUR_MS, 3650 * DAY_MS],
   ])("holds for a point every %s", (_, everyMs, forMs) => {
-    const { points, pointsMax } = live({ everyMs, forMs });
+    const { points, pointsMax } = simulate({ everyMs, forMs });
     const late = everyMs * 1.07;
     expect(pointsMax).toBeLessThanOrEqual(64);
     expect(longestGap(points, { fromMs: 0, toMs: 29 * MINUTE_MS })).toBeLessThanOrEqual(
@@ -74,7 +74,7 @@ describe("the schedule of retention", () => {
   });
 
   test("hourly and daily points are those with frozen file systems, where there are any", () => {
-    const { points, pointsMax } = live({ everyMs: MINUTE_MS, forMs: 30 * DAY_MS, isFrozenHourly: true });
+    const { points, pointsMax } = simulate({ everyMs: MINUTE_MS, forMs: 30 * DAY_MS, isFrozenHourly: true });
     const nowMs = points.at(-1)?.ranMs ?? 0;
     const steps = points.filter(({ ranMs }) => nowMs - ranMs > 31 * MINUTE_MS);
     expect(new Set(steps.map(({ kind }) => kind))).toEqual(new Set(["Application"]));
@@ -86,14 +86,14 @@ describe("the schedule of retention", () => {
   test("guests of a group keep hourly and daily points of the same instants, also if one came later", () => {
     const group = { name: "shop/db", size: 2 };
     const [first, later]: [AgedPoint[], AgedPoint[]] = [[], []];
-    const keep = (points: AgedPoint[], atMs: number, ranMs: number): void => {
+    const commit = (points: AgedPoint[], atMs: number, ranMs: number): void => {
       const point = { ranMs, kind: "Crash", group, at: new Date(atMs).toISOString() } as const;
       points.push({ number: points.length, ...point, ...decideTier(points, point, DEFAULT_RETENTION) });
     };
     for (let atMs = 0; atMs < 5 * DAY_MS; atMs += 50 * SECOND_MS) {
-      keep(first, atMs, atMs + random.between(0, 9_000)); // Transfer delay.
+      commit(first, atMs, atMs + random.between(0, 9_000)); // Transfer delay.
       if (atMs > 100 * MINUTE_MS) {
-        keep(later, atMs, atMs - 100 * MINUTE_MS + random.between(0, 9_000));
+        commit(later, atMs, atMs - 100 * MINUTE_MS + random.between(0, 9_000));
       }
     }
     const listSteps = (points: readonly AgedPoint[]): readonly string[] =>
@@ -123,7 +123,7 @@ describe("the schedule of retention", () => {
   });
 
   test("every point of the last half hour is there while they are few", () => {
-    const { points } = live({ everyMs: 70 * SECOND_MS, forMs: 5 * DAY_MS });
+    const { points } = simulate({ everyMs: 70 * SECOND_MS, forMs: 5 * DAY_MS });
     const nowMs = points.at(-1)?.ranMs ?? 0;
     const recent = points.filter(({ ranMs }) => nowMs - ranMs < 30 * MINUTE_MS).map(({ number }) => number);
     const last = recent.at(-1) ?? 0;
@@ -132,7 +132,7 @@ describe("the schedule of retention", () => {
   });
 
   test("[retention-locked] a shorter schedule does not shorten what is locked already", () => {
-    const { points } = live({ everyMs: 10 * MINUTE_MS, forMs: 9 * DAY_MS });
+    const { points } = simulate({ everyMs: 10 * MINUTE_MS, forMs: 9 * DAY_MS });
     const nowMs = points.at(-1)?.ranMs ?? 0;
     const shorter = { ...DEFAULT_RETENTION, hourlyMs: 0, dailyMs: 0, lockedForMs: 0 };
     const gone = new Set(listExpired(points, shorter, { nowMs, inUseNumber: 0, isFull: false }).flat());
@@ -142,7 +142,7 @@ describe("the schedule of retention", () => {
   });
 
   test("a point that is being read stays, with all older ones", () => {
-    const points = live({ everyMs: 10 * MINUTE_MS, forMs: 3 * DAY_MS }).points;
+    const points = simulate({ everyMs: 10 * MINUTE_MS, forMs: 3 * DAY_MS }).points;
     const later = { nowMs: 400 * DAY_MS, inUseNumber: 0, isFull: true };
     const numbers = points.map(({ number }) => number);
     expect(listExpired(points, DEFAULT_RETENTION, later).flat()).toEqual(numbers.slice(0, -2));

@@ -14,17 +14,17 @@
  * Weekly and monthly points are the first daily points of calendar weeks and months. They are derived and have no
  * stored tier, because 0.1.0 refuses a manifest with an unknown one.
  */
-import { type PointGroup, type PointKind } from "../../../replication/core/journal/recovery-order.ts";
+import { type PointGroup, type PointKind } from "../../../replication/core/journal/recovery-spec.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { toLocalMs } from "../../../lib/time-zone.ts";
 import { PERIOD_MS, type Retention, RETENTION_PERIODS, type RetentionPeriod } from "../../api/retention-policy.ts";
-import { aWord, type ParsedBy } from "../../../lib/message-parsers.ts";
+import { anEnum, type ParsedBy } from "../../../lib/message-parsers.ts";
 
 export type { Retention };
 
 /** `spaced` points are evenly spaced recent ones. `passing` points are the transient ones between the other tiers. */
 export type PointTier = ParsedBy<typeof aPointTier>;
-export const aPointTier = aWord("daily", "hourly", "spaced", "passing");
+export const aPointTier = anEnum("daily", "hourly", "spaced", "passing");
 
 export type AgedPoint = {
   readonly number: number;
@@ -49,7 +49,7 @@ const EARLY_MS = 5 * MINUTE_MS;
 /** A gap of this many hours or days between two consecutive points is a pause. */
 const PAUSE_STEPS = 2;
 /** A daily point without a neighbor within this share of a week or month represents one, whatever the calendar says. */
-const ALONE_STEPS = 0.75;
+const ISOLATED_STEPS = 0.75;
 /** The time that the choice of an hourly or daily point waits for a frozen one, or one of the whole group. */
 const WAIT_FOR_BETTER_MS = { daily: HOUR_MS, hourly: 20 * MINUTE_MS } as const;
 /** After so many hours or days a group's next point is due by the vault's run time. The quarter is for slow transfers. */
@@ -58,13 +58,13 @@ const OVERDUE_STEPS = 1.25;
  * The number of expired points that may wait to be merged together. That costs less than merging them one by one, but more would
  * slow down reading.
  */
-const PASSING_MAX = 16;
+const MERGE_BATCH_MAX = 16;
 const DURATION_FIELDS = { hourly: "hourlyMs", daily: "dailyMs", weekly: "weeklyMs", monthly: "monthlyMs" } as const;
 
 const durationOf = (period: RetentionPeriod, retention: Retention): number => retention[DURATION_FIELDS[period]] ?? 0;
 const countOf = (period: RetentionPeriod, retention: Retention): number =>
   Math.ceil(durationOf(period, retention) / PERIOD_MS[period]);
-const isLasting = ({ tier }: AgedPoint): boolean => tier === "daily" || tier === "hourly";
+const isLongTerm = ({ tier }: AgedPoint): boolean => tier === "daily" || tier === "hourly";
 
 /** Throws a {@link VaultStoreFailure} that names the field. */
 export function checkRetention(retention: Retention): void {
@@ -87,17 +87,17 @@ export function checkRetention(retention: Retention): void {
 /** The tier and lock of a new point; `points` are those before it, the oldest first. */
 export function decideTier(
   points: readonly AgedPoint[],
-  point: MadePoint,
+  point: TieringInput,
   retention: Retention,
 ): Pick<AgedPoint, "tier" | "lockedForMs"> {
   const { dailyMs, hourlyMs, lockedForMs } = retention;
   const daily = points.findLast(({ tier }) => tier === "daily");
-  const hourly = points.findLast(isLasting);
+  const hourly = points.findLast(isLongTerm);
   const isFirstFrozen = point.kind === "Application" && hourly?.kind === "Crash";
   if (dailyMs > 0 && isDue("daily", point, daily, hourly)) {
     const begun = (["weekly", "monthly"] as const).filter((period) => beginsPeriod(period, point, daily, retention));
-    const keptForMs = Math.max(hourlyMs, dailyMs, ...begun.map((period) => durationOf(period, retention)));
-    return { tier: "daily", lockedForMs: Math.min(keptForMs, lockedForMs) };
+    const retainedForMs = Math.max(hourlyMs, dailyMs, ...begun.map((period) => durationOf(period, retention)));
+    return { tier: "daily", lockedForMs: Math.min(retainedForMs, lockedForMs) };
   }
   if (hourlyMs > 0 && (isFirstFrozen || isDue("hourly", point, hourly, hourly))) {
     return { tier: "hourly", lockedForMs: Math.min(hourlyMs, lockedForMs) };
@@ -108,14 +108,14 @@ export function decideTier(
 }
 
 type Step = "daily" | "hourly";
-type MadePoint = Pick<AgedPoint, "ranMs" | "kind" | "group" | "at" | "keptAt">;
+type TieringInput = Pick<AgedPoint, "ranMs" | "kind" | "group" | "at" | "keptAt">;
 type CalendarPeriod = Exclude<RetentionPeriod, Step>;
 
-const sinceMs = ({ ranMs }: MadePoint, before: MadePoint | undefined): number => ranMs - (before?.ranMs ?? -Infinity);
+const sinceMs = ({ ranMs }: TieringInput, before: TieringInput | undefined): number => ranMs - (before?.ranMs ?? -Infinity);
 
 /** True if this point should become the next daily or hourly one. */
-function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model: MadePoint | undefined): boolean {
-  const isWorse = worthOf(point) < worthOf(model);
+function isDue(step: Step, point: TieringInput, last: TieringInput | undefined, reference: TieringInput | undefined): boolean {
+  const isWorse = qualityOf(point) < qualityOf(reference);
   const waitMs = isWorse ? WAIT_FOR_BETTER_MS[step] : 0;
   if (point.group === undefined || last === undefined) {
     const earlyMs = point.kind === "Application" && !isWorse ? EARLY_MS : 0;
@@ -131,20 +131,20 @@ function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model:
 }
 
 /** An hourly or daily point should be as good as the last one: frozen, and consistent with its group. */
-const worthOf = (point: MadePoint | undefined): number =>
+const qualityOf = (point: TieringInput | undefined): number =>
   (point?.kind === "Application" ? 2 : 0) + (point?.group === undefined ? 0 : 1);
 
 /** True if a daily point is the first of its week or month; `previous` is the daily point before it. */
 function beginsPeriod(
   period: CalendarPeriod,
-  point: MadePoint,
-  previous: MadePoint | undefined,
+  point: TieringInput,
+  previous: TieringInput | undefined,
   { timeZone }: Retention,
 ): boolean {
   return previous === undefined || calendarIndex(period, point, timeZone) !== calendarIndex(period, previous, timeZone);
 }
 
-function calendarIndex(period: CalendarPeriod, { at, keptAt = at }: MadePoint, timeZone: string | undefined): number {
+function calendarIndex(period: CalendarPeriod, { at, keptAt = at }: TieringInput, timeZone: string | undefined): number {
   // The VMs of a group share only the source's time. It counts if the vault's clock confirms it.
   const isPlausible = Math.abs(Date.parse(at) - Date.parse(keptAt)) < DAY_MS;
   const local = new Date(toLocalMs(Date.parse(isPlausible ? at : keptAt), timeZone));
@@ -165,11 +165,11 @@ function listRepresentatives(
   if (period === "weekly" || period === "monthly") {
     const daily = points.filter(({ tier }) => tier === "daily");
     // A change of the time zone may move two monthly points into one month, which must not expire the second.
-    const isAlone = (point: AgedPoint, index: number): boolean =>
+    const isIsolated = (point: AgedPoint, index: number): boolean =>
       Math.min(sinceMs(point, daily[index - 1]), sinceMs(daily[index + 1] ?? point, point)) >=
-      ALONE_STEPS * PERIOD_MS[period];
+      ISOLATED_STEPS * PERIOD_MS[period];
     return daily
-      .filter((point, index) => isAlone(point, index) || beginsPeriod(period, point, daily[index - 1], retention))
+      .filter((point, index) => isIsolated(point, index) || beginsPeriod(period, point, daily[index - 1], retention))
       .map((point) => ({ point, fromMs: point.ranMs }));
   }
   const found: Representative[] = [];
@@ -223,9 +223,9 @@ export function listExpired(
 ): readonly (readonly number[])[] {
   const older = points.slice(0, -1);
   const scheduled = findScheduled(points, retention, nowMs, isFull);
-  const isKept = (point: AgedPoint): boolean => nowMs - point.ranMs < point.lockedForMs || scheduled.has(point);
+  const isRetained = (point: AgedPoint): boolean => nowMs - point.ranMs < point.lockedForMs || scheduled.has(point);
   const isRecent = ({ ranMs }: AgedPoint): boolean => nowMs - ranMs < retention.recentMs;
-  const spare = older.filter((point) => isRecent(point) && !isKept(point));
+  const spare = older.filter((point) => isRecent(point) && !isRetained(point));
   const tooMany = points.filter(isRecent).length - retention.recentMax;
   const thinned = new Set(
     [...spare.filter(({ tier }) => tier === "passing"), ...spare.filter(({ tier }) => tier !== "passing")].slice(
@@ -234,13 +234,13 @@ export function listExpired(
     ),
   );
   const isExpired = (point: AgedPoint): boolean =>
-    point.number > inUseNumber && !isKept(point) && (thinned.has(point) || !isRecent(point));
+    point.number > inUseNumber && !isRetained(point) && (thinned.has(point) || !isRecent(point));
   const firstWaiting = older.findLastIndex((point) => !isExpired(point)) + 1;
   const waiting = older.slice(firstWaiting);
-  const isLong = isFull || waiting.length > PASSING_MAX || points.length > retention.layersMax;
+  const isLong = isFull || waiting.length > MERGE_BATCH_MAX || points.length > retention.layersMax;
   // The last one of a long batch stays, for the others to be merged into.
   const settled = isLong ? older.slice(0, -1) : older.slice(0, firstWaiting);
-  return listRows(settled, isExpired);
+  return listBatches(settled, isExpired);
 }
 
 /**
@@ -253,23 +253,23 @@ export function listSettled<Point extends AgedPoint>(
 ): readonly Point[] {
   const nowMs = points.at(-1)?.ranMs ?? 0;
   return points.filter(
-    (point, index) => isLasting(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLasting)),
+    (point, index) => isLongTerm(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLongTerm)),
   );
 }
 
-function listRows(
+function listBatches(
   points: readonly AgedPoint[],
   isExpired: (point: AgedPoint) => boolean,
 ): readonly (readonly number[])[] {
-  const rows: number[][] = [[]];
+  const batches: number[][] = [[]];
   for (const point of points) {
     if (isExpired(point)) {
-      rows.at(-1)?.push(point.number);
+      batches.at(-1)?.push(point.number);
     } else {
-      rows.push([]);
+      batches.push([]);
     }
   }
-  return rows.filter((row) => row.length > 0);
+  return batches.filter((batch) => batch.length > 0);
 }
 
 function badOption(problem: string): VaultStoreFailure {

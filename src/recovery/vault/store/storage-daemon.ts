@@ -14,10 +14,10 @@ import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { NbdClient } from "../../../platform/qemu/nbd-client.ts";
 import { type QmpClient, type QmpEvent } from "../../../platform/qemu/qmp-client.ts";
 import { type ChainMap } from "./chain-map.ts";
-import { PATIENT, socketPath, startDaemon, type StartedDaemon } from "./daemon-start.ts";
+import { NO_QMP_TIMEOUT, socketPath, startDaemon, type StartedDaemon } from "./daemon-start.ts";
 import { type LayerMerge } from "./layer-chains.ts";
 import { LayerClient } from "./layer-client.ts";
-import { KEY_ID, nameBacking } from "./layer-file.ts";
+import { KEY_ID, formatBackingName } from "./layer-file.ts";
 import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
 import { RequestGate } from "./request-gate.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -33,7 +33,7 @@ const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "l2-cache-entry-size": TABLE
 /** In a layer, this stores zeros in the tables alone. In its file, it makes holes of the unused slices of a table. */
 const SPARSE = { discard: "unmap", "detect-zeroes": "unmap" } as const;
 
-/** The steps of a snapshot (`cut`) and a merge, in order. A kill after any of them must leave all points intact. */
+/** The steps of a snapshot (`snapshot`) and a merge, in order. A kill after any of them must leave all points intact. */
 export type StoreStep =
   | "layersMade"
   | "cut"
@@ -44,9 +44,9 @@ export type StoreStep =
   | "pointMoved"
   | "layersRemoved";
 /** Hook for tests that kill at a step. */
-export type PassStep = (step: StoreStep) => Promise<void>;
+export type StoreStepHook = (step: StoreStep) => Promise<void>;
 
-export type LayerOpening = {
+export type LayerOpenOptions = {
   readonly backing: string | null;
   readonly isWritable: boolean;
   /** QEMU never syncs the file; see `markVolatile` in layer-file.ts. */
@@ -54,32 +54,32 @@ export type LayerOpening = {
   /** The path of a file that is not one of the store's own layers. */
   readonly path?: string | undefined;
 };
-export type DiskCut = { readonly open: string; readonly next: string };
+export type LayerSnapshot = { readonly open: string; readonly next: string };
 
 export class StorageDaemon {
   readonly #process: ChildProcess;
   readonly #directory: string;
   /** The store's open directory. Sockets are reached through its descriptor, because their paths could be too long. */
-  readonly #folder: FileHandle;
+  readonly #directoryHandle: FileHandle;
   readonly #isEncrypted: boolean;
   readonly #qmp: QmpClient;
   readonly #watches = new Set<Watch>();
   readonly #gate = new RequestGate();
 
   private constructor(
-    { process, folder, qmp }: StartedDaemon,
+    { process, directoryHandle, qmp }: StartedDaemon,
     { directory, isEncrypted }: { readonly directory: string; readonly isEncrypted: boolean },
   ) {
     this.#process = process;
-    this.#folder = folder;
+    this.#directoryHandle = directoryHandle;
     this.#qmp = qmp;
     this.#directory = directory;
     this.#isEncrypted = isEncrypted;
     qmp.onEvent((event) => {
-      this.#tell((isIt) => isIt(event));
+      this.#resolveWatches((matches) => matches(event));
     });
     void qmp.closed.then(() => {
-      this.#tell(() => true);
+      this.#resolveWatches(() => true);
     });
   }
 
@@ -88,8 +88,8 @@ export class StorageDaemon {
     const daemon = new StorageDaemon(started, { directory, isEncrypted: keyFile !== undefined });
     try {
       const addr = { type: "unix", data: { path: NBD_SOCKET } } as const;
-      await started.qmp.execute("nbd-server-start", { addr, "max-connections": 0 }, PATIENT);
-      await started.qmp.execute("object-add", { "qom-type": "throttle-group", id: THROTTLE_GROUP }, PATIENT);
+      await started.qmp.execute("nbd-server-start", { addr, "max-connections": 0 }, NO_QMP_TIMEOUT);
+      await started.qmp.execute("object-add", { "qom-type": "throttle-group", id: THROTTLE_GROUP }, NO_QMP_TIMEOUT);
       return daemon;
     } catch (error) {
       await daemon.stop();
@@ -97,20 +97,20 @@ export class StorageDaemon {
     }
   }
 
-  async openLayer(file: string, opening: LayerOpening): Promise<void> {
-    await this.#qmp.execute("blockdev-add", this.#describe(file, opening), PATIENT);
+  async openLayer(file: string, openOptions: LayerOpenOptions): Promise<void> {
+    await this.#qmp.execute("blockdev-add", this.#describe(file, openOptions), NO_QMP_TIMEOUT);
   }
 
-  async reopenLayer(file: string, opening: LayerOpening): Promise<void> {
-    await this.#gate.whileClosed(() => this.#reopen(file, opening));
+  async reopenLayer(file: string, openOptions: LayerOpenOptions): Promise<void> {
+    await this.#gate.whileClosed(() => this.#reopen(file, openOptions));
   }
 
   async closeLayer(file: string): Promise<void> {
-    await this.#qmp.execute("blockdev-del", { "node-name": nodeOf(file) }, PATIENT);
+    await this.#qmp.execute("blockdev-del", { "node-name": nodeOf(file) }, NO_QMP_TIMEOUT);
   }
 
   async resizeLayer(file: string, bytes: number): Promise<void> {
-    await this.#qmp.execute("block_resize", { "node-name": nodeOf(file), size: bytes }, PATIENT);
+    await this.#qmp.execute("block_resize", { "node-name": nodeOf(file), size: bytes }, NO_QMP_TIMEOUT);
   }
 
   /** QEMU refuses to resize a backing file, so the layer above is detached meanwhile. Its header does not change. */
@@ -128,43 +128,43 @@ export class StorageDaemon {
     await this.#qmp.execute(
       "block-export-add",
       { id: name, type: "nbd", "node-name": nodeOf(file), name, writable: isWritable },
-      PATIENT,
+      NO_QMP_TIMEOUT,
     );
-    const socket = createConnection({ path: socketPath(this.#folder, NBD_SOCKET) });
+    const socket = createConnection({ path: socketPath(this.#directoryHandle, NBD_SOCKET) });
     return new LayerClient(await NbdClient.open(socket, { name, server: "the storage daemon" }), this.#gate, map);
   }
 
   /** Resolves when the layer is free again. */
   async endExport(name: string, client: LayerClient): Promise<void> {
     client.close();
-    const gone = this.#awaitEvent(({ event, data }) => event === "BLOCK_EXPORT_DELETED" && data["id"] === name);
-    await this.#qmp.execute("block-export-del", { id: name, mode: "hard" }, PATIENT);
-    await gone;
+    const deleted = this.#awaitEvent(({ event, data }) => event === "BLOCK_EXPORT_DELETED" && data["id"] === name);
+    await this.#qmp.execute("block-export-del", { id: name, mode: "hard" }, NO_QMP_TIMEOUT);
+    await deleted;
   }
 
   /** Atomically switches all disks to their next layers. */
-  async cut(disks: readonly DiskCut[]): Promise<void> {
+  async snapshot(disks: readonly LayerSnapshot[]): Promise<void> {
     const actions = disks.map((disk) => ({
       type: "blockdev-snapshot" as const,
       data: { node: nodeOf(disk.open), overlay: nodeOf(disk.next) },
     }));
-    await this.#qmp.execute("transaction", { actions }, PATIENT);
+    await this.#qmp.execute("transaction", { actions }, NO_QMP_TIMEOUT);
   }
 
   /** Makes `base` the backing file of `above`, and closes the layers between them. `base` must be synced. */
-  async relink({ base, merged, above }: LayerMerge, passStep: PassStep): Promise<void> {
+  async relink({ base, merged, above }: LayerMerge, onStep: StoreStepHook): Promise<void> {
     await this.orAbort(async () => {
       await this.#gate.whileClosed(async () => {
         await this.#reopen(above, { backing: base, isWritable: false });
         // The command needs the top of a chain, which a snapshot may replace at any time. A filter is a top that stays.
         const filter = { driver: "throttle", "throttle-group": THROTTLE_GROUP, file: nodeOf(above), "read-only": true };
-        await this.#qmp.execute("blockdev-add", { "node-name": FILTER, ...filter }, PATIENT);
-        const change = { "image-node-name": nodeOf(above), "backing-file": nameBacking(base, this.#isEncrypted) };
-        await this.#qmp.execute("change-backing-file", { device: FILTER, ...change }, PATIENT);
-        await this.#qmp.execute("blockdev-del", { "node-name": FILTER }, PATIENT);
+        await this.#qmp.execute("blockdev-add", { "node-name": FILTER, ...filter }, NO_QMP_TIMEOUT);
+        const change = { "image-node-name": nodeOf(above), "backing-file": formatBackingName(base, this.#isEncrypted) };
+        await this.#qmp.execute("change-backing-file", { device: FILTER, ...change }, NO_QMP_TIMEOUT);
+        await this.#qmp.execute("blockdev-del", { "node-name": FILTER }, NO_QMP_TIMEOUT);
       });
       await syncPath(join(this.#directory, "layers", above));
-      await passStep("layerRenamed");
+      await onStep("layerRenamed");
       for (const file of merged.toReversed()) {
         await this.closeLayer(file);
       }
@@ -186,22 +186,22 @@ export class StorageDaemon {
   /** Flushes the daemon's caches and waits for it to exit. */
   async stop(): Promise<void> {
     if (this.#qmp.isOpen) {
-      await this.#qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may exit before it responds.
+      await this.#qmp.execute("quit", {}, NO_QMP_TIMEOUT).catch(() => undefined); // It may exit before it responds.
     }
     if (this.#process.exitCode === null && this.#process.signalCode === null) {
       await once(this.#process, "exit");
     }
     this.#qmp.close();
-    await this.#folder.close();
+    await this.#directoryHandle.close();
   }
 
-  async #reopen(file: string, opening: LayerOpening): Promise<void> {
-    await this.#qmp.execute("blockdev-reopen", { options: [this.#describe(file, opening)] }, PATIENT);
+  async #reopen(file: string, openOptions: LayerOpenOptions): Promise<void> {
+    await this.#qmp.execute("blockdev-reopen", { options: [this.#describe(file, openOptions)] }, NO_QMP_TIMEOUT);
   }
 
   #describe(
     file: string,
-    { backing, isWritable, isVolatile = false, path = `layers/${file}` }: LayerOpening,
+    { backing, isWritable, isVolatile = false, path = `layers/${file}` }: LayerOpenOptions,
   ): { readonly "node-name": string; readonly driver: string } {
     const options = {
       "node-name": nodeOf(file),
@@ -218,15 +218,15 @@ export class StorageDaemon {
   }
 
   /** Also resolves when the daemon exits; the next command then fails. */
-  #awaitEvent(isIt: Watch["isIt"]): Promise<void> {
+  #awaitEvent(matches: Watch["matches"]): Promise<void> {
     return new Promise((resolve) => {
-      this.#watches.add({ isIt, resolve });
+      this.#watches.add({ matches, resolve });
     });
   }
 
-  #tell(isMeant: (isIt: Watch["isIt"]) => boolean): void {
+  #resolveWatches(shouldResolve: (matches: Watch["matches"]) => boolean): void {
     for (const watch of this.#watches) {
-      if (isMeant(watch.isIt)) {
+      if (shouldResolve(watch.matches)) {
         this.#watches.delete(watch);
         watch.resolve();
       }
@@ -234,7 +234,7 @@ export class StorageDaemon {
   }
 }
 
-type Watch = { readonly isIt: (event: QmpEvent) => boolean; readonly resolve: () => void };
+type Watch = { readonly matches: (event: QmpEvent) => boolean; readonly resolve: () => void };
 
 const nodeOf = (file: string): string => `layer-${file.replace(".qcow2", "")}`;
 const fileNodeOf = (file: string): string => `file-${file.replace(".qcow2", "")}`;

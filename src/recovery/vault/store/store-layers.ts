@@ -9,11 +9,11 @@ import { ChainMap, TableCache } from "./chain-map.ts";
 import { ignoreMissing, removeDurably } from "./durable-files.ts";
 import { type ArrangedLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
 import { type LayerClient } from "./layer-client.ts";
-import { layerFile, LayerMaker, markVolatile, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
+import { layerFile, LayerFactory, markVolatile, formatBackingName, parseLayerFile, readLayerHeader } from "./layer-file.ts";
 import { LayerMerger, type MergeControl } from "./layer-merger.ts";
 import { OpenDisk } from "./open-disk.ts";
 import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
-import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
+import { type LayerOpenOptions, type StoreStepHook, type StorageDaemon } from "./storage-daemon.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { readSafeHeader } from "./overlay-files.ts";
 import { toLayerOpenFailure } from "./store-errors.ts";
@@ -25,7 +25,7 @@ const STAT_BLOCK_BYTES = 512;
  */
 export const VOLATILE_BYTES_MAX = 256 * 1024 * 1024;
 
-type Row = {
+type ChainState = {
   readonly chain: number;
   sealed: readonly string[];
   open: string | undefined;
@@ -38,17 +38,17 @@ export type LayersOptions = {
   readonly directory: string;
   readonly keyFile: string | undefined;
   readonly log: Log;
-  readonly passStep: PassStep;
+  readonly onStep: StoreStepHook;
 };
 
 export class StoreLayers {
   readonly #options: LayersOptions;
   readonly #daemon: StorageDaemon;
-  readonly #maker: LayerMaker;
+  readonly #factory: LayerFactory;
   readonly #tables: TableCache;
   readonly #merger: LayerMerger;
   readonly #volatile = new Set<string>();
-  readonly #rows = new Map<number, Row>();
+  readonly #chains = new Map<number, ChainState>();
   #disks: readonly OpenDisk[] = [];
   /** The number of the next point. Open layers are named by this number or an earlier one. */
   #nextNumber = 1;
@@ -57,7 +57,7 @@ export class StoreLayers {
   constructor(options: LayersOptions, daemon: StorageDaemon) {
     this.#options = options;
     this.#daemon = daemon;
-    this.#maker = new LayerMaker(options.directory, options.keyFile);
+    this.#factory = new LayerFactory(options.directory, options.keyFile);
     this.#tables = new TableCache(join(options.directory, "layers"));
     this.#merger = new LayerMerger({
       daemon,
@@ -86,9 +86,9 @@ export class StoreLayers {
       await Promise.all(
         sealed.map((file, index) => this.#openLayer(file, { backing: sealed[index - 1] ?? null, isWritable: false })),
       );
-      this.#addRow(chain, sealed, open);
+      this.#addChain(chain, sealed, open);
     }
-    this.#disks = await inOrder(disks, (disk) => this.#openDisk(disk));
+    this.#disks = await mapSequentially(disks, (disk) => this.#openDisk(disk));
   }
 
   /** Makes all writes from now on wait until the returned hold is released. */
@@ -98,8 +98,8 @@ export class StoreLayers {
       reached: Promise.all(barriers),
       release: () => {
         for (const barrier of barriers) {
-          void barrier.then((goOn) => {
-            goOn();
+          void barrier.then((resume) => {
+            resume();
           });
         }
       },
@@ -107,54 +107,54 @@ export class StoreLayers {
   }
 
   /** Seals the open layers. Writes before the hold belong to the point, and later ones to the next. */
-  async cut(hold: WriteHold): Promise<PointManifest["disks"]> {
+  async snapshot(hold: WriteHold): Promise<PointManifest["disks"]> {
     const disks = this.#disks;
-    const cuts = disks.map(({ chain }) => {
-      const row = this.#row(chain);
+    const snapshots = disks.map(({ chain }) => {
+      const chainState = this.#chainState(chain);
       return {
-        row,
-        open: present(row.open, "a disk that is written to has an open layer"),
+        chainState,
+        open: present(chainState.open, "a disk that is written to has an open layer"),
         next: this.#nextFile(chain),
       };
     });
     try {
-      for (const [index, { open, next }] of cuts.entries()) {
-        await this.#makeLayer(next, present(disks[index], "a cut for each disk").bytes, open);
+      for (const [index, { open, next }] of snapshots.entries()) {
+        await this.#createLayer(next, present(disks[index], "a cut for each disk").bytes, open);
         await this.#openVolatile(next, null);
       }
-      await this.#options.passStep("layersMade");
+      await this.#options.onStep("layersMade");
       await hold.reached;
       throwFirst(disks);
       await Promise.all(disks.map(({ client }) => client.flush()));
-      await this.#daemon.cut(cuts);
+      await this.#daemon.snapshot(snapshots);
     } catch (error) {
-      await this.#takeBack(cuts.map(({ next }) => next));
+      await this.#discardLayers(snapshots.map(({ next }) => next));
       throw error;
     }
-    const sealed = cuts.map(({ open }) => open);
+    const sealed = snapshots.map(({ open }) => open);
     await this.#makeDurable(sealed);
     await this.#tables.invalidate(sealed, () => {
-      for (const { row, open, next } of cuts) {
-        row.sealed = [...row.sealed, open];
-        row.open = next;
-        row.map.reset();
+      for (const { chainState, open, next } of snapshots) {
+        chainState.sealed = [...chainState.sealed, open];
+        chainState.open = next;
+        chainState.map.reset();
       }
       return Promise.resolve();
     });
     hold.release();
     this.#nextNumber += 1;
     await syncPath(join(this.#options.directory, "layers"));
-    await this.#options.passStep("cut");
+    await this.#options.onStep("cut");
     return disks.map(({ id, bytes }, index) => ({
       id,
       bytes,
-      layer: present(cuts[index], "a cut for each disk").open,
+      layer: present(snapshots[index], "a cut for each disk").open,
     }));
   }
 
   /** Makes the open layers that have outgrown {@link VOLATILE_BYTES_MAX} survive a crash from now on. */
-  async secureLargeLayers(): Promise<void> {
-    for (const { open, sealed } of this.#rows.values()) {
+  async persistLargeLayers(): Promise<void> {
+    for (const { open, sealed } of this.#chains.values()) {
       if (open !== undefined && this.#volatile.has(open) && (await this.storedBytes([open])) >= VOLATILE_BYTES_MAX) {
         await this.#daemon.reopenLayer(open, { backing: sealed.at(-1) ?? null, isWritable: true });
         await this.#makeDurable([open]);
@@ -174,19 +174,19 @@ export class StoreLayers {
       }
     }
     const same = this.#disks.filter(isSame);
-    this.#disks = await inOrder(disks, async (disk) => {
+    this.#disks = await mapSequentially(disks, async (disk) => {
       const open = same.find(({ chain }) => chain === disk.chain);
       if (open !== undefined) {
         return open;
       }
-      const row = this.#rows.get(disk.chain);
-      return row?.open === undefined ? this.#openDisk(disk) : this.#exportDisk(disk, row.open);
+      const chainState = this.#chains.get(disk.chain);
+      return chainState?.open === undefined ? this.#openDisk(disk) : this.#exportDisk(disk, chainState.open);
     });
   }
 
   /** Drops what was written since the newest point. */
   async dropWritten(): Promise<void> {
-    this.#disks = await inOrder(this.#disks, async (disk) => {
+    this.#disks = await mapSequentially(this.#disks, async (disk) => {
       await this.#daemon.endExport(exportName(disk.chain), disk.client);
       await this.#dropOpen(disk.chain);
       return this.#openDisk(disk);
@@ -196,11 +196,11 @@ export class StoreLayers {
   /** Plans all merges and drops that are due. Each is outdated once another is done. `inUse` are the layers that are being read. */
   plan(needed: ReadonlySet<string>, inUse: ReadonlySet<string>): readonly (LayerMerge | LayerDrop)[] {
     const plans: (LayerMerge | LayerDrop)[] = [];
-    for (const row of this.#rows.values()) {
-      let plan = planMerge(row, { needed, floor: row.sealed.findLast((file) => inUse.has(file)) });
+    for (const chainState of this.#chains.values()) {
+      let plan = planMerge(chainState, { needed, floor: chainState.sealed.findLast((file) => inUse.has(file)) });
       while (plan !== undefined) {
         plans.push(plan);
-        plan = plan.tag === "merge" ? planMerge(row, { needed, floor: plan.top }) : undefined;
+        plan = plan.tag === "merge" ? planMerge(chainState, { needed, floor: plan.top }) : undefined;
       }
     }
     return plans;
@@ -210,8 +210,8 @@ export class StoreLayers {
   async merge(plan: LayerMerge, control: MergeControl): Promise<void> {
     await this.#merger.fillBase(plan, control);
     await syncPath(this.#pathOf(plan.base)); // QEMU does not sync what a killed predecessor wrote.
-    await this.#options.passStep("layersMerged");
-    await this.#daemon.relink(plan, this.#options.passStep);
+    await this.#options.onStep("layersMerged");
+    await this.#daemon.relink(plan, this.#options.onStep);
     this.#forget(plan.merged);
   }
 
@@ -268,7 +268,7 @@ export class StoreLayers {
 
   /** The number of layers after `from`, up to `to`; undefined if `to` is not above `from` in one chain. */
   countBetween(from: string, to: string): number | undefined {
-    for (const { sealed } of this.#rows.values()) {
+    for (const { sealed } of this.#chains.values()) {
       const [first, last] = [sealed.indexOf(from), sealed.indexOf(to)];
       if (first >= 0 && last >= first) {
         return last - first;
@@ -278,22 +278,22 @@ export class StoreLayers {
   }
 
   /** Creates a new file over a layer, for a guest to write to. It names the layer by its absolute path. */
-  async makeOverlay(path: string, { layer, bytes }: { readonly layer: string; readonly bytes: number }): Promise<void> {
+  async createOverlay(path: string, { layer, bytes }: { readonly layer: string; readonly bytes: number }): Promise<void> {
     const below = resolve(this.#options.directory, "layers", layer);
-    await this.#maker.make(path, { bytes, backing: nameBacking(below, this.#isEncrypted) });
+    await this.#factory.create(path, { bytes, backing: formatBackingName(below, this.#isEncrypted) });
   }
 
   /** Creates a new file over an overlay. */
-  async makeFollower(path: string, below: string): Promise<void> {
+  async createTopOverlay(path: string, below: string): Promise<void> {
     const bytes = (await readLayerHeader(below))?.bytes ?? 0;
-    await this.#maker.make(path, { bytes, backing: nameBacking(below, this.#isEncrypted) });
+    await this.#factory.create(path, { bytes, backing: formatBackingName(below, this.#isEncrypted) });
   }
 
   /** The space that these layers take on the volume; by default that of all layers. */
   async storedBytes(files?: readonly string[]): Promise<number> {
-    const folder = join(this.#options.directory, "layers");
+    const directory = join(this.#options.directory, "layers");
     const found = await Promise.all(
-      (files ?? (await readdir(folder))).map((file) => stat(join(folder, file)).catch(ignoreMissing)),
+      (files ?? (await readdir(directory))).map((file) => stat(join(directory, file)).catch(ignoreMissing)),
     );
     return found.reduce((sum, file) => sum + (file?.blocks ?? 0) * STAT_BLOCK_BYTES, 0);
   }
@@ -301,7 +301,7 @@ export class StoreLayers {
   async close(): Promise<void> {
     try {
       await Promise.all(this.#disks.map(({ client }) => client.flush()));
-      await this.#makeDurable(this.#disks.flatMap(({ chain }) => this.#row(chain).open ?? []));
+      await this.#makeDurable(this.#disks.flatMap(({ chain }) => this.#chainState(chain).open ?? []));
     } catch (error) {
       this.#options.log.warn({ error }, "an unfinished point was not saved; its data will be sent again");
     }
@@ -315,18 +315,18 @@ export class StoreLayers {
   }
 
   #mapOf(layer: string, overlays: readonly string[] = []): ChainMap {
-    const row = this.#row(parseLayerFile(layer)?.chain ?? 0);
+    const chainState = this.#chainState(parseLayerFile(layer)?.chain ?? 0);
     return new ChainMap(this.#tables, () => {
-      assert(row.sealed.includes(layer), "a layer that is being read is not merged");
-      return [...row.sealed.slice(0, row.sealed.indexOf(layer) + 1), ...overlays];
+      assert(chainState.sealed.includes(layer), "a layer that is being read is not merged");
+      return [...chainState.sealed.slice(0, chainState.sealed.indexOf(layer) + 1), ...overlays];
     });
   }
 
-  #addRow(chain: number, sealed: readonly string[], open: string | undefined): Row {
-    const map = new ChainMap(this.#tables, () => row.sealed.concat(row.open ?? []));
-    const row: Row = { chain, sealed, open, map };
-    this.#rows.set(chain, row);
-    return row;
+  #addChain(chain: number, sealed: readonly string[], open: string | undefined): ChainState {
+    const map = new ChainMap(this.#tables, () => chainState.sealed.concat(chainState.open ?? []));
+    const chainState: ChainState = { chain, sealed, open, map };
+    this.#chains.set(chain, chainState);
+    return chainState;
   }
 
   #pathOf = (file: string): string => join(this.#options.directory, "layers", file);
@@ -349,23 +349,23 @@ export class StoreLayers {
     return this.#options.keyFile !== undefined;
   }
 
-  #row(chain: number): Row {
+  #chainState(chain: number): ChainState {
     return present(this.#chains.get(chain), "a disk has its row of layers");
   }
 
   #nextFile = (chain: number): string => layerFile(chain, this.#nextNumber + 1);
 
   async #openDisk(disk: CurrentDisk): Promise<OpenDisk> {
-    const row = this.#rows.get(disk.chain) ?? this.#addRow(disk.chain, [], undefined);
-    const backing = row.sealed.at(-1) ?? null;
-    const isOpen = row.open !== undefined && (await this.#tryOpen(row.open, backing, disk));
-    if (row.open === undefined || !isOpen) {
-      row.open = layerFile(disk.chain, this.#nextNumber);
-      await this.#makeLayer(row.open, disk.bytes, backing);
-      await this.#openVolatile(row.open, backing);
-      row.map.reset();
+    const chainState = this.#chains.get(disk.chain) ?? this.#addChain(disk.chain, [], undefined);
+    const backing = chainState.sealed.at(-1) ?? null;
+    const isOpen = chainState.open !== undefined && (await this.#tryOpen(chainState.open, backing, disk));
+    if (chainState.open === undefined || !isOpen) {
+      chainState.open = layerFile(disk.chain, this.#nextNumber);
+      await this.#createLayer(chainState.open, disk.bytes, backing);
+      await this.#openVolatile(chainState.open, backing);
+      chainState.map.reset();
     }
-    return this.#exportDisk(disk, row.open);
+    return this.#exportDisk(disk, chainState.open);
   }
 
   /**
@@ -404,29 +404,29 @@ export class StoreLayers {
     }
     return new OpenDisk(
       disk,
-      await this.#daemon.exportLayer(open, exportName(disk.chain), true, this.#row(disk.chain).map),
+      await this.#daemon.exportLayer(open, exportName(disk.chain), true, this.#chainState(disk.chain).map),
     );
   }
 
   async #dropOpen(chain: number): Promise<void> {
-    const row = this.#row(chain);
-    const open = present(row.open, "a disk that is written to has an open layer");
+    const chainState = this.#chainState(chain);
+    const open = present(chainState.open, "a disk that is written to has an open layer");
     await this.#daemon.closeLayer(open);
     await this.#removeFiles([open]);
-    row.open = undefined;
-    if (row.sealed.length === 0) {
-      this.#rows.delete(chain);
+    chainState.open = undefined;
+    if (chainState.sealed.length === 0) {
+      this.#chains.delete(chain);
     }
   }
 
-  async #makeLayer(file: string, bytes: number, below: string | null): Promise<void> {
-    const backing = below === null ? null : nameBacking(below, this.#isEncrypted);
-    await this.#maker.make(this.#pathOf(file), { bytes, backing });
+  async #createLayer(file: string, bytes: number, below: string | null): Promise<void> {
+    const backing = below === null ? null : formatBackingName(below, this.#isEncrypted);
+    await this.#factory.create(this.#pathOf(file), { bytes, backing });
   }
 
-  async #openLayer(file: string, opening: LayerOpening): Promise<void> {
+  async #openLayer(file: string, openOptions: LayerOpenOptions): Promise<void> {
     try {
-      await this.#daemon.openLayer(file, opening);
+      await this.#daemon.openLayer(file, openOptions);
     } catch (error) {
       throw error instanceof QmpFailure && error.detail.code === "QmpRejected"
         ? toLayerOpenFailure(file, error.detail.description, error)
@@ -434,7 +434,7 @@ export class StoreLayers {
     }
   }
 
-  async #takeBack(files: readonly string[]): Promise<void> {
+  async #discardLayers(files: readonly string[]): Promise<void> {
     for (const file of files) {
       await this.#daemon.closeLayer(file).catch(() => undefined); // It may not have been opened yet.
     }
@@ -442,10 +442,10 @@ export class StoreLayers {
   }
 
   #forget(files: readonly string[]): void {
-    for (const [chain, row] of this.#rows) {
-      row.sealed = row.sealed.filter((file) => !files.includes(file));
-      if (row.sealed.length === 0 && row.open === undefined) {
-        this.#rows.delete(chain);
+    for (const [chain, chainState] of this.#chains) {
+      chainState.sealed = chainState.sealed.filter((file) => !files.includes(file));
+      if (chainState.sealed.length === 0 && chainState.open === undefined) {
+        this.#chains.delete(chain);
       }
     }
   }
@@ -459,12 +459,12 @@ export class StoreLayers {
 
 const exportName = (chain: number): string => `disk-${chain}`;
 
-async function inOrder<From, To>(list: readonly From[], make: (each: From) => Promise<To>): Promise<readonly To[]> {
-  const made: To[] = [];
+async function mapSequentially<From, To>(list: readonly From[], map: (each: From) => Promise<To>): Promise<readonly To[]> {
+  const results: To[] = [];
   for (const each of list) {
-    made.push(await make(each));
+    results.push(await map(each));
   }
-  return made;
+  return results;
 }
 
 export function throwFirst(disks: readonly OpenDisk[]): void {

@@ -39,10 +39,10 @@ async function open(changes: Partial<StoreOptions> = {}): Promise<void> {
   });
 }
 
-async function keep(count = 1): Promise<void> {
+async function commit(count = 1): Promise<void> {
   for (let index = 0; index < count; index++) {
     uptimeMs += 1000;
-    await store.keep({ id: String(uptimeMs), atMs: uptimeMs, epoch: 1, kind: "Crash", bytes: 0 });
+    await store.commit({ id: String(uptimeMs), atMs: uptimeMs, epoch: 1, kind: "Crash", bytes: 0 });
   }
 }
 
@@ -52,23 +52,23 @@ const hasData = async (): Promise<boolean> => (await store.hashes(0, 0, 1)).some
 test("a trim is recorded only over data, and frees it when it is merged", async () => {
   await open();
   await store.write(0, 2 ** 40, Buffer.alloc(16 * MIB, 1));
-  await keep();
-  const { usedBytes } = await store.room();
+  await commit();
+  const { usedBytes } = await store.usage();
   await store.zero(0, 0, DISK_BYTES);
-  await keep();
-  expect((await store.room()).usedBytes).toBeLessThan(1.01 * usedBytes);
+  await commit();
+  expect((await store.usage()).usedBytes).toBeLessThan(1.01 * usedBytes);
   const reader = await store.openPoint(2);
   expect(await reader.listChanged(0, whole, 1)).toEqual([{ offset: 2 ** 40, bytes: 16 * MIB }]);
   await reader.close();
-  await keep(2);
-  await store.tidy();
-  expect((await store.room()).usedBytes).toBeLessThan(MIB);
+  await commit(2);
+  await store.compact();
+  expect((await store.usage()).usedBytes).toBeLessThan(MIB);
 });
 
 test("an export reads only data, and also where a damaged table hides it", async () => {
   await open();
   await store.write(0, 2 ** 40, page);
-  await keep();
+  await commit();
   await store.verify(() => undefined);
   await store.close();
   const path = join(directory, "layers", "0001-0000000001.qcow2");
@@ -108,7 +108,7 @@ test("new points wait for merges that are far behind, and a merge pauses for tho
   const layersAfterMerges: number[] = [];
   await open({
     log: { ...silentLog, warn: waiting.resolve },
-    passStep: async (step) => {
+    onStep: async (step) => {
       if (step === "pointsExpired") {
         stalled.resolve(step);
         await resumed.promise;
@@ -117,16 +117,16 @@ test("new points wait for merges that are far behind, and a merge pauses for tho
       }
     },
   });
-  await keep();
+  await commit();
   await store.write(0, 0, page);
-  await keep(3);
+  await commit(3);
   await stalled.promise;
-  const kept = keep(34);
-  await Promise.race([waiting.promise, kept]);
+  const stored = commit(34);
+  await Promise.race([waiting.promise, stored]);
   const layersCount = countLayers();
   resumed.resolve(undefined);
-  await kept;
-  await store.tidy();
+  await stored;
+  await store.compact();
   expect(layersCount).toBeLessThanOrEqual(3 + 32 + 1);
   expect(layersAfterMerges[0]).toBeLessThan(10); // The stalled merge alone removes one layer.
   expect(countLayers()).toBe(4);
@@ -136,14 +136,14 @@ test("new points wait for merges that are far behind, and a merge pauses for tho
 test("[vault-start-reserve] neither points nor merges use the space that is reserved for starts", async () => {
   execFileSync("mount", ["-o", "remount,size=24m", directory]);
   await open({ reserveBytes: 8 * MIB });
-  await keep();
+  await commit();
   await store.write(0, 0, Buffer.alloc(6 * MIB, 1));
-  await keep(2);
-  await store.tidy();
+  await commit(2);
+  await store.compact();
   const { bavail, bsize } = statfsSync(directory);
   writeFileSync(join(directory, "other"), Buffer.alloc(bavail * bsize - 9 * MIB));
-  await expect(keep()).rejects.toMatchObject({ detail: { code: "StoreFull" } });
+  await expect(commit()).rejects.toMatchObject({ detail: { code: "StoreFull" } });
   expect(store.points).toHaveLength(3); // The first has expired, but its merge would leave less than 4 MiB.
-  const [overlay] = await store.makeOverlays(3, join(directory, "run"));
+  const [overlay] = await store.createOverlays(3, join(directory, "run"));
   execFileSync("qemu-io", ["-f", "qcow2", "-c", "write -P 7 1G 4M", overlay?.path ?? ""]);
 });

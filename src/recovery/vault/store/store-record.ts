@@ -30,7 +30,7 @@ export type RecordOptions = {
 };
 
 /** Reads the store's record, or creates it if the directory is new. The key file's path is returned absolute. */
-export async function provideStoreRecord(
+export async function ensureStoreRecord(
   directory: string,
   { guest, disks, keyFile }: RecordOptions,
 ): Promise<{ readonly record: StoreRecord; readonly keyFile: string | undefined }> {
@@ -40,7 +40,7 @@ export async function provideStoreRecord(
   const path = join(directory, FILE);
   const bytes = await readFile(path).catch(ignoreMissing);
   if (bytes === undefined) {
-    const record = await makeRecord(directory, { guest, disks, keyFile: key });
+    const record = await createRecord(directory, { guest, disks, keyFile: key });
     return { record, keyFile: key };
   }
   const record = parseStoreRecord(bytes, path);
@@ -78,7 +78,7 @@ export function withStoredDisks(record: StoreRecord, disks: readonly StoredDisk[
  * A record of an earlier release may name a size that no layer can have, and then nothing of the store would open. Such a disk
  * gets the size of its uppermost layer. One without a layer holds nothing, and gets the least size until a courier names another.
  */
-export async function withPossibleSizes(
+export async function withValidDiskSizes(
   directory: string,
   record: StoreRecord,
   chains: readonly LayerChain[],
@@ -93,7 +93,7 @@ export async function withPossibleSizes(
   return { ...record, disks: await Promise.all(disks) };
 }
 
-async function makeRecord(directory: string, { guest, disks, keyFile }: RecordOptions): Promise<StoreRecord> {
+async function createRecord(directory: string, { guest, disks, keyFile }: RecordOptions): Promise<StoreRecord> {
   if ((await readdir(join(directory, "layers"))).length > 0) {
     const remedy = "restore it from a backup of the store, or move the directory away";
     throw new VaultStoreFailure("StoreUnreadable", `${join(directory, FILE)} is missing; ${remedy}`);

@@ -3,8 +3,8 @@ import {
   type PointGroup,
   type PointKind,
   type PointSummary,
-} from "../../../replication/core/journal/recovery-order.ts";
-import { encodeDamageNotice } from "../../core/wire/damage-notice.ts";
+} from "../../../replication/core/journal/recovery-spec.ts";
+import { encodeDamageMarker } from "../../core/wire/damage-marker.ts";
 
 export type StoredDisk = { readonly id: string; readonly bytes: number };
 
@@ -46,6 +46,6 @@ export function summaryOf({ number, at, kind, group, bytes, lockedUntil, test, d
     ...(group === undefined ? {} : { group }),
     ...(lockedUntil === undefined ? {} : { lockedUntil }),
     ...(test === undefined ? {} : { test }),
-    ...(damage === undefined ? {} : { test: encodeDamageNotice(damage.at, damage.problem) }),
+    ...(damage === undefined ? {} : { test: encodeDamageMarker(damage.at, damage.problem) }),
   };
 }

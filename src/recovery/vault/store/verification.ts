@@ -10,7 +10,7 @@ import { parseLayerFile } from "./layer-file.ts";
 import { checksumFile, type GranuleHashes, readChecksums, writeChecksums } from "./checksums.ts";
 import { isFile, removeDurably } from "./durable-files.ts";
 import { HASHED_BYTES, hashParts } from "./open-disk.ts";
-import { type PointManifest, toKeptPoint } from "./point-manifest.ts";
+import { type PointManifest, toStoredPoint } from "./point-manifest.ts";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
 import { type LayerExport, type StoreLayers } from "./store-layers.ts";
 import { listChangedParts } from "./changed-parts.ts";
@@ -41,7 +41,7 @@ export type DamageFinding = {
   readonly problem: string;
 };
 
-type Reading = {
+type ReadContext = {
   readonly client: LayerClient;
   readonly bytes: number;
   /** Called with the number of bytes of each part that was read. */
@@ -49,7 +49,7 @@ type Reading = {
   readonly report: (part: DiskPart, problem: string) => void;
 };
 
-const GRANULES_AT_A_TIME = 64;
+const GRANULE_BATCH_SIZE = 64;
 /** With more damaged parts than this, a whole disk counts as damaged. */
 const DAMAGED_PARTS_MAX = 1000;
 const NBD_SHUTDOWN = 108;
@@ -64,7 +64,7 @@ export const showsDamage = (
   { number, chains = [] }: StoredPoint,
 ): boolean => chains.includes(chain) && number >= fromPoint && number < healedPoint;
 
-export const describePart = ({ id }: { readonly id: string }, { offset, bytes }: DiskPart, what: string): string =>
+export const formatPartProblem = ({ id }: { readonly id: string }, { offset, bytes }: DiskPart, what: string): string =>
   `disk ${id}: the ${Math.ceil(bytes / 1024)} KiB at ${offset} ${what}`;
 
 /** True if a read failed because of the layers, and not because the storage daemon ended. */
@@ -90,7 +90,7 @@ export async function verifyPoints(
     }
   }
   onProgress({ readBytes, donePoints: points.length, allPoints: points.length });
-  const badPoints = points.map(toKeptPoint).flatMap((point) => {
+  const badPoints = points.map(toStoredPoint).flatMap((point) => {
     const found = damage.find((each) => showsDamage(each, point));
     return found === undefined ? [] : [{ number: point.number, problem: found.problem }];
   });
@@ -101,10 +101,10 @@ async function verifyDisk(
   directory: string,
   layers: StoreLayers,
   version: DiskVersion,
-  count: Reading["count"],
+  count: ReadContext["count"],
 ): Promise<DamageFinding | undefined> {
   const found: { readonly part: DiskPart; readonly what: string }[] = [];
-  const report: Reading["report"] = (part, what) => {
+  const report: ReadContext["report"] = (part, what) => {
     if (found.length <= DAMAGED_PARTS_MAX) {
       found.push({ part: found.length < DAMAGED_PARTS_MAX ? part : { offset: 0, bytes: version.bytes }, what });
     }
@@ -115,7 +115,7 @@ async function verifyDisk(
   await check(path, { client, bytes: version.bytes, count, report }).finally(end);
   const [first] = found;
   return (
-    first && { version, parts: found.map(({ part }) => part), problem: describePart(version, first.part, first.what) }
+    first && { version, parts: found.map(({ part }) => part), problem: formatPartProblem(version, first.part, first.what) }
   );
 }
 
@@ -129,8 +129,8 @@ export async function traceDamage(
   { version, parts, problem }: DamageFinding,
 ): Promise<ChainDamage> {
   const { chain, point: fromPoint } = version;
-  const whole = { offset: 0, bytes: version.bytes };
-  let [left, below] = [clipParts(parts, whole), version.layer];
+  const fullDisk = { offset: 0, bytes: version.bytes };
+  let [left, below] = [clipParts(parts, fullDisk), version.layer];
   for (const { point, layer } of listVersions(points).filter(
     (each) => each.chain === chain && each.point > fromPoint,
   )) {
@@ -155,31 +155,31 @@ export async function recordHashes(
       continue;
     }
     const report = (part: DiskPart, what: string): never => {
-      throw new Error(describePart({ id }, part, what));
+      throw new Error(formatPartProblem({ id }, part, what));
     };
     const { client, end } = await openLayer(layer);
-    const breakOff = (): void => {
+    const abort = (): void => {
       client.close();
     };
-    signal.addEventListener("abort", breakOff);
+    signal.addEventListener("abort", abort);
     try {
       signal.throwIfAborted();
       await writeChecksums(path, hashAllocated({ client, bytes, count: () => undefined, report }));
     } finally {
-      signal.removeEventListener("abort", breakOff);
+      signal.removeEventListener("abort", abort);
       await end();
     }
   }
 }
 
-async function compareAll(path: string, reading: Reading): Promise<void> {
+async function compareAll(path: string, context: ReadContext): Promise<void> {
   for await (const { firstGranule, hashes } of readChecksums(path)) {
-    for (let at = 0; at < hashes.length; at += GRANULES_AT_A_TIME * HASH_BYTES) {
-      const kept = hashes.subarray(at, at + GRANULES_AT_A_TIME * HASH_BYTES);
+    for (let at = 0; at < hashes.length; at += GRANULE_BATCH_SIZE * HASH_BYTES) {
+      const expected = hashes.subarray(at, at + GRANULE_BATCH_SIZE * HASH_BYTES);
       const first = firstGranule + at / HASH_BYTES;
-      const found = await hashRange(reading, first, kept.length / HASH_BYTES);
-      for (const granule of found === undefined ? [] : listDifferences(kept, found)) {
-        reading.report(
+      const found = await hashRange(context, first, expected.length / HASH_BYTES);
+      for (const granule of found === undefined ? [] : listDifferences(expected, found)) {
+        context.report(
           { offset: (first + granule) * HASHED_BYTES, bytes: HASHED_BYTES },
           "do not match their checksum",
         );
@@ -188,32 +188,32 @@ async function compareAll(path: string, reading: Reading): Promise<void> {
   }
 }
 
-function listDifferences(kept: Buffer, found: Buffer): readonly number[] {
-  const isSame = (at: number): boolean => kept.compare(found, at, at + HASH_BYTES, at, at + HASH_BYTES) === 0;
-  return Array.from({ length: kept.length / HASH_BYTES }, (_, granule) => granule).filter(
+function listDifferences(expected: Buffer, found: Buffer): readonly number[] {
+  const isSame = (at: number): boolean => expected.compare(found, at, at + HASH_BYTES, at, at + HASH_BYTES) === 0;
+  return Array.from({ length: expected.length / HASH_BYTES }, (_, granule) => granule).filter(
     (granule) => !isSame(granule * HASH_BYTES),
   );
 }
 
 /** Keeps no checksums if something could not be read, so that the next verification retries. */
-async function hashAll(path: string, reading: Reading): Promise<void> {
+async function hashAll(path: string, context: ReadContext): Promise<void> {
   const unread: DiskPart[] = [];
-  const report: Reading["report"] = (part, problem) => {
+  const report: ReadContext["report"] = (part, problem) => {
     unread.push(part);
-    reading.report(part, problem);
+    context.report(part, problem);
   };
-  await writeChecksums(path, hashAllocated({ ...reading, report }));
+  await writeChecksums(path, hashAllocated({ ...context, report }));
   if (unread.length > 0) {
     await removeDurably([path]);
   }
 }
 
-async function* hashAllocated(reading: Reading): AsyncGenerator<GranuleHashes> {
+async function* hashAllocated(context: ReadContext): AsyncGenerator<GranuleHashes> {
   let done = 0;
-  for (const { offset, bytes } of await reading.client.listAllocated({ offset: 0, bytes: reading.bytes })) {
+  for (const { offset, bytes } of await context.client.listAllocated({ offset: 0, bytes: context.bytes })) {
     const end = Math.ceil((offset + bytes) / HASHED_BYTES);
-    for (let first = Math.max(done, Math.floor(offset / HASHED_BYTES)); first < end; first += GRANULES_AT_A_TIME) {
-      const hashes = await hashRange(reading, first, Math.min(GRANULES_AT_A_TIME, end - first));
+    for (let first = Math.max(done, Math.floor(offset / HASHED_BYTES)); first < end; first += GRANULE_BATCH_SIZE) {
+      const hashes = await hashRange(context, first, Math.min(GRANULE_BATCH_SIZE, end - first));
       if (hashes !== undefined) {
         yield { firstGranule: first, hashes };
       }
@@ -223,18 +223,18 @@ async function* hashAllocated(reading: Reading): AsyncGenerator<GranuleHashes> {
 }
 
 /** Reports a range that cannot be read, and returns undefined for it. */
-async function hashRange(reading: Reading, first: number, count: number): Promise<Buffer | undefined> {
+async function hashRange(context: ReadContext, first: number, count: number): Promise<Buffer | undefined> {
   const offset = first * HASHED_BYTES;
-  const bytes = Math.min(count * HASHED_BYTES, reading.bytes - offset);
+  const bytes = Math.min(count * HASHED_BYTES, context.bytes - offset);
   try {
-    const hashes = await hashParts(reading.client, offset, bytes);
-    reading.count(bytes);
+    const hashes = await hashParts(context.client, offset, bytes);
+    context.count(bytes);
     return hashes;
   } catch (error) {
     if (!isUnreadable(error)) {
       throw error;
     }
-    reading.report({ offset, bytes }, "cannot be read");
+    context.report({ offset, bytes }, "cannot be read");
     return undefined;
   }
 }

@@ -22,7 +22,7 @@ export type FreezeUpdate =
   | { readonly tag: "thawed"; readonly why: string };
 
 /** A freeze message between engines; `epoch` is 0 where it does not apply. */
-export type FreezeWord = { readonly epoch: number } & ({ readonly tag: FreezeRequest } | FreezeUpdate);
+export type FreezeMessage = { readonly epoch: number } & ({ readonly tag: FreezeRequest } | FreezeUpdate);
 
 /** The endpoint that freezes a guest on this host. */
 export type FreezeTarget =

@@ -83,7 +83,7 @@ export type SourceMemory = {
   readonly takenAtMs: number;
 };
 
-export type SourcePiece = {
+export type SourceSegment = {
   /** Sequence number, starting at 1. */
   readonly number: number;
   /** The instant at which it ends, by this host's clock; milliseconds since 1970. */
@@ -99,18 +99,18 @@ export type SourcePiece = {
   /** Absent unless a freeze was requested. */
   readonly freeze?: FreezeResult | undefined;
   /** Absent unless a group cut was requested. */
-  readonly together?: TogetherResult | undefined;
+  readonly together?: GroupCutResult | undefined;
   /** Set on the final segment of a planned move, after which the guest stays paused here: the move's timestamp. */
   readonly lastOf?: string | undefined;
 };
 
 /** The number of guests that were cut simultaneously; null, with a reason, if the guest was cut alone. */
-export type TogetherResult = { readonly groupSize: number | null; readonly why: string };
+export type GroupCutResult = { readonly groupSize: number | null; readonly why: string };
 
 /** The result of the file system freeze for a cut, with the reason if it failed. */
 export type FreezeResult = { readonly isFrozen: boolean; readonly why: string };
 
-export type CutWish = {
+export type CutRequest = {
   /** Requests a file system freeze for the cut, with this timeout. */
   readonly frozenWithinMs?: number | undefined;
   /** Requests a group cut (group-cut.ts), with this timeout for the other guests to become ready. */
@@ -122,7 +122,7 @@ export type CutWish = {
  * separate {@link MarksFile}. A write is marked there before it is applied.
  */
 export type ChangedBlocksHeader = {
-  readonly version: typeof LACK_VERSION;
+  readonly version: typeof CHANGED_BLOCKS_VERSION;
   readonly disks: readonly { readonly id: string; readonly bytes: number }[];
   /** Everything that was written since any of these points is marked. */
   readonly points: readonly string[];
@@ -136,9 +136,9 @@ export type ChangedBlocksHeader = {
 };
 /** By disk id; see platform/linux/file-stamp.ts. */
 export type DiskStamps = Readonly<Record<string, string | null>>;
-export const LACK_VERSION = 1;
-export const LACK_HEAD_FILE = "recovery-lack.json";
-export const LACK_MARKS_FILE = "recovery-lack.marks";
+export const CHANGED_BLOCKS_VERSION = 1;
+export const CHANGED_BLOCKS_HEADER_FILE = "recovery-lack.json";
+export const CHANGED_BLOCKS_MARKS_FILE = "recovery-lack.marks";
 
 /** The state of the disks at a shutdown. The engine leaves it in the run directory, and a courier removes it once it is sent. */
 export type FinalPoint = {
@@ -163,7 +163,7 @@ export type ToSource =
   | { readonly tag: "logSent"; readonly piece: number }
   | { readonly tag: "differing"; readonly disk: number; readonly granules: readonly number[]; readonly repair: boolean }
   | { readonly tag: "begin"; readonly version: number; readonly newestPoint: string | null }
-  | ({ readonly tag: "cut"; readonly memorySince?: string | null | undefined } & CutWish)
+  | ({ readonly tag: "cut"; readonly memorySince?: string | null | undefined } & CutRequest)
   | { readonly tag: "memoryRead" }
   | { readonly tag: "memoryKept"; readonly point: string | null }
   /** `point` is the segment's id in the vault from now on. */
@@ -177,7 +177,7 @@ export type FromSource =
       /** The term of the quorum's record: a vault accepts the courier with the highest term. */
       readonly term: number;
     }
-  | { readonly tag: "cut"; readonly piece: SourcePiece }
+  | { readonly tag: "cut"; readonly piece: SourceSegment }
   | { readonly tag: "memoryLog"; readonly log: SourceFile | null }
   | { readonly tag: "mismatched"; readonly granules: readonly number[] }
   /** Sent every second: the current size of the next segment. */

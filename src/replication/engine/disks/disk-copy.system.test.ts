@@ -22,20 +22,20 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-type Copied = { readonly records: (readonly [offset: number, bytes: number, isZero: boolean])[]; questions: number };
+type Copied = { readonly records: (readonly [offset: number, bytes: number, isZero: boolean])[]; queries: number };
 
 async function copyAll(diskBytes: number): Promise<Copied> {
   truncateSync(join(directory, "disk"), diskBytes);
   const map = new DirtyMap(diskBytes);
   map.markAll();
-  const copied: Copied = { records: [], questions: 0 };
+  const copied: Copied = { records: [], queries: 0 };
   const stream: CopyStream = {
     sendDisk: (_, offset, data) => void copied.records.push([offset, data.length, false]),
     sendDiskZero: (_, offset, bytes) => void copied.records.push([offset, bytes, true]),
-    room: () => undefined,
+    backpressure: () => undefined,
   };
   const count: typeof findData = (...range) => {
-    copied.questions += 1;
+    copied.queries += 1;
     return findData(...range);
   };
   await new DiskCopy({ disk: 0, file, map, stream, findData: count }).run();
@@ -44,15 +44,15 @@ async function copyAll(diskBytes: number): Promise<Copied> {
 }
 
 test("a fragmented disk is queried twice per extent, however many there are", async () => {
-  const pieces = 200;
-  for (let piece = 0; piece < pieces; piece += 1) {
-    await file.write(Buffer.alloc(GRANULE_BYTES, 1), 0, GRANULE_BYTES, 4 * piece * GRANULE_BYTES);
+  const extents = 200;
+  for (let extent = 0; extent < extents; extent += 1) {
+    await file.write(Buffer.alloc(GRANULE_BYTES, 1), 0, GRANULE_BYTES, 4 * extent * GRANULE_BYTES);
   }
-  const { records, questions } = await copyAll(4 * pieces * GRANULE_BYTES);
+  const { records, queries } = await copyAll(4 * extents * GRANULE_BYTES);
   const covered = records.reduce((end, [offset, bytes]) => (offset === end ? offset + bytes : NaN), 0);
-  expect(covered).toBe(4 * pieces * GRANULE_BYTES);
-  expect(questions).toBe(2 * records.length);
-  expect(records.length).toBeLessThanOrEqual(4 * pieces);
+  expect(covered).toBe(4 * extents * GRANULE_BYTES);
+  expect(queries).toBe(2 * records.length);
+  expect(records.length).toBeLessThanOrEqual(4 * extents);
 });
 
 test("a large hole is sent in 1 GiB records, yielding to the event loop in between", async () => {
@@ -92,7 +92,7 @@ test("what the guest writes while it is being read is read again, also at the be
   const stream: CopyStream = {
     sendDisk: (_, offset, data) => void data.copy(standby, offset),
     sendDiskZero: () => undefined,
-    room: () => undefined,
+    backpressure: () => undefined,
   };
   const slow = { fd: 0, read } as unknown as FileHandle;
   const copy = new DiskCopy({ disk: 0, file: slow, map, stream, findData: (_, from) => from });

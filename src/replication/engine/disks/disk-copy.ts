@@ -17,7 +17,7 @@ export interface CopyStream {
   sendDisk(disk: number, offset: number, data: Buffer): void;
   sendDiskZero(disk: number, offset: number, bytes: number): void;
   /** Backpressure: returns a promise while the copy must wait, else undefined. */
-  room(): Promise<void> | undefined;
+  backpressure(): Promise<void> | undefined;
 }
 
 /** Returns the offset of the first data in [from, to); undefined if all of it is zero. */
@@ -25,12 +25,12 @@ export type FindData = (fd: number, from: number, to: number) => number | undefi
 
 const RUN_BYTES_MAX = 1024 * 1024;
 const ZEROS = Buffer.alloc(RUN_BYTES_MAX);
-const READS_AT_ONCE = 3;
+const CONCURRENT_READS = 3;
 /** Limits a run of holes to 1 GiB, because the granules of a run are scanned without yielding. */
 const HOLE_GRANULES_MAX = 16 * 1024;
 
 /** The granules [start, end), taken from the map and not yet in the stream, and those that the guest wrote to meanwhile. */
-type TakenRun = { readonly start: number; readonly end: number; readonly touched: Set<number> };
+type ClaimedRun = { readonly start: number; readonly end: number; readonly touched: Set<number> };
 
 export class DiskCopy {
   readonly #disk: number;
@@ -38,7 +38,7 @@ export class DiskCopy {
   readonly #map: DirtyMap;
   readonly #stream: CopyStream;
   readonly #findData: FindData;
-  readonly #taken = new Set<TakenRun>();
+  readonly #claimed = new Set<ClaimedRun>();
   #stopped = false;
   /** Bytes of the disk dealt with so far, zero runs included. */
   copiedBytes = 0;
@@ -62,9 +62,9 @@ export class DiskCopy {
     if (bytes <= 0) {
       return;
     }
-    const [first, behind] = [Math.floor(offset / GRANULE_BYTES), Math.ceil((offset + bytes) / GRANULE_BYTES)];
-    for (const { start, end, touched } of this.#taken) {
-      for (let granule = Math.max(first, start); granule < Math.min(behind, end); granule += 1) {
+    const [first, pastLast] = [Math.floor(offset / GRANULE_BYTES), Math.ceil((offset + bytes) / GRANULE_BYTES)];
+    for (const { start, end, touched } of this.#claimed) {
+      for (let granule = Math.max(first, start); granule < Math.min(pastLast, end); granule += 1) {
         touched.add(granule);
       }
     }
@@ -76,7 +76,7 @@ export class DiskCopy {
 
   /** Resolves when the map is empty or the copy was stopped. */
   async run(): Promise<void> {
-    await Promise.all(Array.from({ length: READS_AT_ONCE }, () => this.#copyRuns()));
+    await Promise.all(Array.from({ length: CONCURRENT_READS }, () => this.#copyRuns()));
     if (!this.#stopped && this.#map.dirtyCount > 0) {
       await this.run(); // Touched granules were marked again after the other readers had gone.
     }
@@ -85,9 +85,9 @@ export class DiskCopy {
   async #copyRuns(): Promise<void> {
     let cursor = 0;
     while (!this.#stopped) {
-      const room = this.#stream.room();
-      if (room !== undefined) {
-        await room;
+      const backpressure = this.#stream.backpressure();
+      if (backpressure !== undefined) {
+        await backpressure;
         continue;
       }
       let start = this.#map.next(cursor);
@@ -103,11 +103,11 @@ export class DiskCopy {
 
   /** Copies the run that begins at `start`, and returns the granule after it. */
   async #copyRun(start: number): Promise<number> {
-    const run = this.#take(start);
+    const run = this.#claim(start);
     const offset = start * GRANULE_BYTES;
     const bytes = Math.min(run.end * GRANULE_BYTES, this.#map.diskBytes) - offset;
     if (this.#findData(this.#file.fd, offset, offset + bytes) === undefined) {
-      this.#give(run, undefined);
+      this.#submit(run, undefined);
       await new Promise((resolve) => setImmediate(resolve)); // A thin disk may be nothing but holes.
       return run.end;
     }
@@ -122,12 +122,12 @@ export class DiskCopy {
       filled += bytesRead;
     }
     // Block devices report no holes, so zeros are found by comparing.
-    this.#give(run, data.equals(ZEROS.subarray(0, bytes)) ? undefined : data);
+    this.#submit(run, data.equals(ZEROS.subarray(0, bytes)) ? undefined : data);
     return run.end;
   }
 
   /** Claims a run of dirty granules, treated as all data or all hole according to its first granule. */
-  #take(start: number): TakenRun {
+  #claim(start: number): ClaimedRun {
     const limit = Math.min(this.#map.granuleCount, start + this.#runGranulesMax(start));
     let end = start;
     while (end < limit && this.#map.has(end)) {
@@ -135,7 +135,7 @@ export class DiskCopy {
       end += 1;
     }
     const run = { start, end, touched: new Set<number>() };
-    this.#taken.add(run);
+    this.#claimed.add(run);
     return run;
   }
 
@@ -147,8 +147,8 @@ export class DiskCopy {
     return hole > 0 ? Math.min(hole, HOLE_GRANULES_MAX) : RUN_BYTES_MAX / GRANULE_BYTES;
   }
 
-  #give(run: TakenRun, data: Buffer | undefined): void {
-    this.#taken.delete(run);
+  #submit(run: ClaimedRun, data: Buffer | undefined): void {
+    this.#claimed.delete(run);
     let from = run.start;
     for (const granule of [...run.touched].sort((one, other) => one - other)) {
       this.#send(run.start, from, granule, data);

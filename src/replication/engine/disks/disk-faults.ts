@@ -35,10 +35,10 @@ const FORGET_MS = 10 * 60_000;
  * Failures within this time count as one, because requests that were under way together fail together. It is shorter
  * than any pause between retries.
  */
-const TOGETHER_MS = 500;
+const COALESCE_MS = 500;
 
 /** Returns the backoff for a disk that has failed `count` times. */
-export function planRestMs(count: number): number {
+export function diskBackoffMs(count: number): number {
   return Math.min(RETRY_LAST_MS, RETRY_FIRST_MS * 2 ** Math.min(count - 1, 10));
 }
 
@@ -50,15 +50,15 @@ export function planFault(before: DiskFault | undefined, now: NewDiskFault, nowM
   if (before === undefined || elapsedSince(before.lastAtMs, nowMs) >= FORGET_MS) {
     return { ...fault, count: 1 };
   }
-  const isTogether = !before.isHealed && elapsedSince(before.lastAtMs, nowMs) < TOGETHER_MS;
-  return { ...fault, count: isTogether ? before.count : before.count + 1 };
+  const isCoalesced = !before.isHealed && elapsedSince(before.lastAtMs, nowMs) < COALESCE_MS;
+  return { ...fault, count: isCoalesced ? before.count : before.count + 1 };
 }
 
 export class DiskFaults {
   readonly #path: string;
   readonly #log: Log;
   readonly #faults: Map<string, DiskFault>;
-  #isKept = true;
+  #isSaved = true;
 
   constructor(runDirectory: string, log: Log) {
     this.#path = join(runDirectory, DISK_FAULTS_FILE);
@@ -76,43 +76,43 @@ export class DiskFaults {
     return this.list().some(({ isIncomplete }) => isIncomplete === true);
   }
 
-  note(id: string, now: NewDiskFault): void {
+  record(id: string, now: NewDiskFault): void {
     this.#faults.set(id, planFault(this.#faults.get(id), now, Date.now()));
-    this.#isKept = false;
-    this.keep();
+    this.#isSaved = false;
+    this.save();
   }
 
   /** Records that every disk works again. */
-  heal(): void {
+  markRepaired(): void {
     if (this.list().length > 0) {
       this.#faults.forEach((fault, id) => this.#faults.set(id, { ...fault, isHealed: true }));
-      this.#isKept = false;
-      this.keep();
+      this.#isSaved = false;
+      this.save();
     }
   }
 
   /** The remaining backoff before the disks are retried. */
-  get restMs(): number {
+  get backoffMs(): number {
     const nowMs = Date.now();
-    const rests = this.list().map(({ count, lastAtMs }) => {
-      const restMs = planRestMs(count);
+    const backoffs = this.list().map(({ count, lastAtMs }) => {
+      const backoffMs = diskBackoffMs(count);
       // A clock that was set back must not make it longer.
-      return Math.min(restMs, restMs - elapsedSince(lastAtMs, nowMs));
+      return Math.min(backoffMs, backoffMs - elapsedSince(lastAtMs, nowMs));
     });
-    return Math.max(0, ...rests);
+    return Math.max(0, ...backoffs);
   }
 
   /**
    * Saves the faults if they have changed. A failure, such as a full run directory, is only logged, because only the
    * next engine needs the file.
    */
-  keep(): void {
-    if (this.#isKept) {
+  save(): void {
+    if (this.#isSaved) {
       return;
     }
     try {
       replaceFileSync(this.#path, JSON.stringify(Object.fromEntries(this.#faults)));
-      this.#isKept = true;
+      this.#isSaved = true;
     } catch (error) {
       this.#log.error({ error, path: this.#path }, "cannot save the disk faults: free some space in the run directory");
     }
@@ -131,7 +131,7 @@ function readFaults(path: string): Readonly<Record<string, DiskFault>> {
 const PREFIX = "disk ";
 
 /** Formats a disk fault message in the form that both sides recognize. */
-export const sayDiskFault = (id: string, what: string): string => `${PREFIX}${id}: ${what}`;
+export const formatDiskFault = (id: string, what: string): string => `${PREFIX}${id}: ${what}`;
 
 /** Checks whether a reason from the peer is a fault of one of its disks. */
-export const isOfDisk = (reason: string): boolean => reason.startsWith(PREFIX);
+export const isDiskFaultReason = (reason: string): boolean => reason.startsWith(PREFIX);

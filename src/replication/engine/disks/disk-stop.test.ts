@@ -22,90 +22,90 @@ const pauseBy = (execute: Execute): { begin(): Promise<void>; end(): Promise<voi
 function createStopped(mayRun = (): boolean => true): {
   disk: "fails" | "hangs" | "works";
   status: string;
-  answersMonitor: boolean;
-  told: string[];
+  isMonitorResponsive: boolean;
+  reported: string[];
 } {
-  const world = { disk: "fails" as "fails" | "hangs" | "works", status: "io-error", answersMonitor: true, told: [] };
-  const told: string[] = world.told;
-  let answered = 100;
-  const faults = { restMs: 0, isIncomplete: false, heal: () => told.push("repaired") } as unknown as DiskFaults;
+  const world = { disk: "fails" as "fails" | "hangs" | "works", status: "io-error", isMonitorResponsive: true, reported: [] };
+  const reported: string[] = world.reported;
+  let completed = 100;
+  const faults = { backoffMs: 0, isIncomplete: false, markRepaired: () => reported.push("repaired") } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   const complete = (): Promise<void> => Promise.resolve();
-  const stop = new DiskStop({ faults, log, mayRun, complete, onEnded: () => told.push("resumed") });
+  const stop = new DiskStop({ faults, log, mayRun, complete, onEnded: () => reported.push("resumed") });
   const execute = (command: string): Promise<unknown> => {
-    if (!world.answersMonitor) {
+    if (!world.isMonitorResponsive) {
       return Promise.reject(new Error("no answer"));
     }
     if (command === "cont") {
-      told.push("cont");
+      reported.push("cont");
       world.status = world.disk === "fails" ? "io-error" : "running";
     }
     return Promise.resolve({ status: world.status, running: world.status === "running" });
   };
-  const readAnswered = (): Promise<ReadonlyMap<string, number>> => {
-    answered += world.disk === "works" && world.status === "running" ? 1 : 0;
-    return Promise.resolve(new Map([["disk0", answered]]));
+  const readCompletedCounts = (): Promise<ReadonlyMap<string, number>> => {
+    completed += world.disk === "works" && world.status === "running" ? 1 : 0;
+    return Promise.resolve(new Map([["disk0", completed]]));
   };
-  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readAnswered }, "disk0");
+  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readCompletedCounts }, "disk0");
   return world;
 }
 
 test("a guest that must stay paused by the time QEMU responds is not resumed", async () => {
-  let askedCount = 0;
-  const world = createStopped(() => (askedCount += 1) === 1);
+  let queriesCount = 0;
+  const world = createStopped(() => (queriesCount += 1) === 1);
   await jest.advanceTimersByTimeAsync(5_000);
-  expect(world.told).toEqual([]);
+  expect(world.reported).toEqual([]);
 });
 
 test("a guest is resumed repeatedly until its disk responds", async () => {
   const world = createStopped();
   await jest.advanceTimersByTimeAsync(5_000);
-  expect(world.told).toEqual(["cont", "cont"]);
+  expect(world.reported).toEqual(["cont", "cont"]);
   world.disk = "works";
   await jest.advanceTimersByTimeAsync(6_000);
-  expect(world.told).toEqual(["cont", "cont", "cont", "repaired", "resumed"]);
+  expect(world.reported).toEqual(["cont", "cont", "cont", "repaired", "resumed"]);
 });
 
 test("a running guest's disk has not recovered until it completes a request", async () => {
   const world = createStopped();
   world.disk = "hangs";
   await jest.advanceTimersByTimeAsync(60_000);
-  expect(world.told).toEqual(["cont"]);
+  expect(world.reported).toEqual(["cont"]);
   world.disk = "works";
   await jest.advanceTimersByTimeAsync(6_000);
-  expect(world.told).toEqual(["cont", "repaired", "resumed"]);
+  expect(world.reported).toEqual(["cont", "repaired", "resumed"]);
 });
 
 test("nothing is reported while QEMU does not respond, and the query is retried", async () => {
   const world = createStopped();
   world.disk = "works";
-  world.answersMonitor = false;
+  world.isMonitorResponsive = false;
   await jest.advanceTimersByTimeAsync(60_000);
-  expect(world.told).toEqual([]);
-  world.answersMonitor = true;
+  expect(world.reported).toEqual([]);
+  world.isMonitorResponsive = true;
   await jest.advanceTimersByTimeAsync(6_000);
-  expect(world.told).toEqual(["cont", "repaired", "resumed"]);
+  expect(world.reported).toEqual(["cont", "repaired", "resumed"]);
 });
 
 test("a guest with an incomplete disk stays paused until the missing writes are applied", async () => {
-  const told: string[] = [];
-  const faults = { restMs: 0, isIncomplete: true, heal: () => told.push("repaired") } as unknown as DiskFaults;
+  const reported: string[] = [];
+  const faults = { backoffMs: 0, isIncomplete: true, markRepaired: () => reported.push("repaired") } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   let isFull = true;
   const complete = (): Promise<void> => {
-    told.push(isFull ? "full" : "complete");
+    reported.push(isFull ? "full" : "complete");
     return isFull ? Promise.reject(new Error("ENOSPC")) : Promise.resolve();
   };
-  const stop = new DiskStop({ faults, log, mayRun: () => true, complete, onEnded: () => told.push("resumed") });
+  const stop = new DiskStop({ faults, log, mayRun: () => true, complete, onEnded: () => reported.push("resumed") });
   let running = true; // It was not stopped when it should have been.
   const execute = (command: string): Promise<unknown> => {
     running = command === "cont" || (running && command !== "stop");
-    told.push(...(command === "query-status" ? [] : [command]));
+    reported.push(...(command === "query-status" ? [] : [command]));
     return Promise.resolve({ running, status: running ? "running" : "paused" });
   };
-  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readAnswered: () => Promise.resolve(new Map()) }, undefined);
+  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readCompletedCounts: () => Promise.resolve(new Map()) }, undefined);
   await jest.advanceTimersByTimeAsync(900);
   isFull = false;
   await jest.advanceTimersByTimeAsync(4_000);
-  expect(told).toEqual(["stop", "full", "stop", "complete", "cont", "repaired", "resumed"]);
+  expect(reported).toEqual(["stop", "full", "stop", "complete", "cont", "repaired", "resumed"]);
 });

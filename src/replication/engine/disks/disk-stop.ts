@@ -14,7 +14,7 @@ export type StoppableGuest = {
   readonly qmp: Pick<QmpClient, "execute">;
   readonly pause: { begin(): Promise<void>; end(): Promise<void> };
   /** Returns the number of completed requests of each disk. */
-  readonly readAnswered: () => Promise<ReadonlyMap<string, number>>;
+  readonly readCompletedCounts: () => Promise<ReadonlyMap<string, number>>;
 };
 
 /** A disk works again if it has completed a request, and the resumed guest has run this long without another stop. */
@@ -31,7 +31,7 @@ export class DiskStop {
   /** The disks with failed requests. Each must complete a request before the stop is over. */
   readonly #failed = new Set<string>();
   /** Each disk's count of completed requests while the guest was paused. */
-  #answeredBefore: ReadonlyMap<string, number> | undefined;
+  #completedBefore: ReadonlyMap<string, number> | undefined;
 
   constructor(options: {
     readonly faults: DiskFaults;
@@ -61,8 +61,8 @@ export class DiskStop {
     if (disk !== undefined) {
       this.#failed.add(disk);
     }
-    this.#answeredBefore = undefined;
-    this.#tryLater(guest);
+    this.#completedBefore = undefined;
+    this.#scheduleRetry(guest);
   }
 
   /** Ends the retries, because the guest runs again, is gone, or continues elsewhere. */
@@ -72,21 +72,21 @@ export class DiskStop {
     this.#failed.clear();
   }
 
-  #tryLater(guest: StoppableGuest): void {
+  #scheduleRetry(guest: StoppableGuest): void {
     clearTimeout(this.#timer);
     const timer = setTimeout(
       () => {
-        void this.#tryNow(guest, timer);
+        void this.#retry(guest, timer);
       },
-      Math.max(RETRY_MS_MIN, this.#faults.restMs),
+      Math.max(RETRY_MS_MIN, this.#faults.backoffMs),
     );
     this.#timer = timer;
   }
 
-  async #tryNow(guest: StoppableGuest, timer: NodeJS.Timeout): Promise<void> {
+  async #retry(guest: StoppableGuest, timer: NodeJS.Timeout): Promise<void> {
     let works = false;
     try {
-      works = this.#mayRun() && (await this.#letGoOn(guest));
+      works = this.#mayRun() && (await this.#tryResume(guest));
     } catch (error) {
       this.#log.warn({ error }, "cannot resume the VM after its disk failed");
     }
@@ -94,11 +94,11 @@ export class DiskStop {
       return; // It has stopped again meanwhile, or is gone.
     }
     if (!works) {
-      this.#tryLater(guest);
+      this.#scheduleRetry(guest);
       return;
     }
     this.end();
-    this.#faults.heal();
+    this.#faults.markRepaired();
     this.#log.info({}, "the VM's disk works again");
     this.#onEnded();
   }
@@ -106,13 +106,13 @@ export class DiskStop {
   /**
    * Returns whether the guest runs and its disks have completed requests. A hung disk reports no error, and QEMU may hang too.
    */
-  async #letGoOn({ qmp, pause, readAnswered }: StoppableGuest): Promise<boolean> {
+  async #tryResume({ qmp, pause, readCompletedCounts }: StoppableGuest): Promise<boolean> {
     if (this.#faults.isIncomplete) {
       await pause.begin();
       await this.#complete();
     }
-    this.#answeredBefore ??= await readAnswered();
-    const before = this.#answeredBefore;
+    this.#completedBefore ??= await readCompletedCounts();
+    const before = this.#completedBefore;
     const { status } = await qmp.execute("query-status", {});
     if (!this.#mayRun()) {
       return false; // The waits above can take seconds.
@@ -122,7 +122,7 @@ export class DiskStop {
     }
     await new Promise((resolve) => setTimeout(resolve, SETTLED_MS));
     const { running } = await qmp.execute("query-status", {});
-    const answered = await readAnswered();
-    return running && [...this.#failed].every((disk) => (answered.get(disk) ?? 0) > (before.get(disk) ?? 0));
+    const completed = await readCompletedCounts();
+    return running && [...this.#failed].every((disk) => (completed.get(disk) ?? 0) > (before.get(disk) ?? 0));
   }
 }

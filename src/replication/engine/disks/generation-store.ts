@@ -27,7 +27,7 @@ export class GenerationStore {
   readonly #replica: Replica;
   readonly #log: Log;
   #paths: readonly string[] = [];
-  #wanted: string | undefined;
+  #desired: string | undefined;
   #stored: string | undefined;
   #writing: Promise<void> | undefined;
   #problem: string | undefined;
@@ -43,7 +43,7 @@ export class GenerationStore {
   }
 
   get isDurable(): boolean {
-    return this.#stored === this.#wanted;
+    return this.#stored === this.#desired;
   }
 
   get #fallbackDirectory(): string {
@@ -63,14 +63,14 @@ export class GenerationStore {
 
   /** Resolves when the generation is durable, the write has failed, or the timeout has passed. Never rejects. */
   async store(generation: Generation | undefined): Promise<void> {
-    this.#wanted = generation && `${JSON.stringify({ version: 1, generation }).padEnd(SECTOR_BYTES - 1)}\n`;
+    this.#desired = generation && `${JSON.stringify({ version: 1, generation }).padEnd(SECTOR_BYTES - 1)}\n`;
     await this.flush();
   }
 
   /** The same for the generation that was passed last; retries a write that has failed. */
   async flush(): Promise<void> {
-    if (this.#wanted !== undefined && !this.isDurable) {
-      this.#writing ??= this.#writeLatest(this.#wanted);
+    if (this.#desired !== undefined && !this.isDurable) {
+      this.#writing ??= this.#writeLatest(this.#desired);
       await firstWithin(FLUSH_TIMEOUT_MS, [this.#writing]);
     }
   }
@@ -86,8 +86,8 @@ export class GenerationStore {
     }
     this.#stored = isStored ? text : undefined;
     this.#problem = isStored ? undefined : problem;
-    if (this.#wanted !== undefined && this.#wanted !== text) {
-      return this.#writeLatest(this.#wanted);
+    if (this.#desired !== undefined && this.#desired !== text) {
+      return this.#writeLatest(this.#desired);
     }
     this.#writing = undefined;
   }

@@ -29,11 +29,11 @@ export interface MirrorSink {
   writeDisk(disk: number, offset: number, data: Buffer): void;
   zeroDisk(disk: number, offset: number, bytes: number): void;
   /** The zeros that follow are a discard: the guest's own disk may hold anything there. */
-  noteDiscard(disk: number, offset: number, bytes: number): void;
+  recordDiscard(disk: number, offset: number, bytes: number): void;
   /** Resolves when the last write may be acknowledged; undefined if there is no need to wait. */
   acknowledged(): Promise<void> | undefined;
   /** Returns a promise while the sink is full: the replies, and so the guest's writes, wait for it. */
-  room(): Promise<void> | undefined;
+  backpressure(): Promise<void> | undefined;
 }
 
 const IHAVEOPT = 0x49484156454f5054n;
@@ -58,8 +58,8 @@ export class MirrorTarget {
   readonly #server: Server;
   readonly #connections = new Map<Socket, MirrorConnection>();
   /** Counts connections that closed without DISC, and so possibly with a write in flight. */
-  #cutCount = 0;
-  #whenLeft: () => void = () => undefined;
+  #abortedCount = 0;
+  #onDisconnect: () => void = () => undefined;
 
   private constructor(pin: Pin, server: Server) {
     this.#pin = pin;
@@ -83,8 +83,8 @@ export class MirrorTarget {
       target.#connections.set(socket, connection);
       socket.once("close", () => {
         target.#connections.delete(socket);
-        target.#cutCount += connection.hasSaidEnd ? 0 : 1;
-        target.#whenLeft();
+        target.#abortedCount += connection.hasSentDisconnect ? 0 : 1;
+        target.#onDisconnect();
       });
       socket.on("error", () => socket.destroy());
     });
@@ -92,12 +92,12 @@ export class MirrorTarget {
   }
 
   /** Resolves when QEMU has disconnected; with true if it did so cleanly, after all writes of its guest. */
-  async whenLeft(): Promise<boolean> {
-    const cutBefore = this.#cutCount;
+  async waitForDisconnect(): Promise<boolean> {
+    const abortedBefore = this.#abortedCount;
     while (this.#connections.size > 0) {
-      await new Promise<void>((resolve) => (this.#whenLeft = resolve));
+      await new Promise<void>((resolve) => (this.#onDisconnect = resolve));
     }
-    return this.#cutCount === cutBefore;
+    return this.#abortedCount === abortedBefore;
   }
 
   close(): void {
@@ -125,15 +125,15 @@ class MirrorConnection {
   readonly #exports: readonly MirrorExport[];
   readonly #sink: MirrorSink;
   #phase: Phase = "flags";
-  hasSaidEnd = false;
+  hasSentDisconnect = false;
   #disk = -1;
   #noZeroes = false;
-  #rest: Buffer = Buffer.alloc(0);
+  #partialHeader: Buffer = Buffer.alloc(0);
   #payload: Buffer = Buffer.alloc(0);
   #payloadBytes = 0;
   #payloadOffset = 0;
   #cookie = 0n;
-  #answers: Buffer[] = [];
+  #replies: Buffer[] = [];
   /** True while replies wait for the sink. */
   isWaiting = false;
 
@@ -147,12 +147,12 @@ class MirrorConnection {
     greeting.writeUInt16BE(3, 16); // FIXED_NEWSTYLE | NO_ZEROES
     socket.write(greeting);
     socket.on("data", (chunk) => {
-      this.#take(chunk);
-      this.#flushAnswers();
+      this.#consume(chunk);
+      this.#flushReplies();
     });
   }
 
-  #take(chunk: Buffer): void {
+  #consume(chunk: Buffer): void {
     let bytes = chunk;
     while (this.#phase !== "closed") {
       if (this.#phase === "payload") {
@@ -164,15 +164,15 @@ class MirrorConnection {
         }
         this.#phase = "request";
         this.#sink.writeDisk(this.#disk, this.#payloadOffset, this.#payload);
-        this.#answerWritten(this.#cookie);
+        this.#replyWritten(this.#cookie);
       }
-      if (this.#rest.length > 0) {
-        bytes = Buffer.concat([this.#rest, bytes]);
-        this.#rest = Buffer.alloc(0);
+      if (this.#partialHeader.length > 0) {
+        bytes = Buffer.concat([this.#partialHeader, bytes]);
+        this.#partialHeader = Buffer.alloc(0);
       }
-      const used = this.#takeHeader(bytes);
+      const used = this.#consumeHeader(bytes);
       if (used === 0) {
-        this.#rest = Buffer.from(bytes);
+        this.#partialHeader = Buffer.from(bytes);
         return;
       }
       bytes = bytes.subarray(used);
@@ -180,7 +180,7 @@ class MirrorConnection {
   }
 
   /** Consumes one complete header or option and returns its length, or 0 if it is incomplete. */
-  #takeHeader(bytes: Buffer): number {
+  #consumeHeader(bytes: Buffer): number {
     switch (this.#phase) {
       case "flags":
         if (bytes.length < 4) {
@@ -190,13 +190,13 @@ class MirrorConnection {
         this.#phase = "option";
         return 4;
       case "option":
-        return this.#takeOption(bytes);
+        return this.#consumeOption(bytes);
       default:
-        return this.#takeRequest(bytes);
+        return this.#consumeRequest(bytes);
     }
   }
 
-  #takeOption(bytes: Buffer): number {
+  #consumeOption(bytes: Buffer): number {
     if (bytes.length < 16) {
       return 0;
     }
@@ -209,19 +209,19 @@ class MirrorConnection {
     if (bytes.length < 16 + length) {
       return 0;
     }
-    this.#answerOption(option, bytes.subarray(16, 16 + length));
+    this.#negotiate(option, bytes.subarray(16, 16 + length));
     return 16 + length;
   }
 
-  #answerOption(option: number, data: Buffer): void {
+  #negotiate(option: number, data: Buffer): void {
     switch (option) {
       case OPTION.exportName: {
-        this.#answerExportName(data.toString("utf8"));
+        this.#replyExportName(data.toString("utf8"));
         return;
       }
       case OPTION.info:
       case OPTION.go: {
-        this.#answerGo(option, data);
+        this.#replyGo(option, data);
         return;
       }
       case OPTION.abort:
@@ -237,24 +237,24 @@ class MirrorConnection {
     }
   }
 
-  #answerExportName(name: string): void {
-    if (!this.#choose(name)) {
+  #replyExportName(name: string): void {
+    if (!this.#selectExport(name)) {
       this.#end();
       return;
     }
     const info = Buffer.alloc(this.#noZeroes ? 10 : 134);
     info.writeBigUInt64BE(BigInt(this.#exports[this.#disk]?.bytes ?? 0), 0);
     info.writeUInt16BE(EXPORT_FLAGS, 8);
-    this.#answers.push(info);
+    this.#replies.push(info);
     this.#phase = "request";
   }
 
-  #answerGo(option: number, data: Buffer): void {
+  #replyGo(option: number, data: Buffer): void {
     if (data.length < 6 || data.length < 6 + data.readUInt32BE(0)) {
       this.#replyOption(option, REPLY.invalid);
       return;
     }
-    if (!this.#choose(data.toString("utf8", 4, 4 + data.readUInt32BE(0)))) {
+    if (!this.#selectExport(data.toString("utf8", 4, 4 + data.readUInt32BE(0)))) {
       this.#replyOption(option, REPLY.unknown);
       return;
     }
@@ -275,7 +275,7 @@ class MirrorConnection {
     }
   }
 
-  #choose(name: string): boolean {
+  #selectExport(name: string): boolean {
     this.#disk = this.#exports.findIndex((candidate) => candidate.name === name);
     return this.#disk >= 0;
   }
@@ -286,10 +286,10 @@ class MirrorConnection {
     head.writeUInt32BE(option, 8);
     head.writeUInt32BE(reply, 12);
     head.writeUInt32BE(data.length, 16);
-    this.#answers.push(head, data);
+    this.#replies.push(head, data);
   }
 
-  #takeRequest(bytes: Buffer): number {
+  #consumeRequest(bytes: Buffer): number {
     if (bytes.length < REQUEST_BYTES) {
       return 0;
     }
@@ -305,7 +305,7 @@ class MirrorConnection {
     if (type === REQUEST.write) {
       return this.#beginWrite({ cookie, offset, length, limit }) ? REQUEST_BYTES : bytes.length;
     }
-    this.#carryOut({ type, cookie, offset, length, limit });
+    this.#execute({ type, cookie, offset, length, limit });
     return REQUEST_BYTES;
   }
 
@@ -324,76 +324,76 @@ class MirrorConnection {
     return true;
   }
 
-  #carryOut({ type, cookie, offset, length, limit }: MirrorRequest): void {
+  #execute({ type, cookie, offset, length, limit }: MirrorRequest): void {
     switch (type) {
       case REQUEST.trim:
       case REQUEST.writeZeroes:
         if (offset + length <= limit) {
           if (type === REQUEST.trim) {
-            this.#sink.noteDiscard(this.#disk, offset, length);
+            this.#sink.recordDiscard(this.#disk, offset, length);
           }
           this.#sink.zeroDisk(this.#disk, offset, length);
-          this.#answerWritten(cookie);
+          this.#replyWritten(cookie);
         } else {
-          this.#answer(NO_SPACE, cookie);
+          this.#reply(NO_SPACE, cookie);
         }
         return;
       case REQUEST.flush:
-        this.#answer(0, cookie);
+        this.#reply(0, cookie);
         return;
       case REQUEST.disconnect:
-        this.hasSaidEnd = true;
+        this.hasSentDisconnect = true;
         this.#end();
         return;
       default:
-        this.#answer(EINVAL, cookie);
+        this.#reply(EINVAL, cookie);
     }
   }
 
-  #answerWritten(cookie: bigint): void {
+  #replyWritten(cookie: bigint): void {
     const acknowledged = this.#sink.acknowledged();
     if (acknowledged === undefined) {
-      this.#answer(0, cookie);
+      this.#reply(0, cookie);
       return;
     }
     void acknowledged.then(() => {
-      this.#answer(0, cookie);
-      this.#flushAnswers();
+      this.#reply(0, cookie);
+      this.#flushReplies();
     });
   }
 
-  #answer(error: number, cookie: bigint): void {
+  #reply(error: number, cookie: bigint): void {
     const reply = Buffer.allocUnsafe(16);
     reply.writeUInt32BE(REPLY_MAGIC, 0);
     reply.writeUInt32BE(error, 4);
     reply.writeBigUInt64BE(cookie, 8);
-    this.#answers.push(reply);
+    this.#replies.push(reply);
   }
 
-  #flushAnswers(): void {
-    if (this.#answers.length === 0 || this.isWaiting) {
+  #flushReplies(): void {
+    if (this.#replies.length === 0 || this.isWaiting) {
       return;
     }
-    const room = this.#phase === "request" || this.#phase === "payload" ? this.#sink.room() : undefined;
-    if (room !== undefined) {
+    const backpressure = this.#phase === "request" || this.#phase === "payload" ? this.#sink.backpressure() : undefined;
+    if (backpressure !== undefined) {
       this.isWaiting = true;
       this.#socket.pause();
-      void room.then(() => {
+      void backpressure.then(() => {
         this.isWaiting = false;
         this.#socket.resume();
-        this.#flushAnswers();
+        this.#flushReplies();
       });
       return;
     }
-    const [first, ...others] = this.#answers;
-    this.#answers = [];
+    const [first, ...others] = this.#replies;
+    this.#replies = [];
     this.#socket.write(
       others.length === 0 && first !== undefined ? first : Buffer.concat([first ?? Buffer.alloc(0), ...others]),
     );
   }
 
   #end(): void {
-    this.#flushAnswers();
+    this.#flushReplies();
     this.#phase = "closed";
     this.#socket.end();
   }

@@ -3,11 +3,11 @@ import { type BigIntStats, fstatSync, readdirSync, statSync } from "node:fs";
 
 /** Checks whether process `pid` has the same file or block device open as the local `fd`. */
 export function hasOpen(pid: number, fd: number): boolean {
-  const wanted = identify(fstatSync(fd, { bigint: true }));
+  const expected = identify(fstatSync(fd, { bigint: true }));
   const descriptors = `/proc/${pid.toString()}/fd`;
   return readdirSync(descriptors).some((each) => {
     try {
-      return identify(statSync(`${descriptors}/${each}`, { bigint: true })) === wanted;
+      return identify(statSync(`${descriptors}/${each}`, { bigint: true })) === expected;
     } catch {
       return false; // Closed meanwhile.
     }

@@ -38,15 +38,15 @@ class Stream implements DiskStream, DiskCopies {
     return undefined;
   }
 
-  room(): Promise<void> | undefined {
+  backpressure(): Promise<void> | undefined {
     return undefined;
   }
 
-  writeRoom(): Promise<void> | undefined {
+  writeBackpressure(): Promise<void> | undefined {
     return undefined;
   }
 
-  awaitReading(bytes: number): Promise<void> {
+  throttleRead(bytes: number): Promise<void> {
     this.comparedBytes += bytes;
     return Promise.resolve();
   }
@@ -68,7 +68,7 @@ beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-disks-"));
   content = Buffer.alloc(diskLength, 7);
   writeFileSync(pathOf(), content);
-  const rest = { isReadOnly: false, isElastic: false, bytesInQemu: undefined };
+  const rest = { isReadOnly: false, isResizable: false, bytesInQemu: undefined };
   disks = await PrimaryDisks.open([{ id: "disk", device: "disk", path: pathOf(), ...rest }]);
 });
 
@@ -101,8 +101,8 @@ test("a session that ended while disks were compared takes nothing from the next
   const stream = new Stream(copy);
   disks.beginSession(stream, "hashes");
   await disks.compare(0, 0, hashesOf(copy));
-  await disks.copyLacking(ended); // Its comparison is over only now.
-  await disks.copyLacking(stream);
+  await disks.copyDirty(ended); // Its comparison is over only now.
+  await disks.copyDirty(stream);
   expect(copy.equals(content)).toBe(true);
 });
 
@@ -128,7 +128,7 @@ test("a full copy sends everything; one that was interrupted compares what had a
   expect(disks.beginSession(second, "full")).toBe(true);
   await disks.compare(0, 0, hashesOf(copy));
   expect(disks.leftBytes).toBe(diskLength);
-  await disks.copyLacking(second);
+  await disks.copyDirty(second);
   expect(second.sentBytes).toBe(diskLength);
   expect(disks.leftBytes).toBe(0);
   disks.endSession();
@@ -141,6 +141,6 @@ test("a disk that cannot be read says which one it is, and what to do", async ()
   await disks.close();
   const stream = new Stream(Buffer.alloc(diskLength));
   disks.beginSession(stream, "full");
-  await expect(disks.copyLacking(stream)).rejects.toThrow(failureWith("DiskReadFailed"));
+  await expect(disks.copyDirty(stream)).rejects.toThrow(failureWith("DiskReadFailed"));
   await expect(disks.compare(0, 0, Buffer.alloc(8 * 16, 1))).rejects.toMatchObject({ detail: { disk: "disk" } });
 });

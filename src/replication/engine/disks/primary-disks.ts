@@ -12,16 +12,16 @@ import { DiskMirror } from "../../../platform/qemu/mirror.ts";
 import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { type CopyStream, DiskCopy } from "./disk-copy.ts";
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
-import { sayDiskFault } from "./disk-faults.ts";
+import { formatDiskFault } from "./disk-faults.ts";
 import { type DiskWriteWatcher } from "./disk-write-watcher.ts";
 import { MirrorTarget, type MirrorSink } from "./mirror-target.ts";
-import { type PlacedDisk } from "./placed-disks.ts";
+import { type ResolvedDisk } from "./resolved-disks.ts";
 import { type SharedPath } from "./qemu-files.ts";
 
 /** Destination of the background copy during a session. */
 export interface DiskCopies extends CopyStream {
   /** Resolves when `bytes` may be read for a comparison, which slows the guest as much as a copy does. */
-  awaitReading(bytes: number): Promise<void>;
+  throttleRead(bytes: number): Promise<void>;
 }
 
 /** Destination of mirrored writes during a session. */
@@ -29,19 +29,19 @@ export interface DiskStream {
   readonly copies: DiskCopies;
   sendDiskWrite(disk: number, offset: number, data: Buffer): void;
   sendDiskWriteZero(disk: number, offset: number, bytes: number): void;
-  /** Returns a promise while the stream is full. Unlike the `room` of copies, it does not apply the resync rate limit. */
-  writeRoom(): Promise<void> | undefined;
+  /** Returns a promise while the stream is full. Unlike the `backpressure` of copies, it does not apply the resync rate limit. */
+  writeBackpressure(): Promise<void> | undefined;
   /** Resolves when the standby has the last write; undefined if the guest need not wait for that. */
   acknowledged(): Promise<void> | undefined;
 }
 
 type PrimaryDisk = {
-  readonly place: PlacedDisk;
+  readonly resolved: ResolvedDisk;
   readonly file: FileHandle;
   readonly bytes: number;
   readonly isDevice: boolean;
   /** The granules that the standby is missing, apart from those in the stream. */
-  readonly lacking: DirtyMap;
+  readonly dirty: DirtyMap;
   copy: DiskCopy | undefined;
   uncomparedBytes: number;
   /** The granules that the guest has discarded, which may differ from the standby's; undefined before the first. */
@@ -73,7 +73,7 @@ export class PrimaryDisks implements MirrorSink {
   /** Writes went unseen since the last full comparison. */
   #hasGap = false;
   /** A full copy has started and is not complete. */
-  #isFullBegun = false;
+  #isFullCopyActive = false;
   /**
    * Time for which the guest's writes block if this process dies. An unmirrored write must not complete while the
    * output lease may still let the guest report it to clients.
@@ -88,13 +88,13 @@ export class PrimaryDisks implements MirrorSink {
     this.#reconnectSeconds = reconnectSeconds;
   }
 
-  static async open(places: readonly PlacedDisk[], reconnectSeconds = 0): Promise<PrimaryDisks> {
-    const disks = places.map(async (place) => {
-      const opened = await openForReading(place.path);
+  static async open(resolvedDisks: readonly ResolvedDisk[], reconnectSeconds = 0): Promise<PrimaryDisks> {
+    const disks = resolvedDisks.map(async (resolved) => {
+      const opened = await openForReading(resolved.path);
       return {
-        place,
+        resolved,
         ...opened,
-        lacking: new DirtyMap(opened.bytes),
+        dirty: new DirtyMap(opened.bytes),
         copy: undefined,
         uncomparedBytes: 0,
         discarded: undefined,
@@ -108,7 +108,7 @@ export class PrimaryDisks implements MirrorSink {
   }
 
   get sizes(): readonly { readonly id: string; readonly bytes: number }[] {
-    return this.#disks.map(({ place, bytes }) => ({ id: place.id, bytes }));
+    return this.#disks.map(({ resolved, bytes }) => ({ id: resolved.id, bytes }));
   }
 
   /**
@@ -130,8 +130,8 @@ export class PrimaryDisks implements MirrorSink {
    */
   async startMirrors(qmp: QmpClient, socket: SharedPath): Promise<void> {
     await this.stopMirrors();
-    const exports = this.#disks.map(({ place, bytes }) => ({
-      name: place.id,
+    const exports = this.#disks.map(({ resolved, bytes }) => ({
+      name: resolved.id,
       bytes,
     }));
     this.#target ??= await MirrorTarget.listen(socket.own, exports, this);
@@ -148,15 +148,15 @@ export class PrimaryDisks implements MirrorSink {
   }
 
   /** Resolves when QEMU has ended its mirrors; with true if it did so cleanly and no guest write was missed. */
-  async whenLeft(): Promise<boolean> {
+  async waitForDisconnect(): Promise<boolean> {
     const areAllSeen = this.#mirrors.length > 0 && !this.#hasGap;
-    return (await this.#target?.whenLeft()) === true && areAllSeen;
+    return (await this.#target?.waitForDisconnect()) === true && areAllSeen;
   }
 
   async #mirrorAll(qmp: QmpClient, socketPath: string): Promise<void> {
-    for (const [index, { place }] of this.#disks.entries()) {
-      const { id, device } = place;
-      if (place.isReadOnly) {
+    for (const [index, { resolved }] of this.#disks.entries()) {
+      const { id, device } = resolved;
+      if (resolved.isReadOnly) {
         continue;
       }
       const mirror = await DiskMirror.start(qmp, {
@@ -180,18 +180,18 @@ export class PrimaryDisks implements MirrorSink {
   // The sink of the mirror target.
 
   writeDisk(disk: number, offset: number, data: Buffer): void {
-    this.#noteWrite(disk, offset, data.length);
+    this.#recordWrite(disk, offset, data.length);
     this.watcher?.writeDisk(disk, offset, data);
     this.#stream?.sendDiskWrite(disk, offset, data);
   }
 
   zeroDisk(disk: number, offset: number, bytes: number): void {
-    this.#noteWrite(disk, offset, bytes);
+    this.#recordWrite(disk, offset, bytes);
     this.watcher?.zeroDisk(disk, offset, bytes);
     this.#stream?.sendDiskWriteZero(disk, offset, bytes);
   }
 
-  noteDiscard(disk: number, offset: number, bytes: number): void {
+  recordDiscard(disk: number, offset: number, bytes: number): void {
     const target = this.#disks[disk];
     if (target !== undefined) {
       target.discarded ??= new DirtyMap(target.bytes);
@@ -203,14 +203,14 @@ export class PrimaryDisks implements MirrorSink {
     return this.#stream?.acknowledged();
   }
 
-  room(): Promise<void> | undefined {
-    return this.#stream?.writeRoom();
+  backpressure(): Promise<void> | undefined {
+    return this.#stream?.writeBackpressure();
   }
 
-  #noteWrite(disk: number, offset: number, bytes: number): void {
+  #recordWrite(disk: number, offset: number, bytes: number): void {
     const target = this.#disks[disk];
     if (this.#stream === undefined) {
-      target?.lacking.mark(offset, bytes);
+      target?.dirty.mark(offset, bytes);
       return;
     }
     target?.copy?.touch(offset, bytes);
@@ -232,14 +232,14 @@ export class PrimaryDisks implements MirrorSink {
       return false;
     }
     this.#hasGap = false;
-    const isNewFull = basis === "full" && !this.#isFullBegun;
-    this.#isFullBegun = basis === "full";
+    const isNewFull = basis === "full" && !this.#isFullCopyActive;
+    this.#isFullCopyActive = basis === "full";
     for (const disk of this.#disks) {
       disk.uncomparedBytes = isNewFull ? 0 : disk.bytes;
       if (isNewFull) {
-        disk.lacking.markAll();
+        disk.dirty.markAll();
       } else if (basis === "hashes") {
-        disk.lacking.clearAll();
+        disk.dirty.clearAll();
       }
     }
     return !isNewFull;
@@ -247,7 +247,7 @@ export class PrimaryDisks implements MirrorSink {
 
   /** The bytes that the session still has to compare or copy. */
   get leftBytes(): number {
-    return this.#disks.reduce((sum, disk) => sum + leftOf(disk), 0);
+    return this.#disks.reduce((sum, disk) => sum + remainingBytesOf(disk), 0);
   }
 
   /**
@@ -255,7 +255,7 @@ export class PrimaryDisks implements MirrorSink {
    * map, so an ended session must take nothing from it: those granules would be sent nowhere, and the current session
    * would never know.
    */
-  async copyLacking(stream: DiskStream): Promise<void> {
+  async copyDirty(stream: DiskStream): Promise<void> {
     if (this.#stream !== stream) {
       return;
     }
@@ -264,13 +264,13 @@ export class PrimaryDisks implements MirrorSink {
         const copy = new DiskCopy({
           disk: index,
           file: disk.file,
-          map: disk.lacking,
+          map: disk.dirty,
           stream: stream.copies,
           findData,
         });
         disk.copy = copy;
         await copy.run().catch((error: unknown) => {
-          throw readFailure(disk.place, error);
+          throw readFailure(disk.resolved, error);
         });
         if (disk.copy === copy) {
           disk.copy = undefined; // The next session may have begun its own copy during the last read.
@@ -278,7 +278,7 @@ export class PrimaryDisks implements MirrorSink {
       }),
     );
     if (this.#stream === stream) {
-      this.#isFullBegun = false;
+      this.#isFullCopyActive = false;
     }
   }
 
@@ -293,20 +293,20 @@ export class PrimaryDisks implements MirrorSink {
       return;
     }
     const run = { first: firstGranule, count: hashes.byteLength / 16 };
-    const awaitReading = (bytes: number): Promise<void> => stream.copies.awaitReading(bytes);
+    const throttleRead = (bytes: number): Promise<void> => stream.copies.throttleRead(bytes);
     try {
-      for await (const own of hashGranules(target, { ...run, awaitReading }, hashes)) {
+      for await (const own of hashGranules(target, { ...run, throttleRead }, hashes)) {
         if (this.#stream !== stream) {
           return;
         }
-        if (own.differs && own.granule < target.lacking.granuleCount) {
-          target.lacking.mark(own.granule * GRANULE_BYTES, 1);
+        if (own.differs && own.granule < target.dirty.granuleCount) {
+          target.dirty.mark(own.granule * GRANULE_BYTES, 1);
         }
       }
       const comparedBytes = (firstGranule + hashes.byteLength / 16) * GRANULE_BYTES;
       target.uncomparedBytes = Math.max(0, target.bytes - comparedBytes);
     } catch (error) {
-      throw readFailure(target.place, error);
+      throw readFailure(target.resolved, error);
     }
   }
 
@@ -319,10 +319,10 @@ export class PrimaryDisks implements MirrorSink {
       return false;
     }
     try {
-      await readWhole(source.file, target, offset);
+      await readFully(source.file, target, offset);
       return true;
     } catch (error) {
-      throw readFailure(source.place, error);
+      throw readFailure(source.resolved, error);
     }
   }
 
@@ -357,7 +357,7 @@ export class PrimaryDisks implements MirrorSink {
   /** Detaches the stream and marks unacknowledged writes as dirty. */
   endSession(): void {
     for (const { disk, offset, bytes } of this.#unacknowledged) {
-      this.#disks[disk]?.lacking.mark(offset, bytes);
+      this.#disks[disk]?.dirty.mark(offset, bytes);
     }
     this.#unacknowledged = [];
     this.#stream = undefined;
@@ -369,9 +369,9 @@ export class PrimaryDisks implements MirrorSink {
 
   progress(): readonly DiskProgress[] {
     return this.#disks.map((disk) => ({
-      id: disk.place.id,
-      syncPercent: Math.round((1 - Math.min(1, leftOf(disk) / Math.max(1, disk.bytes))) * 1000) / 10,
-      dirtyBytes: disk.lacking.dirtyCount * GRANULE_BYTES,
+      id: disk.resolved.id,
+      syncPercent: Math.round((1 - Math.min(1, remainingBytesOf(disk) / Math.max(1, disk.bytes))) * 1000) / 10,
+      dirtyBytes: disk.dirty.dirtyCount * GRANULE_BYTES,
     }));
   }
 
@@ -382,14 +382,14 @@ export class PrimaryDisks implements MirrorSink {
   }
 }
 
-const leftOf = ({ lacking, uncomparedBytes }: PrimaryDisk): number =>
-  uncomparedBytes + lacking.dirtyCount * GRANULE_BYTES;
+const remainingBytesOf = ({ dirty, uncomparedBytes }: PrimaryDisk): number =>
+  uncomparedBytes + dirty.dirtyCount * GRANULE_BYTES;
 
-function readFailure({ id, path }: PlacedDisk, cause: unknown): DiskReadFailure {
+function readFailure({ id, path }: ResolvedDisk, cause: unknown): DiskReadFailure {
   const why = messageOf(cause);
   const remedy = "the data cannot be copied to the standby: repair the volume, or move the VM off it";
-  const says = sayDiskFault(id, `reading ${path} failed: ${why}; ${remedy}`);
-  return new DiskReadFailure({ code: "DiskReadFailed", disk: id }, says, { cause });
+  const message = formatDiskFault(id, `reading ${path} failed: ${why}; ${remedy}`);
+  return new DiskReadFailure({ code: "DiskReadFailed", disk: id }, message, { cause });
 }
 
 const HASH_CHUNK_GRANULES = 16;
@@ -411,7 +411,7 @@ type GranuleRun = {
   readonly first: number;
   readonly count: number;
   /** Resolves when `bytes` may be read. */
-  readonly awaitReading: (bytes: number) => Promise<void>;
+  readonly throttleRead: (bytes: number) => Promise<void>;
 };
 
 /**
@@ -420,7 +420,7 @@ type GranuleRun = {
  */
 export async function* hashGranules(
   disk: { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean },
-  { first, count, awaitReading }: GranuleRun,
+  { first, count, throttleRead }: GranuleRun,
   theirs?: Uint8Array,
 ): AsyncGenerator<Compared> {
   const { file, bytes: diskSize, isDevice } = disk;
@@ -438,8 +438,8 @@ export async function* hashGranules(
       continue;
     }
     if (!holes) {
-      await awaitReading(bytes);
-      await readWhole(file, chunk.subarray(0, bytes), offset);
+      await throttleRead(bytes);
+      await readFully(file, chunk.subarray(0, bytes), offset);
     }
     for (let index = 0; index < granules; index += 1) {
       const their = theirs?.subarray((at - first + index) * 16, (at - first + index + 1) * 16);
@@ -474,7 +474,7 @@ function isZero(data: Buffer): boolean {
   return data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0);
 }
 
-async function readWhole(file: FileHandle, into: Buffer, offset: number): Promise<void> {
+async function readFully(file: FileHandle, into: Buffer, offset: number): Promise<void> {
   let filled = 0;
   while (filled < into.length) {
     const { bytesRead } = await file.read(into, filled, into.length - filled, offset + filled);

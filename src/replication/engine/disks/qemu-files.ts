@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { statPinned } from "../../../platform/linux/pinned-files.ts";
-import { nameInRoot } from "../../../platform/linux/pinned-path.ts";
+import { resolveInRoot } from "../../../platform/linux/pinned-path.ts";
 import { type FoundGuest } from "../../core/assignment.ts";
 import { isOpenDisk } from "../../../platform/linux/pod-descriptors.ts";
 
@@ -26,7 +26,7 @@ export class QemuFiles {
 
   /** Translates one of QEMU's paths for this process. */
   own(path: string): string {
-    return nameInRoot(this.#root, path);
+    return resolveInRoot(this.#root, path);
   }
 
   /** Checks whether a path from {@link own} exists and is a regular file. */

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { type Machine, type MachineDisk } from "../../../platform/qemu/machine.ts";
 import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
-import { makeDisksRaw, type RawDisks } from "./raw-disks.ts";
+import { convertDisksToRaw, type RawDisks } from "./raw-disks.ts";
 
 const BYTES = 1 << 20;
 let root: string;
@@ -34,7 +34,7 @@ const image: MachineDisk = {
 };
 
 /** Uses a fake QEMU (test/contract/qemu-raw-node.test.ts has real ones) that has no jobs, no nodes, and refuses one command. */
-function makeRaw(disk: Partial<MachineDisk>, runState: Machine["runState"], refused = ""): Promise<RawDisks> {
+function convert(disk: Partial<MachineDisk>, runState: Machine["runState"], refused = ""): Promise<RawDisks> {
   const qmp = {
     onEvent: () => () => undefined,
     closed: new Promise(() => undefined),
@@ -43,7 +43,7 @@ function makeRaw(disk: Partial<MachineDisk>, runState: Machine["runState"], refu
       return command === refused ? Promise.reject(new Error("refused")) : Promise.resolve([]);
     },
   };
-  return makeDisksRaw([{ id: "root", device: "ua-root", isOfPod: true }], {
+  return convertDisksToRaw([{ id: "root", device: "ua-root", isOfPod: true }], {
     qmp: qmp as unknown as QmpClient,
     machine: { runState, disks: [{ ...image, ...disk }] } as unknown as Machine,
     files: { own: (path) => `${root}${path}` },
@@ -52,7 +52,7 @@ function makeRaw(disk: Partial<MachineDisk>, runState: Machine["runState"], refu
 }
 
 test("a standby's image is swapped for an empty raw one of its size and owner", async () => {
-  expect(await makeRaw({}, "inmigrate")).toEqual({ isChanged: true, failed: [] });
+  expect(await convert({}, "inmigrate")).toEqual({ isChanged: true, failed: [] });
   expect(commands).toEqual(["query-block-jobs", "query-named-block-nodes", "blockdev-add", "qom-set"]);
   const [made, model] = [statSync(join(root, "disk.qcow2.twinrun")), statSync(join(root, "disk.qcow2"))];
   expect([made.size, made.uid, made.gid]).toEqual([BYTES, model.uid, model.gid]);
@@ -62,7 +62,7 @@ test.each([
   { when: "is raw", disk: { driver: "raw" } },
   { when: "is only read", disk: { isReadOnly: true } },
 ])("an image is left alone that $when", async ({ disk }) => {
-  expect(await makeRaw(disk, "inmigrate")).toEqual({ isChanged: false, failed: [] });
+  expect(await convert(disk, "inmigrate")).toEqual({ isChanged: false, failed: [] });
   expect(commands).toEqual([]);
 });
 
@@ -77,7 +77,7 @@ test.each([
   },
   { when: "the guest runs", runState: "running", disk: {}, refused: "", says: [] },
 ] as const)("a failure is reported, and nothing is left behind: $when", async (row) => {
-  const { isChanged, failed } = await makeRaw(row.disk, row.runState, row.refused);
+  const { isChanged, failed } = await convert(row.disk, row.runState, row.refused);
   expect(isChanged).toBe(false);
   expect(failed).toEqual([textWith("root", row.says, varying(/(?<=MiB\D+)\d+/))]);
   expect(existsSync(join(root, "disk.qcow2.twinrun"))).toBe(false);

@@ -35,28 +35,28 @@ type Context = {
   readonly onProgress: RawProgress;
 };
 
-type Found = { readonly id: string; readonly index: number; readonly device: string; readonly disk: MachineDisk };
+type Candidate = { readonly id: string; readonly index: number; readonly device: string; readonly disk: MachineDisk };
 
 const SUFFIX = ".twinrun";
 
 /** Converts one disk after the other. A failure is returned, not thrown: the guest still runs, unprotected. */
-export async function makeDisksRaw(wanted: readonly DiskAssignment[], context: Context): Promise<RawDisks> {
-  const found = wanted.flatMap((assigned, index) => listFound(assigned, index, context.machine));
+export async function convertDisksToRaw(assignments: readonly DiskAssignment[], context: Context): Promise<RawDisks> {
+  const found = assignments.flatMap((assigned, index) => listCandidates(assigned, index, context.machine));
   const failed: string[] = [];
   for (const each of found) {
     try {
-      await makeRaw(each, context);
+      await convertToRaw(each, context);
     } catch (error) {
       const reason = messageOf(error);
       failed.push(
-        `disk ${each.id} lives in the pod and could not be converted to raw: ${reason}${await readRoom(each, context)}`,
+        `disk ${each.id} lives in the pod and could not be converted to raw: ${reason}${await describeFreeSpace(each, context)}`,
       );
     }
   }
   return { isChanged: found.length > failed.length, failed };
 }
 
-function listFound(assigned: DiskAssignment, index: number, machine: Machine): readonly Found[] {
+function listCandidates(assigned: DiskAssignment, index: number, machine: Machine): readonly Candidate[] {
   if (!("device" in assigned) || assigned.isOfPod !== true) {
     return [];
   }
@@ -66,7 +66,7 @@ function listFound(assigned: DiskAssignment, index: number, machine: Machine): r
     : [];
 }
 
-async function makeRaw({ id, index, device, disk }: Found, context: Context): Promise<void> {
+async function convertToRaw({ id, index, device, disk }: Candidate, context: Context): Promise<void> {
   const { qmp, machine, files, onProgress } = context;
   const path = `${pathOf(disk)}${SUFFIX}`;
   if (machine.runState === "running" || machine.runState === "suspended") {
@@ -120,13 +120,13 @@ async function createLike(model: string, path: string, bytes: number): Promise<v
 }
 
 /** Describes the disk's size and the free space for an error message; empty if they cannot be read. */
-async function readRoom({ disk }: Found, { files }: Context): Promise<string> {
+async function describeFreeSpace({ disk }: Candidate, { files }: Context): Promise<string> {
   try {
     const { bavail, bsize } = await pinFile(files.own(dirname(pathOf(disk)))).useUntilSettled((pinned) =>
       statfs(pinned),
     );
-    const [size, room] = [disk.bytes, bavail * bsize].map((bytes) => Math.round(bytes / 2 ** 20));
-    return `; it holds up to ${size} MiB, the pod's storage has space for ${room}: free some on the node, or use a volume (PVC)`;
+    const [size, free] = [disk.bytes, bavail * bsize].map((bytes) => Math.round(bytes / 2 ** 20));
+    return `; it holds up to ${size} MiB, the pod's storage has space for ${free}: free some on the node, or use a volume (PVC)`;
   } catch {
     return "";
   }

@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
-import { applyHole } from "../../../platform/memory/sparse-file.ts";
+import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { StandbyDisk } from "./standby-disk.ts";
 
@@ -33,7 +33,7 @@ afterEach(() => {
 });
 
 test("a file is resized on request", async () => {
-  const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: file }, punchHole);
   disk.resize(BYTES / 2);
   expect([disk.bytes, statSync(file).size]).toEqual([BYTES / 2, BYTES / 2]);
   disk.resize(2 * BYTES);
@@ -47,7 +47,7 @@ test("a file is resized on request", async () => {
 
 test("a file does not grow beyond the space of its volume", async () => {
   const { blocks, bsize } = statfsSync(directory);
-  const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: file }, punchHole);
   disk.resize(blocks * bsize + BYTES);
   await disk.close();
   expect(disk.failure?.detail).toMatchObject({ code: "StandbyDiskFailed", errno: "ENOSPC" });
@@ -90,7 +90,7 @@ test("a disk that fails says so once, by its name, and nothing is written after 
 });
 
 test("a request that does not complete is a failure as well", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
   disk.write(0, Buffer.alloc(4096, 9));
@@ -103,7 +103,7 @@ test("a request that does not complete is a failure as well", async () => {
 
 /** Opens a disk whose syncs complete only when the test allows it. */
 async function openLazily(): Promise<{ readonly disk: StandbyDisk; readonly syncs: (() => void)[] }> {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const syncs: (() => void)[] = [];
   disk.file.datasync = () => new Promise<void>((resolve) => syncs.push(resolve));
   return { disk, syncs };
@@ -136,19 +136,19 @@ test("writes are synced continuously, so the backlog stays small", async () => {
   await write();
   await write();
   await write();
-  expect([syncs.length, disk.waitingBytes]).toEqual([0, 12 << 20]);
+  expect([syncs.length, disk.backlogBytes]).toEqual([0, 12 << 20]);
   await write();
   await write();
-  expect([syncs.length, disk.waitingBytes]).toEqual([1, 20 << 20]);
-  const room = disk.catchUp();
+  expect([syncs.length, disk.backlogBytes]).toEqual([1, 20 << 20]);
+  const backpressure = disk.catchUp();
   syncs[0]?.();
-  await room;
-  expect(disk.waitingBytes).toBe(4 << 20);
+  await backpressure;
+  expect(disk.backlogBytes).toBe(4 << 20);
   await disk.close();
 });
 
 test("a slow disk gets a smaller backlog, so the sender is blocked only briefly", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const write = async (mib: number): Promise<void> => {
     disk.write(0, Buffer.alloc(mib << 20, 9));
     await disk.settle();
@@ -163,15 +163,15 @@ test("a slow disk gets a smaller backlog, so the sender is blocked only briefly"
 });
 
 test("writes that a hung disk missed are repeated in order when it responds again", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const writev = disk.file.writev.bind(disk.file);
   const hang = Promise.withResolvers<undefined>();
-  const answered = Promise.withResolvers<undefined>();
+  const completed = Promise.withResolvers<undefined>();
   disk.file.writev = async (buffers, position) => {
     await hang.promise;
     const written = await writev(buffers, position);
     setImmediate(() => {
-      answered.resolve(undefined);
+      completed.resolve(undefined);
     });
     return written;
   };
@@ -183,7 +183,7 @@ test("writes that a hung disk missed are repeated in order when it responds agai
   await expect(settled).rejects.toThrow(failureWith("StandbyDiskFailed"));
   await expect(disk.retry()).rejects.toThrow(failureWith("StandbyDiskFailed"));
   hang.resolve(undefined);
-  await answered.promise;
+  await completed.promise;
   await disk.retry();
   const content = readFileSync(file);
   expect([content.toString("latin1", 0, 5), content.toString("latin1", 8192, 8198)]).toEqual(["third", "second"]);
@@ -191,7 +191,7 @@ test("writes that a hung disk missed are repeated in order when it responds agai
 });
 
 test("what could not be made durable is written once more: the kernel may have dropped it", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const datasync = disk.file.datasync.bind(disk.file);
   disk.file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
   disk.write(0, Buffer.from("kept"));
@@ -200,12 +200,12 @@ test("what could not be made durable is written once more: the kernel may have d
   disk.file.datasync = datasync;
   await disk.retry();
   await disk.sync();
-  expect([readFileSync(file).toString("latin1", 0, 4), disk.waitingBytes]).toEqual(["kept", 0]);
+  expect([readFileSync(file).toString("latin1", 0, 4), disk.backlogBytes]).toEqual(["kept", 0]);
   await disk.close();
 });
 
 test("a sync that waited for a failed one does not report success", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const datasync = disk.file.datasync.bind(disk.file);
   const begun = Promise.withResolvers<undefined>();
   disk.file.datasync = async () => {
@@ -226,7 +226,7 @@ test("a sync that waited for a failed one does not report success", async () => 
 });
 
 test("where a guest has written since, what could not be made durable is not written again", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const datasync = disk.file.datasync.bind(disk.file);
   disk.file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
   disk.write(4000, Buffer.alloc(10_000, "a"));
@@ -239,13 +239,13 @@ test("where a guest has written since, what could not be made durable is not wri
     written.push([position ?? 0, buffers.reduce((sum, { byteLength }) => sum + byteLength, 0)]);
     return writev(buffers, position);
   };
-  await disk.retryUsed();
+  await disk.retryAfterGuestRan();
   await disk.sync();
   expect(written).toEqual([
     [4000, 4192],
     [12288, 1712],
   ]);
-  expect(disk.waitingBytes).toBe(0);
+  expect(disk.backlogBytes).toBe(0);
   await disk.close();
 });
 
@@ -259,12 +259,12 @@ test("a volume that was full and has space again holds everything that the kerne
   truncateSync(thin, BYTES);
   const device = execFileSync("losetup", ["--find", "--show", thin], { encoding: "utf8" }).trim();
   try {
-    const disk = await StandbyDisk.open({ id: "disk0", path: device }, applyHole);
+    const disk = await StandbyDisk.open({ id: "disk0", path: device }, punchHole);
     disk.write(0, Buffer.alloc(BYTES, "w"));
     await disk.settle();
     await expect(disk.sync()).rejects.toThrow(failureWith("StandbyDiskFailed", varying(/\/dev\/loop[^;]*/)));
     execFileSync("mount", ["-o", "remount,size=64m", pool]);
-    await disk.retryUsed();
+    await disk.retryAfterGuestRan();
     await disk.sync();
     await disk.close();
     const { file: reading } = await openForReading(device);
@@ -291,7 +291,7 @@ describe("a block device", () => {
 
   test("is written, zeroed and read, whatever the page cache had of it", async () => {
     readFileSync(device); // All of it is in the page cache now.
-    const disk = await StandbyDisk.open({ id: "disk", path: device }, applyHole);
+    const disk = await StandbyDisk.open({ id: "disk", path: device }, punchHole);
     expect([disk.bytes, disk.isDevice]).toEqual([BYTES, true]);
     disk.write(4096, Buffer.from("written"));
     disk.zero(1 << 20, 2 << 20);
@@ -317,12 +317,12 @@ describe("a block device", () => {
 });
 
 test("a probe undoes neither an earlier nor a later write, and leaves nothing to sync", async () => {
-  const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: file }, punchHole);
   disk.write(0, Buffer.from("early"));
   const probed = disk.probe();
   disk.write(5, Buffer.from("late"));
   await probed;
-  expect(disk.waitingBytes).toBe(0);
+  expect(disk.backlogBytes).toBe(0);
   await disk.close();
   expect(readFileSync(file).toString("latin1", 0, 10)).toBe("earlylate\x07");
 });

@@ -17,9 +17,9 @@ import { setImmediate } from "node:timers/promises";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { type OpenedDisk, openForWriting, tryZeroRange } from "../../../platform/memory/block-device.ts";
-import { sayDiskFault } from "./disk-faults.ts";
+import { formatDiskFault } from "./disk-faults.ts";
 import { findSpaceShortage } from "./image-space.ts";
-import { type PlacedDisk } from "./placed-disks.ts";
+import { type ResolvedDisk } from "./resolved-disks.ts";
 
 export type StandbyDiskFailureDetail = {
   readonly code: "StandbyDiskFailed";
@@ -34,7 +34,7 @@ type Write = {
   readonly data: Buffer | undefined;
   readonly bytes: number;
   /** If set, the entry is not a write: this runs in queue order, and later writes wait for it. */
-  readonly look?: () => Promise<void>;
+  readonly runInOrder?: () => Promise<void>;
   /** Replaces the usual time limit. */
   readonly limitMs?: number;
 };
@@ -55,10 +55,10 @@ const STALL_MS = 5_000;
  * The backlog is limited to what the disk makes durable in this time, because no epoch is acknowledged while the sender
  * waits.
  */
-const WAITING_MS = 300;
-const WAITING_BYTES = { min: 8 * 1024 * 1024, first: 32 * 1024 * 1024, max: 64 * 1024 * 1024 };
+const BACKLOG_MS = 300;
+const BACKLOG_BYTES = { min: 8 * 1024 * 1024, first: 32 * 1024 * 1024, max: 64 * 1024 * 1024 };
 /** Smaller syncs give no meaningful throughput. */
-const PACE_BYTES_MIN = 1024 * 1024;
+const THROUGHPUT_SAMPLE_BYTES_MIN = 1024 * 1024;
 /** The time limit of a sync, which waits for the whole backlog and for other writers to the same device. */
 const SYNC_STALL_MS = 30_000;
 /**
@@ -83,12 +83,12 @@ export class StandbyDisk {
   /** The writes that are written but not known to be durable. */
   #unsynced: Write[] = [];
   #unsyncedBytes = 0;
-  #waitingBytes = 0;
-  #waitingBytesMax = WAITING_BYTES.first;
+  #backlogBytes = 0;
+  #backlogBytesMax = BACKLOG_BYTES.first;
   #running: Promise<void> | undefined;
   #syncing: Promise<void> | undefined;
   /** Called when the queue is empty or the disk has failed. */
-  #whenQuiet: (() => void)[] = [];
+  #idleWaiters: (() => void)[] = [];
   #totals: DiskSample = { count: 0, totalMs: 0 };
   #sampled = this.#totals;
   /** The time limit of each request under way, keyed by its deadline. */
@@ -97,7 +97,7 @@ export class StandbyDisk {
   /** Called at the first request that fails: nothing after it is written either. */
   onFailed: (failure: StandbyDiskFailure) => void = () => undefined;
 
-  private constructor({ id, path }: Pick<PlacedDisk, "id" | "path">, opened: OpenedDisk, punchHole: PunchHole) {
+  private constructor({ id, path }: Pick<ResolvedDisk, "id" | "path">, opened: OpenedDisk, punchHole: PunchHole) {
     this.id = id;
     this.path = path;
     this.file = opened.file;
@@ -106,8 +106,8 @@ export class StandbyDisk {
     this.#punchHole = punchHole;
   }
 
-  static async open(place: Pick<PlacedDisk, "id" | "path">, punchHole: PunchHole): Promise<StandbyDisk> {
-    return new StandbyDisk(place, await openForWriting(place.path), punchHole);
+  static async open(disk: Pick<ResolvedDisk, "id" | "path">, punchHole: PunchHole): Promise<StandbyDisk> {
+    return new StandbyDisk(disk, await openForWriting(disk.path), punchHole);
   }
 
   get bytes(): number {
@@ -129,8 +129,8 @@ export class StandbyDisk {
   }
 
   /** Bytes given that are not known to be durable. */
-  get waitingBytes(): number {
-    return this.#waitingBytes;
+  get backlogBytes(): number {
+    return this.#backlogBytes;
   }
 
   write(offset: number, data: Buffer): void {
@@ -142,13 +142,13 @@ export class StandbyDisk {
   }
 
   /** Calls `read` after all earlier writes are in the file, and before any later one is. */
-  look<Found>(read: () => Promise<Found>, limitMs = STALL_MS): Promise<Found> {
+  runInOrder<Result>(read: () => Promise<Result>, limitMs = STALL_MS): Promise<Result> {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) {
         reject(this.failure);
       }
-      const look = (): Promise<void> => read().then(resolve, reject);
-      this.#add({ offset: 0, data: undefined, bytes: 0, look, limitMs });
+      const runInOrder = (): Promise<void> => read().then(resolve, reject);
+      this.#add({ offset: 0, data: undefined, bytes: 0, runInOrder, limitMs });
     });
   }
 
@@ -160,21 +160,21 @@ export class StandbyDisk {
     const rewrite = async (): Promise<void> => {
       const { buffer, bytesRead } = await this.file.read(Buffer.alloc(PAGE_BYTES), 0, PAGE_BYTES, 0);
       const data = buffer.subarray(0, bytesRead);
-      this.#waitingBytes += bytesRead;
+      this.#backlogBytes += bytesRead;
       try {
         await writeAll(this.file, data, 0);
       } finally {
-        this.#noteWritten([{ offset: 0, data, bytes: bytesRead }]); // A retry repeats a write that failed.
+        this.#recordWritten([{ offset: 0, data, bytes: bytesRead }]); // A retry repeats a write that failed.
       }
     };
-    await this.look(rewrite, SYNC_STALL_MS).catch((cause: unknown) => this.#fail("writing", cause));
+    await this.runInOrder(rewrite, SYNC_STALL_MS).catch((cause: unknown) => this.#fail("writing", cause));
     await this.sync();
   }
 
   /** Resolves when everything given so far is in the file; throws the first failure there was. */
   async settle(): Promise<void> {
     while (this.#running !== undefined && this.failure === undefined) {
-      await new Promise<void>((resolve) => this.#whenQuiet.push(resolve));
+      await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
     }
     this.#throwFailure();
   }
@@ -183,7 +183,7 @@ export class StandbyDisk {
    * Like `settle`, but also waits for a sync under way. Then this process may exit, and the next one gets an error for whatever
    * the kernel cannot write back.
    */
-  async rest(): Promise<void> {
+  async quiesce(): Promise<void> {
     await this.settle();
     await this.#syncing;
     this.#throwFailure();
@@ -210,11 +210,11 @@ export class StandbyDisk {
    * written is skipped, because the guest has overwritten it: after a failed write-back the kernel marks a page clean,
    * but keeps its content.
    */
-  async retryUsed(): Promise<void> {
+  async retryAfterGuestRan(): Promise<void> {
     if (this.failure !== undefined && this.#running === undefined && this.#syncing === undefined) {
       const written = this.#unsynced;
       this.#unsynced = await this.#listUntouched(written);
-      this.#waitingBytes += sumBytes(this.#unsynced) - sumBytes(written);
+      this.#backlogBytes += sumBytes(this.#unsynced) - sumBytes(written);
     }
     await this.retry();
   }
@@ -247,12 +247,12 @@ export class StandbyDisk {
 
   /** True while the backlog is at its limit. */
   get isBehind(): boolean {
-    return this.#waitingBytes >= this.#waitingBytesMax;
+    return this.#backlogBytes >= this.#backlogBytesMax;
   }
 
   /** Resolves when the backlog is below half of its limit. */
   async catchUp(): Promise<void> {
-    while (this.#waitingBytes >= this.#waitingBytesMax / 2) {
+    while (this.#backlogBytes >= this.#backlogBytesMax / 2) {
       await (this.#syncing ?? this.sync());
       this.#throwFailure();
     }
@@ -305,8 +305,8 @@ export class StandbyDisk {
     const startedAtMs = monotonicMs();
     try {
       await this.#measure(() => this.file.datasync(), size);
-      this.#notePace(bytes, monotonicMs() - startedAtMs);
-      this.#waitingBytes -= sumBytes(this.#unsynced.splice(0, count));
+      this.#adaptBacklogLimit(bytes, monotonicMs() - startedAtMs);
+      this.#backlogBytes -= sumBytes(this.#unsynced.splice(0, count));
     } catch (cause) {
       this.#fail("writing", cause);
     } finally {
@@ -314,10 +314,10 @@ export class StandbyDisk {
     }
   }
 
-  #notePace(bytes: number, ms: number): void {
-    if (bytes >= PACE_BYTES_MIN) {
-      const { min, max } = WAITING_BYTES;
-      this.#waitingBytesMax = Math.min(max, Math.max(min, (bytes / Math.max(ms, 1)) * WAITING_MS));
+  #adaptBacklogLimit(bytes: number, ms: number): void {
+    if (bytes >= THROUGHPUT_SAMPLE_BYTES_MIN) {
+      const { min, max } = BACKLOG_BYTES;
+      this.#backlogBytesMax = Math.min(max, Math.max(min, (bytes / Math.max(ms, 1)) * BACKLOG_MS));
     }
   }
 
@@ -337,18 +337,18 @@ export class StandbyDisk {
     if (this.failure === undefined) {
       const { code: errno = "unknown", message } = cause as NodeJS.ErrnoException;
       const remedy = `${operation === "extending" ? "enlarge" : "free"} or replace the standby's volume, then it is resynced`;
-      const says = sayDiskFault(this.id, `${operation} ${this.path} failed: ${message}; ${remedy}`);
+      const faultMessage = formatDiskFault(this.id, `${operation} ${this.path} failed: ${message}; ${remedy}`);
       const detail = { code: "StandbyDiskFailed", disk: this.id, path: this.path, errno } as const;
-      this.failure = new StandbyDiskFailure(detail, says, { cause });
-      this.#tellQuiet();
+      this.failure = new StandbyDiskFailure(detail, faultMessage, { cause });
+      this.#notifyIdle();
       this.onFailed(this.failure);
     }
     return this.failure;
   }
 
-  #tellQuiet(): void {
-    this.#whenQuiet.splice(0).forEach((tell) => {
-      tell();
+  #notifyIdle(): void {
+    this.#idleWaiters.splice(0).forEach((notify) => {
+      notify();
     });
   }
 
@@ -364,7 +364,7 @@ export class StandbyDisk {
       return;
     }
     this.#queue.push(write);
-    this.#waitingBytes += write.data?.length ?? 0;
+    this.#backlogBytes += write.data?.length ?? 0;
     this.#running ??= this.#drain();
   }
 
@@ -375,30 +375,30 @@ export class StandbyDisk {
         const [first] = batch;
         await this.#measure(() => this.#apply(first, batch), { limitMs: first.limitMs });
         this.#queue.splice(0, batch.length);
-        this.#noteWritten(batch);
+        this.#recordWritten(batch);
       }
     } catch (cause) {
       this.#fail("writing", cause);
     } finally {
       this.#running = undefined;
-      this.#tellQuiet();
+      this.#notifyIdle();
     }
   }
 
-  #noteWritten(batch: readonly Write[]): void {
-    if (batch[0]?.look !== undefined) {
+  #recordWritten(batch: readonly Write[]): void {
+    if (batch[0]?.runInOrder !== undefined) {
       return;
     }
     this.#unsynced.push(...batch);
     this.#unsyncedBytes += sumBytes(batch);
-    if (this.#unsyncedBytes >= this.#waitingBytesMax / 2) {
+    if (this.#unsyncedBytes >= this.#backlogBytesMax / 2) {
       void this.#beginSync();
     }
   }
 
   async #apply(first: Write, batch: readonly Write[]): Promise<void> {
-    if (first.look !== undefined) {
-      await first.look();
+    if (first.runInOrder !== undefined) {
+      await first.runInOrder();
       return;
     }
     if (first.data === undefined) {

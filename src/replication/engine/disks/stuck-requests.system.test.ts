@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
-import { hasSameEnd, listAwaitedFiles } from "./stuck-requests.ts";
+import { hasSamePathSuffix, listAwaitedFiles } from "./stuck-requests.ts";
 
 test("a process that blocks on a read is waiting for that file until the read completes", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-stuck-"));
@@ -35,6 +35,6 @@ test("a process that is gone waits for nothing", () => {
 
 test("a disk's file is the same from within a pod and from outside", () => {
   const outside = "/proc/4711/root/run/kubevirt-private/vmi-disks/system/disk.img";
-  expect(hasSameEnd(outside, "/var/run/kubevirt-private/vmi-disks/system/disk.img")).toBe(true);
-  expect(hasSameEnd(outside, "/var/run/kubevirt-private/vmi-disks/data/disk.img")).toBe(false);
+  expect(hasSamePathSuffix(outside, "/var/run/kubevirt-private/vmi-disks/system/disk.img")).toBe(true);
+  expect(hasSamePathSuffix(outside, "/var/run/kubevirt-private/vmi-disks/data/disk.img")).toBe(false);
 });

@@ -26,8 +26,8 @@ export function listAwaitedFiles(pid: number): readonly string[] {
  * and "running" for one that runs.
  */
 function readAwaited(thread: string): number | undefined {
-  const said = tryTo(() => readFileSync(`${thread}/syscall`, "utf8")) ?? "";
-  const [call = "", descriptor = ""] = said.split(" ");
+  const text = tryTo(() => readFileSync(`${thread}/syscall`, "utf8")) ?? "";
+  const [call = "", descriptor = ""] = text.split(" ");
   return call !== "" && FILE_CALLS.has(Number(call)) ? Number(descriptor) : undefined;
 }
 
@@ -43,7 +43,7 @@ function tryTo<T>(read: () => T): T | undefined {
 }
 
 /** Compares only the last two parts of the paths, because a pod and its node name the parent directories differently. */
-export function hasSameEnd(one: string, other: string): boolean {
-  const end = (path: string): string => path.split("/").slice(-2).join("/");
-  return end(one) === end(other);
+export function hasSamePathSuffix(one: string, other: string): boolean {
+  const suffix = (path: string): string => path.split("/").slice(-2).join("/");
+  return suffix(one) === suffix(other);
 }

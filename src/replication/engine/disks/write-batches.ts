@@ -8,7 +8,7 @@ type Batch = {
   readonly epoch: number;
   readonly startedAtMs: number;
   readonly acknowledged: Promise<void>;
-  readonly answer: () => void;
+  readonly complete: () => void;
 };
 
 export class WriteBatches {
@@ -31,9 +31,9 @@ export class WriteBatches {
   }
 
   begin(epoch: number): void {
-    let answer = (): void => undefined;
-    const acknowledged = new Promise<void>((resolve) => (answer = resolve));
-    this.#open = { epoch, startedAtMs: monotonicMs(), acknowledged, answer };
+    let complete = (): void => undefined;
+    const acknowledged = new Promise<void>((resolve) => (complete = resolve));
+    this.#open = { epoch, startedAtMs: monotonicMs(), acknowledged, complete };
     this.#batches.push(this.#open);
   }
 
@@ -45,10 +45,10 @@ export class WriteBatches {
   }
 
   /** Completes the guest's writes of all epochs up to `throughEpoch`; Infinity completes all of them. */
-  answer(throughEpoch: number): void {
+  complete(throughEpoch: number): void {
     for (let [first] = this.#batches; first !== undefined && first.epoch <= throughEpoch; [first] = this.#batches) {
       this.#batches.shift();
-      first.answer();
+      first.complete();
     }
   }
 }

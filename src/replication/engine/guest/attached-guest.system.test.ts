@@ -25,18 +25,18 @@ afterEach(() => {
 function createAttached(): AttachedGuest {
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   const ignore = (): void => undefined;
-  const listeners = { onDeath: ignore, onEvent: ignore, onRuns: ignore, onMirrorLost: ignore };
+  const listeners = { onDeath: ignore, onEvent: ignore, onRunning: ignore, onMirrorLost: ignore };
   const config = { runDirectory: directory } as unknown as AttachedGuestOptions["config"];
   return new AttachedGuest({ config, log, problems: new Problems(log), ...listeners, leaseMs: () => 300 });
 }
 
-const place = { id: "disk0", device: "disk0", isReadOnly: false, isElastic: false, bytesInQemu: undefined };
+const place = { id: "disk0", device: "disk0", isReadOnly: false, isResizable: false, bytesInQemu: undefined };
 
 const waiting = { isIncoming: true, isWaiting: true, pageCount: 0 };
 
 /** Returns the disk of a QEMU that waits. */
 async function attachStandby(attached: AttachedGuest): Promise<StandbyDisk> {
-  await attached.take({ isIncoming: true, pageCount: 0, disks: [{ ...place, path }] } as unknown as Guest);
+  await attached.adopt({ isIncoming: true, pageCount: 0, disks: [{ ...place, path }] } as unknown as Guest);
   return present(attached.standbyDisks[0], "a disk");
 }
 
@@ -45,35 +45,35 @@ test("a waiting QEMU's checkpoint is passed to the next engine once, and only fo
   const attachTo = async (startTime: string): Promise<AttachedGuest> => {
     const attached = createAttached();
     const found = { pid: process.pid, startTime };
-    await attached.take({ ...waiting, found, disks: [{ ...place, path }] } as unknown as Guest);
+    await attached.adopt({ ...waiting, found, disks: [{ ...place, path }] } as unknown as Guest);
     return attached;
   };
   const before = await attachTo("100");
   before.standbyDisks[0]?.write(0, Buffer.from("held"));
-  await before.keepHolding(holding);
+  await before.saveHolding(holding);
   expect(readFileSync(path, "latin1").slice(0, 4)).toBe("held");
   const after = await attachTo("100");
   expect([await after.takeHolding(), await after.takeHolding()]).toEqual([holding, null]);
-  await before.keepHolding(holding);
+  await before.saveHolding(holding);
   const other = await attachTo("200");
   expect(await other.takeHolding()).toBeNull();
-  await Promise.all([before, after, other].map((each) => each.letGo()));
+  await Promise.all([before, after, other].map((each) => each.closeDisks()));
 });
 
 test("no checkpoint is passed on if the last engine's disk writes failed, or fail only now", async () => {
   const holding = { session: "2.n.1", epoch: 8 };
   const attached = createAttached();
   const found = { pid: process.pid, startTime: "100" };
-  await attached.take({ ...waiting, found, disks: [{ ...place, path }] } as unknown as Guest);
+  await attached.adopt({ ...waiting, found, disks: [{ ...place, path }] } as unknown as Guest);
   const [disk] = attached.standbyDisks;
-  await attached.keepHolding(holding);
+  await attached.saveHolding(holding);
   present(disk, "a disk").file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
   expect(await attached.takeHolding()).toBeNull();
   present(disk, "a disk").file.writev = () => Promise.reject(new Error("EIO: i/o error"));
   disk?.write(0, Buffer.from("lost"));
-  await expect(attached.keepHolding(holding)).rejects.toThrow(/EIO/);
+  await expect(attached.saveHolding(holding)).rejects.toThrow(/EIO/);
   expect(await attached.takeHolding()).toBeNull();
-  await attached.letGo();
+  await attached.closeDisks();
 });
 
 test("no session begins before what a takeover left is durable, however often that has to be tried", async () => {
@@ -84,7 +84,7 @@ test("no session begins before what a takeover left is durable, however often th
   disk.write(0, Buffer.from("acknowledged"));
   await expect(attached.makeDurable({ isRetry: false })).rejects.toThrow(/ENOSPC/);
   let isReady = false;
-  const ready = attached.whenReady().then(() => {
+  const ready = attached.waitUntilReady().then(() => {
     isReady = true;
   });
   await expect(attached.makeDurable({ isRetry: true })).rejects.toThrow(/ENOSPC/);
@@ -135,19 +135,19 @@ test("mirrors that a busy disk kept from starting are restarted for the next ses
     mirrorSocket: { own: socket, inQemu: socket },
     openCheckpointer: () => Promise.resolve(),
   } as unknown as Guest;
-  await attached.take(guest);
+  await attached.adopt(guest);
   await attached.becomePrimary();
-  await expect(attached.whenReady()).rejects.toThrow(/busy/);
-  await expect(attached.whenReady()).rejects.toThrow(/busy/);
-  const ready = attached.whenReady();
+  await expect(attached.waitUntilReady()).rejects.toThrow(/busy/);
+  await expect(attached.waitUntilReady()).rejects.toThrow(/busy/);
+  const ready = attached.waitUntilReady();
   while (starts < 3) {
     await new Promise((resolve) => setImmediate(resolve));
   }
-  listeners.forEach((tell) => {
-    tell({ event: "BLOCK_JOB_READY", data: { device: "twinrun-mirror-0" } });
+  listeners.forEach((notify) => {
+    notify({ event: "BLOCK_JOB_READY", data: { device: "twinrun-mirror-0" } });
   });
   await ready;
-  await attached.letGo();
+  await attached.closeDisks();
 });
 
 test("a takeover waits for a disk that missed acknowledged writes, and repeats them", async () => {
@@ -161,13 +161,13 @@ test("a takeover waits for a disk that missed acknowledged writes, and repeats t
   disk.file.writev = writev;
   expect(await attached.completeDisks(true)).toBe(true);
   expect(readFileSync(path).toString("latin1", 0, 12)).toBe("acknowledged");
-  await attached.letGo();
+  await attached.closeDisks();
 });
 
 test("after a failover the next standby is sent the length that an image got from the former primary", async () => {
   const attached = createAttached();
   const layout = (disks: unknown): unknown => ({ disks });
-  await attached.take({ ...waiting, layout, disks: [{ ...place, path, isElastic: true }] } as unknown as Guest);
+  await attached.adopt({ ...waiting, layout, disks: [{ ...place, path, isResizable: true }] } as unknown as Guest);
   const asStandby = present(attached.layout() ?? undefined, "a layout");
   const disks = [{ id: "disk0", bytes: 2 << 20 }];
   attached.listInPeersOrder(disks);

@@ -3,20 +3,20 @@
  * standby writes to. It does not decide when QEMU starts or what runs in it.
  */
 import { type EngineConfig, type FoundGuest } from "../../core/assignment.ts";
-import { type CpuLayout, type Holding, type MachineLayout } from "../../core/messages.ts";
+import { type CpuLayout, type StandbyPosition, type MachineLayout } from "../../core/messages.ts";
 import { type FoundGuestState } from "../../core/side-state.ts";
 import { present } from "../../../lib/assert.ts";
 import { PageSet } from "../../../platform/memory/page-runs.ts";
-import { applyHole } from "../../../platform/memory/sparse-file.ts";
+import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { hasTscScaling, isTscConfigured, readCpu } from "../../../platform/qemu/machine-cpu.ts";
-import { type Activation, type ResizedNode, tellSizes } from "../../../platform/qemu/standby.ts";
+import { type Activation, type ResizedNode, notifyResizedDisks } from "../../../platform/qemu/standby.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { Guest, type ReceivedState } from "./guest.ts";
 import { takeHolding, writeHolding } from "./holding-file.ts";
 import { hasOpen } from "../disks/open-files.ts";
-import { type PlacedDisk } from "../disks/placed-disks.ts";
+import { type ResolvedDisk } from "../disks/resolved-disks.ts";
 import { PrimaryDisks } from "../disks/primary-disks.ts";
 import { type Problems } from "./problems.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
@@ -28,7 +28,7 @@ export type AttachedGuestOptions = {
   readonly onDeath: (why: string) => void;
   readonly onEvent: (event: GuestEvent) => void;
   /** Called when the primary's disks have been opened. */
-  readonly onRuns: () => void;
+  readonly onRunning: () => void;
   /** Called when writes are no longer mirrored. The mirrors are then restarted. */
   readonly onMirrorLost: () => void;
   /** The time for which a write blocks if the engine dies. */
@@ -36,7 +36,7 @@ export type AttachedGuestOptions = {
 };
 
 /** Cleaning up that takes longer is left to the next engine that attaches to this QEMU. */
-const LET_BE_MS = 3_000;
+const DETACH_TIMEOUT_MS = 3_000;
 /** A QEMU that has failed a takeover, and whose storage works, hangs if it does not respond within this time. */
 const HANG_MS = 10_000;
 
@@ -48,12 +48,12 @@ export class AttachedGuest {
   #standbyDisks: readonly StandbyDisk[] = [];
   /** The standby's disks, also after a failover has closed them. */
   #receivedDisks: readonly Pick<StandbyDisk, "id" | "bytes">[] = [];
-  #lacking: PageSet | undefined;
+  #missingPages: PageSet | undefined;
   /** Resolves when every write is mirrored; no session begins before that. */
   #mirrorsReady: Promise<void> = Promise.resolve();
   #durable: Promise<void> = Promise.resolve();
-  #tellDurable = (): void => undefined;
-  #isOver = false;
+  #resolveDurable = (): void => undefined;
+  #isStopped = false;
 
   constructor(options: AttachedGuestOptions) {
     this.#options = options;
@@ -74,8 +74,8 @@ export class AttachedGuest {
   }
 
   /** Pages that have changed since the last session. */
-  get lacking(): PageSet | undefined {
-    return this.#lacking;
+  get missingPages(): PageSet | undefined {
+    return this.#missingPages;
   }
 
   /** Resolves when the writes left over from a takeover are durable, or the disks are closed. */
@@ -89,7 +89,7 @@ export class AttachedGuest {
   }
 
   /** A QEMU is reusable if it has waited ever since its start, and its disks are still the same files. */
-  get isAsNew(): boolean {
+  get isReusable(): boolean {
     const guest = this.#guest;
     return (
       guest?.isWaiting === true &&
@@ -100,10 +100,10 @@ export class AttachedGuest {
   /**
    * Saves, for the next engine, which checkpoint a waiting QEMU and its disks hold. Rejects if a disk is missing writes.
    */
-  async keepHolding(holding: Holding): Promise<void> {
+  async saveHolding(holding: StandbyPosition): Promise<void> {
     const guest = this.#guest;
     if (guest?.isWaiting === true) {
-      await Promise.all(this.#standbyDisks.map((disk) => disk.rest()));
+      await Promise.all(this.#standbyDisks.map((disk) => disk.quiesce()));
       writeHolding(this.#options.config.runDirectory, guest.found, holding);
     }
   }
@@ -112,7 +112,7 @@ export class AttachedGuest {
    * Returns the checkpoint that the previous engine left in a waiting QEMU, or null if unknown, and removes its file.
    * Rejects if the file cannot be removed, because the next engine would trust it.
    */
-  async takeHolding(): Promise<Holding | null> {
+  async takeHolding(): Promise<StandbyPosition | null> {
     const { config, log } = this.#options;
     const holding = this.#guest === undefined ? null : takeHolding(config.runDirectory, this.#guest.found);
     try {
@@ -127,26 +127,26 @@ export class AttachedGuest {
 
   async attach(found: FoundGuest): Promise<FoundGuestState> {
     const { config, log, problems, onDeath, onEvent } = this.#options;
-    const onMakingRaw = (id: string, percent: number): void => {
+    const onRawProgress = (id: string, percent: number): void => {
       problems.set("guest", `disk ${id} is being converted to raw, ${percent}%`);
     };
-    const guest = await Guest.attach(found, config, { onDeath, onEvent, onMakingRaw }, log);
+    const guest = await Guest.attach(found, config, { onDeath, onEvent, onRawProgress }, log);
     problems.delete("guest");
     const { cpu, vcpus: count } = guest.machine;
     this.#cpu = cpu && { ...cpu, count, isTscConfigured: isTscConfigured(found.pid), hasTscScaling: hasTscScaling() };
-    return this.take(guest);
+    return this.adopt(guest);
   }
 
   /** Makes `guest` the one that this engine is attached to, and opens its disks. */
-  async take(guest: Guest): Promise<FoundGuestState> {
+  async adopt(guest: Guest): Promise<FoundGuestState> {
     this.#guest = guest;
-    this.#lacking = new PageSet(guest.pageCount);
+    this.#missingPages = new PageSet(guest.pageCount);
     if (guest.isIncoming) {
-      this.#standbyDisks = await Promise.all(guest.disks.map((place) => StandbyDisk.open(place, applyHole)));
+      this.#standbyDisks = await Promise.all(guest.disks.map((resolved) => StandbyDisk.open(resolved, punchHole)));
       this.#receivedDisks = this.#standbyDisks;
       return "incoming";
     }
-    if (guest.obstacles.length === 0) {
+    if (guest.blockers.length === 0) {
       await this.#openPrimaryDisks(guest);
       await this.#mirrorsReady;
     }
@@ -178,38 +178,38 @@ export class AttachedGuest {
     const disks = this.#standbyDisks;
     if (!isRetry) {
       this.#durable = new Promise((resolve) => {
-        this.#tellDurable = resolve;
+        this.#resolveDurable = resolve;
       });
     }
     await Promise.all(
       disks.map(async (disk) => {
-        await (isRetry ? disk.retryUsed() : undefined);
+        await (isRetry ? disk.retryAfterGuestRan() : undefined);
         await disk.sync();
       }),
     );
     this.#standbyDisks = [];
-    this.#tellDurable();
+    this.#resolveDurable();
     await Promise.all(disks.map((disk) => disk.close()));
   }
 
   /** Resolves when a copy may begin: every write is mirrored, and all that a takeover left is on the disks. */
-  async whenReady(): Promise<void> {
+  async waitUntilReady(): Promise<void> {
     await this.#durable;
     let awaited: Promise<void> | undefined;
     while (awaited !== this.#mirrorsReady) {
       awaited = this.#mirrorsReady;
       await awaited.catch((error: unknown) => {
-        this.#whenNotMirrored(awaited, error);
+        this.#onMirrorStartFailed(awaited, error);
       });
     }
   }
 
   /** A disk may have been too busy to be mirrored in time, so the mirrors are restarted for the next caller. */
-  #whenNotMirrored(awaited: Promise<void> | undefined, error: unknown): void {
+  #onMirrorStartFailed(awaited: Promise<void> | undefined, error: unknown): void {
     const guest = this.#guest;
     const primaryDisks = this.#primaryDisks;
     if (awaited === this.#mirrorsReady) {
-      if (guest !== undefined && primaryDisks !== undefined && !this.#isOver) {
+      if (guest !== undefined && primaryDisks !== undefined && !this.#isStopped) {
         this.#startMirrors(primaryDisks, guest);
       }
       throw error;
@@ -249,9 +249,9 @@ export class AttachedGuest {
   }
 
   /** Notifies the guest of disks whose size has changed since QEMU started. */
-  tellSizes(): void {
+  notifyDiskSizes(): void {
     if (this.#guest !== undefined) {
-      tellSizes(this.#guest.qmp, listResized(this.#guest, this.#standbyDisks)).catch((error: unknown) => {
+      notifyResizedDisks(this.#guest.qmp, listResized(this.#guest, this.#standbyDisks)).catch((error: unknown) => {
         this.#options.log.warn({ error }, "cannot notify a disk's device of its new size");
       });
     }
@@ -283,19 +283,19 @@ export class AttachedGuest {
     const sizes =
       this.#primaryDisks?.sizes ??
       this.#standbyDisks.map(({ bytes }, index) => {
-        const { id = "", isElastic = false } = this.#guest?.disks[index] ?? {};
-        return { id, bytes: isElastic ? null : bytes };
+        const { id = "", isResizable = false } = this.#guest?.disks[index] ?? {};
+        return { id, bytes: isResizable ? null : bytes };
       });
     return this.#guest === undefined ? null : this.#withCpu(this.#guest.layout(sizes));
   }
 
   /** Frames name a disk by its index in the primary's list, and this side's list may have another order. */
   listInPeersOrder(peerDisks: MachineLayout["disks"]): StandbyDisk[] {
-    const places = this.#guest?.disks ?? [];
+    const resolvedDisks = this.#guest?.disks ?? [];
     return peerDisks.flatMap(({ id, bytes }) => {
-      const index = places.findIndex((disk) => disk.id === id);
+      const index = resolvedDisks.findIndex((disk) => disk.id === id);
       const disk = this.#standbyDisks[index];
-      if (disk !== undefined && bytes !== null && places[index]?.isElastic === true) {
+      if (disk !== undefined && bytes !== null && resolvedDisks[index]?.isResizable === true) {
         disk.resize(bytes);
       }
       return disk === undefined ? [] : [disk];
@@ -303,47 +303,47 @@ export class AttachedGuest {
   }
 
   /** Stops the mirrors and any checkpoint in progress, and releases the memory and the monitor. The guest keeps running. */
-  async letBe(): Promise<void> {
+  async detach(): Promise<void> {
     const guest = this.#guest;
     const disks = this.#primaryDisks;
-    const tidied = (async (): Promise<void> => {
+    const cleanedUp = (async (): Promise<void> => {
       await this.#mirrorsReady.catch(() => undefined);
       await disks?.stopMirrors();
       await guest?.close();
     })().catch((error: unknown) => {
       this.#options.log.warn({ error }, "cannot fully detach from QEMU");
     });
-    await Promise.race([tidied, new Promise((resolve) => setTimeout(resolve, LET_BE_MS))]);
+    await Promise.race([cleanedUp, new Promise((resolve) => setTimeout(resolve, DETACH_TIMEOUT_MS))]);
   }
 
   /** Closes the disks and leaves QEMU as it is. */
-  async letGo(): Promise<void> {
+  async closeDisks(): Promise<void> {
     this.#guest = undefined;
     await this.#primaryDisks?.close();
     this.#primaryDisks = undefined;
     await Promise.all(this.#standbyDisks.map((disk) => disk.close()));
     this.#standbyDisks = [];
-    this.#tellDurable();
+    this.#resolveDurable();
   }
 
   /** Marks the engine as stopping, so that lost mirrors are no longer restarted. */
   end(): void {
-    this.#isOver = true;
+    this.#isStopped = true;
   }
 
   async #openPrimaryDisks(guest: Guest): Promise<void> {
-    const { log, problems, onRuns, onMirrorLost, leaseMs } = this.#options;
+    const { log, problems, onRunning, onMirrorLost, leaseMs } = this.#options;
     const disks = await PrimaryDisks.open(guest.disks, Math.ceil(leaseMs() / 1000));
     disks.onMirrorLost = (device, reason) => {
       log.warn({ device, reason }, "a disk is not mirrored any more");
-      if (this.#guest === guest && guest.qmp.isOpen && !this.#isOver) {
+      if (this.#guest === guest && guest.qmp.isOpen && !this.#isStopped) {
         problems.set(`mirror ${device}`, reason);
         onMirrorLost();
         this.#startMirrors(disks, guest);
       }
     };
     this.#primaryDisks = disks;
-    onRuns();
+    onRunning();
     this.#mirrorsReady = Promise.resolve();
     this.#startMirrors(disks, guest);
   }
@@ -366,16 +366,16 @@ const SECTOR_BYTES = 512;
  * Checks that QEMU still has the same file open, with its current size. Only a new QEMU sees that a file was enlarged;
  * a resizable disk is exempt, because the guest is notified of its size after a takeover.
  */
-function isAsStarted({ found, machine }: Guest, { file, bytes }: StandbyDisk, place: PlacedDisk | undefined): boolean {
-  const inQemu = machine.disks.find(({ device, node }) => place?.device === device || place?.device === node);
-  const isSize = inQemu === undefined || inQemu.bytes === Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
-  return hasOpen(found.pid, file.fd) && (isSize || place?.isElastic === true);
+function isAsStarted({ found, machine }: Guest, { file, bytes }: StandbyDisk, resolved: ResolvedDisk | undefined): boolean {
+  const inQemu = machine.disks.find(({ device, node }) => resolved?.device === device || resolved?.device === node);
+  const hasSameSize = inQemu === undefined || inQemu.bytes === Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
+  return hasOpen(found.pid, file.fd) && (hasSameSize || resolved?.isResizable === true);
 }
 
 function listResized(guest: Guest, standbyDisks: readonly StandbyDisk[]): readonly ResizedNode[] {
-  return guest.disks.flatMap(({ device, bytesInQemu, isElastic, isReadOnly }, index) => {
+  return guest.disks.flatMap(({ device, bytesInQemu, isResizable, isReadOnly }, index) => {
     const bytes = standbyDisks[index]?.bytes;
-    const isTold = !isElastic || isReadOnly || bytes === undefined || bytes === bytesInQemu;
-    return isTold ? [] : [{ node: device, bytes }];
+    const isCurrent = !isResizable || isReadOnly || bytes === undefined || bytes === bytesInQemu;
+    return isCurrent ? [] : [{ node: device, bytes }];
   });
 }

@@ -5,18 +5,18 @@
 import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
-import { type DiskFault, DiskFaults, type NewDiskFault, sayDiskFault } from "../disks/disk-faults.ts";
+import { type DiskFault, DiskFaults, type NewDiskFault, formatDiskFault } from "../disks/disk-faults.ts";
 import { DiskStop } from "../disks/disk-stop.ts";
 import { DiskWatch } from "../disks/disk-watch.ts";
 import { type FaultReporter } from "./fault-reporter.ts";
 import { type Guest } from "./guest.ts";
 import { type StandbyDisk } from "../disks/standby-disk.ts";
-import { hasSameEnd, listAwaitedFiles } from "../disks/stuck-requests.ts";
+import { hasSamePathSuffix, listAwaitedFiles } from "../disks/stuck-requests.ts";
 
 export type DiskHealthOptions = {
   readonly runDirectory: string;
   readonly log: Log;
-  readonly teller: FaultReporter;
+  readonly faultReporter: FaultReporter;
   /** True if nothing but its disk keeps this side's guest from running. */
   readonly mayRun: () => boolean;
   /** Applies the writes left over from a takeover while the guest is paused; rejects while the disks fail. */
@@ -24,7 +24,7 @@ export type DiskHealthOptions = {
   /** Called when a disk has failed, or when all faults are repaired. */
   readonly onChanged: () => void;
   /** Called when the guest runs again after a disk error. */
-  readonly onGoesOn: () => void;
+  readonly onResumed: () => void;
 };
 
 /** The totals of a disk, with its id in the assignment. */
@@ -38,20 +38,20 @@ const INCOMPLETE =
 type QemuDisk = Parameters<Guest["findDisk"]>[0];
 
 /** Returns the disk's id in the assignment, or QEMU's name for a disk that is not in it. */
-const nameDisk = (guest: Guest, disk: QemuDisk): string => guest.findDisk(disk)?.id ?? (disk.device || disk.node) ?? "";
+const diskIdOf = (guest: Guest, disk: QemuDisk): string => guest.findDisk(disk)?.id ?? (disk.device || disk.node) ?? "";
 
 export class DiskHealth {
   readonly #options: DiskHealthOptions;
   readonly #faults: DiskFaults;
   readonly #stop: DiskStop;
-  readonly #watch = this.#openWatch();
-  #areTakenAsTheyAre = false;
+  readonly #watch = this.#createWatch();
+  #isDataLossAccepted = false;
 
   constructor(options: DiskHealthOptions) {
-    const { runDirectory, log, mayRun, complete, onGoesOn } = options;
+    const { runDirectory, log, mayRun, complete, onResumed } = options;
     this.#options = options;
     this.#faults = new DiskFaults(runDirectory, log);
-    this.#stop = new DiskStop({ faults: this.#faults, log, mayRun, complete, onEnded: onGoesOn });
+    this.#stop = new DiskStop({ faults: this.#faults, log, mayRun, complete, onEnded: onResumed });
   }
 
   /** Disks that have failed and were not repaired since. */
@@ -65,8 +65,8 @@ export class DiskHealth {
   }
 
   /** The remaining backoff before the disks are retried. */
-  get restMs(): number {
-    return this.#faults.restMs;
+  get backoffMs(): number {
+    return this.#faults.backoffMs;
   }
 
   /** True while the guest is paused by a failed disk. */
@@ -75,58 +75,58 @@ export class DiskHealth {
   }
 
   /** The reason why no guest may run on these disks, with the fix; otherwise undefined. */
-  get obstacle(): string | undefined {
+  get blocker(): string | undefined {
     return this.#faults.isIncomplete ? INCOMPLETE : undefined;
   }
 
   /** Manual override: the guest may run from these disks even if they are missing writes. */
-  takeAsTheyAre(): void {
-    this.#areTakenAsTheyAre = true;
-    this.heal();
+  acceptDataLoss(): void {
+    this.#isDataLossAccepted = true;
+    this.markRepaired();
   }
 
-  note(id: string, fault: NewDiskFault): void {
+  recordFault(id: string, fault: NewDiskFault): void {
     const { message, isFull } = fault;
-    this.#faults.note(id, fault);
-    this.#options.teller.tell({ component: `disk/${id}`, code: isFull ? "DiskFull" : "DiskFailed", message });
+    this.#faults.record(id, fault);
+    this.#options.faultReporter.report({ component: `disk/${id}`, code: isFull ? "DiskFull" : "DiskFailed", message });
     this.#options.log.error({ disk: id }, message);
     this.#options.onChanged();
   }
 
   /** Records each failed standby disk as incomplete, because it has missed writes. */
-  noteStandbyDisks(disks: readonly StandbyDisk[]): void {
-    for (const { id, failure } of this.#areTakenAsTheyAre ? [] : disks) {
+  recordStandbyFaults(disks: readonly StandbyDisk[]): void {
+    for (const { id, failure } of this.#isDataLossAccepted ? [] : disks) {
       if (failure !== undefined) {
         const { message, detail } = failure;
-        this.note(id, { message, isFull: detail.errno === "ENOSPC", isIncomplete: true });
+        this.recordFault(id, { message, isFull: detail.errno === "ENOSPC", isIncomplete: true });
       }
     }
   }
 
   /** Records a disk failure that QEMU has reported, and returns the user-facing message. */
-  noteFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>, guest: Guest | undefined): string {
+  recordIoError(event: Extract<GuestEvent, { tag: "diskFailed" }>, guest: Guest | undefined): string {
     const { id, path } = guest?.findDisk(event) ?? { id: event.device, path: event.device };
     const what = event.noSpace ? "is full: enlarge the volume or free some space" : "must be repaired or replaced";
-    const message = sayDiskFault(id, `${event.operation} failed: ${event.reason}; ${path} ${what}`);
-    this.note(id, { message, isFull: event.noSpace });
+    const message = formatDiskFault(id, `${event.operation} failed: ${event.reason}; ${path} ${what}`);
+    this.recordFault(id, { message, isFull: event.noSpace });
     return message;
   }
 
   /** Records the disk on which QEMU hangs as failed, and returns the user-facing message; undefined if none is found. */
-  noteStuck(guest: Guest | undefined): string | undefined {
+  recordHungDisk(guest: Guest | undefined): string | undefined {
     const awaited = guest === undefined ? [] : listAwaitedFiles(guest.found.pid);
-    const disk = guest?.disks.find(({ path }) => awaited.some((file) => hasSameEnd(path, file)));
+    const disk = guest?.disks.find(({ path }) => awaited.some((file) => hasSamePathSuffix(path, file)));
     if (disk === undefined) {
       return undefined;
     }
-    const message = sayDiskFault(disk.id, `a request does not complete; ${disk.path} must be repaired or replaced`);
-    this.note(disk.id, { message, isFull: false });
+    const message = formatDiskFault(disk.id, `a request does not complete; ${disk.path} must be repaired or replaced`);
+    this.recordFault(disk.id, { message, isFull: false });
     return message;
   }
 
   /** Records that every disk works again. */
-  heal(): void {
-    this.#faults.heal();
+  markRepaired(): void {
+    this.#faults.markRepaired();
     this.#options.onChanged();
   }
 
@@ -134,43 +134,43 @@ export class DiskHealth {
    * Retries a stopped guest that no standby could take over, until its disk works. `disk` is the one on which QEMU
    * stopped it, if QEMU did.
    */
-  beginStop(guest: Guest, disk: QemuDisk | undefined): void {
-    const readAnswered = async (): Promise<ReadonlyMap<string, number>> => {
+  startRetries(guest: Guest, disk: QemuDisk | undefined): void {
+    const readCompletedCounts = async (): Promise<ReadonlyMap<string, number>> => {
       const totals = await readRequestTotals(guest.qmp);
-      return new Map(totals.map((each) => [nameDisk(guest, each), each.answeredCount]));
+      return new Map(totals.map((each) => [diskIdOf(guest, each), each.completedCount]));
     };
-    this.#stop.begin({ qmp: guest.qmp, pause: guest.pause, readAnswered }, disk && nameDisk(guest, disk));
+    this.#stop.begin({ qmp: guest.qmp, pause: guest.pause, readCompletedCounts }, disk && diskIdOf(guest, disk));
   }
 
   /** Ends the retries, because the guest is gone or continues elsewhere. */
-  endStop(): void {
+  stopRetries(): void {
     this.#stop.end();
   }
 
   /** Resets the latency baselines, because a standby's write pattern differs from a guest's. */
-  forgetPace(): void {
-    this.#watch.forget();
+  resetLatency(): void {
+    this.#watch.reset();
   }
 
   /** Samples how long requests took since the last call. `requests` are those of a guest that runs on this side's disks. */
-  look(standbyDisks: readonly StandbyDisk[], requests: readonly GuestRequests[]): void {
-    this.#faults.keep();
+  sample(standbyDisks: readonly StandbyDisk[], requests: readonly GuestRequests[]): void {
+    this.#faults.save();
     for (const disk of standbyDisks) {
-      this.#watch.note(disk.id, disk.takeSample());
+      this.#watch.record(disk.id, disk.takeSample());
     }
     for (const { id, count, totalMs } of requests) {
-      this.#watch.noteTotals(id, { count, totalMs });
+      this.#watch.recordTotals(id, { count, totalMs });
     }
   }
 
-  #openWatch(): DiskWatch {
+  #createWatch(): DiskWatch {
     const watch = new DiskWatch();
     watch.onChanged = (id, isSlow) => {
       const slow = { component: `disk/${id}`, code: "DiskSlow" } as const;
       if (isSlow) {
-        this.#options.teller.tell({ ...slow, message: "requests take far longer than is usual for this disk" });
+        this.#options.faultReporter.report({ ...slow, message: "requests take far longer than is usual for this disk" });
       } else {
-        this.#options.teller.tellRepaired(slow);
+        this.#options.faultReporter.reportRepaired(slow);
       }
     };
     return watch;

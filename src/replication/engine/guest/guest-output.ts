@@ -1,5 +1,5 @@
 /** Operates the gate for the guest's outgoing packets as the protocol machine orders. */
-import { type Performers } from "../../core/side-state.ts";
+import { type EffectHandlers } from "../../core/side-state.ts";
 import { type OutputMode } from "../../core/assignment.ts";
 
 /** The required subset of OutputGate (platform/memory/output-gate.ts). */
@@ -15,7 +15,7 @@ export class GuestOutput {
   readonly #gate: () => Gate | undefined;
   readonly #leaseMs: () => number;
   /** The peer is known to have been alive after this time. */
-  #heardSinceMs = -Infinity;
+  #peerAliveAtMs = -Infinity;
 
   /** `gate` returns the current guest's gate, and `leaseMs` the length of an output lease under the current timing. */
   constructor(gate: () => Gate | undefined, leaseMs: () => number) {
@@ -23,7 +23,7 @@ export class GuestOutput {
     this.#leaseMs = leaseMs;
   }
 
-  readonly performers: Pick<Performers, "openOutput" | "holdOutput" | "leaseOutput" | "discardOutput"> = {
+  readonly performers: Pick<EffectHandlers, "openOutput" | "holdOutput" | "leaseOutput" | "discardOutput"> = {
     openOutput: () => this.#gate()?.openAndRelease(),
     holdOutput: () => {
       this.hold();
@@ -45,7 +45,7 @@ export class GuestOutput {
 
   /** The peer has echoed what was sent at `sinceMs`. */
   renewLease(sinceMs: number): void {
-    this.#heardSinceMs = Math.max(this.#heardSinceMs, sinceMs);
+    this.#peerAliveAtMs = Math.max(this.#peerAliveAtMs, sinceMs);
     const gate = this.#gate();
     if (gate?.mode === "leased") {
       gate.permitUntil(this.#leasedUntilMs);
@@ -53,6 +53,6 @@ export class GuestOutput {
   }
 
   get #leasedUntilMs(): number {
-    return this.#heardSinceMs + this.#leaseMs();
+    return this.#peerAliveAtMs + this.#leaseMs();
   }
 }

@@ -9,7 +9,7 @@ import { GuestPause, type PauseMark } from "./guest-pause.ts";
 /** Fakes QEMU's stop and cont. Events reach every monitor before the command's response. */
 class FakeMonitor {
   status: RunState = "running";
-  readonly told: string[] = [];
+  readonly reported: string[] = [];
   readonly #listeners = new Set<(event: QmpEvent) => void>();
 
   readonly onEvent = (listener: (event: QmpEvent) => void): (() => void) => {
@@ -21,14 +21,14 @@ class FakeMonitor {
   run(command: string): void {
     if (command === "stop" && this.status === "running") {
       this.status = "paused";
-      this.tell("STOP");
+      this.emit("STOP");
     } else if (command === "cont" && this.status !== "running") {
       this.status = "running";
-      this.tell("RESUME");
+      this.emit("RESUME");
     }
   }
 
-  tell(event: string): void {
+  emit(event: string): void {
     this.#listeners.forEach((listener) => {
       listener({ event, data: {}, atMs: 0 });
     });
@@ -36,7 +36,7 @@ class FakeMonitor {
 
   readonly execute = async (command: string): Promise<unknown> => {
     await Promise.resolve();
-    this.told.push(...(command === "query-status" ? [] : [command]));
+    this.reported.push(...(command === "query-status" ? [] : [command]));
     this.run(command);
     return { status: this.status, running: this.status === "running" };
   };
@@ -68,7 +68,7 @@ function attach(): GuestPause {
   const qmp = monitor as unknown as QmpClient;
   const pause = new GuestPause(qmp, monitor.status, { mark, log: silentLog });
   watchGuest(qmp, (event: GuestEvent) => {
-    void pause.take(event);
+    void pause.onGuestEvent(event);
   });
   return pause;
 }
@@ -93,7 +93,7 @@ test("a guest that slept, and is woken while it must stay paused, is stopped", a
   expect(pause.guestState).toBe("Asleep");
   await pause.begin();
   monitor.status = "running";
-  monitor.tell("WAKEUP");
+  monitor.emit("WAKEUP");
   await settle();
   expect(monitor.status).toBe("paused");
   expect(pause.guestState).toBeUndefined();
@@ -141,7 +141,7 @@ test.each(["inmigrate", "prelaunch"] as const)(
 test("a stop because of a disk error does not count as a user's pause", async () => {
   const pause = attach();
   monitor.status = "io-error";
-  monitor.tell("STOP");
+  monitor.emit("STOP");
   await settle();
   expect(pause.guestState).toBeUndefined();
   await pause.end();

@@ -32,7 +32,7 @@ export class GuestPause {
   readonly #qmp: QmpClient;
   readonly #mark: PauseMark | undefined;
   readonly #log: Log;
-  #isOn: boolean;
+  #isActive: boolean;
   #isPausedByOthers: boolean;
   #isAsleep: boolean;
 
@@ -41,11 +41,11 @@ export class GuestPause {
     this.#qmp = qmp;
     this.#mark = mark;
     this.#log = log;
-    this.#isOn = mark?.mayRun === false;
+    this.#isActive = mark?.mayRun === false;
     this.#isPausedByOthers = mark?.mayRun === true && runState === "paused" && mark.wasStopping !== true;
     this.#isAsleep = runState === "suspended";
     if (runState !== "paused" && hasRunGuest(runState)) {
-      this.#noteRunning();
+      this.#markRunning();
     }
   }
 
@@ -61,9 +61,9 @@ export class GuestPause {
 
   /** Resolves when the guest is paused. It is kept stopped until {@link end}. */
   async begin(): Promise<void> {
-    const before = this.#isOn ? undefined : this.#qmp.execute("query-status", {}, { timeoutMs: 0 });
+    const before = this.#isActive ? undefined : this.#qmp.execute("query-status", {}, { timeoutMs: 0 });
     before?.catch(() => undefined); // It is awaited only after the stop, which waits for as long as a disk stalls.
-    this.#isOn = true;
+    this.#isActive = true;
     this.#mark?.setMayRun(false);
     await this.#stop();
     if ((await before)?.status === "paused") {
@@ -73,7 +73,7 @@ export class GuestPause {
 
   /** The guest may run from now on, and does, unless somebody else has paused it. */
   async end(): Promise<void> {
-    this.#isOn = false;
+    this.#isActive = false;
     this.#mark?.setMayRun(true);
     if (this.#isPausedByOthers) {
       this.#log.info({}, "the VM stays paused because it was paused externally");
@@ -83,15 +83,15 @@ export class GuestPause {
   }
 
   /** Call this with every event of the guest except the engine's own stops and starts. */
-  async take({ tag }: GuestEvent): Promise<void> {
+  async onGuestEvent({ tag }: GuestEvent): Promise<void> {
     this.#isAsleep = tag === "fellAsleep" || (this.#isAsleep && tag !== "wokeUp" && tag !== "reset");
-    if (tag === "stopped" && !this.#isOn) {
+    if (tag === "stopped" && !this.#isActive) {
       const { status } = await this.#qmp.execute("query-status", {});
-      this.#isPausedByOthers = status === "paused" && !this.#isOn;
+      this.#isPausedByOthers = status === "paused" && !this.#isActive;
     } else if (tag === "resumed" || tag === "wokeUp") {
-      this.#noteRunning();
+      this.#markRunning();
       this.#isPausedByOthers = false;
-      if (this.#isOn) {
+      if (this.#isActive) {
         this.#log.warn({}, "the VM was resumed externally while it must stay paused; stopping it again");
         await this.#stop();
       }
@@ -99,14 +99,14 @@ export class GuestPause {
   }
 
   /** Sets the mark once the guest has run, so that a later engine can recognize an external pause. */
-  #noteRunning(): void {
+  #markRunning(): void {
     if (this.#mark?.mayRun === undefined) {
       this.#mark?.setMayRun(true);
     }
   }
 
   async #stop(): Promise<void> {
-    for (let running = true; running && this.#isOn;) {
+    for (let running = true; running && this.#isActive;) {
       const [outcome] = await sendOwnStop(this.#qmp, [{ command: "stop", args: {} }]);
       if (outcome?.tag === "failed") {
         throw outcome.failure;

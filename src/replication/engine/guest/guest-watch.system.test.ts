@@ -14,17 +14,17 @@ test.each([
   ["reset", 0, "guestDied"],
 ])("after a watchdog's %s, a QEMU that is lost %i s later is reported as %s", (action, seconds, tag) => {
   const posted: SideEvent[] = [];
-  const guest = { pause: { take: async () => undefined }, process: { sendSignal: () => true } };
+  const guest = { pause: { onGuestEvent: async () => undefined }, process: { sendSignal: () => true } };
   const watch = new GuestWatch({
     log: silentLog,
     guest: () => guest,
     isOver: () => false,
-    teller: { tell: () => undefined },
+    faultReporter: { report: () => undefined },
     post: (event: SideEvent) => posted.push(event),
   } as unknown as GuestWatchOptions);
-  watch.take({ tag: "watchdogFired", action });
+  watch.onGuestEvent({ tag: "watchdogFired", action });
   const laterMs = performance.now() + 1_000 * seconds;
   jest.spyOn(performance, "now").mockReturnValue(laterMs);
-  watch.noteQemuLost("killed");
+  watch.onQemuLost("killed");
   expect(posted).toEqual([{ tag }]);
 });

@@ -11,12 +11,12 @@ import { type FaultReporter } from "./fault-reporter.ts";
 import { type Guest } from "./guest.ts";
 import { type Problems } from "./problems.ts";
 import { type StandbyDisk } from "../disks/standby-disk.ts";
-import { isTakingOver, mayGoOnElsewhere, stateName } from "./side-predicates.ts";
+import { isTakingOver, canStandbyTakeOver, stateName } from "./side-predicates.ts";
 
 export type GuestWatchOptions = {
   readonly log: Log;
   readonly problems: Problems;
-  readonly teller: FaultReporter;
+  readonly faultReporter: FaultReporter;
   readonly disks: DiskHealth;
   readonly guest: () => Guest | undefined;
   readonly side: () => Side;
@@ -24,8 +24,8 @@ export type GuestWatchOptions = {
   readonly isOver: () => boolean;
   readonly post: (event: SideEvent) => void;
   /** Stops this engine so that a new one attaches to the guest. */
-  readonly leaveToNext: (message: string) => void;
-  readonly onTrouble: () => void;
+  readonly restartEngine: (message: string) => void;
+  readonly onProblem: () => void;
 };
 
 /** A guest that shuts down later than this after its power button was pressed does so for another reason. */
@@ -45,7 +45,7 @@ export class GuestWatch {
   /** When the power button was pressed in HighAvailability, where the guest then shuts down and boots at the other side. */
   #buttonPressedAtMs = -Infinity;
   /** The last change of devices that was reported, so that each change is reported once. */
-  #toldChange: string | undefined;
+  #reportedChange: string | undefined;
 
   constructor(options: GuestWatchOptions) {
     this.#options = options;
@@ -65,44 +65,44 @@ export class GuestWatch {
   }
 
   /** Resets the state for a new QEMU. */
-  begin(): void {
+  reset(): void {
     this.#crashedUntilMs = -Infinity;
     this.#buttonPressedAtMs = -Infinity;
   }
 
   /** The guest is about to be killed, on purpose. */
-  expectEnd(): void {
+  expectExit(): void {
     this.#ending = this.#guest;
   }
 
   /** Handles a QEMU that has exited or no longer responds. */
-  noteQemuLost(why: string): void {
+  onQemuLost(why: string): void {
     if (this.#hasCrashed && !this.#isOver) {
       this.#log.warn({ why }, "the guest has crashed, and its QEMU is gone");
       this.#options.post({ tag: "guestShutDown" });
       return;
     }
     if (this.#guest !== undefined && this.#guest !== this.#ending && !this.#isOver) {
-      this.#options.teller.tell({ component: "qemu", code: "QemuDied", message: why });
+      this.#options.faultReporter.report({ component: "qemu", code: "QemuDied", message: why });
     }
-    this.giveUp(why);
+    this.killQemu(why);
   }
 
   /**
    * Handles a live QEMU that does not stop its guest when told to. A disk may hang, because a stop waits for all disk
    * requests.
    */
-  noteUnanswered(why: string): void {
-    const stuck = this.#options.disks.noteStuck(this.#guest);
+  onQemuUnresponsive(why: string): void {
+    const stuck = this.#options.disks.recordHungDisk(this.#guest);
     if (stuck === undefined) {
-      this.noteQemuLost(why);
+      this.onQemuLost(why);
     } else {
-      this.giveUp(`${stuck} (${why})`);
+      this.killQemu(`${stuck} (${why})`);
     }
   }
 
   /** Kills this QEMU. The guest fails over if possible, and is restarted otherwise. */
-  giveUp(why: string): void {
+  killQemu(why: string): void {
     const guest = this.#guest;
     if (guest === undefined || this.#isOver) {
       return;
@@ -128,33 +128,33 @@ export class GuestWatch {
   async stopForDisks(disks: readonly StandbyDisk[], why: string): Promise<void> {
     const guest = this.#guest;
     const stopped = this.pause("begin");
-    this.#options.disks.noteStandbyDisks(disks);
-    this.#sayStopped(why);
+    this.#options.disks.recordStandbyFaults(disks);
+    this.#reportPaused(why);
     await stopped;
     if (guest !== undefined) {
-      this.#options.disks.beginStop(guest, undefined);
-      this.#options.onTrouble();
+      this.#options.disks.startRetries(guest, undefined);
+      this.#options.onProblem();
     }
   }
 
-  #sayStopped(why: string): void {
+  #reportPaused(why: string): void {
     this.#options.problems.set("guest", `the VM is paused and resumes automatically once its disk works: ${why}`);
   }
 
   /** Handles an event that QEMU reports about the guest. */
-  take(event: GuestEvent): void {
-    this.#guest?.pause.take(event).catch((error: unknown) => {
+  onGuestEvent(event: GuestEvent): void {
+    this.#guest?.pause.onGuestEvent(event).catch((error: unknown) => {
       this.#log.warn({ error, event: event.tag }, "cannot determine whether the VM is paused");
     });
     switch (event.tag) {
       case "devicesChanged":
-        void this.lookAtDevices();
+        void this.checkDevices();
         return;
       case "panicked":
-        this.#whenCrashed("its kernel has panicked", event.action === "run" ? 0 : Infinity);
+        this.#onCrashed("its kernel has panicked", event.action === "run" ? 0 : Infinity);
         return;
       case "watchdogFired":
-        this.#whenCrashed("its watchdog has fired", WATCHDOG_ENDS_WITHIN_MS[event.action] ?? 0);
+        this.#onCrashed("its watchdog has fired", WATCHDOG_ENDS_WITHIN_MS[event.action] ?? 0);
         return;
       case "reset":
         this.#crashedUntilMs = -Infinity;
@@ -162,30 +162,30 @@ export class GuestWatch {
         this.#log.info(event, "the VM was reset");
         return;
       case "shutDown":
-        this.#whenShutDown(event);
+        this.#onShutDown(event);
         return;
       case "powerButtonPressed":
-        this.#whenPowerButtonPressed();
+        this.#onPowerButtonPressed();
         return;
       case "diskFailed":
-        this.#whenDiskFailed(event);
+        this.#onDiskFailed(event);
         return;
       default:
         this.#log.info(event, "VM event");
     }
   }
 
-  #whenShutDown({ byGuest, reason }: Extract<GuestEvent, { tag: "shutDown" }>): void {
+  #onShutDown({ byGuest, reason }: Extract<GuestEvent, { tag: "shutDown" }>): void {
     this.#ending = this.#guest;
     const isProtected = stateName(this.#side) === "protected";
     if (isProtected && byGuest && this.isShuttingDown) {
-      this.giveUp("it has shut down after a power button press, and boots on the other replica");
+      this.killQemu("it has shut down after a power button press, and boots on the other replica");
     } else if (byGuest || this.#hasCrashed) {
       this.#options.post({ tag: "guestShutDown" });
     } else if (isProtected) {
       // QEMU is being terminated gracefully. Its mirrors would end first, which looks like a lost standby: the quorum
       // would let this side run alone just before it exits, and no side could continue.
-      this.giveUp(`it was terminated: ${reason}`);
+      this.killQemu(`it was terminated: ${reason}`);
     }
   }
 
@@ -202,7 +202,7 @@ export class GuestWatch {
    * ends, the guest has ended as if it had switched itself off; if it is left stopped, it stays so; a reset is treated
    * like any other.
    */
-  #whenCrashed(what: string, endsWithinMs: number): void {
+  #onCrashed(what: string, endsWithinMs: number): void {
     this.#crashedUntilMs = monotonicMs() + endsWithinMs;
     this.#log.warn({ isEnding: endsWithinMs > 0 }, `the guest has crashed: ${what}`);
   }
@@ -215,19 +215,19 @@ export class GuestWatch {
    * A guest that QEMU stopped has not seen the error. With a standby in sync, it fails over and continues from the last
    * epoch, as it does anyway during a switchover. Otherwise it stays paused until the disk works.
    */
-  #whenDiskFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>): void {
+  #onDiskFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>): void {
     const guest = this.#guest;
-    const message = this.#options.disks.noteFailed(event, guest);
+    const message = this.#options.disks.recordIoError(event, guest);
     if (!event.stopped || guest === undefined) {
       return;
     }
     if (stateName(this.#side) === "protected") {
-      this.giveUp(message);
+      this.killQemu(message);
     } else if (stateName(this.#side) !== "handingOver") {
-      this.#sayStopped(message);
-      this.#options.disks.beginStop(guest, event);
+      this.#reportPaused(message);
+      this.#options.disks.startRetries(guest, event);
     }
-    this.#options.onTrouble();
+    this.#options.onProblem();
   }
 
   /**
@@ -243,7 +243,7 @@ export class GuestWatch {
    * No shipped epoch contains the press: QEMU reports it before it answers the next checkpoint, which is then not
    * shipped, and every checkpoint that was answered earlier was captured before the press.
    */
-  #whenPowerButtonPressed(): void {
+  #onPowerButtonPressed(): void {
     if (this.#hasCrashed) {
       return; // The guest's watchdog has pressed the button.
     }
@@ -251,18 +251,18 @@ export class GuestWatch {
     if (state.tag === "protected" && state.mode === "HighAvailability") {
       this.#buttonPressedAtMs = monotonicMs();
       this.#log.info({}, "the VM's power button was pressed: it shuts down, and boots on the other replica");
-    } else if (mayGoOnElsewhere(this.#side)) {
-      this.giveUp("its power button was pressed");
+    } else if (canStandbyTakeOver(this.#side)) {
+      this.killQemu("its power button was pressed");
     } else {
       this.#log.warn({}, "the VM's power button was pressed, and no standby can take over: it shuts down");
     }
   }
 
   /** Checks that the guest still has the devices that it had when the engine attached, and reacts if it does not. */
-  async keepsDevices(guest: Guest): Promise<boolean> {
+  async verifyDevices(guest: Guest): Promise<boolean> {
     const change = await guest.findDeviceChange();
     if (change !== undefined && this.#guest === guest && !this.#isOver) {
-      this.#whenDevicesChanged(change);
+      this.#onDevicesChanged(change);
     }
     return change === undefined;
   }
@@ -274,21 +274,21 @@ export class GuestWatch {
    *
    * In HighAvailability no state is loaded: the other side boots, without that device.
    */
-  #whenDevicesChanged(change: string): void {
+  #onDevicesChanged(change: string): void {
     const message = `${change} while the VM runs; its other replica has different devices`;
     const { state } = this.#side;
-    if (this.#toldChange !== message) {
-      this.#toldChange = message;
-      this.#options.teller.tell({ component: "devices", code: "DevicesChanged", message });
+    if (this.#reportedChange !== message) {
+      this.#reportedChange = message;
+      this.#options.faultReporter.report({ component: "devices", code: "DevicesChanged", message });
       this.#log.error({}, message);
     }
     if ("mode" in state && state.mode === "HighAvailability") {
       return;
     }
-    if (mayGoOnElsewhere(this.#side)) {
-      this.giveUp(message);
+    if (canStandbyTakeOver(this.#side)) {
+      this.killQemu(message);
     } else {
-      this.#options.leaveToNext(message);
+      this.#options.restartEngine(message);
     }
   }
 
@@ -296,13 +296,13 @@ export class GuestWatch {
    * Checks for device changes that checkpoints do not show: in a guest without checkpoints, or of a device without
    * state.
    */
-  async lookAtDevices(): Promise<void> {
+  async checkDevices(): Promise<void> {
     const guest = this.#guest;
-    if (guest === undefined || guest.obstacles.length > 0 || isTakingOver(this.#side)) {
+    if (guest === undefined || guest.blockers.length > 0 || isTakingOver(this.#side)) {
       return;
     }
     try {
-      await this.keepsDevices(guest);
+      await this.verifyDevices(guest);
     } catch (error) {
       this.#log.debug({ error }, "cannot query QEMU's devices");
     }

@@ -28,26 +28,26 @@ import { releaseWriter } from "../../../platform/qemu/blocking-pipe.ts";
 import { type GuestEvent, watchGuest } from "../../../platform/qemu/guest-events.ts";
 import {
   countModels,
-  describeDeviceChange,
-  listObstacles,
+  formatDeviceChange,
+  listMachineBlockers,
   type Machine,
   readDevices,
   readMachine,
 } from "../../../platform/qemu/machine.ts";
 import { parseFilterIndex, removeLeftoverMirrors } from "../../../platform/qemu/mirror.ts";
-import { tellOwnStops } from "../../../platform/qemu/own-stops.ts";
+import { setOwnStopListener } from "../../../platform/qemu/own-stops.ts";
 import { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { type Activation, announceGuest, Standby } from "../../../platform/qemu/standby.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { GuestPause } from "./guest-pause.ts";
-import { type PlacedDisk, placeDisks } from "../disks/placed-disks.ts";
+import { type ResolvedDisk, resolveDisks } from "../disks/resolved-disks.ts";
 import { QemuFiles, type SharedPath } from "../disks/qemu-files.ts";
-import { makeDisksRaw, type RawProgress } from "../disks/raw-disks.ts";
+import { convertDisksToRaw, type RawProgress } from "../disks/raw-disks.ts";
 
 type QemuListener = {
   readonly onDeath: (why: string) => void;
   readonly onEvent: (event: GuestEvent) => void;
-  readonly onMakingRaw: RawProgress;
+  readonly onRawProgress: RawProgress;
 };
 
 /** QEMU's main loop performs every stop, save and packet transfer, so it has priority over the virtual CPUs. */
@@ -79,9 +79,9 @@ export class Guest {
   readonly process: GuestProcess;
   readonly pause: GuestPause;
   /** Reasons why this guest cannot be protected, each with the fix. The guest runs regardless. */
-  readonly obstacles: readonly string[];
+  readonly blockers: readonly string[];
   /** The disks that are copied: all of the guest's disks, unless there is a blocker. */
-  readonly disks: readonly PlacedDisk[];
+  readonly disks: readonly ResolvedDisk[];
   /** The socket on which the disk mirrors of this QEMU are served. */
   readonly mirrorSocket: SharedPath;
   /** The file in which a waiting QEMU saves the state that a boot begins from. */
@@ -105,10 +105,10 @@ export class Guest {
   private constructor(
     parts: Pick<Guest, "found" | "qmp" | "machine" | "process" | "pause"> & {
       readonly access: ShimAccess | ShimFailure;
-      readonly notRaw: readonly string[];
+      readonly conversionErrors: readonly string[];
     },
     files: QemuFiles,
-    wantedDisks: readonly DiskAssignment[],
+    assignedDisks: readonly DiskAssignment[],
   ) {
     this.found = parts.found;
     this.qmp = parts.qmp;
@@ -119,11 +119,11 @@ export class Guest {
     this.#fifo = files.shared("state.fifo");
     this.mirrorSocket = files.shared("mirror.sock");
     this.bootState = files.shared("boot.state");
-    const { disks, missing } = placeDisks(wantedDisks, this.machine, files);
+    const { disks, missing } = resolveDisks(assignedDisks, this.machine, files);
     this.disks = disks;
-    const general = listObstacles(this.machine, { hasShim: true }).map(({ message }) => message);
-    const others = [...parts.notRaw, ...general, ...listVhost(parts.found.pid), ...missing];
-    this.obstacles = this.#access instanceof ShimFailure ? [this.#access.message, ...others] : others;
+    const general = listMachineBlockers(this.machine, { hasShim: true }).map(({ message }) => message);
+    const others = [...parts.conversionErrors, ...general, ...listVhost(parts.found.pid), ...missing];
+    this.blockers = this.#access instanceof ShimFailure ? [this.#access.message, ...others] : others;
   }
 
   static async attach(found: FoundGuest, config: EngineConfig, listener: QemuListener, log: Log): Promise<Guest> {
@@ -139,21 +139,21 @@ export class Guest {
     }
     // Before the disks are inspected, because a mirrored raw disk does not appear as raw.
     if (!(shim instanceof ShimFailure)) {
-      tellOwnStops(qmp, (isUnderWay) => {
+      setOwnStopListener(qmp, (isUnderWay) => {
         shim.setOwnStop(isUnderWay);
       });
     }
-    const left = await removeLeftoverMirrors(qmp);
+    const leftovers = await removeLeftoverMirrors(qmp);
     const before = await readMachine(qmp);
-    const { onMakingRaw } = listener;
-    const raw = await makeDisksRaw(config.disks, { qmp, machine: before, files, onProgress: onMakingRaw });
+    const { onRawProgress } = listener;
+    const raw = await convertDisksToRaw(config.disks, { qmp, machine: before, files, onProgress: onRawProgress });
     const machine = raw.isChanged ? await readMachine(qmp) : before;
     const options = { method: config.tracker, log };
     const access = shim instanceof ShimFailure ? shim : { shim, memory: openMemory(found.pid, machine, shim, options) };
     const mark = shim instanceof ShimFailure ? undefined : shim;
     const pause = new GuestPause(qmp, machine.runState, { mark, log });
-    const guest = new Guest({ found, qmp, access, machine, process, pause, notRaw: raw.failed }, files, config.disks);
-    log.debug({ pid: found.pid, machine: machine.type, leftoverMirrors: left }, "attached to QEMU");
+    const guest = new Guest({ found, qmp, access, machine, process, pause, conversionErrors: raw.failed }, files, config.disks);
+    log.debug({ pid: found.pid, machine: machine.type, leftoverMirrors: leftovers }, "attached to QEMU");
     guest.#watch(listener);
     for (const cpu of await qmp.execute("query-cpus-fast", {})) {
       const tid = present(findThread(found.pid, cpu["thread-id"]), "the thread of a virtual CPU");
@@ -162,7 +162,7 @@ export class Guest {
     }
     guest.#raisePriority(log);
     guest.#reportSlowSaving(log);
-    if (guest.obstacles.length > 0) {
+    if (guest.blockers.length > 0) {
       return guest;
     }
     if (machine.runState === "inmigrate") {
@@ -214,7 +214,7 @@ export class Guest {
   }
 
   get trackersPassedOver(): readonly string[] | undefined {
-    return this.#parts?.memory.passedOver;
+    return this.#parts?.memory.fallbackReasons;
   }
 
   /** True while this QEMU still waits for a guest's state. */
@@ -236,7 +236,7 @@ export class Guest {
   }
 
   /** Finds the disk that QEMU names in an event or in statistics. Under a mirror QEMU names the mirror's filter. */
-  findDisk({ node, device }: { readonly node: string | undefined; readonly device: string }): PlacedDisk | undefined {
+  findDisk({ node, device }: { readonly node: string | undefined; readonly device: string }): ResolvedDisk | undefined {
     const index = parseFilterIndex(node ?? "");
     return index === undefined
       ? this.disks.find((disk) => disk.device === node || disk.device === device)
@@ -312,7 +312,7 @@ export class Guest {
 
   /** Describes the devices plugged or unplugged since the engine attached, if any. */
   async findDeviceChange(): Promise<string | undefined> {
-    return describeDeviceChange(this.machine.devices, await readDevices(this.qmp));
+    return formatDeviceChange(this.machine.devices, await readDevices(this.qmp));
   }
 
   /** Detaches from QEMU, which keeps running. */

@@ -9,25 +9,25 @@ import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { type FoundGuest } from "../../core/assignment.ts";
-import { type Holding } from "../../core/messages.ts";
+import { type StandbyPosition } from "../../core/messages.ts";
 
 type QemuProcess = Pick<FoundGuest, "pid" | "startTime">;
-type HoldingFile = Holding & QemuProcess & { readonly version: 1 };
+type HoldingFile = StandbyPosition & QemuProcess & { readonly version: 1 };
 
 const pathIn = (runDirectory: string): string => join(runDirectory, "holding.json");
 
-export function writeHolding(runDirectory: string, { pid, startTime }: QemuProcess, { session, epoch }: Holding): void {
+export function writeHolding(runDirectory: string, { pid, startTime }: QemuProcess, { session, epoch }: StandbyPosition): void {
   const path = pathIn(runDirectory);
   const file: HoldingFile = { version: 1, pid, startTime, session, epoch };
   replaceFileSync(path, JSON.stringify(file));
 }
 
 /** Reads and removes the file. Returns null if there is none for this QEMU process. */
-export function takeHolding(runDirectory: string, { pid, startTime }: QemuProcess): Holding | null {
+export function takeHolding(runDirectory: string, { pid, startTime }: QemuProcess): StandbyPosition | null {
   const file = readHolding(runDirectory);
   rmSync(pathIn(runDirectory), { force: true });
-  const isOfProcess = file?.version === 1 && file.pid === pid && file.startTime === startTime;
-  return isOfProcess && file.session !== undefined && file.epoch !== undefined
+  const isSameProcess = file?.version === 1 && file.pid === pid && file.startTime === startTime;
+  return isSameProcess && file.session !== undefined && file.epoch !== undefined
     ? { session: file.session, epoch: file.epoch }
     : null;
 }

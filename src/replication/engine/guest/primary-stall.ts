@@ -8,7 +8,7 @@ import { pause, type ProcessTime } from "../../../platform/telemetry/clock.ts";
 import { type Message } from "../../core/messages.ts";
 import { STANDBY_PROBE_REVISION } from "../../core/revision.ts";
 import { type Side } from "../../core/side-state.ts";
-import { mayGoOnElsewhere, sessionOf } from "./side-predicates.ts";
+import { canStandbyTakeOver, sessionOf } from "./side-predicates.ts";
 
 export type PrimaryStallOptions = {
   readonly time: ProcessTime;
@@ -52,7 +52,7 @@ export class PrimaryStall {
   async shouldFailOver(): Promise<boolean> {
     const { time, side, peerRevision, send, pingQemu } = this.#options;
     if (peerRevision() < STANDBY_PROBE_REVISION) {
-      return mayGoOnElsewhere(side());
+      return canStandbyTakeOver(side());
     }
     const [session = "", startedAtMs] = [sessionOf(side()), time.nowMs()];
     this.#isStalled = true;
@@ -74,6 +74,6 @@ export class PrimaryStall {
 
   #isUndecided(session: string): boolean {
     const side = this.#options.side();
-    return this.#isStalled && mayGoOnElsewhere(side) && sessionOf(side) === session;
+    return this.#isStalled && canStandbyTakeOver(side) && sessionOf(side) === session;
   }
 }

@@ -14,9 +14,9 @@ export class Problems extends Map<string, string> {
   }
 
   /** Shows a refusal on the side that sends it, too, and clears it when the two sides begin a session. */
-  noteSent(message: Message): void {
+  recordSent(message: Message): void {
     if (message.tag === "refuse") {
-      this.noteRefusal(message.code, message.message);
+      this.recordRefusal(message.code, message.message);
     } else if (message.tag === "welcome" || message.tag === "syncBegin") {
       this.delete("refusal");
       this.delete("generation");
@@ -24,14 +24,14 @@ export class Problems extends Map<string, string> {
   }
 
   /** Shows on the primary why the standby cannot follow, because the standby starts over and users read the primary's status. */
-  noteReceived(message: Message): void {
+  recordReceived(message: Message): void {
     if (message.tag === "stale") {
       this.set("standby", message.reason);
       this.#log.warn({ reason: message.reason }, "the standby cannot follow");
     }
   }
 
-  noteRefusal(code: string, message: string): void {
+  recordRefusal(code: string, message: string): void {
     if (code === "Diverged" || code === "PrimaryOutdated") {
       this.set("generation", message);
     }
@@ -41,7 +41,7 @@ export class Problems extends Map<string, string> {
     }
   }
 
-  noteClock(problem: string | undefined): void {
+  recordClock(problem: string | undefined): void {
     if (problem === undefined) {
       this.delete("clock");
     } else if (this.get("clock") !== problem) {
@@ -51,7 +51,7 @@ export class Problems extends Map<string, string> {
   }
 
   /** Checks this node's own certificate: every peer refuses a wrong one, but cannot tell which side is at fault. */
-  noteOwnCertificate(credentials: TlsCredentials, node: string): void {
+  checkOwnCertificate(credentials: TlsCredentials, node: string): void {
     const nowMs = Date.now();
     const expiry = findExpiryCondition(credentials.expiries, nowMs)?.message;
     if (expiry === undefined) {
@@ -71,11 +71,11 @@ export class Problems extends Map<string, string> {
 }
 
 function findCertificateProblem(
-  { identity, files, isOfOurAuthority }: TlsCredentials,
+  { identity, files, isIssuedByTrustedCa }: TlsCredentials,
   node: string,
 ): string | undefined {
   const { certPath, caPath } = files;
-  if (!isOfOurAuthority) {
+  if (!isIssuedByTrustedCa) {
     return `${certPath} was not issued by the CA of ${caPath}: issue one for node ${node} from that CA`;
   }
   return identity.service === "node" && identity.name === node

@@ -23,7 +23,7 @@ export function sessionOf({ state }: Side): string | undefined {
 }
 
 /** True if the quorum knows of a standby that could take over. */
-export function mayGoOnElsewhere(side: Side): boolean {
+export function canStandbyTakeOver(side: Side): boolean {
   const name = stateName(side);
   return name === "protected" || name === "handingOver";
 }

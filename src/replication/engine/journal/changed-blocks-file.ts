@@ -10,9 +10,9 @@ import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import {
-  LACK_HEAD_FILE,
-  LACK_MARKS_FILE,
-  LACK_VERSION,
+  CHANGED_BLOCKS_HEADER_FILE,
+  CHANGED_BLOCKS_MARKS_FILE,
+  CHANGED_BLOCKS_VERSION,
   type ChangedBlocksHeader,
 } from "../../core/journal/source-port.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
@@ -25,7 +25,7 @@ export type DiskUse = Pick<ChangedBlocksHeader, "writer" | "standby" | "stamps" 
 type FoundMarks = ChangedBlocksHeader & { readonly written: GranuleMap };
 
 export class ChangedBlocksFile {
-  readonly #headPath: string;
+  readonly #headerPath: string;
   readonly #marksPath: string;
   readonly #log: Log;
   readonly #disks: readonly MarkedDisk[];
@@ -35,8 +35,8 @@ export class ChangedBlocksFile {
   #file: number | undefined;
 
   private constructor(runDirectory: string, disks: readonly MarkedDisk[], log: Log) {
-    this.#headPath = join(runDirectory, LACK_HEAD_FILE);
-    this.#marksPath = join(runDirectory, LACK_MARKS_FILE);
+    this.#headerPath = join(runDirectory, CHANGED_BLOCKS_HEADER_FILE);
+    this.#marksPath = join(runDirectory, CHANGED_BLOCKS_MARKS_FILE);
     this.#log = log;
     this.#disks = disks;
     this.#marks = new GranuleMap(disks.map(({ bytes }) => bytes));
@@ -57,30 +57,30 @@ export class ChangedBlocksFile {
 
   #read(): FoundMarks | undefined {
     try {
-      const head = JSON.parse(readFileSync(this.#headPath, "utf8")) as ChangedBlocksHeader;
-      const { version, disks } = head;
+      const header = JSON.parse(readFileSync(this.#headerPath, "utf8")) as ChangedBlocksHeader;
+      const { version, disks } = header;
       const marks = readFileSync(this.#marksPath);
-      if ((version as number) !== LACK_VERSION || JSON.stringify(disks) !== JSON.stringify(this.#disks)) {
+      if ((version as number) !== CHANGED_BLOCKS_VERSION || JSON.stringify(disks) !== JSON.stringify(this.#disks)) {
         return undefined;
       }
-      const written = this.#marks.fresh();
+      const written = this.#marks.createEmpty();
       written.decode(marks);
-      return marks.length === written.byteCount ? { ...head, written } : undefined;
+      return marks.length === written.byteCount ? { ...header, written } : undefined;
     } catch {
       return undefined; // The files are missing after the host's boot, or if the last engine could not write them.
     }
   }
 
-  /** Rewrites both files from `lack`. */
-  begin(lack: ChangedBlocks, use: DiskUse): void {
+  /** Rewrites both files from `changedBlocks`. */
+  rewrite(changedBlocks: ChangedBlocks, use: DiskUse): void {
     this.#use = use;
     this.#attempt(() => {
-      rmSync(this.#headPath, { force: true });
-      this.#marks = lack.sum();
+      rmSync(this.#headerPath, { force: true });
+      this.#marks = changedBlocks.sum();
       this.#close();
       this.#file = openSync(this.#marksPath, "w", 0o600);
       writeSync(this.#file, this.#marks.encode());
-      this.#writeHead(lack);
+      this.#writeHeader(changedBlocks);
     });
   }
 
@@ -89,26 +89,26 @@ export class ChangedBlocksFile {
   }
 
   /** To be called before a write is applied. */
-  note(disk: number, offset: number, bytes: number): void {
+  mark(disk: number, offset: number, bytes: number): void {
     if (this.#marks.mark(disk, offset, bytes)) {
-      this.#write(this.#marks.pieces(disk, offset, bytes));
+      this.#write(this.#marks.chunks(disk, offset, bytes));
     }
   }
 
   /** Records who writes to the disks from now on; the marks stay as they are. */
-  setUse(lack: ChangedBlocks, use: DiskUse): void {
+  setUse(changedBlocks: ChangedBlocks, use: DiskUse): void {
     this.#use = use;
     this.#attempt(() => {
-      this.#writeHead(lack);
+      this.#writeHeader(changedBlocks);
     });
   }
 
   /** Updates the files after the vault has stored a point. */
-  follow(lack: ChangedBlocks): void {
+  update(changedBlocks: ChangedBlocks): void {
     this.#attempt(() => {
-      this.#writeHead(lack);
+      this.#writeHeader(changedBlocks);
     });
-    const marks = lack.sum();
+    const marks = changedBlocks.sum();
     this.#write(this.#marks.listChanges(marks));
     this.#marks = marks;
   }
@@ -117,9 +117,9 @@ export class ChangedBlocksFile {
     this.#close();
   }
 
-  #write(pieces: Iterable<{ readonly at: number; readonly data: Uint8Array }>): void {
+  #write(chunks: Iterable<{ readonly at: number; readonly data: Uint8Array }>): void {
     this.#attempt(() => {
-      for (const { at, data } of pieces) {
+      for (const { at, data } of chunks) {
         if (this.#file !== undefined) {
           writeSync(this.#file, data, 0, data.length, at);
         }
@@ -127,16 +127,16 @@ export class ChangedBlocksFile {
     });
   }
 
-  #writeHead({ points }: ChangedBlocks): void {
+  #writeHeader({ points }: ChangedBlocks): void {
     if (this.#file !== undefined) {
-      const head: ChangedBlocksHeader = {
-        version: LACK_VERSION,
+      const header: ChangedBlocksHeader = {
+        version: CHANGED_BLOCKS_VERSION,
         disks: this.#disks,
         points,
         ...this.#use,
         standby: this.#use.standby ?? null,
       };
-      replaceFileSync(this.#headPath, JSON.stringify(head));
+      replaceFileSync(this.#headerPath, JSON.stringify(header));
     }
   }
 
@@ -157,14 +157,14 @@ export class ChangedBlocksFile {
         { error },
         "cannot save the changed blocks for the next engine: free some space in the run directory",
       );
-      rmSync(this.#headPath, { force: true });
+      rmSync(this.#headerPath, { force: true });
       this.#close();
     }
   }
 }
 
 /** Removes the files when points are turned off. Writes are no longer marked then, so the files would become wrong. */
-export function removeLack(runDirectory: string): void {
-  rmSync(join(runDirectory, LACK_HEAD_FILE), { force: true });
-  rmSync(join(runDirectory, LACK_MARKS_FILE), { force: true });
+export function removeChangedBlocksFiles(runDirectory: string): void {
+  rmSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), { force: true });
+  rmSync(join(runDirectory, CHANGED_BLOCKS_MARKS_FILE), { force: true });
 }

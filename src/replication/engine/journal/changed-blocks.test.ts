@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { present } from "../../../lib/assert.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { GranuleMap } from "./granule-map.ts";
-import { type Stretch, ChangedBlocks } from "./changed-blocks.ts";
+import { type WriteInterval, ChangedBlocks } from "./changed-blocks.ts";
 
 const GRANULES = 24;
 
@@ -14,53 +14,53 @@ type Step = {
 };
 
 /** The tracker under test, together with a complete ordered history of writes. */
-class Life {
-  readonly lack = new ChangedBlocks(new GranuleMap([GRANULES * GRANULE_BYTES]));
+class Model {
+  readonly changedBlocks = new ChangedBlocks(new GranuleMap([GRANULES * GRANULE_BYTES]));
   readonly #written: number[] = [];
   /** Segments that a courier may still deliver, with the number of writes before each ended. */
-  #cuts: { readonly next: Stretch; readonly count: number }[] = [];
+  #cuts: { readonly next: WriteInterval; readonly count: number }[] = [];
   /** The number of writes before each epoch of this session ended. */
   #epochs: { readonly epoch: number; readonly count: number }[] = [];
   #epoch = 0;
   readonly #points = new Map<string, number>();
 
   take({ tag, which }: Step): void {
-    const { lack } = this;
+    const { changedBlocks } = this;
     const id = `point-${this.#points.size}`;
     const count = this.#written.length;
     if (tag === "write") {
       this.#written.push(which % GRANULES);
-      lack.note(0, (which % GRANULES) * GRANULE_BYTES, 1);
+      changedBlocks.mark(0, (which % GRANULES) * GRANULE_BYTES, 1);
     } else if (tag === "cut") {
-      this.#cuts.push({ next: lack.begin(), count });
+      this.#cuts.push({ next: changedBlocks.begin(), count });
     } else if (tag === "endEpoch") {
       this.#epoch += 1;
       this.#epochs.push({ epoch: this.#epoch, count });
-      lack.begin(this.#epoch);
+      changedBlocks.begin(this.#epoch);
     } else if (tag === "commit" && this.#cuts.length > 0) {
       const cut = present(this.#cuts[which % this.#cuts.length], "a cut");
       this.#points.set(id, cut.count);
-      lack.keep(cut.next, id);
+      changedBlocks.commit(cut.next, id);
     } else if (tag === "peerCommit" && this.#epochs.length > 0) {
       const ended = present(this.#epochs[which % this.#epochs.length], "an epoch");
       this.#points.set(id, ended.count);
-      lack.keepEpoch(ended.epoch, id);
+      changedBlocks.commitEpoch(ended.epoch, id);
     } else if (tag === "newSession") {
       this.#epochs = [];
       this.#epoch = 0; // The next session may restart the count.
-      lack.forgetEpochs();
+      changedBlocks.forgetEpochs();
     } else if (tag === "unseen") {
       this.#written.push(which % GRANULES);
       this.#cuts = []; // Their courier was disconnected earlier.
-      lack.forgetPoints();
+      changedBlocks.forgetPoints();
     }
   }
 
   /** Granules that have changed since a known point but would not be sent. */
   get forgotten(): readonly number[] {
-    const marks = this.lack.sum().encode();
+    const marks = this.changedBlocks.sum().encode();
     const isMarked = (granule: number): boolean => ((marks[granule >> 3] ?? 0) & (1 << (granule & 7))) !== 0;
-    const counts = this.lack.points.map((id) => present(this.#points.get(id), "a point that the vault has"));
+    const counts = this.changedBlocks.points.map((id) => present(this.#points.get(id), "a point that the vault has"));
     return this.#written.slice(Math.min(...counts, this.#written.length)).filter((granule) => !isMarked(granule));
   }
 }
@@ -72,13 +72,13 @@ test("[changed-blocks] in every order of events all that was written since a kno
   const known = { points: 0, shrunk: 0 };
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: "max" }), (steps) => {
-      const life = new Life();
+      const life = new Model();
       for (const each of steps) {
-        const before = life.lack.sum().markedBytes;
+        const before = life.changedBlocks.sum().markedBytes;
         life.take(each);
         expect(life.forgotten).toEqual([]);
-        known.points += life.lack.points.length;
-        known.shrunk += life.lack.sum().markedBytes < before ? 1 : 0;
+        known.points += life.changedBlocks.points.length;
+        known.shrunk += life.changedBlocks.sum().markedBytes < before ? 1 : 0;
       }
     }),
     { numRuns: 300 },

@@ -11,7 +11,7 @@
 import { present } from "../../../lib/assert.ts";
 import { type GranuleMap } from "./granule-map.ts";
 
-export type Stretch = {
+export type WriteInterval = {
   readonly number: number;
   readonly written: GranuleMap;
   /** All writes of the session's later epochs are in this interval or a later one; Infinity if unknown. */
@@ -22,20 +22,20 @@ export type Stretch = {
 type Point = { readonly id: string; since: number; readonly isOffered?: true };
 
 /** More intervals than a courier has in flight. Beyond it the oldest ones are merged. */
-const STRETCHES_MAX = 8;
+const INTERVALS_MAX = 8;
 const POINTS_MAX = 32;
 /** Unconfirmed points have their own limit, so that a vault that refuses many does not displace the confirmed ones. */
 const OFFERED_MAX = 8;
 
 export class ChangedBlocks {
-  readonly #nothing: GranuleMap;
-  readonly #stretches: Stretch[];
+  readonly #emptyMap: GranuleMap;
+  readonly #intervals: WriteInterval[];
   #points: Point[];
 
   /** `before` is the state saved by a previous engine. */
-  constructor(nothing: GranuleMap, before?: { readonly written: GranuleMap; readonly points: readonly string[] }) {
-    this.#nothing = nothing;
-    this.#stretches = [{ number: 0, written: before?.written ?? nothing.fresh(), afterEpoch: Infinity }];
+  constructor(emptyMap: GranuleMap, before?: { readonly written: GranuleMap; readonly points: readonly string[] }) {
+    this.#emptyMap = emptyMap;
+    this.#intervals = [{ number: 0, written: before?.written ?? emptyMap.createEmpty(), afterEpoch: Infinity }];
     this.#points = (before?.points ?? []).map((id) => ({ id, since: 0 }));
   }
 
@@ -44,31 +44,31 @@ export class ChangedBlocks {
     return this.#points.map(({ id }) => id);
   }
 
-  get now(): Stretch {
-    return present(this.#stretches.at(-1), "there is always an interval");
+  get current(): WriteInterval {
+    return present(this.#intervals.at(-1), "there is always an interval");
   }
 
-  note(disk: number, offset: number, bytes: number): void {
-    this.now.written.mark(disk, offset, bytes);
+  mark(disk: number, offset: number, bytes: number): void {
+    this.current.written.mark(disk, offset, bytes);
   }
 
   /** Begins a new interval for the writes from now on. `afterEpoch` is the epoch that has just ended, if one has. */
-  begin(afterEpoch = Infinity): Stretch {
-    const stretch = { number: this.now.number + 1, written: this.#nothing.fresh(), afterEpoch };
-    this.#stretches.push(stretch);
-    if (this.#stretches.length > STRETCHES_MAX) {
-      this.#joinOldest();
+  begin(afterEpoch = Infinity): WriteInterval {
+    const interval = { number: this.current.number + 1, written: this.#emptyMap.createEmpty(), afterEpoch };
+    this.#intervals.push(interval);
+    if (this.#intervals.length > INTERVALS_MAX) {
+      this.#mergeOldest();
     }
-    return stretch;
+    return interval;
   }
 
-  #joinOldest(): void {
-    const [first, second] = this.#stretches;
+  #mergeOldest(): void {
+    const [first, second] = this.#intervals;
     if (first === undefined || second === undefined) {
       return;
     }
     first.written.union(second.written);
-    this.#stretches.splice(1, 1);
+    this.#intervals.splice(1, 1);
     for (const point of this.#points.filter(({ since }) => since === second.number)) {
       point.since = first.number;
     }
@@ -76,37 +76,37 @@ export class ChangedBlocks {
 
   /** True if at least `count` intervals begin at a known epoch. */
   hasEpochs(count: number): boolean {
-    return this.#stretches.filter(({ afterEpoch }) => afterEpoch !== Infinity).length >= count;
+    return this.#intervals.filter(({ afterEpoch }) => afterEpoch !== Infinity).length >= count;
   }
 
   /**
-   * Records that the vault has a point of the moment at which `stretch` began. Has no effect if a later point is known.
+   * Records that the vault has a point of the moment at which `interval` began. Has no effect if a later point is known.
    */
-  keep({ number }: Stretch, id: string): void {
-    this.#keepSince(
-      this.#stretches.findLast((each) => each.number <= number),
+  commit({ number }: WriteInterval, id: string): void {
+    this.#commitSince(
+      this.#intervals.findLast((each) => each.number <= number),
       id,
     );
   }
 
   /** Records that the vault has a point of the end of `epoch`. Returns false if the writes since then are not known. */
-  keepEpoch(epoch: number, id: string): boolean {
-    const stretch = this.#stretches.findLast(({ afterEpoch }) => afterEpoch <= epoch);
-    this.#keepSince(stretch, id);
-    return stretch !== undefined;
+  commitEpoch(epoch: number, id: string): boolean {
+    const interval = this.#intervals.findLast(({ afterEpoch }) => afterEpoch <= epoch);
+    this.#commitSince(interval, id);
+    return interval !== undefined;
   }
 
-  /** Like {@link keep}, for a point that the vault may or may not get. No marks are dropped. */
-  offer({ number }: Stretch, id: string): void {
+  /** Like {@link commit}, for a point that the vault may or may not get. No marks are dropped. */
+  offer({ number }: WriteInterval, id: string): void {
     this.#offerSince(
-      this.#stretches.findLast((each) => each.number <= number),
+      this.#intervals.findLast((each) => each.number <= number),
       id,
     );
   }
 
   offerEpoch(epoch: number, id: string): void {
     this.#offerSince(
-      this.#stretches.findLast(({ afterEpoch }) => afterEpoch <= epoch),
+      this.#intervals.findLast(({ afterEpoch }) => afterEpoch <= epoch),
       id,
     );
   }
@@ -114,15 +114,15 @@ export class ChangedBlocks {
   /** Records that the vault has this point. Has no effect on an unknown one. */
   confirm(id: string): void {
     const since = this.#points.find((point) => point.id === id)?.since;
-    this.#keepSince(
-      this.#stretches.find(({ number }) => number === since),
+    this.#commitSince(
+      this.#intervals.find(({ number }) => number === since),
       id,
     );
   }
 
-  #offerSince(stretch: Stretch | undefined, id: string): void {
-    if (stretch !== undefined) {
-      const all: Point[] = [...this.#points, { id, since: stretch.number, isOffered: true }];
+  #offerSince(interval: WriteInterval | undefined, id: string): void {
+    if (interval !== undefined) {
+      const all: Point[] = [...this.#points, { id, since: interval.number, isOffered: true }];
       this.#points = [
         ...all.filter(({ isOffered }) => isOffered !== true).slice(-POINTS_MAX),
         ...all.filter(({ isOffered }) => isOffered === true).slice(-OFFERED_MAX),
@@ -130,33 +130,33 @@ export class ChangedBlocks {
     }
   }
 
-  #keepSince(stretch: Stretch | undefined, id: string): void {
-    if (stretch === undefined) {
+  #commitSince(interval: WriteInterval | undefined, id: string): void {
+    if (interval === undefined) {
       return;
     }
-    this.#stretches.splice(0, this.#stretches.indexOf(stretch));
-    const others = this.#points.filter((each) => each.id !== id && each.since >= stretch.number);
-    this.#points = [...others, { id, since: stretch.number }].slice(-POINTS_MAX);
+    this.#intervals.splice(0, this.#intervals.indexOf(interval));
+    const others = this.#points.filter((each) => each.id !== id && each.since >= interval.number);
+    this.#points = [...others, { id, since: interval.number }].slice(-POINTS_MAX);
   }
 
   /** Clears the intervals' epoch numbers, because a new session may restart the count. */
   forgetEpochs(): void {
-    for (const stretch of this.#stretches) {
-      stretch.afterEpoch = Infinity;
+    for (const interval of this.#intervals) {
+      interval.afterEpoch = Infinity;
     }
   }
 
   /** Forgets all points after writes were missed, so that the next courier compares whole disks. */
   forgetPoints(): void {
     this.begin();
-    this.#stretches.splice(0, this.#stretches.length - 1);
+    this.#intervals.splice(0, this.#intervals.length - 1);
     this.#points = [];
   }
 
   /** The union of all intervals. */
   sum(): GranuleMap {
-    const sum = this.#nothing.fresh();
-    for (const { written } of this.#stretches) {
+    const sum = this.#emptyMap.createEmpty();
+    for (const { written } of this.#intervals) {
       sum.union(written);
     }
     return sum;

@@ -2,14 +2,14 @@
 import { type ToSource } from "../../core/journal/source-port.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { PieceFeed, removeMarks } from "./piece-feed.ts";
-import { type FreezeRequest, type FreezeWord } from "../../core/journal/freeze.ts";
+import { SegmentFeed, removeMarks } from "./segment-feed.ts";
+import { type FreezeRequest, type FreezeMessage } from "../../core/journal/freeze.ts";
 import { type GroupCutStep } from "../../core/journal/group-cut.ts";
 import { FrozenCuts } from "./frozen-cuts.ts";
 import { GroupCuts, type GroupCutsOptions } from "./group-cuts.ts";
 import { type ChangedBlocksFile } from "./changed-blocks-file.ts";
 import { type MemoryFeed } from "./memory-feed.ts";
-import { type CourierLine, SourceListener } from "./source-listener.ts";
+import { type CourierConnection, SourceListener } from "./source-listener.ts";
 import { type ChangedBlocks } from "./changed-blocks.ts";
 import { type WriteLog } from "./write-log.ts";
 import { type SourceDisks } from "./source-disks.ts";
@@ -18,7 +18,7 @@ export type SessionEpochs = {
   /** The first epoch of the session. */
   readonly first: number;
   /** The epoch that new writes belong to. */
-  readonly now: number;
+  readonly current: number;
 };
 
 export type CourierServerOptions = {
@@ -27,10 +27,10 @@ export type CourierServerOptions = {
   /** The term in the quorum's record of the pair. */
   readonly term: () => number;
   /** Asks the side that runs the guest to freeze or thaw it; false if that side is absent or too old. */
-  readonly askFreeze: (wish: FreezeRequest) => boolean;
+  readonly requestFreeze: (request: FreezeRequest) => boolean;
   readonly group: GroupCutsOptions;
   /** The planned move for which the guest is paused, which makes the point of a cut its last one. */
-  readonly movedFor?: (() => string | undefined) | undefined;
+  readonly plannedMove?: (() => string | undefined) | undefined;
 };
 
 /** Access to the recovery source, whose state can change between any two messages of a courier. */
@@ -58,34 +58,34 @@ export class CourierServer {
   readonly #options: CourierServerOptions;
   readonly #source: Source;
   #listener: SourceListener | undefined;
-  #current: { readonly line: CourierLine; readonly courier: PieceFeed } | undefined;
+  #current: { readonly connection: CourierConnection; readonly courier: SegmentFeed } | undefined;
   /** The feeds of all connections. One that is closing can still report a stored point. */
-  readonly #feeds = new Map<CourierLine, PieceFeed>();
-  readonly #ticking: NodeJS.Timeout;
+  readonly #feeds = new Map<CourierConnection, SegmentFeed>();
+  readonly #backlogTimer: NodeJS.Timeout;
   readonly #frozenCuts: FrozenCuts;
   readonly #groupCuts: GroupCuts;
   /** Timeout for the group, which starts once the guest is frozen. */
-  #togetherWithinMs: number | undefined;
+  #groupTimeoutMs: number | undefined;
 
   constructor(options: CourierServerOptions, source: Source) {
     this.#options = options;
     this.#source = source;
     this.#frozenCuts = new FrozenCuts({
-      ask: options.askFreeze,
+      requestFreeze: options.requestFreeze,
       onReady: () => {
         this.#cutWhenDue();
       },
     });
     this.#groupCuts = new GroupCuts(options.group, () => {
-      this.#cutAnyway(this.#current?.courier);
+      this.#cutWhenConsistent(this.#current?.courier);
     });
-    this.#ticking = setInterval(() => {
+    this.#backlogTimer = setInterval(() => {
       this.#sendBacklog();
     }, BACKLOG_MS).unref();
   }
 
   /** The feed of the current courier. */
-  get feed(): PieceFeed | undefined {
+  get feed(): SegmentFeed | undefined {
     return this.#current?.courier;
   }
 
@@ -95,11 +95,11 @@ export class CourierServer {
     this.#listener = new SourceListener({
       runDirectory,
       log,
-      onMessage: (line, message) => {
-        this.#take(line, message);
+      onMessage: (connection, message) => {
+        this.#onMessage(connection, message);
       },
-      onClosed: (line) => {
-        this.#whenClosed(line);
+      onClosed: (connection) => {
+        this.#onClosed(connection);
       },
     });
   }
@@ -111,8 +111,8 @@ export class CourierServer {
 
   #sendBacklog(): void {
     if (this.#current !== undefined) {
-      const { line, courier } = this.#current;
-      line.send({
+      const { connection, courier } = this.#current;
+      connection.send({
         tag: "backlog",
         ...courier.backlog,
         isLogFilling: courier.isLogFilling,
@@ -123,21 +123,21 @@ export class CourierServer {
 
   writeDisk(disk: number, offset: number, data: Uint8Array): void {
     const wasFilling = this.#current?.courier.isLogFilling;
-    this.#current?.courier.writeDisk(this.#source.epochs()?.now ?? 0, disk, offset, data);
+    this.#current?.courier.writeDisk(this.#source.epochs()?.current ?? 0, disk, offset, data);
     if (this.#current?.courier.isLogFilling !== wasFilling) {
       this.#sendBacklog();
     }
   }
 
   zeroDisk(disk: number, offset: number, bytes: number): void {
-    this.#current?.courier.zeroDisk(this.#source.epochs()?.now ?? 0, disk, offset, bytes);
+    this.#current?.courier.zeroDisk(this.#source.epochs()?.current ?? 0, disk, offset, bytes);
   }
 
   /** Makes the cut that has waited for the start of this epoch, if any. */
   beginEpoch(epoch: number): void {
-    if (this.#current?.courier.isCutWanted === true) {
+    if (this.#current?.courier.isCutRequested === true) {
       this.#cut(this.#current.courier);
-    } else if (this.#frozenCuts.isDue(epoch - 1) && !this.#groupCuts.isAwaited) {
+    } else if (this.#frozenCuts.isDue(epoch - 1) && !this.#groupCuts.isWaiting) {
       this.#cutWithGroup();
     }
   }
@@ -147,65 +147,65 @@ export class CourierServer {
     for (const feed of this.#feeds.values()) {
       feed.forgetEpochs();
     }
-    this.#giveUpWaiting("the VM's primary or standby has changed");
-    if (this.#current?.courier.isCutWanted === true) {
+    this.#abortWaiting("the VM's primary or standby has changed");
+    if (this.#current?.courier.isCutRequested === true) {
       this.#cut(this.#current.courier);
     }
   }
 
-  #take(line: CourierLine, message: ToSource): void {
+  #onMessage(connection: CourierConnection, message: ToSource): void {
     if (message.tag === "begin") {
-      this.#begin(line, message.newestPoint);
+      this.#begin(connection, message.newestPoint);
       return;
     }
-    const courier = this.#feeds.get(line);
+    const courier = this.#feeds.get(connection);
     if (courier === undefined) {
-      line.end("the first message must be begin");
+      connection.end("the first message must be begin");
     } else if (message.tag === "kept") {
-      this.#keep(line, courier, message);
+      this.#commit(connection, courier, message);
     } else if (message.tag === "offered") {
       this.#offer(courier, message);
-    } else if (this.#current?.line === line) {
-      this.#serve(line, courier, message); // Any other courier has already been told that its connection ends.
+    } else if (this.#current?.connection === connection) {
+      this.#serve(connection, courier, message); // Any other courier has already been told that its connection ends.
     }
   }
 
   #serve(
-    line: CourierLine,
-    courier: PieceFeed,
+    connection: CourierConnection,
+    courier: SegmentFeed,
     message: Exclude<ToSource, { tag: "begin" | "kept" | "offered" }>,
   ): void {
     if (message.tag === "logSent") {
       courier.removeLog(message.piece);
     } else if (message.tag === "differing") {
-      this.#findMismatched(line, courier, message);
+      this.#findMismatched(connection, courier, message);
     } else if (message.tag === "memoryRead") {
       void this.#source
         .memoryFeed()
         ?.endReading()
         .then((log) => {
-          line.send({ tag: "memoryLog", log });
+          connection.send({ tag: "memoryLog", log });
         });
     } else if (message.tag === "memoryKept") {
-      this.#source.memoryFeed()?.keep(message.point);
+      this.#source.memoryFeed()?.commit(message.point);
     } else {
       courier.memorySince = message.memorySince;
-      this.#togetherWithinMs = message.togetherWithinMs;
+      this.#groupTimeoutMs = message.togetherWithinMs;
       if (message.frozenWithinMs === undefined) {
         this.#cutWithGroup();
       } else {
-        this.#frozenCuts.want(message.frozenWithinMs);
+        this.#frozenCuts.requestCut(message.frozenWithinMs);
       }
     }
   }
 
-  #offer(courier: PieceFeed, { piece, point }: Extract<ToSource, { tag: "offered" }>): void {
+  #offer(courier: SegmentFeed, { piece, point }: Extract<ToSource, { tag: "offered" }>): void {
     this.#source.onOffered(courier.offer(piece, point), point);
   }
 
   #findMismatched(
-    line: CourierLine,
-    courier: PieceFeed,
+    connection: CourierConnection,
+    courier: SegmentFeed,
     { disk, granules, repair }: Extract<ToSource, { tag: "differing" }>,
   ): void {
     const written = this.#source.changedBlocks()?.sum();
@@ -214,8 +214,8 @@ export class CourierServer {
       if (!mismatched.includes(granule)) {
         courier.requestCopy(disk, granule, "later");
       } else if (repair) {
-        this.#source.file()?.note(disk, granule * GRANULE_BYTES, 1);
-        this.#source.changedBlocks()?.note(disk, granule * GRANULE_BYTES, 1);
+        this.#source.file()?.mark(disk, granule * GRANULE_BYTES, 1);
+        this.#source.changedBlocks()?.mark(disk, granule * GRANULE_BYTES, 1);
         courier.requestCopy(disk, granule, "now");
       }
     }
@@ -225,93 +225,93 @@ export class CourierServer {
       ?.settle()
       .then(
         () => {
-          line.send({ tag: "mismatched", granules: mismatched });
+          connection.send({ tag: "mismatched", granules: mismatched });
         },
         () => {
-          line.end("a disk has failed");
+          connection.end("a disk has failed");
         },
       );
   }
 
-  followGroup(step: GroupCutStep): void {
-    this.#groupCuts.follow(step);
+  applyGroupStep(step: GroupCutStep): void {
+    this.#groupCuts.applyStep(step);
   }
 
   /** Receives the response to a request to freeze or thaw the guest. */
-  hearFreeze(word: Extract<FreezeWord, { readonly tag: "frozen" | "thawed" }>): void {
-    this.#frozenCuts.hear(word);
+  onFreezeUpdate(message: Extract<FreezeMessage, { readonly tag: "frozen" | "thawed" }>): void {
+    this.#frozenCuts.receive(message);
   }
 
-  #begin(line: CourierLine, newestPoint: string | null): void {
+  #begin(connection: CourierConnection, newestPoint: string | null): void {
     this.disconnect("another DR sender has connected");
     const { runDirectory, term } = this.#options;
     const [changedBlocks, opened, log] = [this.#source.changedBlocks(), this.#source.disks(), this.#source.writeLog()];
     if (!this.#source.isSender() || changedBlocks === undefined || opened === undefined || log === undefined) {
-      line.end("this replica does not send the recovery points now");
+      connection.end("this replica does not send the recovery points now");
       return;
     }
     if (newestPoint !== null) {
       changedBlocks.confirm(newestPoint);
-      this.#source.file()?.follow(changedBlocks);
+      this.#source.file()?.update(changedBlocks);
     }
     const { disks, settle } = opened;
-    const { send, end } = line;
-    const shared = { disks, settle, lack: changedBlocks, log, runDirectory };
+    const { send, end } = connection;
+    const shared = { disks, settle, changedBlocks: changedBlocks, log, runDirectory };
     this.#source.resetMemoryFeed(); // The previous courier is about to leave, and may not have sent what it was given.
-    const courier = new PieceFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
-    this.#current = { line, courier };
-    this.#feeds.set(line, courier);
+    const courier = new SegmentFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
+    this.#current = { connection, courier };
+    this.#feeds.set(connection, courier);
   }
 
   /** The `afterEpoch` for an interval that begins now. */
   get #afterEpoch(): number {
     const epochs = this.#source.epochs();
-    return epochs === undefined ? Infinity : epochs.now - (this.#source.hasWritten() ? 0 : 1);
+    return epochs === undefined ? Infinity : epochs.current - (this.#source.hasWritten() ? 0 : 1);
   }
 
   /** Cuts at the next instant at which the disks are consistent with one another. */
-  #cutAnyway(courier: PieceFeed | undefined): void {
+  #cutWhenConsistent(courier: SegmentFeed | undefined): void {
     if (this.#source.epochs() === undefined || !this.#source.hasWritten()) {
       this.#cut(courier);
     } else if (courier !== undefined) {
-      courier.isCutWanted = true;
+      courier.isCutRequested = true;
     }
   }
 
   /** Called when the guest is frozen, or the freeze has failed. */
   #cutWhenDue(): void {
     const epochs = this.#source.epochs();
-    const ended = epochs === undefined ? Infinity : epochs.now - 1;
-    if (!this.#frozenCuts.isAwaited || this.#frozenCuts.isDue(ended)) {
+    const ended = epochs === undefined ? Infinity : epochs.current - 1;
+    if (!this.#frozenCuts.isWaiting || this.#frozenCuts.isDue(ended)) {
       this.#cutWithGroup();
     }
   }
 
   /** Only a standby takes part in a group's cut: by holding acknowledgements it holds the guest's output. */
   #cutWithGroup(): void {
-    const patienceMs = this.#togetherWithinMs;
-    this.#togetherWithinMs = undefined;
-    if (patienceMs !== undefined && this.#source.isStandby()) {
-      this.#groupCuts.want(patienceMs);
+    const timeoutMs = this.#groupTimeoutMs;
+    this.#groupTimeoutMs = undefined;
+    if (timeoutMs !== undefined && this.#source.isStandby()) {
+      this.#groupCuts.requestCut(timeoutMs);
       return;
     }
-    if (patienceMs !== undefined) {
+    if (timeoutMs !== undefined) {
       this.#groupCuts.decline("the VM has no standby in sync");
     }
-    this.#cutAnyway(this.#current?.courier);
+    this.#cutWhenConsistent(this.#current?.courier);
   }
 
-  #cut(courier: PieceFeed | undefined): void {
-    const { first, now } = this.#source.epochs() ?? { first: 1, now: 0 };
-    const epoch = now > first ? now - 1 : 0;
-    const freeze = this.#frozenCuts.noteCut();
-    const { atMs, together } = this.#groupCuts.noteCut();
-    const lastOf = this.#options.movedFor?.();
+  #cut(courier: SegmentFeed | undefined): void {
+    const { first, current } = this.#source.epochs() ?? { first: 1, current: 0 };
+    const epoch = current > first ? current - 1 : 0;
+    const freeze = this.#frozenCuts.recordCut();
+    const { atMs, together } = this.#groupCuts.recordCut();
+    const lastOf = this.#options.plannedMove?.();
     const memory = courier && this.#beginMemory(courier, epoch);
     courier?.cut({ atMs, epoch, afterEpoch: this.#afterEpoch, freeze, together, lastOf, memory });
   }
 
-  #beginMemory(courier: PieceFeed, epoch: number): ReturnType<MemoryFeed["begin"]> | undefined {
+  #beginMemory(courier: SegmentFeed, epoch: number): ReturnType<MemoryFeed["begin"]> | undefined {
     const { memorySince: since, marksDirectory: directory } = courier;
     const log = this.#source.writeLog();
     courier.memorySince = undefined;
@@ -320,21 +320,21 @@ export class CourierServer {
       : this.#source.memoryFeed()?.begin({ epoch, since, log, directory });
   }
 
-  #keep(line: CourierLine, courier: PieceFeed, { piece, point }: Extract<ToSource, { tag: "kept" }>): void {
-    const epoch = courier.keep(piece, point);
+  #commit(connection: CourierConnection, courier: SegmentFeed, { piece, point }: Extract<ToSource, { tag: "kept" }>): void {
+    const epoch = courier.commit(piece, point);
     if (epoch === undefined || this.#source.changedBlocks() === undefined) {
-      line.end(`the vault cannot have a complete point at the end of segment ${piece}`);
+      connection.end(`the vault cannot have a complete point at the end of segment ${piece}`);
       return;
     }
     this.#source.onStored(epoch, point);
   }
 
-  #whenClosed(line: CourierLine): void {
-    this.#feeds.get(line)?.close();
-    this.#feeds.delete(line);
-    if (this.#current?.line === line) {
+  #onClosed(connection: CourierConnection): void {
+    this.#feeds.get(connection)?.close();
+    this.#feeds.delete(connection);
+    if (this.#current?.connection === connection) {
       this.#current = undefined;
-      this.#giveUpWaiting("the DR sender has exited");
+      this.#abortWaiting("the DR sender has exited");
     }
     if (this.#current === undefined) {
       this.#source.resetMemoryFeed();
@@ -342,24 +342,24 @@ export class CourierServer {
   }
 
   /** Stops waiting for a freeze and for the group. */
-  #giveUpWaiting(why: string): void {
-    this.#togetherWithinMs = undefined;
-    this.#frozenCuts.giveUp(why);
-    this.#groupCuts.giveUp(why);
+  #abortWaiting(why: string): void {
+    this.#groupTimeoutMs = undefined;
+    this.#frozenCuts.abort(why);
+    this.#groupCuts.abort(why);
   }
 
   disconnect(why: string, afterMs?: number): void {
-    const { line } = this.#current ?? {};
+    const { connection } = this.#current ?? {};
     this.#current = undefined;
-    this.#giveUpWaiting(why);
-    line?.end(why, afterMs);
+    this.#abortWaiting(why);
+    connection?.end(why, afterMs);
   }
 
   close(): void {
-    clearInterval(this.#ticking);
+    clearInterval(this.#backlogTimer);
     this.disconnect("the engine is exiting");
-    [...this.#feeds.keys()].forEach((line) => {
-      this.#whenClosed(line);
+    [...this.#feeds.keys()].forEach((connection) => {
+      this.#onClosed(connection);
     });
     this.#listener?.close();
   }

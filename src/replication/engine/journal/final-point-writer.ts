@@ -1,11 +1,11 @@
 /** Final recovery point: saves the last writes of a VM that has shut down, for a courier to send after the engine has exited. */
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
-import { type RecoveryOrder } from "../../core/journal/recovery-order.ts";
+import { type RecoverySpec } from "../../core/journal/recovery-spec.ts";
 import { FINAL_POINT_FILE, type FinalPoint, type LoggedDisk } from "../../core/journal/source-port.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { encodeFileStamp } from "../../../platform/linux/file-stamp.ts";
-import { keepStateFile } from "../../../platform/linux/state-file.ts";
+import { tryWriteStateFile } from "../../../platform/linux/state-file.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { type ReadableDisk, writeFinalLog } from "./final-log.ts";
 import { type ChangedBlocksFile } from "./changed-blocks-file.ts";
@@ -21,7 +21,7 @@ type FinalPointSource = {
   readonly log: Log;
   /** The term in the quorum's record of the pair. */
   readonly term: () => number;
-  readonly order: RecoveryOrder | undefined;
+  readonly order: RecoverySpec | undefined;
   readonly changedBlocks: ChangedBlocks | undefined;
   readonly disks: readonly LoggedDisk[] | undefined;
   /** This and `maySend` can change while the point is being saved. */
@@ -29,7 +29,7 @@ type FinalPointSource = {
   readonly maySend: () => boolean;
 };
 
-export const finalLogPath = ({ directory }: RecoveryOrder, guest: string): string =>
+export const finalLogPath = ({ directory }: RecoverySpec, guest: string): string =>
   join(directory, `${guest}.final.log`);
 
 /** Logs errors instead of rejecting. `isComplete` is false if the engine may have missed writes. */
@@ -53,7 +53,7 @@ async function save(source: FinalPointSource, opened: readonly ReadableDisk[], i
   const stats = await Promise.all(opened.map(({ file }) => file.stat({ bigint: true })));
   const stamps = Object.fromEntries(stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(each)]));
   if (isComplete) {
-    changedBlocks.offer(changedBlocks.now, id);
+    changedBlocks.offer(changedBlocks.current, id);
     source.file()?.setUse(changedBlocks, { writer: null, stamps, isShutDown: true });
   }
   if (!source.maySend()) {
@@ -78,5 +78,5 @@ async function save(source: FinalPointSource, opened: readonly ReadableDisk[], i
     log: saved,
     points,
   };
-  keepStateFile(join(runDirectory, FINAL_POINT_FILE), point, log);
+  tryWriteStateFile(join(runDirectory, FINAL_POINT_FILE), point, log);
 }

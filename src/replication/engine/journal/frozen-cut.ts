@@ -26,7 +26,7 @@ export type FrozenCutEvent =
   | { readonly tag: "aborted"; readonly why: string };
 
 export type FrozenCutEffect =
-  | { readonly tag: "send"; readonly wish: FreezeRequest }
+  | { readonly tag: "send"; readonly request: FreezeRequest }
   /** Cut without frozen file systems. */
   | { readonly tag: "cutAnyway"; readonly why: string }
   /** Reports whether the guest was frozen at the cut; if it was not, `why` has the reason. */
@@ -36,29 +36,29 @@ export type FrozenCutStep = { readonly state: FrozenCut; readonly effects: reado
 
 export const NO_FROZEN_CUT: FrozenCut = { tag: "none" };
 
-export function followFrozenCut(state: FrozenCut, event: FrozenCutEvent): FrozenCutStep {
+export function stepFrozenCut(state: FrozenCut, event: FrozenCutEvent): FrozenCutStep {
   switch (event.tag) {
     case "request":
-      return { state: { tag: "freezing" }, effects: [{ tag: "send", wish: "freeze" }] };
+      return { state: { tag: "freezing" }, effects: [{ tag: "send", request: "freeze" }] };
     case "frozen":
-      return takeFrozen(state, event.epoch);
+      return onFrozen(state, event.epoch);
     case "cut":
       return state.tag === "frozen"
-        ? { state: { tag: "thawing" }, effects: [{ tag: "send", wish: "thaw" }] }
+        ? { state: { tag: "thawing" }, effects: [{ tag: "send", request: "thaw" }] }
         : { state, effects: [] };
     case "thawed":
       return end(state, event.why, []);
     case "aborted":
-      return end(state, event.why, [{ tag: "send", wish: "thaw" }]);
+      return end(state, event.why, [{ tag: "send", request: "thaw" }]);
   }
 }
 
-function takeFrozen(state: FrozenCut, epoch: number): FrozenCutStep {
+function onFrozen(state: FrozenCut, epoch: number): FrozenCutStep {
   switch (state.tag) {
     case "freezing":
       return { state: { tag: "frozen", epoch }, effects: [] };
     case "none":
-      return { state, effects: [{ tag: "send", wish: "thaw" }] }; // The freeze came after the cut stopped waiting.
+      return { state, effects: [{ tag: "send", request: "thaw" }] }; // The freeze came after the cut stopped waiting.
     default:
       return { state, effects: [] };
   }

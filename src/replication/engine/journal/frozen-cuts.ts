@@ -1,44 +1,44 @@
 /** Freeze coordinator for application-consistent cuts: requests the freeze, and reports its result for each cut. */
-import { type FreezeRequest, type FreezeWord } from "../../core/journal/freeze.ts";
+import { type FreezeRequest, type FreezeMessage } from "../../core/journal/freeze.ts";
 import { type FreezeResult } from "../../core/journal/source-port.ts";
-import { followFrozenCut, type FrozenCut, type FrozenCutEvent, NO_FROZEN_CUT } from "./frozen-cut.ts";
+import { stepFrozenCut, type FrozenCut, type FrozenCutEvent, NO_FROZEN_CUT } from "./frozen-cut.ts";
 
 export type FrozenCutsOptions = {
   /** Sends the request to the side that runs the guest; false if that side is absent or too old to understand it. */
-  readonly ask: (wish: FreezeRequest) => boolean;
+  readonly requestFreeze: (request: FreezeRequest) => boolean;
   /** Called when the cut is to be made, because the guest is frozen or will not be. */
   readonly onReady: () => void;
 };
 
-const THAW_MS = 5_000;
-const NOBODY = "the primary is briefly unavailable, or runs an older version";
+const THAW_TIMEOUT_MS = 5_000;
+const PRIMARY_UNAVAILABLE = "the primary is briefly unavailable, or runs an older version";
 
 export class FrozenCuts {
   readonly #options: FrozenCutsOptions;
   #state: FrozenCut = NO_FROZEN_CUT;
-  #patience: NodeJS.Timeout | undefined;
+  #timer: NodeJS.Timeout | undefined;
   /** The reason why the next cut is made without the requested freeze. */
-  #whyNot: string | undefined;
-  #judge: (result: FreezeResult) => void = () => undefined;
+  #failureReason: string | undefined;
+  #resolveResult: (result: FreezeResult) => void = () => undefined;
 
   constructor(options: FrozenCutsOptions) {
     this.#options = options;
   }
 
-  /** Requests a cut, which is made after `patienceMs` at the latest. */
-  want(patienceMs: number): void {
-    this.giveUp("another recovery point was requested");
-    this.#whyNot = undefined;
-    this.#setPatience(patienceMs, `they were not frozen within ${Math.round(patienceMs / 100) / 10} s`);
-    this.#follow({ tag: "request" });
+  /** Requests a cut, which is made after `timeoutMs` at the latest. */
+  requestCut(timeoutMs: number): void {
+    this.abort("another recovery point was requested");
+    this.#failureReason = undefined;
+    this.#startTimer(timeoutMs, `they were not frozen within ${Math.round(timeoutMs / 100) / 10} s`);
+    this.#dispatch({ tag: "request" });
   }
 
-  hear(word: Extract<FreezeWord, { readonly tag: "frozen" | "thawed" }>): void {
-    this.#follow(word);
+  receive(message: Extract<FreezeMessage, { readonly tag: "frozen" | "thawed" }>): void {
+    this.#dispatch(message);
   }
 
   /** True while a cut waits for the guest to be frozen, or for the epoch in which it was. */
-  get isAwaited(): boolean {
+  get isWaiting(): boolean {
     return this.#state.tag === "freezing" || this.#state.tag === "frozen";
   }
 
@@ -48,50 +48,50 @@ export class FrozenCuts {
   }
 
   /** Stops waiting, because the courier or the side that runs the guest is gone. */
-  giveUp(why: string): void {
-    this.#follow({ tag: "aborted", why });
+  abort(why: string): void {
+    this.#dispatch({ tag: "aborted", why });
   }
 
   /** Call this with each cut. Resolves with whether the guest was frozen; undefined if no freeze was requested. */
-  noteCut(): Promise<FreezeResult | undefined> {
-    const why = this.#whyNot;
-    this.#whyNot = undefined;
+  recordCut(): Promise<FreezeResult | undefined> {
+    const why = this.#failureReason;
+    this.#failureReason = undefined;
     if (this.#state.tag !== "frozen") {
       return Promise.resolve(why === undefined ? undefined : { isFrozen: false, why });
     }
-    const judged = new Promise<FreezeResult>((resolve) => (this.#judge = resolve));
-    this.#setPatience(THAW_MS, "it is unknown whether they were still frozen");
-    this.#follow({ tag: "cut" });
-    return judged;
+    const result = new Promise<FreezeResult>((resolve) => (this.#resolveResult = resolve));
+    this.#startTimer(THAW_TIMEOUT_MS, "it is unknown whether they were still frozen");
+    this.#dispatch({ tag: "cut" });
+    return result;
   }
 
-  #setPatience(ms: number, why: string): void {
-    clearTimeout(this.#patience);
-    this.#patience = setTimeout(() => {
-      this.giveUp(why);
+  #startTimer(ms: number, why: string): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => {
+      this.abort(why);
     }, ms).unref();
   }
 
-  #follow(event: FrozenCutEvent): void {
-    const { state, effects } = followFrozenCut(this.#state, event);
+  #dispatch(event: FrozenCutEvent): void {
+    const { state, effects } = stepFrozenCut(this.#state, event);
     const isFrozen = state.tag === "frozen" && this.#state.tag !== "frozen";
     this.#state = state;
     if (state.tag === "none") {
-      clearTimeout(this.#patience);
+      clearTimeout(this.#timer);
     }
     for (const effect of effects) {
       switch (effect.tag) {
         case "send":
-          if (!this.#options.ask(effect.wish)) {
-            this.#follow({ tag: "thawed", epoch: 0, why: NOBODY });
+          if (!this.#options.requestFreeze(effect.request)) {
+            this.#dispatch({ tag: "thawed", epoch: 0, why: PRIMARY_UNAVAILABLE });
           }
           break;
         case "cutAnyway":
-          this.#whyNot = effect.why;
+          this.#failureReason = effect.why;
           this.#options.onReady();
           break;
         case "reportResult":
-          this.#judge({ isFrozen: effect.why === "", why: effect.why });
+          this.#resolveResult({ isFrozen: effect.why === "", why: effect.why });
           break;
       }
     }

@@ -38,12 +38,12 @@ test("a map is laid out as couriers read it, however it was built", () => {
     fc.property(fc.array(run, { maxLength: 6 }), fc.array(run, { maxLength: 6 }), (some, others) => {
       const map = mark(new GranuleMap(SIZES), some);
       expect(map.encode().equals(encode(some))).toBe(true);
-      const sum = map.fresh();
+      const sum = map.createEmpty();
       sum.union(map);
-      sum.union(mark(map.fresh(), others));
+      sum.union(mark(map.createEmpty(), others));
       const all = encode([...some, ...others]);
       expect(sum.encode().equals(all)).toBe(true);
-      const read = map.fresh();
+      const read = map.createEmpty();
       read.decode(all);
       expect([read.markedBytes, read.encode().equals(all)]).toEqual([sum.markedBytes, true]);
 

@@ -39,7 +39,7 @@ export class GranuleMap {
   }
 
   /** A map of the same disks in which nothing is marked. */
-  fresh(): GranuleMap {
+  createEmpty(): GranuleMap {
     return new GranuleMap(this.#diskBytes);
   }
 
@@ -108,7 +108,7 @@ export class GranuleMap {
   }
 
   /** Yields, without copying, the chunks of the encoded map that cover [offset, offset + bytes) of a disk. */
-  *pieces(disk: number, offset: number, bytes: number): Generator<MarkedBytes> {
+  *chunks(disk: number, offset: number, bytes: number): Generator<MarkedBytes> {
     const { from, to } = this.#bitsOf(disk, offset, bytes);
     for (let at = Math.floor(from / 8); at < Math.ceil(to / 8);) {
       const index = Math.floor(at / PART_BYTES);
@@ -205,5 +205,5 @@ export class GranuleMap {
 
 type MarkedBytes = { readonly at: number; readonly data: Uint8Array };
 
-const NOTHING: Part = { words: new Uint32Array(PART_BYTES / 4), count: 0 };
-const bytesOf = ({ words }: Part = NOTHING): Buffer => Buffer.from(words.buffer);
+const EMPTY: Part = { words: new Uint32Array(PART_BYTES / 4), count: 0 };
+const bytesOf = ({ words }: Part = EMPTY): Buffer => Buffer.from(words.buffer);

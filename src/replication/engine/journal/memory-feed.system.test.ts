@@ -7,7 +7,7 @@ import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { takeAtOnce } from "../../../platform/memory/cooperative-yield.ts";
+import { runStepsSync } from "../../../platform/memory/cooperative-yield.ts";
 import { type SourceMemory } from "../../core/journal/source-port.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { MemoryFeed } from "./memory-feed.ts";
@@ -29,7 +29,7 @@ afterEach(async () => {
 });
 
 /** A standby whose guest changes its pages, and a vault that gets them. */
-class PlayedMemory {
+class FakeMemory {
   readonly pages = Buffer.alloc(PAGES * PAGE_BYTES);
   readonly feed: MemoryFeed;
   epoch = 0;
@@ -50,24 +50,24 @@ class PlayedMemory {
     };
     const qemu = { pid: 1, startTime: "1", qemuVersion: "7.2.0", machineType: "pc", drives: [] };
     this.feed = new MemoryFeed({ ...qemu, memory: { blocks: [], pageCount: PAGES, read } });
-    this.feed.isWanted = true;
+    this.feed.isEnabled = true;
   }
 
   /** `between`: once the epoch is committed, and before its pages are written. */
   runEpoch(between: () => void = () => undefined): void {
     this.epoch += 1;
-    this.feed.noteState({ epoch: this.epoch, state: Buffer.from(`epoch ${this.epoch}`), takenAtMs: 0 });
+    this.feed.setDeviceState({ epoch: this.epoch, state: Buffer.from(`epoch ${this.epoch}`), takenAtMs: 0 });
     between();
     const runs = new PageRuns();
     for (let page = this.#random.uint32() % 40; page < PAGES; page += 2 + (this.#random.uint32() % 60)) {
       runs.add(page, 1);
     }
-    takeAtOnce(this.feed.beforeWrite(runs));
+    runStepsSync(this.feed.beforeWrite(runs));
     for (let run = 0; run < runs.length; run += 1) {
       this.pages.writeUInt32LE(this.#random.uint32(), runs.start(run) * PAGE_BYTES);
       this.changedIn[runs.start(run)] = this.epoch;
     }
-    this.feed.whenMemoryHas(this.epoch);
+    this.feed.onEpochApplied(this.epoch);
   }
 }
 
@@ -81,7 +81,7 @@ function* listMarked({ marks }: SourceMemory): Generator<number> {
 }
 
 /** As source-port.ts says. */
-function layLog(image: Buffer, path: string): void {
+function applyLog(image: Buffer, path: string): void {
   const bytes = path === "" ? Buffer.alloc(0) : readFileSync(path);
   for (let at = 0; at < bytes.length;) {
     const runCount = bytes.readUInt32LE(at);
@@ -97,15 +97,15 @@ function layLog(image: Buffer, path: string): void {
 
 test("whatever fails, a stored image is from one epoch, and only changed pages are read for it", async () => {
   const random = new Random(11);
-  const guest = new PlayedMemory(random);
+  const guest = new FakeMemory(random);
   guest.runEpoch();
-  let kept: string | null = null;
-  let keptEpoch = 0;
-  let keptImage = Buffer.alloc(PAGES * PAGE_BYTES);
-  let image = Buffer.from(keptImage);
+  let stored: string | null = null;
+  let storedEpoch = 0;
+  let storedImage = Buffer.alloc(PAGES * PAGE_BYTES);
+  let image = Buffer.from(storedImage);
   const seen = { known: 0, kept: 0, full: 0, lost: 0 };
   for (let round = 0; round < 150; round += 1) {
-    const order = { since: kept, log, directory };
+    const order = { since: stored, log, directory };
     let begun: Promise<SourceMemory | undefined> = Promise.resolve(undefined);
     if (random.uint32() % 2 === 0) {
       begun = guest.feed.begin({ ...order, epoch: guest.epoch });
@@ -120,7 +120,7 @@ test("whatever fails, a stored image is from one epoch, and only changed pages a
     const epochEvery = 1 + (random.uint32() % 40);
     let readCount = 0;
     const marked = [...listMarked(memory)];
-    expect(!memory.isKnown || marked.every((page) => (guest.changedIn[page] ?? 0) > keptEpoch)).toBe(true);
+    expect(!memory.isKnown || marked.every((page) => (guest.changedIn[page] ?? 0) > storedEpoch)).toBe(true);
     for (const page of marked) {
       guest.pages.copy(image, page * PAGE_BYTES, page * PAGE_BYTES, (page + 1) * PAGE_BYTES);
       readCount += 1;
@@ -131,8 +131,8 @@ test("whatever fails, a stored image is from one epoch, and only changed pages a
     seen.known += Number(memory.isKnown);
     if (random.uint32() % 5 === 0) {
       seen.lost += 1; // The vault forgets what belongs to no point.
-      image = Buffer.from(keptImage);
-      guest.feed.keep(null);
+      image = Buffer.from(storedImage);
+      guest.feed.commit(null);
       continue;
     }
     const saved = await guest.feed.endReading();
@@ -141,23 +141,23 @@ test("whatever fails, a stored image is from one epoch, and only changed pages a
       seen.full += 1;
       continue;
     }
-    layLog(image, saved.path);
+    applyLog(image, saved.path);
     expect(image.equals(wanted)).toBe(true);
     seen.kept += 1;
-    kept = `point ${round}`;
-    keptEpoch = epoch;
-    keptImage = Buffer.from(image);
-    guest.feed.keep(kept);
+    stored = `point ${round}`;
+    storedEpoch = epoch;
+    storedImage = Buffer.from(image);
+    guest.feed.commit(stored);
   }
   expect(Math.min(...Object.values(seen))).toBeGreaterThan(5);
 });
 
 test("there is no memory image for an epoch without device state, or while memory points are disabled", async () => {
-  const guest = new PlayedMemory(new Random(3));
+  const guest = new FakeMemory(new Random(3));
   const order = { since: null, log, directory };
   expect(await guest.feed.begin({ ...order, epoch: 0 })).toBeUndefined();
   guest.runEpoch();
   expect(await guest.feed.begin({ ...order, epoch: 2 })).toBeUndefined();
-  guest.feed.isWanted = false;
+  guest.feed.isEnabled = false;
   expect(await guest.feed.begin({ ...order, epoch: 1 })).toBeUndefined();
 });

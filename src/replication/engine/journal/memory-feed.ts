@@ -14,7 +14,7 @@ import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type Steps } from "../../../platform/memory/cooperative-yield.ts";
 import { type SourceFile, type SourceMemory } from "../../core/journal/source-port.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type PieceLog, type WriteLog } from "./write-log.ts";
+import { type SegmentLog, type WriteLog } from "./write-log.ts";
 
 /** The standby's QEMU, as described to a courier. */
 export type WaitingQemu = Pick<SourceMemory, "pid" | "startTime" | "qemuVersion" | "machineType" | "drives"> & {
@@ -31,11 +31,11 @@ export type ImageOrder = {
   readonly directory: string;
 };
 
-type NotedState = { readonly epoch: number; readonly state: Uint8Array; readonly takenAtMs: number };
+type EpochDeviceState = { readonly epoch: number; readonly state: Uint8Array; readonly takenAtMs: number };
 type Image = {
   /** Marked pages that are unchanged since the image began; undefined once copy-on-write has stopped. */
   unsaved: PageSet | undefined;
-  readonly log: PieceLog;
+  readonly log: SegmentLog;
   readonly bytesMax: number;
   /** Whether the courier has read all marked pages. */
   isRead: boolean;
@@ -43,7 +43,7 @@ type Image = {
   readonly files: readonly string[];
 };
 /** An image that begins once the memory has all of its epoch. */
-type Beginning = { readonly epoch: number; readonly begin: () => void; readonly giveUp: () => void };
+type PendingImage = { readonly epoch: number; readonly begin: () => void; readonly cancel: () => void };
 
 /** This many pages are read in 1 to 4 ms. */
 const PAGES_PER_STEP = 2048;
@@ -53,53 +53,53 @@ const LOG_SHARE = 0.5;
 export class MemoryFeed {
   readonly #qemu: WaitingQemu;
   /** Changed pages that no courier is sending; undefined while memory is not requested. */
-  #lack: PageSet | undefined;
+  #dirty: PageSet | undefined;
   /** Pages given to a courier since the latest point with memory. The vault may still discard them. */
-  #given: PageSet;
+  #inFlight: PageSet;
   /** The vault's point that these sets are relative to; null if it has none, undefined if that is unknown. */
   #since: string | null | undefined;
   #epoch = 0;
-  #noted: NotedState | undefined;
-  #beginning: Beginning | undefined;
+  #deviceState: EpochDeviceState | undefined;
+  #pendingImage: PendingImage | undefined;
   #image: Image | undefined;
   #imagesCount = 0;
 
   constructor(qemu: WaitingQemu) {
     this.#qemu = qemu;
-    this.#given = new PageSet(0);
+    this.#inFlight = new PageSet(0);
   }
 
   /** The size of the guest's memory; undefined while the guest can only be booted here. */
   get bytes(): number | undefined {
-    return this.#noted === undefined ? undefined : this.#qemu.memory.pageCount * PAGE_BYTES;
+    return this.#deviceState === undefined ? undefined : this.#qemu.memory.pageCount * PAGE_BYTES;
   }
 
-  get isWanted(): boolean {
-    return this.#lack !== undefined;
+  get isEnabled(): boolean {
+    return this.#dirty !== undefined;
   }
 
-  set isWanted(isWanted: boolean) {
-    if (isWanted === (this.#lack !== undefined)) {
+  set isEnabled(isEnabled: boolean) {
+    if (isEnabled === (this.#dirty !== undefined)) {
       return;
     }
     const { pageCount } = this.#qemu.memory;
-    this.forget();
+    this.rollBack();
     this.#since = undefined;
-    this.#lack = isWanted ? new PageSet(pageCount) : undefined;
-    this.#given = new PageSet(isWanted ? pageCount : 0);
+    this.#dirty = isEnabled ? new PageSet(pageCount) : undefined;
+    this.#inFlight = new PageSet(isEnabled ? pageCount : 0);
   }
 
   /** Resets the epoch count for a new session. */
   beginSession(): void {
     this.#epoch = 0;
-    this.#noted = undefined;
+    this.#deviceState = undefined;
   }
 
   // Calls from the session.
 
   /** To be called before pages are written. */
   *beforeWrite(runs: PageRuns): Steps {
-    this.#lack?.add(runs);
+    this.#dirty?.add(runs);
     const unsaved = this.#image?.unsaved;
     if (unsaved === undefined || unsaved.size() === 0) {
       return;
@@ -122,16 +122,16 @@ export class MemoryFeed {
   }
 
   /** The device state at the end of an epoch; it may be written over once the next one ends. */
-  noteState(noted: NotedState): void {
-    this.#noted = noted;
+  setDeviceState(deviceState: EpochDeviceState): void {
+    this.#deviceState = deviceState;
   }
 
   /** To be called in the turn in which the last page of `epoch` is written. */
-  whenMemoryHas(epoch: number): void {
+  onEpochApplied(epoch: number): void {
     this.#epoch = epoch;
-    if (this.#beginning?.epoch === epoch) {
-      const { begin } = this.#beginning;
-      this.#beginning = undefined;
+    if (this.#pendingImage?.epoch === epoch) {
+      const { begin } = this.#pendingImage;
+      this.#pendingImage = undefined;
       begin();
     }
   }
@@ -163,29 +163,29 @@ export class MemoryFeed {
   /** To be called between two epochs. Resolves with undefined where there is no memory of that moment. */
   begin(order: ImageOrder): Promise<SourceMemory | undefined> {
     if (this.#image?.isRead === false) {
-      this.forget(); // It is unknown how much of the image has reached the vault.
+      this.rollBack(); // It is unknown how much of the image has reached the vault.
     }
     this.#endImage();
-    const noted = this.#noted;
-    if (this.#lack === undefined || noted?.epoch !== order.epoch) {
+    const deviceState = this.#deviceState;
+    if (this.#dirty === undefined || deviceState?.epoch !== order.epoch) {
       return Promise.resolve(undefined);
     }
-    const own = { ...noted, state: noted.state.slice() };
+    const own = { ...deviceState, state: deviceState.state.slice() };
     const { promise, resolve } = Promise.withResolvers<SourceMemory | undefined>();
     const begin = (): void => {
       // Without space for its files, the point has only the disks.
       this.#open(order, own).then(resolve, () => {
-        this.forget();
+        this.rollBack();
         resolve(undefined);
       });
     };
     if (this.#epoch === order.epoch) {
       begin();
     } else {
-      const giveUp = (): void => {
+      const cancel = (): void => {
         resolve(undefined);
       };
-      this.#beginning = { epoch: order.epoch, begin, giveUp };
+      this.#pendingImage = { epoch: order.epoch, begin, cancel };
     }
     return promise;
   }
@@ -206,26 +206,26 @@ export class MemoryFeed {
   }
 
   /** Records that the vault has the memory of `point`. Null means that it has discarded everything since the last point. */
-  keep(point: string | null): void {
+  commit(point: string | null): void {
     this.#endImage();
     if (point !== null) {
       this.#since = point;
-    } else if (this.#given.size() === this.#given.pageCount) {
+    } else if (this.#inFlight.size() === this.#inFlight.pageCount) {
       this.#since = undefined; // Comparing hashes costs less than sending all memory again.
     } else {
-      this.#lack?.union(this.#given);
+      this.#dirty?.union(this.#inFlight);
     }
-    this.#given.clear();
+    this.#inFlight.clear();
   }
 
   /** Marks the pages in flight as unsent, because their courier has disconnected. */
-  forget(): void {
-    this.keep(null);
+  rollBack(): void {
+    this.commit(null);
   }
 
   #endImage(): void {
-    this.#beginning?.giveUp();
-    this.#beginning = undefined;
+    this.#pendingImage?.cancel();
+    this.#pendingImage = undefined;
     this.#image?.log.remove();
     this.#image?.files.forEach((path) => {
       rmSync(path, { force: true });
@@ -233,9 +233,9 @@ export class MemoryFeed {
     this.#image = undefined;
   }
 
-  async #open(order: ImageOrder, { state, takenAtMs }: NotedState): Promise<SourceMemory | undefined> {
+  async #open(order: ImageOrder, { state, takenAtMs }: EpochDeviceState): Promise<SourceMemory | undefined> {
     const { memory, ...qemu } = this.#qemu;
-    const marked = this.#lack;
+    const marked = this.#dirty;
     if (marked === undefined) {
       return undefined;
     }
@@ -244,8 +244,8 @@ export class MemoryFeed {
       marked.addRun(0, memory.pageCount);
       this.#since = order.since;
     }
-    this.#lack = new PageSet(memory.pageCount);
-    this.#given.union(marked);
+    this.#dirty = new PageSet(memory.pageCount);
+    this.#inFlight.union(marked);
     this.#imagesCount += 1;
     const marks = marked.encode();
     const [marksPath, statePath] = ["marks", "state"].map((name) =>

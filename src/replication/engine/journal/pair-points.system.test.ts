@@ -9,31 +9,31 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PlayedEngine } from "../../../../test/fixtures/replication/scripted-engine.ts";
-import { PlayedPair, type PlayedSide } from "../../../../test/fixtures/replication/fake-pair.ts";
-import { PointTaker, type PointSelector, TakenPoints } from "../../../../test/fixtures/recovery/point-taker.ts";
+import { ScriptedEngine } from "../../../../test/fixtures/replication/scripted-engine.ts";
+import { FakePair, type FakeSide } from "../../../../test/fixtures/replication/fake-pair.ts";
+import { MinimalCourier, type TakePointOptions, MinimalVault } from "../../../../test/fixtures/recovery/minimal-courier.ts";
 import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
 
 const seedsCount = 10 + Number(process.env["TWINRUN_PAIR_SEEDS"] ?? 0);
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** The maximum number of other events while a point is in flight. */
 const MEANWHILE_MAX = 12;
 
 class PairPoints {
-  readonly #pair: PlayedPair;
+  readonly #pair: FakePair;
   readonly #random: Random;
   /** One on each side, and one vault for both. */
-  readonly #takers: ReadonlyMap<PlayedSide, PointTaker>;
+  readonly #takers: ReadonlyMap<FakeSide, MinimalCourier>;
   /** The couriers with a point in flight. */
-  readonly #busy = new Set<PlayedSide>();
+  readonly #busy = new Set<FakeSide>();
   readonly counts = { points: 0, byStandby: 0, compared: 0 };
 
-  constructor(pair: PlayedPair, random: Random) {
+  constructor(pair: FakePair, random: Random) {
     this.#pair = pair;
     this.#random = random;
-    const vault = new TakenPoints();
-    this.#takers = new Map(pair.sides.map((side) => [side, new PointTaker(vault)]));
+    const vault = new MinimalVault();
+    this.#takers = new Map(pair.sides.map((side) => [side, new MinimalCourier(vault)]));
   }
 
   async run(stepsCount: number): Promise<void> {
@@ -51,7 +51,7 @@ class PairPoints {
     }
     // Some side eventually sends a point, although a primary may first time out waiting for its standby.
     const before = this.counts.points;
-    const endMs = Date.now() + PATIENCE_MS;
+    const endMs = Date.now() + TIMEOUT_MS;
     while (this.counts.points < before + 2 && Date.now() < endMs) {
       await pair.work();
       await this.#takePoint();
@@ -83,20 +83,20 @@ class PairPoints {
     return present(items[this.#random.below(items.length)], "an item");
   }
 
-  async #findSender(): Promise<{ readonly side: PlayedSide; readonly taker: PointTaker } | undefined> {
+  async #findSender(): Promise<{ readonly side: FakeSide; readonly taker: MinimalCourier } | undefined> {
     const senders = this.#pair.sides.filter((side) => side.hasDuty && !this.#busy.has(side));
     if (senders.length === 0) {
       return undefined;
     }
     const side = this.#pick(senders);
     const taker = present(this.#takers.get(side), "a courier");
-    if (!taker.isConnected || !taker.vault.listensTo(taker) || this.#random.chance(0.1)) {
+    if (!taker.isConnected || !taker.vault.accepts(taker) || this.#random.chance(0.1)) {
       await taker.connect(side.socketPath);
     }
     return taker.isConnected ? { side, taker } : undefined;
   }
 
-  async #takePoint({ diesWhen, meanwhile }: PointSelector = {}): Promise<void> {
+  async #takePoint({ diesWhen, meanwhile }: TakePointOptions = {}): Promise<void> {
     const { side, taker } = (await this.#findSender()) ?? {};
     if (side === undefined || taker === undefined) {
       return;
@@ -142,7 +142,7 @@ test(
         runDirectory: join(directory, host),
       }));
       const places = [present(a, "a place"), present(b, "a place")] as const;
-      const pair = await PlayedPair.start(places, random, (options, events) => new PlayedEngine(options, events));
+      const pair = await FakePair.start(places, random, (options, events) => new ScriptedEngine(options, events));
       const points = new PairPoints(pair, random);
       try {
         await points.run(200);
@@ -161,5 +161,5 @@ test(
     expect(totals.points).toBeGreaterThan(2 * totals.byStandby);
     expect(totals.compared).toBeLessThan(totals.points / 2);
   },
-  120_000 + seedsCount * PATIENCE_MS,
+  120_000 + seedsCount * TIMEOUT_MS,
 );

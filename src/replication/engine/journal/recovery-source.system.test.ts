@@ -6,11 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { until } from "../../../../test/fixtures/replication/agent-host.ts";
-import { PointTaker } from "../../../../test/fixtures/recovery/point-taker.ts";
+import { MinimalCourier } from "../../../../test/fixtures/recovery/minimal-courier.ts";
 import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
-import { type RecoveryOrder } from "../../core/journal/recovery-order.ts";
-import { SOURCE_SOCKET, type SourcePiece } from "../../core/journal/source-port.ts";
+import { type RecoverySpec } from "../../core/journal/recovery-spec.ts";
+import { SOURCE_SOCKET, type SourceSegment } from "../../core/journal/source-port.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { RecoverySource } from "./recovery-source.ts";
@@ -25,11 +25,11 @@ let contents: Buffer[];
 /** The guest's writes, in order. */
 let written: { readonly disk: number; readonly offset: number; readonly data: Buffer }[];
 let source: RecoverySource;
-let taker: PointTaker;
+let taker: MinimalCourier;
 /** The freeze requests sent to the primary. */
-let wishes: string[];
+let requests: string[];
 /** The number of points announced to the other side. */
-let toldCount: number;
+let announcedCount: number;
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-recovery-"));
@@ -39,10 +39,10 @@ beforeEach(() => {
     return Buffer.alloc(bytes);
   });
   written = [];
-  wishes = [];
-  toldCount = 0;
+  requests = [];
+  announcedCount = 0;
   source = start();
-  taker = new PointTaker();
+  taker = new MinimalCourier();
 });
 
 afterEach(async () => {
@@ -53,7 +53,7 @@ afterEach(async () => {
 
 const pathOf = (disk: number): string => join(directory, `disk${disk}`);
 const socketPath = (): string => join(directory, SOURCE_SOCKET);
-const order = (): RecoveryOrder => ({ directory: join(directory, "logs") }) as RecoveryOrder;
+const order = (): RecoverySpec => ({ directory: join(directory, "logs") }) as RecoverySpec;
 
 function start({
   limits,
@@ -64,22 +64,22 @@ function start({
     runDirectory: directory,
     log: silentLog,
     term: () => 3,
-    tellPeer: () => {
-      toldCount += 1;
+    sendToPeer: () => {
+      announcedCount += 1;
       return false;
     },
-    askFreeze: (wish) => {
-      wishes.push(wish);
+    requestFreeze: (request) => {
+      requests.push(request);
       return true;
     },
     group: {
-      tellAgent: (news) => wishes.push(news),
-      delayAcknowledgements: (isHeld) => wishes.push(isHeld ? "hold" : "release"),
+      sendToAgent: (update) => requests.push(update),
+      delayAcknowledgements: (isHeld) => requests.push(isHeld ? "hold" : "release"),
     },
-    onDutyChanged: () => undefined,
+    onSenderRoleChanged: () => undefined,
     limits: { ...WRITE_LOG_LIMITS, ...limits },
   });
-  started.follow(order());
+  started.configure(order());
   started.setSide({ as: "primary", session: undefined, maySend: true });
   started.openDisks({
     disks: SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: pathOf(disk) })),
@@ -212,7 +212,7 @@ test("unmirrored writes are marked; if they are unknown, everything is", async (
   await taker.connect(socketPath());
   await expectPoint();
   let see = (): void => undefined;
-  const looked = source.lookBack(async (note) => {
+  const looked = source.markUnseenWrites(async (note) => {
     await new Promise<void>((resolve) => (see = resolve));
     note({ disk: 1, offset: 0, bytes: 1 });
     return true;
@@ -226,7 +226,7 @@ test("unmirrored writes are marked; if they are unknown, everything is", async (
   await looked;
   await taker.connect(socketPath());
   expect(await expectPoint()).toMatchObject({ wasKnown: true, copiedCount: 1 });
-  await source.lookBack(() => Promise.resolve(false));
+  await source.markUnseenWrites(() => Promise.resolve(false));
   await taker.connect(socketPath());
   expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
 });
@@ -243,7 +243,7 @@ test("a standby is not notified of a point from an earlier session, whose epoch 
   expect(await taker.takePoint({ meanwhile: () => beginSession("2") })).toMatchObject({ epoch: 1 });
   await expectPoint();
   await taker.cut(); // Returns only after the engine has processed both confirmations.
-  expect(toldCount).toBe(1);
+  expect(announcedCount).toBe(1);
 });
 
 test("a side that may not be the one that continues sends nothing", async () => {
@@ -255,14 +255,14 @@ test("a standby that begins a takeover gives its courier nothing more, and leave
   source.setSide({ as: "standby", session: "1", maySend: true });
   source.beginEpoch(4);
   source.beginEpoch(5);
-  source.hear({ epoch: 4, id: "of the primary" });
+  source.onPeerPoint({ epoch: 4, id: "of the primary" });
   expect(await taker.connect(socketPath())).toBe(true);
   await write(1);
-  const piece = taker.cut();
+  const segment = taker.cut();
   const beganAtMs = performance.now();
   source.setSide({ as: "standby", session: undefined, maySend: false });
   expect(source.report?.hasDuty).toBe(false);
-  expect(await piece).toBeUndefined();
+  expect(await segment).toBeUndefined();
   expect(performance.now() - beganAtMs).toBeGreaterThan(400);
 });
 
@@ -270,7 +270,7 @@ test("an invalid message is refused, and removing the order removes the socket a
   await taker.connect(socketPath());
   await taker.takePoint();
   await taker.cut(); // Returns after the previous message has been processed.
-  source.follow(undefined);
+  source.configure(undefined);
   expect(source.report).toBeUndefined();
   expect(await taker.connect(socketPath())).toBe(false);
   expect(readdirSync(directory).filter((name) => name.startsWith("recovery"))).toEqual([]);
@@ -278,22 +278,22 @@ test("an invalid message is refused, and removing the order removes the socket a
 });
 
 /** Everything was copied, and the guest is to be frozen for the next cut. */
-async function wantFrozenCut(frozenWithinMs = 60_000): Promise<{ readonly piece: Promise<SourcePiece | undefined> }> {
+async function requestFrozenCut(frozenWithinMs = 60_000): Promise<{ readonly segment: Promise<SourceSegment | undefined> }> {
   await taker.connect(socketPath());
   await expectPoint();
-  const piece = taker.cut({ frozenWithinMs });
-  await until("the guest is to be frozen", () => wishes.includes("freeze") || undefined);
-  return { piece };
+  const segment = taker.cut({ frozenWithinMs });
+  await until("the guest is to be frozen", () => requests.includes("freeze") || undefined);
+  return { segment };
 }
 
 test("a guest that runs alone is cut once it is frozen, and thawed at once", async () => {
-  const { piece } = await wantFrozenCut();
+  const { segment } = await requestFrozenCut();
   await write(10);
-  source.hearFreeze({ tag: "frozen", epoch: 0 });
-  expect(wishes).toEqual(["freeze", "thaw"]);
+  source.onFreezeUpdate({ tag: "frozen", epoch: 0 });
+  expect(requests).toEqual(["freeze", "thaw"]);
   await write(10); // Thawed, but not yet reported.
-  source.hearFreeze({ tag: "thawed", epoch: 0, why: "" });
-  const { log, freeze } = present(await piece, "a piece");
+  source.onFreezeUpdate({ tag: "thawed", epoch: 0, why: "" });
+  const { log, freeze } = present(await segment, "a piece");
   expect(freeze).toEqual({ isFrozen: true, why: "" });
   const logged = written.slice(0, 10).reduce((sum, { data }) => sum + (data[0] === 0 ? 40 : 32 + data.length), 0);
   expect(log?.bytes).toBe(logged);
@@ -302,80 +302,80 @@ test("a guest that runs alone is cut once it is frozen, and thawed at once", asy
 test("a standby cuts only once it has the epoch in which the guest was frozen", async () => {
   source.setSide({ as: "primary", session: "1", maySend: true });
   source.beginEpoch(4);
-  const { piece } = await wantFrozenCut();
+  const { segment } = await requestFrozenCut();
   await write(1);
-  source.hearFreeze({ tag: "frozen", epoch: 6 });
+  source.onFreezeUpdate({ tag: "frozen", epoch: 6 });
   source.beginEpoch(5);
   await write(1);
   source.beginEpoch(6);
   await write(1);
-  expect(wishes).toEqual(["freeze"]);
+  expect(requests).toEqual(["freeze"]);
   source.beginEpoch(7);
-  expect(wishes).toEqual(["freeze", "thaw"]);
-  source.hearFreeze({ tag: "thawed", epoch: 7, why: "" });
-  expect(await piece).toMatchObject({ epoch: 6, freeze: { isFrozen: true } });
+  expect(requests).toEqual(["freeze", "thaw"]);
+  source.onFreezeUpdate({ tag: "thawed", epoch: 7, why: "" });
+  expect(await segment).toMatchObject({ epoch: 6, freeze: { isFrozen: true } });
 });
 
 test.each([
   ["cannot be frozen", "no agent answers", false],
   ["was thawed before the cut", "it took too long", true],
 ])("a guest that %s: the point is made without, and says why", async (_what, why, isFrozenFirst) => {
-  const { piece } = await wantFrozenCut();
+  const { segment } = await requestFrozenCut();
   if (isFrozenFirst) {
-    source.hearFreeze({ tag: "frozen", epoch: 0 });
+    source.onFreezeUpdate({ tag: "frozen", epoch: 0 });
   }
-  source.hearFreeze({ tag: "thawed", epoch: 0, why });
-  expect(await piece).toMatchObject({ marks: null, freeze: { isFrozen: false, why } });
+  source.onFreezeUpdate({ tag: "thawed", epoch: 0, why });
+  expect(await segment).toMatchObject({ marks: null, freeze: { isFrozen: false, why } });
 });
 
 test("a guest that is not frozen in time does not block the point, and is thawed anyway", async () => {
-  const { piece } = await wantFrozenCut(20);
-  expect(await piece).toMatchObject({ freeze: { isFrozen: false, why: textWith() } });
-  expect(wishes).toEqual(["freeze", "thaw"]);
-  source.hearFreeze({ tag: "frozen", epoch: 0 });
-  expect(wishes).toEqual(["freeze", "thaw", "thaw"]);
+  const { segment } = await requestFrozenCut(20);
+  expect(await segment).toMatchObject({ freeze: { isFrozen: false, why: textWith() } });
+  expect(requests).toEqual(["freeze", "thaw"]);
+  source.onFreezeUpdate({ tag: "frozen", epoch: 0 });
+  expect(requests).toEqual(["freeze", "thaw", "thaw"]);
 });
 
 /** The side is a standby that sends the points, with all of epoch 4. */
-async function beStandby(): Promise<void> {
+async function becomeStandby(): Promise<void> {
   source.setSide({ as: "standby", session: "1", maySend: true });
   source.beginEpoch(4);
   source.beginEpoch(5);
-  source.hear({ epoch: 4, id: "point-0" });
+  source.onPeerPoint({ epoch: 4, id: "point-0" });
   expect(source.report?.hasDuty).toBe(true);
   await taker.connect(socketPath());
   await expectPoint();
 }
 
 test("guests of a group are cut at one instant, and acknowledge nothing until all are", async () => {
-  await beStandby();
-  const piece = taker.cut({ togetherWithinMs: 60_000 });
-  await until("the guest is ready", () => wishes.includes("ready") || undefined);
+  await becomeStandby();
+  const segment = taker.cut({ togetherWithinMs: 60_000 });
+  await until("the guest is ready", () => requests.includes("ready") || undefined);
   const atMs = Date.now() - 5;
-  source.followGroup({ tag: "cut", atMs, groupSize: 2 });
-  expect(wishes.slice(-3)).toEqual(["ready", "hold", "cut"]);
-  source.followGroup({ tag: "over", why: "" });
-  expect(wishes.at(-1)).toBe("release");
-  expect(await piece).toMatchObject({ atMs, epoch: 4, together: { groupSize: 2 } });
+  source.applyGroupStep({ tag: "cut", atMs, groupSize: 2 });
+  expect(requests.slice(-3)).toEqual(["ready", "hold", "cut"]);
+  source.applyGroupStep({ tag: "over", why: "" });
+  expect(requests.at(-1)).toBe("release");
+  expect(await segment).toMatchObject({ atMs, epoch: 4, together: { groupSize: 2 } });
 });
 
 test.each([
   ["another one is not cut", true, []],
   ["others are not ready", false, []],
 ])("%s: the guest continues, and gets an independent point", async (_what, isCut, why) => {
-  await beStandby();
-  const piece = taker.cut({ togetherWithinMs: isCut ? 60_000 : 200 });
-  await until("the guest is ready", () => wishes.includes("ready") || undefined);
+  await becomeStandby();
+  const segment = taker.cut({ togetherWithinMs: isCut ? 60_000 : 200 });
+  await until("the guest is ready", () => requests.includes("ready") || undefined);
   if (isCut) {
-    source.followGroup({ tag: "cut", atMs: Date.now(), groupSize: 2 });
+    source.applyGroupStep({ tag: "cut", atMs: Date.now(), groupSize: 2 });
   }
-  expect(await piece).toMatchObject({ together: { groupSize: null, why: textWith(why) } });
-  expect(wishes.at(-1)).toBe("release");
+  expect(await segment).toMatchObject({ together: { groupSize: null, why: textWith(why) } });
+  expect(requests.at(-1)).toBe("release");
 });
 
 test("a guest without a standby is cut by itself", async () => {
   await taker.connect(socketPath());
   await expectPoint();
-  const piece = await taker.cut({ togetherWithinMs: 60_000 });
-  expect(piece).toMatchObject({ together: { groupSize: null, why: textWith() } });
+  const segment = await taker.cut({ togetherWithinMs: 60_000 });
+  expect(segment).toMatchObject({ together: { groupSize: null, why: textWith() } });
 });

@@ -1,49 +1,49 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
-import { beginDuty, type Duty, type DutyEvent, followDuty } from "./sender-role.ts";
+import { initialSenderRole, type SenderRole, type SenderRoleEvent, stepSenderRole } from "./sender-role.ts";
 
-type Sides = { readonly primary: Duty; readonly standby: Duty };
+type Sides = { readonly primary: SenderRole; readonly standby: SenderRole };
 type Step = "primaryStores" | "standbyStores" | "toStandby" | "toPrimary" | "loseMessages" | "timeout";
 
 /** Both sides of a session, and the messages between them, which may be lost or late. */
 class Session {
-  sides: Sides = { primary: beginDuty("primary"), standby: beginDuty("standby") };
-  readonly #words = { toPrimary: 0, toStandby: 0 };
+  sides: Sides = { primary: initialSenderRole("primary"), standby: initialSenderRole("standby") };
+  readonly #messages = { toPrimary: 0, toStandby: 0 };
 
   take(step: Step): void {
     switch (step) {
       case "primaryStores":
       case "standbyStores":
-        return this.#keep(step === "primaryStores" ? "primary" : "standby");
+        return this.#store(step === "primaryStores" ? "primary" : "standby");
       case "toStandby":
       case "toPrimary":
         return this.#deliver(step);
       case "loseMessages":
-        this.#words.toPrimary = 0;
-        this.#words.toStandby = 0;
+        this.#messages.toPrimary = 0;
+        this.#messages.toStandby = 0;
         return;
       case "timeout":
         return this.#follow("primary", { tag: "timedOut" });
     }
   }
 
-  #keep(side: keyof Sides): void {
+  #store(side: keyof Sides): void {
     if (this.sides[side].tag === "sending") {
-      this.#words[side === "primary" ? "toStandby" : "toPrimary"] += 1;
-      this.#follow(side, { tag: "stored", isTold: true });
+      this.#messages[side === "primary" ? "toStandby" : "toPrimary"] += 1;
+      this.#follow(side, { tag: "stored", isAnnounced: true });
     }
   }
 
-  #deliver(way: "toStandby" | "toPrimary"): void {
-    if (this.#words[way] > 0) {
-      this.#words[way] -= 1;
-      this.#follow(way === "toStandby" ? "standby" : "primary", { tag: "peerPointApplied" });
-      this.#words.toPrimary += way === "toStandby" ? 1 : 0; // Its acceptance of the sender role.
+  #deliver(direction: "toStandby" | "toPrimary"): void {
+    if (this.#messages[direction] > 0) {
+      this.#messages[direction] -= 1;
+      this.#follow(direction === "toStandby" ? "standby" : "primary", { tag: "peerPointApplied" });
+      this.#messages.toPrimary += direction === "toStandby" ? 1 : 0; // Its acceptance of the sender role.
     }
   }
 
-  #follow(side: keyof Sides, event: DutyEvent): void {
-    this.sides = { ...this.sides, [side]: followDuty(this.sides[side], event) };
+  #follow(side: keyof Sides, event: SenderRoleEvent): void {
+    this.sides = { ...this.sides, [side]: stepSenderRole(this.sides[side], event) };
   }
 }
 
@@ -69,11 +69,11 @@ test("[sender-election] in every order of points, messages and losses there is a
 });
 
 test("a primary whose peer does not understand it, or never responds, keeps sending", () => {
-  const alone = followDuty(beginDuty("primary"), { tag: "stored", isTold: false });
+  const alone = stepSenderRole(initialSenderRole("primary"), { tag: "stored", isAnnounced: false });
   expect(alone.tag).toBe("sending");
-  const offered = followDuty(alone, { tag: "stored", isTold: true });
-  const unanswered = followDuty(offered, { tag: "timedOut" });
+  const offered = stepSenderRole(alone, { tag: "stored", isAnnounced: true });
+  const unanswered = stepSenderRole(offered, { tag: "timedOut" });
   expect([offered.tag, unanswered.tag]).toEqual(["offering", "sending"]);
-  expect(followDuty(unanswered, { tag: "stored", isTold: true }).tag).toBe("sending");
-  expect(followDuty(unanswered, { tag: "peerPointApplied" }).tag).toBe("idle");
+  expect(stepSenderRole(unanswered, { tag: "stored", isAnnounced: true }).tag).toBe("sending");
+  expect(stepSenderRole(unanswered, { tag: "peerPointApplied" }).tag).toBe("idle");
 });

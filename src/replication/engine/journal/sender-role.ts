@@ -13,36 +13,36 @@
  * each of its points. So a lost or late message leaves no guest without a sender for long: after a timeout the primary continues,
  * and announces its next point. Two senders do no harm, because the vault accepts one at a time.
  */
-export type Duty = {
+export type SenderRole = {
   readonly as: "primary" | "standby";
   readonly tag: "sending" | "offering" | "idle";
   /** The standby has left an offer of this session unanswered: the primary does not stop sending for another one. */
   readonly isUnanswered: boolean;
 };
 
-export type DutyEvent =
-  /** The vault has stored a point from this side. `isTold` is true if the other side was notified. */
-  | { readonly tag: "stored"; readonly isTold: boolean }
+export type SenderRoleEvent =
+  /** The vault has stored a point from this side. `isAnnounced` is true if the other side was notified. */
+  | { readonly tag: "stored"; readonly isAnnounced: boolean }
   /** This side knows what has changed since a point that the other side has announced. */
   | { readonly tag: "peerPointApplied" }
   | { readonly tag: "timedOut" };
 
 /** The role that a side starts with whenever a session begins or ends. */
-export const beginDuty = (as: Duty["as"]): Duty => ({
+export const initialSenderRole = (as: SenderRole["as"]): SenderRole => ({
   as,
   tag: as === "primary" ? "sending" : "idle",
   isUnanswered: false,
 });
 
-export function followDuty(duty: Duty, event: DutyEvent): Duty {
+export function stepSenderRole(role: SenderRole, event: SenderRoleEvent): SenderRole {
   switch (event.tag) {
     case "stored": {
-      const isOffer = duty.as === "primary" && duty.tag === "sending" && event.isTold && !duty.isUnanswered;
-      return isOffer ? { ...duty, tag: "offering" } : duty;
+      const isOffer = role.as === "primary" && role.tag === "sending" && event.isAnnounced && !role.isUnanswered;
+      return isOffer ? { ...role, tag: "offering" } : role;
     }
     case "peerPointApplied":
-      return { ...duty, tag: duty.as === "primary" ? "idle" : "sending", isUnanswered: false };
+      return { ...role, tag: role.as === "primary" ? "idle" : "sending", isUnanswered: false };
     case "timedOut":
-      return duty.tag === "offering" ? { ...duty, tag: "sending", isUnanswered: true } : duty;
+      return role.tag === "offering" ? { ...role, tag: "sending", isUnanswered: true } : role;
   }
 }

@@ -18,11 +18,11 @@ export type SourceDisks = {
 
 export type WrittenRun = { readonly disk: number; readonly offset: number; readonly bytes: number };
 
-/** Calls `note` for each write that the engine missed. Resolves once it sees writes again; with false if some stay unknown. */
-export type LookBack = (note: (run: WrittenRun) => void) => Promise<boolean>;
+/** Calls `mark` for each write that the engine missed. Resolves once it sees writes again; with false if some stay unknown. */
+export type UnseenWriteScan = (mark: (run: WrittenRun) => void) => Promise<boolean>;
 
 /** Returns a name for a QEMU process that no later QEMU will have. */
-export const nameQemu = ({ pid, startTime }: FoundGuest): string => `${pid}/${startTime}`;
+export const qemuIdOf = ({ pid, startTime }: FoundGuest): string => `${pid}/${startTime}`;
 
 /** Whether the marks of an earlier engine cover all changes. While no QEMU has the disks, a restore or fsck may modify them. */
 export function areMarksComplete(found: DiskUse, { disks, writer, writerBefore, standby }: SourceDisks): boolean {

@@ -17,10 +17,10 @@ const LINE_LENGTH_MAX = 4096;
 /** A courier that leaves this much unread is considered hung. */
 const UNREAD_BYTES_MAX = 64 * 1024;
 /** The longest wait for a freeze or for the group that a courier may ask for. */
-const PATIENCE_MS_MAX = 60_000;
+const TIMEOUT_MS_MAX = 60_000;
 const POINT_ID = /^[!-~]{1,256}$/;
 
-export type CourierLine = {
+export type CourierConnection = {
   readonly send: (message: FromSource) => void;
   /** Sends the reason, and ends the connection. With `afterMs` both are delayed by that time, and nothing is sent meanwhile. */
   readonly end: (why: string, afterMs?: number) => void;
@@ -29,8 +29,8 @@ export type CourierLine = {
 export type SourceListenerOptions = {
   readonly runDirectory: string;
   readonly log: Log;
-  readonly onMessage: (line: CourierLine, message: ToSource) => void;
-  readonly onClosed: (line: CourierLine) => void;
+  readonly onMessage: (connection: CourierConnection, message: ToSource) => void;
+  readonly onClosed: (connection: CourierConnection) => void;
 };
 
 export class SourceListener {
@@ -43,7 +43,7 @@ export class SourceListener {
     this.#options = options;
     this.#path = join(options.runDirectory, SOURCE_SOCKET);
     this.#server = createServer((socket) => {
-      this.#take(socket);
+      this.#accept(socket);
     });
     this.#server.on("error", (error) => {
       options.log.error({ error, path: this.#path }, "cannot listen for the DR sender");
@@ -59,34 +59,34 @@ export class SourceListener {
     this.#socket?.destroy();
   }
 
-  #take(socket: Socket): void {
+  #accept(socket: Socket): void {
     this.#socket?.destroy(); // One courier at a time: the newest.
     this.#socket = socket;
-    const line = openLine(socket);
+    const connection = openConnection(socket);
     socket.on("error", () => socket.destroy());
     socket.once("close", () => {
-      this.#options.onClosed(line);
+      this.#options.onClosed(connection);
     });
     const splitter = new LineSplitter();
     socket.on("data", (chunk: Buffer) => {
       const lines = [...splitter.split(chunk)];
       for (const bytes of splitter.pendingBytes > LINE_LENGTH_MAX ? [splitter.pending] : lines) {
-        this.#read(line, bytes.toString("utf8"));
+        this.#read(connection, bytes.toString("utf8"));
       }
     });
   }
 
-  #read(line: CourierLine, text: string): void {
+  #read(connection: CourierConnection, text: string): void {
     const message = text.length > LINE_LENGTH_MAX ? undefined : parseSourceLine(text);
     if (message === undefined) {
-      line.end(`not a message of version ${SOURCE_PORT_VERSION} of source-port.ts: ${text.slice(0, 80)}`);
+      connection.end(`not a message of version ${SOURCE_PORT_VERSION} of source-port.ts: ${text.slice(0, 80)}`);
     } else {
-      this.#options.onMessage(line, message);
+      this.#options.onMessage(connection, message);
     }
   }
 }
 
-function openLine(socket: Socket): CourierLine {
+function openConnection(socket: Socket): CourierConnection {
   let isEnding = false;
   const write = (message: FromSource): void => {
     if (socket.writableLength > UNREAD_BYTES_MAX) {
@@ -102,15 +102,15 @@ function openLine(socket: Socket): CourierLine {
       }
     },
     end: (why, afterMs) => {
-      const sayOver = (): void => {
+      const sendEnd = (): void => {
         write({ tag: "over", why });
         socket.end();
       };
       isEnding = true;
       if (afterMs === undefined) {
-        sayOver();
+        sendEnd();
       } else {
-        setTimeout(sayOver, afterMs).unref();
+        setTimeout(sendEnd, afterMs).unref();
       }
     },
   };
@@ -127,10 +127,10 @@ export function parseSourceLine(text: string): ToSource | undefined {
   if (tag === "begin" && version === SOURCE_PORT_VERSION && isPointOrNull(newestPoint)) {
     return { tag, version, newestPoint };
   }
-  return parsePieceResult(message) ?? parseCut(message) ?? parseMemoryWord(message) ?? parseDiffering(message);
+  return parseSegmentResult(message) ?? parseCut(message) ?? parseMemoryMessage(message) ?? parseDiffering(message);
 }
 
-function parsePieceResult({ tag, piece, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
+function parseSegmentResult({ tag, piece, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
   if (tag === "logSent" && isIndex(piece)) {
     return { tag, piece };
   }
@@ -146,20 +146,20 @@ function parseDiffering({ tag, disk, granules, repair }: Readonly<Record<string,
 function parseCut(message: Readonly<Record<string, unknown>>): ToSource | undefined {
   const { tag, frozenWithinMs, togetherWithinMs, memorySince } = message;
   const isMemory = memorySince === undefined || isPointOrNull(memorySince);
-  return tag === "cut" && isPatience(frozenWithinMs) && isPatience(togetherWithinMs) && isMemory
+  return tag === "cut" && isTimeout(frozenWithinMs) && isTimeout(togetherWithinMs) && isMemory
     ? { tag, frozenWithinMs, togetherWithinMs, memorySince }
     : undefined;
 }
 
-function parseMemoryWord({ tag, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
+function parseMemoryMessage({ tag, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
   if (tag === "memoryRead") {
     return { tag };
   }
   return tag === "memoryKept" && isPointOrNull(point) ? { tag, point } : undefined;
 }
 
-const isPatience = (value: unknown): value is number | undefined =>
-  value === undefined || (typeof value === "number" && value > 0 && value <= PATIENCE_MS_MAX);
+const isTimeout = (value: unknown): value is number | undefined =>
+  value === undefined || (typeof value === "number" && value > 0 && value <= TIMEOUT_MS_MAX);
 
 const isIndex = (value: unknown): value is number =>
   typeof value === "number" && Number.isSafeInteger(value) && value >= 0;

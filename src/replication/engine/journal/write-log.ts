@@ -11,7 +11,7 @@ import { type FileHandle, mkdir, open, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type FrameParts } from "../../core/frames.ts";
-import { type SourcePiece } from "../../core/journal/source-port.ts";
+import { type SourceSegment } from "../../core/journal/source-port.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 
 export type WriteLogLimits = {
@@ -22,14 +22,14 @@ export type WriteLogLimits = {
   /** The limit of frames buffered in memory. */
   readonly waitingBytesMax: number;
   /** Time for which the end of a segment waits for pending writes before the log is aborted. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
 };
 
 export const WRITE_LOG_LIMITS: WriteLogLimits = {
   bytesMax: 1024 * 1024 * 1024,
   shareMax: 0.1,
   waitingBytesMax: 32 * 1024 * 1024,
-  patienceMs: 5_000,
+  timeoutMs: 5_000,
 };
 
 /** The most buffers that one system call takes. */
@@ -62,14 +62,14 @@ export class WriteLog {
   }
 
   /** Begins the log of a segment. */
-  begin(): PieceLog {
+  begin(): SegmentLog {
     void this.request(async () => {
       const { bavail, bsize } = await statfs(this.#directory);
       const { bytesMax, shareMax } = this.limits;
       this.#bytesMax = Math.min(bytesMax, (bavail * bsize + this.#bytes) * shareMax);
     });
     this.#count += 1;
-    return new PieceLog(join(this.#directory, `${this.#count}.log`), this);
+    return new SegmentLog(join(this.#directory, `${this.#count}.log`), this);
   }
 
   /** Runs file operations one after the other. Resolves with undefined if this one failed. */
@@ -88,12 +88,12 @@ export class WriteLog {
   }
 
   /** Counts `bytes` against the capacity, or releases them if negative. Returns false if the limit is exceeded. */
-  take(bytes: number): boolean {
+  reserve(bytes: number): boolean {
     this.#bytes += bytes;
     return this.#bytes <= this.#bytesMax;
   }
 
-  noteBroken(why: string): void {
+  reportAborted(why: string): void {
     this.#log.warn({ why }, "the write log for recovery points was aborted: blocks are copied from the disks instead");
   }
 
@@ -104,9 +104,9 @@ export class WriteLog {
 }
 
 /** The log of one segment. */
-export class PieceLog {
+export class SegmentLog {
   readonly #path: string;
-  readonly #room: WriteLog;
+  readonly #parent: WriteLog;
   #file: FileHandle | undefined;
   #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
@@ -114,9 +114,9 @@ export class PieceLog {
   #writing: Promise<void> | undefined;
   #isBroken = false;
 
-  constructor(path: string, room: WriteLog) {
+  constructor(path: string, parent: WriteLog) {
     this.#path = path;
-    this.#room = room;
+    this.#parent = parent;
   }
 
   /** True if the log was aborted, so that the segment has to be copied from the disks. */
@@ -137,24 +137,24 @@ export class PieceLog {
     this.#waiting.push(...parts);
     this.#waitingBytes += bytes;
     this.#bytes += bytes;
-    if (!this.#room.take(bytes)) {
-      this.#break("it is at its limit");
-    } else if (this.#waitingBytes > this.#room.limits.waitingBytesMax) {
-      this.#break("its disk is too slow");
+    if (!this.#parent.reserve(bytes)) {
+      this.#abort("it is at its limit");
+    } else if (this.#waitingBytes > this.#parent.limits.waitingBytesMax) {
+      this.#abort("its disk is too slow");
     } else {
       this.#writing ??= this.#writeAll();
     }
   }
 
   /** Resolves with the file when all is in it, null when there was nothing; undefined when it is broken. */
-  async end(): Promise<SourcePiece["log"] | undefined> {
+  async end(): Promise<SourceSegment["log"] | undefined> {
     if (this.#writing !== undefined) {
-      const patience = new AbortController();
-      const late = sleep(this.#room.limits.patienceMs, "late", { signal: patience.signal }).catch(() => undefined);
+      const timeout = new AbortController();
+      const late = sleep(this.#parent.limits.timeoutMs, "late", { signal: timeout.signal }).catch(() => undefined);
       if ((await Promise.race([this.#writing, late])) === "late") {
-        this.#break("its disk is too slow");
+        this.#abort("its disk is too slow");
       }
-      patience.abort();
+      timeout.abort();
     }
     return this.#isBroken ? undefined : this.#bytes === 0 ? null : { path: this.#path, bytes: this.#bytes };
   }
@@ -162,18 +162,18 @@ export class PieceLog {
   remove(): void {
     this.#isBroken = true;
     this.#waiting = [];
-    this.#room.take(-this.#bytes);
+    this.#parent.reserve(-this.#bytes);
     this.#bytes = 0;
-    void this.#room.request(async () => {
+    void this.#parent.request(async () => {
       await this.#file?.close();
       this.#file = undefined;
       await rm(this.#path, { force: true });
     });
   }
 
-  #break(why: string): void {
+  #abort(why: string): void {
     if (!this.#isBroken) {
-      this.#room.noteBroken(why);
+      this.#parent.reportAborted(why);
       this.remove();
     }
   }
@@ -181,10 +181,10 @@ export class PieceLog {
   async #writeAll(): Promise<void> {
     for (let batch = this.#takeBatch(); batch.length > 0; batch = this.#takeBatch()) {
       const bytes = batch.reduce((sum, part) => sum + part.byteLength, 0);
-      const isWritten = await this.#room.request(() => this.#append(batch, bytes));
+      const isWritten = await this.#parent.request(() => this.#append(batch, bytes));
       this.#waitingBytes -= bytes;
       if (isWritten !== true) {
-        this.#break("its disk failed");
+        this.#abort("its disk failed");
       }
     }
     this.#writing = undefined;

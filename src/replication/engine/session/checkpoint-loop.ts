@@ -2,7 +2,7 @@
  * Checkpoint loop of a primary's session (replication.ts): schedules each checkpoint, captures it while the guest is stopped, ships
  * it while the guest runs, and tracks it until the standby acknowledges it.
  */
-import { type CheckpointContract } from "../../core/assignment.ts";
+import { type CheckpointLimits } from "../../core/assignment.ts";
 import { type PageRuns, type PageSet } from "../../../platform/memory/page-runs.ts";
 import { PreciseTimer } from "../../../platform/memory/precise-timer.ts";
 import { type Checkpointer, readLastSection } from "../../../platform/qemu/device-state.ts";
@@ -13,7 +13,7 @@ import { EpochSlots, type Slot } from "./epoch-slots.ts";
 import { slowdownMaxOf, planEpochPagesMax } from "./convergence.ts";
 import { CopyAhead } from "./copy-ahead.ts";
 import { EpochThrottle } from "./epoch-throttle.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import { type FrameSender } from "./frame-sender.ts";
 import { type GuestThrottle } from "./guest-throttle.ts";
 import { type Guest } from "../guest/guest.ts";
@@ -25,15 +25,15 @@ import { CheckpointPages } from "./checkpoint-pages.ts";
 const EPOCHS_IN_FLIGHT = 3;
 const CAPTURE_FAILURES_MAX = 3;
 /** A stop that takes longer is assumed to be waiting for a hung disk; see primary-stall.ts. */
-const STOP_PATIENCE_MS = 5_000;
+const STOP_TIMEOUT_MS = 5_000;
 /** Retry delay while another stop of the guest is in progress. */
 const BUSY_CHECKPOINT_MS = 2;
 const DUE_NOW_MS = 0.05;
 /** A guest that fell idle before its gap was over is checkpointed this much later at most. */
-const BUSY_LOOK_MS = 0.5;
+const BUSY_POLL_MS = 0.5;
 /** A guest with one client falls idle this soon after its reply. */
-const LOOK_CLOSELY_MS = 0.5;
-const CLOSE_LOOK_MS = 0.1;
+const FAST_POLL_WINDOW_MS = 0.5;
+const FAST_POLL_MS = 0.1;
 
 type Epoch = CapturedEpoch & {
   readonly outputPosition: number;
@@ -52,20 +52,20 @@ export type CheckpointEvents = {
    * Checks that the guest's devices are unchanged since the engine attached. Called when a checkpoint suggests a
    * change; if there is one, that checkpoint is not shipped, because the standby could not load it.
    */
-  readonly keepsDevices: () => Promise<boolean>;
+  readonly verifyDevices: () => Promise<boolean>;
 };
 
 type CheckpointLoopOptions = {
   readonly session: string;
   readonly guest: Guest;
-  readonly lacking: PageSet;
-  readonly figures: Figures;
+  readonly missingPages: PageSet;
+  readonly stats: CheckpointMeter;
   readonly events: CheckpointEvents;
   readonly log: Log;
   readonly sender: FrameSender;
   readonly shipper: EpochShipper;
   readonly throttle: GuestThrottle;
-  readonly contract: () => CheckpointContract;
+  readonly contract: () => CheckpointLimits;
   readonly verification: () => Verification | undefined;
   /** The copy rate in pages, as measured by the first copy. */
   readonly copiesPerMs: () => number;
@@ -84,19 +84,19 @@ const codeOf = (error: unknown): string | undefined =>
 export class CheckpointLoop {
   readonly #options: CheckpointLoopOptions;
   readonly #guest: Guest;
-  readonly #figures: Figures;
-  readonly #lacking: PageSet;
+  readonly #stats: CheckpointMeter;
+  readonly #missingPages: PageSet;
   readonly #pages: CheckpointPages;
   readonly #slots = new EpochSlots();
   readonly #inFlight: Epoch[] = [];
   readonly #sender: FrameSender;
-  readonly #epochBrake: EpochThrottle;
+  readonly #epochThrottle: EpochThrottle;
   #pacing: PacingState;
   #isCapturing = false;
   #captureDone: Promise<void> = Promise.resolve();
   #isRunningEpochs = false;
-  #finalWanted = false;
-  #isStoppedForGood = false;
+  #isFinalRequested = false;
+  #isFinalStop = false;
   /** The pages of the current epoch that are sent ahead of its stop. */
   #ahead: CopyAhead | undefined;
   #isCopyingAhead = false;
@@ -113,17 +113,17 @@ export class CheckpointLoop {
    */
   #lastSection: number | undefined;
   #mappingsCount: number | undefined;
-  #isHurried = false;
+  #isExpedited = false;
 
   constructor(options: CheckpointLoopOptions) {
     this.#options = options;
     this.#guest = options.guest;
-    this.#lacking = options.lacking;
-    this.#figures = options.figures;
+    this.#missingPages = options.missingPages;
+    this.#stats = options.stats;
     this.#sender = options.sender;
-    this.#pages = new CheckpointPages(options.guest, options.lacking, options.figures);
+    this.#pages = new CheckpointPages(options.guest, options.missingPages, options.stats);
     this.#pacing = startPacing(options.contract());
-    this.#epochBrake = new EpochThrottle(options.throttle, () => slowdownMaxOf(options.contract()));
+    this.#epochThrottle = new EpochThrottle(options.throttle, () => slowdownMaxOf(options.contract()));
   }
 
   get isCapturing(): boolean {
@@ -141,25 +141,25 @@ export class CheckpointLoop {
 
   start(sendsPerMs: number): void {
     this.#isRunningEpochs = true;
-    this.#noteResumed(monotonicMs());
-    this.#epochBrake.begin(sendsPerMs);
+    this.#recordResumed(monotonicMs());
+    this.#epochThrottle.begin(sendsPerMs);
     this.#guest.shim.gate.onOutput(() => {
       this.schedule();
     });
-    this.#slots.expect(this.#lacking.size());
+    this.#slots.expect(this.#missingPages.size());
     this.#capture();
   }
 
   captureFinal(): void {
-    this.#finalWanted = true;
-    this.#sender.hurry();
-    this.#options.throttle.hold(0);
+    this.#isFinalRequested = true;
+    this.#sender.expedite();
+    this.#options.throttle.setSlowdown(0);
     this.schedule();
   }
 
   /** Takes the next checkpoint as soon as possible. */
-  hurry(): void {
-    this.#isHurried = true;
+  expedite(): void {
+    this.#isExpedited = true;
     this.schedule();
   }
 
@@ -179,24 +179,24 @@ export class CheckpointLoop {
     const since = { startedAtMs: this.#startedAtMs, resumedAtMs: this.#resumedAtMs, outputSinceMs };
     const moment = { ...since, isBusy, linkFreeAtMs: this.#sender.freeAtMs };
     const dueMs =
-      this.#finalWanted || this.#isHurried ? 0 : planCapture(this.#pacing, moment, this.#options.contract()) - nowMs;
+      this.#isFinalRequested || this.#isExpedited ? 0 : planCapture(this.#pacing, moment, this.#options.contract()) - nowMs;
     if (dueMs < DUE_NOW_MS) {
       this.#timer.disarm();
       this.#capture();
     } else {
-      const lookMs = isBusy && nowMs - outputSinceMs < LOOK_CLOSELY_MS ? CLOSE_LOOK_MS : BUSY_LOOK_MS;
-      this.#timer.arm(isBusy ? Math.min(dueMs, lookMs) : dueMs);
+      const pollMs = isBusy && nowMs - outputSinceMs < FAST_POLL_WINDOW_MS ? FAST_POLL_MS : BUSY_POLL_MS;
+      this.#timer.arm(isBusy ? Math.min(dueMs, pollMs) : dueMs);
     }
   }
 
   #mayCapture(): boolean {
     const isBusy = this.#isCapturing || this.#isCopyingAhead;
-    if (this.#options.hasEnded() || !this.#isRunningEpochs || isBusy || this.#isStoppedForGood) {
+    if (this.#options.hasEnded() || !this.#isRunningEpochs || isBusy || this.#isFinalStop) {
       return false;
     }
     // While an epoch is sent in chunks, another one would only repeat its pages.
-    const isOneEnough = this.#throttled || (this.#sender.share !== undefined && this.#options.shipper.isUnderWay);
-    return this.#finalWanted || this.#inFlight.length < (isOneEnough ? 1 : EPOCHS_IN_FLIGHT);
+    const isLimitedToOne = this.#throttled || (this.#sender.share !== undefined && this.#options.shipper.isSending);
+    return this.#isFinalRequested || this.#inFlight.length < (isLimitedToOne ? 1 : EPOCHS_IN_FLIGHT);
   }
 
   #capture(): void {
@@ -214,17 +214,17 @@ export class CheckpointLoop {
   async #takeCheckpoint(checkpointer: Checkpointer): Promise<void> {
     this.#isCapturing = true;
     this.#sender.wakeWrites();
-    const final = this.#finalWanted;
+    const final = this.#isFinalRequested;
     const startedAtMs = monotonicMs();
     const intervalMs = startedAtMs - this.#startedAtMs;
     this.#startedAtMs = startedAtMs;
-    const slot = this.#slots.take();
+    const slot = this.#slots.acquire();
     const copied: Epoch[] = [];
     try {
       if (final) {
-        this.#options.throttle.hold(0);
+        this.#options.throttle.setSlowdown(0);
         await this.#guest.pause.begin();
-        this.#isStoppedForGood = true;
+        this.#isFinalStop = true;
       }
       this.#guest.shim.setQuiet(true);
       const { stateBytes, phases } = await checkpointer.capture(
@@ -232,22 +232,22 @@ export class CheckpointLoop {
           copied.push(...this.#copyOut(slot, final));
         },
         slot.state,
-        { timeoutMs: STOP_PATIENCE_MS },
+        { timeoutMs: STOP_TIMEOUT_MS },
       );
       this.#guest.shim.setQuiet(false);
       const [captured] = copied;
-      this.#noteResumed(monotonicMs() - phases.answerMs);
+      this.#recordResumed(monotonicMs() - phases.answerMs);
       this.#failures = 0;
       if (captured === undefined) {
         this.#isCapturing = false;
-        this.#slots.giveBack(slot);
+        this.#slots.release(slot);
         this.#aheadDone = this.#copyAhead().catch((error: unknown) => {
-          this.#whenCopyAheadFailed(error);
+          this.#onCopyAheadFailed(error);
         });
         return;
       }
-      this.#notePhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
-      if (this.#mayHaveOtherDevices(slot.state, stateBytes) && !(await this.#options.events.keepsDevices())) {
+      this.#recordPhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
+      if (this.#mayHaveOtherDevices(slot.state, stateBytes) && !(await this.#options.events.verifyDevices())) {
         throw new Error("the VM's devices have changed");
       }
       this.#isCapturing = false;
@@ -256,7 +256,7 @@ export class CheckpointLoop {
     } catch (error) {
       this.#guest.shim.setQuiet(false);
       this.#isCapturing = false;
-      this.#whenCaptureFailed(error, slot, copied[0]);
+      this.#onCaptureFailed(error, slot, copied[0]);
     }
   }
 
@@ -270,9 +270,9 @@ export class CheckpointLoop {
     return !isSame;
   }
 
-  #noteResumed(atMs: number): void {
+  #recordResumed(atMs: number): void {
     this.#resumedAtMs = atMs;
-    this.#epochBrake.noteResumed(atMs);
+    this.#epochThrottle.recordResumed(atMs);
   }
 
   /** Most of an epoch that would take too long to copy in its pause goes out while the guest runs; then it is captured again. */
@@ -282,12 +282,12 @@ export class CheckpointLoop {
     }
     const memory = copyWhileRunning(this.#guest.memory);
     const slowdownMax = (): number => slowdownMaxOf(this.#options.contract());
-    const parts = { memory, sender: this.#sender, lacking: this.#lacking, guest: this.#options.throttle, slowdownMax };
+    const parts = { memory, sender: this.#sender, missingPages: this.#missingPages, guest: this.#options.throttle, slowdownMax };
     this.#ahead ??= new CopyAhead({
       epoch: this.#options.epoch(),
       ...parts,
       onSent: (runs, data) => {
-        this.#options.verification()?.notePages(runs, data);
+        this.#options.verification()?.recordPages(runs, data);
       },
     });
     this.#isCopyingAhead = true;
@@ -295,7 +295,7 @@ export class CheckpointLoop {
     const { isCopied, isStopped } = await this.#ahead.run();
     this.#isCopyingAhead = false;
     if (isCopied) {
-      this.#slots.expect(this.#lacking.size());
+      this.#slots.expect(this.#missingPages.size());
       this.#capture();
     } else if (!isStopped) {
       this.#options.log.warn({ session: this.#options.session }, "the VM writes faster than the standby can receive");
@@ -324,13 +324,13 @@ export class CheckpointLoop {
     const { outputSinceMs } = shim.gate;
     const outputPosition = shim.gate.position();
     if (!final) {
-      this.#epochBrake.noteCaptured(runs.pageCount, stoppedAtMs);
+      this.#epochThrottle.recordCaptured(runs.pageCount, stoppedAtMs);
     }
     const ahead = this.#ahead;
     this.#ahead = undefined;
     const epoch = this.#options.epoch();
-    this.#isHurried = false;
-    this.#options.verification()?.whenStopped(epoch);
+    this.#isExpedited = false;
+    this.#options.verification()?.onStopped(epoch);
     const { diskRecords, bytes } = this.#options.nextEpoch();
     const diskBytes = bytes + (ahead?.bytes ?? 0);
     const output = { outputPosition, outputSinceMs };
@@ -347,14 +347,14 @@ export class CheckpointLoop {
 
   #ship(epoch: Epoch, stateBytes: number, final: boolean): void {
     if (this.#options.hasEnded()) {
-      this.#lacking.add(epoch.runs);
-      epoch.ahead?.giveBack();
+      this.#missingPages.add(epoch.runs);
+      epoch.ahead?.abort();
       return;
     }
     this.#inFlight.push(epoch);
     this.#slots.expect(epoch.runs.pageCount);
-    this.#figures.addCheckpoint(epoch.runs.pageCount, monotonicMs());
-    this.#options.verification()?.whenCaptured(epoch.epoch, epoch.runs, epoch.slot.pages);
+    this.#stats.addCheckpoint(epoch.runs.pageCount, monotonicMs());
+    this.#options.verification()?.onCaptured(epoch.epoch, epoch.runs, epoch.slot.pages);
     this.#options.shipper.ship(epoch, stateBytes);
     this.#options.events.onCaptured(epoch.epoch, final);
   }
@@ -366,19 +366,19 @@ export class CheckpointLoop {
     while ((this.#inFlight[0]?.epoch ?? Infinity) <= throughEpoch) {
       last = this.#inFlight.shift();
       if (last !== undefined) {
-        this.#slots.giveBack(last.slot);
-        this.#noteRelease(last, releasedAtMs);
+        this.#slots.release(last.slot);
+        this.#recordRelease(last, releasedAtMs);
       }
     }
     return last?.outputPosition;
   }
 
-  #noteRelease(epoch: Epoch, nowMs: number): void {
-    this.#figures.addPhase("acknowledge", nowMs - epoch.capturedAtMs);
+  #recordRelease(epoch: Epoch, nowMs: number): void {
+    this.#stats.addPhase("acknowledge", nowMs - epoch.capturedAtMs);
     if (epoch.outputSinceMs !== undefined) {
-      this.#figures.addLatency(nowMs - epoch.outputSinceMs);
+      this.#stats.addLatency(nowMs - epoch.outputSinceMs);
     }
-    this.#epochBrake.noteAcknowledged(epoch.runs.pageCount, epoch.capturedAtMs, nowMs);
+    this.#epochThrottle.recordAcknowledged(epoch.runs.pageCount, epoch.capturedAtMs, nowMs);
     this.#decideThrottle();
   }
 
@@ -387,7 +387,7 @@ export class CheckpointLoop {
    * latency that is still too high is only reported.
    */
   #decideThrottle(): void {
-    const { recentAddedLatency } = this.#figures;
+    const { recentAddedLatency } = this.#stats;
     if (recentAddedLatency.count % 32 === 0) {
       this.#throttled = recentAddedLatency.quantile(0.9) > this.#options.contract().maxAddedLatencyMs;
     }
@@ -403,24 +403,24 @@ export class CheckpointLoop {
     this.#timer.close();
   }
 
-  /** Returns the pages of all epochs after `acked` to `lacking`, for the next session. */
+  /** Returns the pages of all epochs after `acked` to `missingPages`, for the next session. */
   discardAfter(acked: number): void {
     for (const { epoch, runs, ahead } of this.#inFlight) {
       if (epoch > acked) {
-        this.#lacking.add(runs);
-        ahead?.giveBack();
+        this.#missingPages.add(runs);
+        ahead?.abort();
       }
     }
-    this.#ahead?.giveBack();
+    this.#ahead?.abort();
     this.#inFlight.length = 0;
   }
 
-  #whenCaptureFailed(error: unknown, slot: Slot, copied: Epoch | undefined): void {
-    this.#slots.giveBack(slot);
+  #onCaptureFailed(error: unknown, slot: Slot, copied: Epoch | undefined): void {
+    this.#slots.release(slot);
     if (copied !== undefined) {
       // Its disk writes are in the stream under an epoch that will never complete, so a new session is needed.
-      this.#lacking.add(copied.runs);
-      copied.ahead?.giveBack();
+      this.#missingPages.add(copied.runs);
+      copied.ahead?.abort();
       this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed after memory was copied");
       this.#options.events.onBroken();
       return;
@@ -432,21 +432,21 @@ export class CheckpointLoop {
       }, BUSY_CHECKPOINT_MS);
       return;
     }
-    this.#whenStopFailed(error);
+    this.#onStopFailed(error);
   }
 
   /** Another try would copy all that is left in one pause, so a new session copies it beside the running guest. */
-  #whenCopyAheadFailed(error: unknown): void {
+  #onCopyAheadFailed(error: unknown): void {
     this.#isCopyingAhead = false;
     if (codeOf(error) === "StopTimedOut") {
-      this.#whenStopFailed(error);
+      this.#onStopFailed(error);
       return;
     }
     this.#options.log.warn({ error, session: this.#options.session }, "a copy ahead of a checkpoint failed");
     this.#options.events.onBroken();
   }
 
-  #whenStopFailed(error: unknown): void {
+  #onStopFailed(error: unknown): void {
     this.#failures += 1;
     this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed");
     const isBlocked = codeOf(error) === "StopTimedOut";
@@ -457,18 +457,18 @@ export class CheckpointLoop {
       );
       return;
     }
-    this.#noteResumed(monotonicMs());
+    this.#recordResumed(monotonicMs());
     this.schedule();
   }
 
-  #notePhases(
+  #recordPhases(
     phases: { readonly stopMs: number; readonly saveMs: number; readonly pauseMs: number },
     epoch: Epoch,
     seen: { readonly intervalMs: number; readonly packetCount: number },
   ): void {
-    this.#figures.addPhase("pause", phases.pauseMs);
-    this.#figures.addPhase("stop", phases.stopMs);
-    this.#figures.addPhase("deviceState", phases.saveMs);
+    this.#stats.addPhase("pause", phases.pauseMs);
+    this.#stats.addPhase("stop", phases.stopMs);
+    this.#stats.addPhase("deviceState", phases.saveMs);
     const sample = { pauseMs: phases.pauseMs, pageCount: epoch.runs.pageCount, ...seen };
     this.#pacing = observeEpoch(this.#pacing, sample, this.#options.contract());
   }

@@ -2,27 +2,27 @@
 import { PageRuns, type PageSet, union } from "../../../platform/memory/page-runs.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { reservePages, type Slot } from "./epoch-slots.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import { type Guest } from "../guest/guest.ts";
 
 export class CheckpointPages {
   readonly #guest: Guest;
-  readonly #figures: Figures;
-  readonly #lacking: PageSet;
+  readonly #stats: CheckpointMeter;
+  readonly #missingPages: PageSet;
   readonly #scanned = new PageRuns();
   readonly #merged = new PageRuns();
-  /** Whether `lacking` may hold pages; what is added to it later is for the next session. */
-  #isLacking = true;
+  /** Whether `missingPages` may hold pages; what is added to it later is for the next session. */
+  #hasMissing = true;
 
-  constructor(guest: Guest, lacking: PageSet, figures: Figures) {
+  constructor(guest: Guest, missingPages: PageSet, stats: CheckpointMeter) {
     this.#guest = guest;
-    this.#lacking = lacking;
-    this.#figures = figures;
+    this.#missingPages = missingPages;
+    this.#stats = stats;
   }
 
   /**
    * Copies the written pages into the slot; undefined if they are too many. Pages that are not copied go back to
-   * `lacking`, because a scan does not find them again.
+   * `missingPages`, because a scan does not find them again.
    */
   copy(slot: Slot, pagesMax: number): PageRuns | undefined {
     const { memory } = this.#guest;
@@ -31,7 +31,7 @@ export class CheckpointPages {
     runs.add(0, memory.pageCount);
     try {
       memory.scan(this.#scanned, "stopped");
-      this.#takeLacking(runs);
+      this.#mergeMissing(runs);
       if (runs.pageCount > pagesMax) {
         this.requeue(runs);
         return undefined;
@@ -39,8 +39,8 @@ export class CheckpointPages {
       const scannedMs = monotonicMs();
       reservePages(slot, runs.pageCount);
       memory.read(runs, slot.pages);
-      this.#figures.addPhase("scan", scannedMs - startedMs);
-      this.#figures.addPhase("copy", monotonicMs() - scannedMs);
+      this.#stats.addPhase("scan", scannedMs - startedMs);
+      this.#stats.addPhase("copy", monotonicMs() - scannedMs);
       return runs;
     } catch (error) {
       this.requeue(runs);
@@ -50,19 +50,19 @@ export class CheckpointPages {
 
   /** Adds pages to the next checkpoint. */
   requeue(runs: PageRuns): void {
-    this.#lacking.add(runs);
-    this.#isLacking = true;
+    this.#missingPages.add(runs);
+    this.#hasMissing = true;
   }
 
   /** Collects the epoch's pages: those just scanned, and those left by an earlier attempt. */
-  #takeLacking(runs: PageRuns): void {
-    if (!this.#isLacking) {
+  #mergeMissing(runs: PageRuns): void {
+    if (!this.#hasMissing) {
       runs.copyFrom(this.#scanned);
       return;
     }
-    this.#isLacking = false;
-    this.#lacking.toRuns(this.#merged);
+    this.#hasMissing = false;
+    this.#missingPages.toRuns(this.#merged);
     union(this.#scanned, this.#merged, runs);
-    this.#lacking.clear();
+    this.#missingPages.clear();
   }
 }

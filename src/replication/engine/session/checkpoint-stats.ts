@@ -1,7 +1,7 @@
 /** Checkpoint statistics of an engine, in fixed-size windows so that their cost is bounded. */
 import { SampleWindow } from "../../../platform/telemetry/sample-window.ts";
 import { type RecordSample } from "./sample-log.ts";
-import { type CheckpointFigures, type CheckpointPhase, type DurationFigures } from "../../core/assignment.ts";
+import { type CheckpointStats, type CheckpointPhase, type DurationStats } from "../../core/assignment.ts";
 import { type EngineTotals, type TimeTotal } from "../../core/engine-totals.ts";
 
 const PHASES: readonly CheckpointPhase[] = [
@@ -20,7 +20,7 @@ const WINDOW = 2048;
 /** The rate is counted over this time. */
 const RATE_WINDOW_MS = 2_000;
 
-export class Figures {
+export class CheckpointMeter {
   readonly #phases = new Map<CheckpointPhase, SampleWindow>(PHASES.map((phase) => [phase, new SampleWindow(WINDOW)]));
   readonly #dirtyPages = new SampleWindow(WINDOW);
   readonly #addedLatency = new SampleWindow(WINDOW);
@@ -49,7 +49,7 @@ export class Figures {
     this.#dirtyPages.add(pageCount);
     this.#record?.("dirtyPages", pageCount);
     this.#recent.push(nowMs);
-    this.#forget(nowMs);
+    this.#pruneRecent(nowMs);
   }
 
   addLatency(ms: number): void {
@@ -58,13 +58,13 @@ export class Figures {
     this.recentAddedLatency.add(ms);
   }
 
-  addedLatency(): DurationFigures {
+  addedLatency(): DurationStats {
     return durations(this.#addedLatency);
   }
 
-  checkpoint(nowMs: number): CheckpointFigures {
-    this.#forget(nowMs);
-    const dirty = this.#dirtyPages.figures();
+  checkpoint(nowMs: number): CheckpointStats {
+    this.#pruneRecent(nowMs);
+    const dirty = this.#dirtyPages.stats();
     return {
       count: this.#count,
       perSecond: (this.#recent.length * 1000) / RATE_WINDOW_MS,
@@ -96,7 +96,7 @@ export class Figures {
     };
   }
 
-  #forget(nowMs: number): void {
+  #pruneRecent(nowMs: number): void {
     let old = 0;
     while (old < this.#recent.length && (this.#recent[old] ?? nowMs) < nowMs - RATE_WINDOW_MS) {
       old += 1;
@@ -109,7 +109,7 @@ export class Figures {
 
 const totalOf = ({ count, sum }: SampleWindow): TimeTotal => ({ count, ms: sum });
 
-function durations(window: SampleWindow): DurationFigures {
-  const { p50, p99, max, sum, count } = window.figures();
+function durations(window: SampleWindow): DurationStats {
+  const { p50, p99, max, sum, count } = window.stats();
   return { p50Ms: p50, p99Ms: p99, maxMs: max, sumMs: sum, count };
 }

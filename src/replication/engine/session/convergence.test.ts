@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { observeSends, planEpochHold, planRest, planRound, type Round } from "./convergence.ts";
+import { observeSends, planEpochSlowdown, planRemainder, planRound, type Round } from "./convergence.ts";
 
 /** 110 MiB/s, with up to 10,000 pages per epoch. */
 const round: Round = {
@@ -7,12 +7,12 @@ const round: Round = {
   sendsPerMs: 28,
   leftPages: 50_000,
   beforePages: Infinity,
-  rest: { wantedPages: 10_000, pagesMax: 10_000 },
+  remainder: { targetPages: 10_000, pagesMax: 10_000 },
   slowdown: 0,
   slowdownMax: 0.5,
 };
 
-const stuck = { beforePages: 9_000, slowdown: 0.5, rest: { wantedPages: 6_000, pagesMax: 10_000 } };
+const stuck = { beforePages: 9_000, slowdown: 0.5, remainder: { targetPages: 6_000, pagesMax: 10_000 } };
 
 describe("after a round", () => {
   test.each<[string, Partial<Round>, ReturnType<typeof planRound>]>([
@@ -35,18 +35,18 @@ describe("after a round", () => {
   });
 
   test("a switchover accepts a longer pause rather than never finishing", () => {
-    const rest = { wantedPages: 1_700, pagesMax: 10_000 };
-    expect(planRound({ ...round, rest, leftPages: 9_000, beforePages: 9_000, slowdown: 0.5 })).toEqual({
+    const remainder = { targetPages: 1_700, pagesMax: 10_000 };
+    expect(planRound({ ...round, remainder, leftPages: 9_000, beforePages: 9_000, slowdown: 0.5 })).toEqual({
       tag: "finish",
     });
   });
 });
 
 test("the remainder limit depends on the copy rate, and on the send rate if the guest waits for the transfer", () => {
-  expect(planRest({ copiesPerMs: 250, sendsPerMs: 28 }, "protect")).toEqual({ wantedPages: 10_000, pagesMax: 17_500 });
-  expect(planRest({ copiesPerMs: 250, sendsPerMs: 28 }, "move")).toEqual({ wantedPages: 1_680, pagesMax: 50_000 });
-  expect(planRest({ copiesPerMs: 250, sendsPerMs: 28 }, "epoch")).toEqual({ wantedPages: 10_000, pagesMax: 50_000 });
-  expect(planRest({ copiesPerMs: 1, sendsPerMs: 1 }, "move")).toEqual({ wantedPages: 1_024, pagesMax: 1_024 });
+  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "protect")).toEqual({ targetPages: 10_000, pagesMax: 17_500 });
+  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "move")).toEqual({ targetPages: 1_680, pagesMax: 50_000 });
+  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "epoch")).toEqual({ targetPages: 10_000, pagesMax: 50_000 });
+  expect(planRemainder({ copiesPerMs: 1, sendsPerMs: 1 }, "move")).toEqual({ targetPages: 1_024, pagesMax: 1_024 });
 });
 
 describe("a guest whose epochs go to a standby that takes 20 pages a millisecond", () => {
@@ -54,19 +54,19 @@ describe("a guest whose epochs go to a standby that takes 20 pages a millisecond
   const large = { pageCount: 20_000, ranMs: 200 };
 
   test("is not throttled as long as they are small, however fast it writes", () => {
-    expect(planEpochHold(free, { pageCount: 4_000, ranMs: 10 }, 0.9)).toBe(0);
+    expect(planEpochSlowdown(free, { pageCount: 4_000, ranMs: 10 }, 0.9)).toBe(0);
   });
 
   test("is throttled when they are large and it writes more than that, within its limit", () => {
-    expect(planEpochHold(free, large, 0.95)).toBeCloseTo(0.88);
-    expect(planEpochHold(free, large, 0.5)).toBe(0.5);
-    expect(planEpochHold(free, { pageCount: 10_000, ranMs: 1_000 }, 0.5)).toBe(0);
+    expect(planEpochSlowdown(free, large, 0.95)).toBeCloseTo(0.88);
+    expect(planEpochSlowdown(free, large, 0.5)).toBe(0.5);
+    expect(planEpochSlowdown(free, { pageCount: 10_000, ranMs: 1_000 }, 0.5)).toBe(0);
   });
 
   test("stays throttled while it writes as much, and is released when it writes less", () => {
     const held = { ...free, slowdown: 0.88 };
-    expect(planEpochHold(held, { pageCount: 2_000, ranMs: 20 }, 0.95)).toBeCloseTo(0.88);
-    expect(planEpochHold(held, { pageCount: 200, ranMs: 200 }, 0.95)).toBe(0);
+    expect(planEpochSlowdown(held, { pageCount: 2_000, ranMs: 20 }, 0.95)).toBeCloseTo(0.88);
+    expect(planEpochSlowdown(held, { pageCount: 200, ranMs: 200 }, 0.95)).toBe(0);
   });
 
   test("measures that rate only from large epochs", () => {
@@ -76,5 +76,5 @@ describe("a guest whose epochs go to a standby that takes 20 pages a millisecond
 });
 
 test("a guest is not throttled for ever because its epochs are too small to tell how fast the standby is", () => {
-  expect(planEpochHold({ slowdown: 0.2, sendsPerMs: 0 }, { pageCount: 100, ranMs: 20 }, 0.5)).toBe(0);
+  expect(planEpochSlowdown({ slowdown: 0.2, sendsPerMs: 0 }, { pageCount: 100, ranMs: 20 }, 0.5)).toBe(0);
 });

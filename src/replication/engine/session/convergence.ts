@@ -10,13 +10,13 @@
  */
 
 /** An epoch carries this many pages without a noticeable pause. */
-const ENOUGH_PAGES = 1_024;
+const NEGLIGIBLE_PAGES = 1_024;
 /** A round counts as progress only if it leaves at most this share of what the round before left. */
-const SHRINKS_TO = 0.8;
+const PROGRESS_RATIO = 0.8;
 /** A guest is throttled until it writes at this fraction of the send rate, so each round shrinks by this factor. */
-const AIM = 0.6;
+const TARGET_RATIO = 0.6;
 /** If the guest writes at more than this fraction of the send rate, the rounds shrink too slowly. */
-const HOPELESS_FROM = 0.8;
+const DIVERGENCE_RATIO = 0.8;
 /**
  * A round that fits in this time is sent whatever the rates predict. It is a better measurement, especially on a host
  * that is briefly short of CPU, and it does not throttle the guest for long.
@@ -25,21 +25,21 @@ const TRIAL_MS = 5_000;
 /** The slowdown grows by this step when a round does not shrink, because the guest writes more than was measured. */
 const STEP = 0.2;
 /** Target time for the first epoch to copy the remaining pages. */
-const REST_COPY_MS = 40;
+const REMAINDER_COPY_MS = 40;
 /** The limit of that time if the rounds no longer shrink. */
-const REST_COPY_MS_LIMIT = 70;
+const REMAINDER_COPY_MS_LIMIT = 70;
 /**
  * Limits the pages left however fast the host copies, because the guest is not protected until the standby has them.
  */
-const REST_PAGES_MAX = 32_768;
+const REMAINDER_PAGES_MAX = 32_768;
 /** Target time for sending the last pages in a switchover, during which the guest is paused. */
-const REST_SENT_MS = 60;
+const REMAINDER_SEND_MS = 60;
 /** The limit of that time. Even this pause is better than a boot on the other side. */
-const REST_SENT_MS_MAX = 10_000;
+const REMAINDER_SEND_MS_MAX = 10_000;
 /**
  * The longest copy in a pause. It blocks the engine, and after a longer one the standby would consider it lost.
  */
-const REST_COPY_MS_MAX = 200;
+const REMAINDER_COPY_MS_MAX = 200;
 /** Copy time limit of any later epoch. */
 const EPOCH_COPY_MS = 50;
 /** An epoch from this size on is one that the standby may not keep up with. */
@@ -59,9 +59,9 @@ export type Rates = {
 };
 
 /** Limits of the pages that are left for the first epoch. */
-export type Rest = {
+export type RemainderLimits = {
   /** Up to this many pages the pause is not noticeable. */
-  readonly wantedPages: number;
+  readonly targetPages: number;
   /** More pages than this would make the pause too long. */
   readonly pagesMax: number;
 };
@@ -71,7 +71,7 @@ export type Round = Rates & {
   readonly leftPages: number;
   /** The pages that were left after the previous round; Infinity at the end of the first round. */
   readonly beforePages: number;
-  readonly rest: Rest;
+  readonly remainder: RemainderLimits;
   readonly slowdown: number;
   readonly slowdownMax: number;
 };
@@ -85,31 +85,31 @@ export type RoundPlan =
   | { readonly tag: "wait" };
 
 export function planRound(round: Round): RoundPlan {
-  const { leftPages, beforePages, rest, slowdown, slowdownMax } = round;
-  const shrinks = leftPages <= SHRINKS_TO * beforePages;
-  if (leftPages <= ENOUGH_PAGES || (leftPages <= rest.wantedPages && (!shrinks || slowdown > 0))) {
+  const { leftPages, beforePages, remainder, slowdown, slowdownMax } = round;
+  const shrinks = leftPages <= PROGRESS_RATIO * beforePages;
+  if (leftPages <= NEGLIGIBLE_PAGES || (leftPages <= remainder.targetPages && (!shrinks || slowdown > 0))) {
     return { tag: "finish" };
   }
-  if (leftPages <= rest.wantedPages) {
+  if (leftPages <= remainder.targetPages) {
     return { tag: "round", slowdown };
   }
-  const isInVain = isHopeless(round, slowdownMax) && !isSoonSent(leftPages, round);
-  if (isInVain || (!shrinks && slowdown >= slowdownMax)) {
-    return { tag: leftPages <= rest.pagesMax ? "finish" : "wait" };
+  const isFutile = cannotConverge(round, slowdownMax) && !fitsTrialRound(leftPages, round);
+  if (isFutile || (!shrinks && slowdown >= slowdownMax)) {
+    return { tag: leftPages <= remainder.pagesMax ? "finish" : "wait" };
   }
-  const wanted = Math.max(planSlowdown(round), shrinks ? slowdown : slowdown + STEP);
-  return { tag: "round", slowdown: Math.min(wanted, slowdownMax) };
+  const desired = Math.max(planSlowdown(round), shrinks ? slowdown : slowdown + STEP);
+  return { tag: "round", slowdown: Math.min(desired, slowdownMax) };
 }
 
 /** True if the guest writes too much for the standby even when it is slowed as far as allowed. */
-export const isHopeless = ({ writesPerMs, sendsPerMs }: Rates, slowdownMax: number): boolean =>
-  sendsPerMs > 0 && writesPerMs * (1 - slowdownMax) > HOPELESS_FROM * sendsPerMs;
+export const cannotConverge = ({ writesPerMs, sendsPerMs }: Rates, slowdownMax: number): boolean =>
+  sendsPerMs > 0 && writesPerMs * (1 - slowdownMax) > DIVERGENCE_RATIO * sendsPerMs;
 
 /** True if a round is worth a try though the guest seems to write too much. */
-export const isSoonSent = (pageCount: number, { sendsPerMs }: Rates): boolean => pageCount <= sendsPerMs * TRIAL_MS;
+export const fitsTrialRound = (pageCount: number, { sendsPerMs }: Rates): boolean => pageCount <= sendsPerMs * TRIAL_MS;
 
 const planSlowdown = ({ writesPerMs, sendsPerMs }: Rates): number =>
-  writesPerMs === 0 || sendsPerMs === 0 ? 0 : Math.max(0, 1 - (AIM * sendsPerMs) / writesPerMs);
+  writesPerMs === 0 || sendsPerMs === 0 ? 0 : Math.max(0, 1 - (TARGET_RATIO * sendsPerMs) / writesPerMs);
 
 /**
  * Purpose of a memory copy. `protect`: the initial copy. `move`: a switchover, in which the guest resumes only once the
@@ -117,30 +117,30 @@ const planSlowdown = ({ writesPerMs, sendsPerMs }: Rates): number =>
  */
 export type CopyPurpose = "protect" | "move" | "epoch";
 
-export function planRest(
+export function planRemainder(
   { copiesPerMs, sendsPerMs }: { readonly copiesPerMs: number; readonly sendsPerMs: number },
   purpose: CopyPurpose,
-): Rest {
-  const copiedIn = (ms: number): number => Math.max(ENOUGH_PAGES, Math.min(REST_PAGES_MAX, copiesPerMs * ms));
-  const copied = copiedIn(REST_COPY_MS);
+): RemainderLimits {
+  const copiedIn = (ms: number): number => Math.max(NEGLIGIBLE_PAGES, Math.min(REMAINDER_PAGES_MAX, copiesPerMs * ms));
+  const copied = copiedIn(REMAINDER_COPY_MS);
   if (purpose !== "move") {
     const pagesMax =
-      purpose === "protect" ? copiedIn(REST_COPY_MS_LIMIT) : Math.max(ENOUGH_PAGES, copiesPerMs * REST_COPY_MS_MAX);
-    return { wantedPages: copied, pagesMax };
+      purpose === "protect" ? copiedIn(REMAINDER_COPY_MS_LIMIT) : Math.max(NEGLIGIBLE_PAGES, copiesPerMs * REMAINDER_COPY_MS_MAX);
+    return { targetPages: copied, pagesMax };
   }
-  const limit = (sentMs: number, pages: number): number => Math.max(ENOUGH_PAGES, Math.min(pages, sendsPerMs * sentMs));
+  const limit = (sentMs: number, pages: number): number => Math.max(NEGLIGIBLE_PAGES, Math.min(pages, sendsPerMs * sentMs));
   return {
-    wantedPages: limit(REST_SENT_MS, copied),
-    pagesMax: limit(REST_SENT_MS_MAX, copiesPerMs * REST_COPY_MS_MAX),
+    targetPages: limit(REMAINDER_SEND_MS, copied),
+    pagesMax: limit(REMAINDER_SEND_MS_MAX, copiesPerMs * REMAINDER_COPY_MS_MAX),
   };
 }
 
 /** The most pages that an epoch may copy in its pause; more of them go ahead, while the guest runs (copy-ahead.ts). */
 export const planEpochPagesMax = (copiesPerMs: number): number =>
-  Math.max(LARGE_EPOCH_PAGES, Math.min(REST_PAGES_MAX, copiesPerMs * EPOCH_COPY_MS));
+  Math.max(LARGE_EPOCH_PAGES, Math.min(REMAINDER_PAGES_MAX, copiesPerMs * EPOCH_COPY_MS));
 
 /** The current slowdown and the standby's receive rate; `sendsPerMs` is 0 while unknown. */
-export type EpochStrain = { readonly slowdown: number; readonly sendsPerMs: number };
+export type EpochLoad = { readonly slowdown: number; readonly sendsPerMs: number };
 
 /** `ranMs` is how long the guest ran while it wrote these pages. */
 type CapturedPages = { readonly pageCount: number; readonly ranMs: number };
@@ -150,7 +150,7 @@ type CapturedPages = { readonly pageCount: number; readonly ranMs: number };
  * the next grows larger, and so do the pauses. So the guest is slowed as in a first copy, until it writes less than the
  * standby takes.
  */
-export function planEpochHold({ slowdown, sendsPerMs }: EpochStrain, pages: CapturedPages, limit: number): number {
+export function planEpochSlowdown({ slowdown, sendsPerMs }: EpochLoad, pages: CapturedPages, limit: number): number {
   if (pages.pageCount < LARGE_EPOCH_PAGES && slowdown === 0) {
     return 0;
   }

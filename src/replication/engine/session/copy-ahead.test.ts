@@ -8,11 +8,11 @@ const PAGES = 10_000;
 /** Sets up a guest that rewrites one page between two scans, once. */
 function plan(failing?: "read" | "scan"): {
   readonly ahead: CopyAhead;
-  readonly lacking: PageSet;
+  readonly missingPages: PageSet;
   readonly epochs: number[];
 } {
-  const lacking = new PageSet(PAGES);
-  lacking.addRun(100, 9_000);
+  const missingPages = new PageSet(PAGES);
+  missingPages.addRun(100, 9_000);
   const epochs: number[] = [];
   let scansCount = 0;
   const ahead = new CopyAhead({
@@ -39,44 +39,44 @@ function plan(failing?: "read" | "scan"): {
     },
     sender: {
       send: (epoch: number) => void epochs.push(epoch),
-      room: () => undefined,
+      backpressure: () => undefined,
       backlogBytes: 0,
     },
-    lacking,
+    missingPages,
     guest: {
-      stoodMs: 0,
+      pausedMs: 0,
       slowdown: 0,
       drainDisks: () => Promise.resolve(),
       syncDisks: () => Promise.resolve(),
-      hold: () => undefined,
+      setSlowdown: () => undefined,
     },
     slowdownMax: () => 0,
   });
-  return { ahead, lacking, epochs };
+  return { ahead, missingPages, epochs };
 }
 
 test("what is sent ahead belongs to its epoch, each time that it is sent", async () => {
-  const { ahead, lacking, epochs } = plan();
+  const { ahead, missingPages, epochs } = plan();
   expect(await ahead.run()).toEqual({ isCopied: true, isStopped: false });
   expect(new Set(epochs)).toEqual(new Set([7]));
   expect(ahead.pageCount).toBe(12_000);
-  expect(lacking.size()).toBe(1);
+  expect(missingPages.size()).toBe(1);
 });
 
 test("pages sent ahead of an epoch that the standby never got are marked as missing", async () => {
-  const { ahead, lacking } = plan();
+  const { ahead, missingPages } = plan();
   await ahead.run();
-  ahead.giveBack();
+  ahead.abort();
   const runs = new PageRuns();
-  lacking.toRuns(runs);
+  missingPages.toRuns(runs);
   expect([runs.length, runs.start(0), runs.count(0)]).toEqual([1, 100, 9_000]);
 });
 
 test.each([
   ["read", 9_000],
   ["scan", PAGES],
-] as const)("no page is forgotten when a %s fails", async (failing, lackingCount) => {
-  const { ahead, lacking } = plan(failing);
+] as const)("no page is forgotten when a %s fails", async (failing, missingCount) => {
+  const { ahead, missingPages } = plan(failing);
   await expect(ahead.run()).rejects.toThrow("ENOMEM");
-  expect(lacking.size()).toBe(lackingCount);
+  expect(missingPages.size()).toBe(missingCount);
 });

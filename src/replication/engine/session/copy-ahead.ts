@@ -14,9 +14,9 @@ import { type CopiedGuest, type CopiedMemory, type PageStream, RamCopy } from ".
 export type CopyAheadOptions = {
   readonly epoch: number;
   readonly memory: CopiedMemory;
-  readonly sender: Pick<FrameSender, "send" | "room" | "backlogBytes">;
+  readonly sender: Pick<FrameSender, "send" | "backpressure" | "backlogBytes">;
   /** The pages that the standby lacks. Sent pages are removed; those left at the end are copied in the next stop. */
-  readonly lacking: PageSet;
+  readonly missingPages: PageSet;
   readonly guest: CopiedGuest;
   readonly slowdownMax: () => number;
   /** Called with all pages that are sent. Without `data` they are zero pages. */
@@ -46,12 +46,12 @@ export class CopyAhead implements PageStream {
   }
 
   /** Stops the copy and marks the sent pages as missing again, because the epoch will not reach the standby. */
-  giveBack(): void {
+  abort(): void {
     this.#isStopped = true;
     this.#copy.stop();
     const runs = new PageRuns();
     this.#sent.toRuns(runs);
-    this.#options.lacking.add(runs);
+    this.#options.missingPages.add(runs);
   }
 
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void {
@@ -68,8 +68,8 @@ export class CopyAhead implements PageStream {
     return this.#options.sender.backlogBytes;
   }
 
-  room(): Promise<void> | undefined {
-    return this.#options.sender.room();
+  backpressure(): Promise<void> | undefined {
+    return this.#options.sender.backpressure();
   }
 
   #send(starts: Uint32Array, counts: Uint32Array, parts: FrameParts): void {

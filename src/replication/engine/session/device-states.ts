@@ -15,7 +15,7 @@ export class DeviceStates {
   #spare: Uint8Array[] = [];
 
   /** Returns a copy of a state that was sent in full, and makes it the base of the next delta. */
-  take(bytes: number, data: Uint8Array): Uint8Array {
+  store(bytes: number, data: Uint8Array): Uint8Array {
     const state = this.#allocate(bytes);
     state.set(data);
     this.#newest = state;
@@ -48,12 +48,12 @@ export class DeviceStates {
   }
 
   /** Makes `state` the base of the next delta, because later states were thrown away. */
-  goBackTo(state: Uint8Array | undefined): void {
+  resetBase(state: Uint8Array | undefined): void {
     this.#newest = state;
   }
 
   /** Frees a state that is no longer read for reuse. */
-  giveBack(state: Uint8Array | undefined): void {
+  release(state: Uint8Array | undefined): void {
     if (state !== undefined && state !== this.#newest && this.#spare.length < SPARE_MAX) {
       this.#spare.push(state);
     }

@@ -5,7 +5,7 @@ import { type FrameConnection } from "../../../platform/net/frame-connection.ts"
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { hashGranules } from "../disks/primary-disks.ts";
-import { freshPace, notePiece } from "./resync-pace.ts";
+import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
 import { type StandbyDisk } from "../disks/standby-disk.ts";
 
 const HASH_FRAME_GRANULES = 4096;
@@ -21,7 +21,7 @@ type DiskHashSenderOptions = {
 export class DiskHashSender {
   readonly #options: DiskHashSenderOptions;
   /** The pace at which the disks are read for a comparison. */
-  #pace = freshPace;
+  #pace = initialResyncPace;
 
   constructor(options: DiskHashSenderOptions) {
     this.#options = options;
@@ -49,19 +49,19 @@ export class DiskHashSender {
 
   async #hashRun(disk: StandbyDisk, first: number, count: number): Promise<Buffer> {
     const hashes = Buffer.alloc(count * 16);
-    const awaitReading = (bytes: number): Promise<void> => this.#awaitReading(bytes);
-    for await (const { granule, hash } of hashGranules(disk, { first, count, awaitReading })) {
+    const throttleRead = (bytes: number): Promise<void> => this.#throttleRead(bytes);
+    for await (const { granule, hash } of hashGranules(disk, { first, count, throttleRead })) {
       hash.copy(hashes, (granule - first) * 16);
     }
     return hashes;
   }
 
-  async #awaitReading(bytes: number): Promise<void> {
+  async #throttleRead(bytes: number): Promise<void> {
     const limit = this.#options.resyncMiBPerSecond();
     if (limit !== undefined && !this.#options.hasEnded()) {
       await sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
-      const piece = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
-      this.#pace = notePiece(this.#pace, piece, monotonicMs());
+      const chunk = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
+      this.#pace = chargeResyncPace(this.#pace, chunk, monotonicMs());
     }
   }
 }

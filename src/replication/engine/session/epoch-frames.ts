@@ -12,7 +12,7 @@ import {
 import { type DeltaBuffer } from "./sent-pages.ts";
 
 /** Pages that are sent in full, and their concatenated content. */
-export type WholePages = { readonly whole: PageRuns; readonly pages: Buffer };
+export type FullPages = { readonly full: PageRuns; readonly pages: Buffer };
 
 /**
  * True if an epoch has more pages than should queue for a connection, or than it can take. That happens when a large
@@ -20,12 +20,12 @@ export type WholePages = { readonly whole: PageRuns; readonly pages: Buffer };
  */
 export const isHuge = (pages: PageRuns): boolean => pages.pageCount > 2 * PAGES_PER_FRAME_MAX;
 
-export function encodeWholePages(epoch: number, { whole, pages }: WholePages, pagesMax: number): FrameParts[] {
-  if (whole.pageCount <= pagesMax) {
-    const table = { starts: whole.starts.subarray(0, whole.length), counts: whole.counts.subarray(0, whole.length) };
-    return whole.length === 0 ? [] : [encodePages(epoch, table, pages.subarray(0, whole.pageCount * PAGE_BYTES))];
+export function encodeFullPages(epoch: number, { full, pages }: FullPages, pagesMax: number): FrameParts[] {
+  if (full.pageCount <= pagesMax) {
+    const table = { starts: full.starts.subarray(0, full.length), counts: full.counts.subarray(0, full.length) };
+    return full.length === 0 ? [] : [encodePages(epoch, table, pages.subarray(0, full.pageCount * PAGE_BYTES))];
   }
-  return splitRuns(whole, pagesMax).map(({ starts, counts, from, to }) =>
+  return splitRuns(full, pagesMax).map(({ starts, counts, from, to }) =>
     encodePages(epoch, { starts, counts }, pages.subarray(from * PAGE_BYTES, to * PAGE_BYTES)),
   );
 }

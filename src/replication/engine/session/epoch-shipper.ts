@@ -19,9 +19,9 @@ import {
 } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { observeCompressed, observeSent, planPages, startCompression } from "./compression.ts";
-import { encodeChangedPages, encodeWholePages, isHuge, splitRuns } from "./epoch-frames.ts";
+import { encodeChangedPages, encodeFullPages, isHuge, splitRuns } from "./epoch-frames.ts";
 import { type Slot } from "./epoch-slots.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import { type FrameSender } from "./frame-sender.ts";
 import { SentPages, SentState } from "./sent-pages.ts";
 
@@ -48,7 +48,7 @@ type Sent = { readonly startedMs: number; readonly sentCount: number };
 
 export class EpochShipper {
   readonly #sender: FrameSender;
-  readonly #figures: Figures;
+  readonly #stats: CheckpointMeter;
   readonly #onIdle: () => void;
   readonly #sentPages = new SentPages();
   readonly #sentState = new SentState();
@@ -58,14 +58,14 @@ export class EpochShipper {
   #shipping: Promise<void> | undefined;
 
   /** `onIdle` is called when the last queued epoch has been handed to the sender. */
-  constructor(sender: FrameSender, figures: Figures, onIdle: () => void) {
+  constructor(sender: FrameSender, stats: CheckpointMeter, onIdle: () => void) {
     this.#sender = sender;
-    this.#figures = figures;
+    this.#stats = stats;
     this.#onIdle = onIdle;
   }
 
   /** True while an epoch is not completely sent. */
-  get isUnderWay(): boolean {
+  get isSending(): boolean {
     return this.#shipping !== undefined;
   }
 
@@ -80,48 +80,48 @@ export class EpochShipper {
     const order = { epoch, stateBytes };
     this.#newest = epoch.epoch;
     this.#sortPages(epoch);
-    const { compress, state } = planPages(this.#compression, slot.whole.pageCount * PAGE_BYTES);
+    const { compress, state } = planPages(this.#compression, slot.full.pageCount * PAGE_BYTES);
     this.#compression = state;
-    if (compress || this.#shipping !== undefined || this.#mustSendInPieces(slot)) {
-      const rest = this.#encodeRest(order);
-      this.#shipping = (this.#shipping ?? Promise.resolve()).then(() => this.#shipInTurn(order, rest, compress));
+    if (compress || this.#shipping !== undefined || this.#mustSendInChunks(slot)) {
+      const rest = this.#encodeDeltasAndState(order);
+      this.#shipping = (this.#shipping ?? Promise.resolve()).then(() => this.#shipQueued(order, rest, compress));
     } else {
-      const pages = encodeWholePages(epoch.epoch, slot, PAGES_PER_FRAME_MAX);
-      this.#sendEpoch(order, [...pages, ...this.#encodeRest(order)]);
+      const pages = encodeFullPages(epoch.epoch, slot, PAGES_PER_FRAME_MAX);
+      this.#sendEpoch(order, [...pages, ...this.#encodeDeltasAndState(order)]);
     }
   }
 
-  #mustSendInPieces({ whole, deltas }: Slot): boolean {
-    const bytes = whole.pageCount * PAGE_BYTES + deltas.blockCount * WIRE_BLOCK_BYTES;
-    return isHuge(whole) || !this.#sender.mayLeaveAtOnce(bytes);
+  #mustSendInChunks({ full, deltas }: Slot): boolean {
+    const bytes = full.pageCount * PAGE_BYTES + deltas.blockCount * WIRE_BLOCK_BYTES;
+    return isHuge(full) || !this.#sender.canSendAtOnce(bytes);
   }
 
-  get #pagesPerPiece(): number {
-    const { pieceBytes } = this.#sender;
-    return pieceBytes === undefined
+  get #pagesPerChunk(): number {
+    const { chunkBytes } = this.#sender;
+    return chunkBytes === undefined
       ? PAGES_PER_FRAME_MAX
-      : Math.min(PAGES_PER_FRAME_MAX, Math.ceil(pieceBytes / PAGE_BYTES));
+      : Math.min(PAGES_PER_FRAME_MAX, Math.ceil(chunkBytes / PAGE_BYTES));
   }
 
   /** Sorts an epoch's pages into deltas, where the standby has an older version, and full pages. */
   #sortPages({ runs, slot }: CapturedEpoch): void {
     if (runs.pageCount <= PAGES_PER_FRAME_MAX) {
-      this.#sentPages.sort(runs, slot.pages, slot.deltas, slot.whole);
+      this.#sentPages.sort(runs, slot.pages, slot.deltas, slot.full);
       return;
     }
     // A guest that wrote all over its memory: comparing would not pay off.
     this.#sentPages.forget();
     slot.deltas.clear(0);
-    slot.whole.copyFrom(runs);
+    slot.full.copyFrom(runs);
   }
 
   /**
    * Encodes the page deltas and the device state. Deltas must be made in the order of epochs, whenever they are sent.
    */
-  #encodeRest({ epoch: { epoch, slot }, stateBytes }: ShipOrder): FrameParts[] {
+  #encodeDeltasAndState({ epoch: { epoch, slot }, stateBytes }: ShipOrder): FrameParts[] {
     const frames: FrameParts[] = [];
     const { deltas, state } = slot;
-    frames.push(...encodeChangedPages(epoch, deltas, this.#pagesPerPiece));
+    frames.push(...encodeChangedPages(epoch, deltas, this.#pagesPerChunk));
     if (!this.#sentState.compare(state, stateBytes)) {
       frames.push(encodeDeviceState(epoch, state.subarray(0, stateBytes)));
       return frames;
@@ -132,18 +132,18 @@ export class EpochShipper {
     return frames;
   }
 
-  async #shipInTurn(order: ShipOrder, rest: readonly FrameParts[], compress: boolean): Promise<void> {
+  async #shipQueued(order: ShipOrder, rest: readonly FrameParts[], compress: boolean): Promise<void> {
     const { epoch } = order;
     const pages = compress
       ? await this.#compressPages(order)
-      : encodeWholePages(epoch.epoch, epoch.slot, this.#pagesPerPiece);
+      : encodeFullPages(epoch.epoch, epoch.slot, this.#pagesPerChunk);
     const frames = [...pages, ...rest];
     const startedMs = monotonicMs();
-    const isInPieces = this.#sender.share !== undefined || isHuge(epoch.slot.whole);
-    if (isInPieces) {
-      await this.#sender.sendPieces(epoch.epoch, frames, startedMs);
+    const isChunked = this.#sender.share !== undefined || isHuge(epoch.slot.full);
+    if (isChunked) {
+      await this.#sender.sendChunks(epoch.epoch, frames, startedMs);
     }
-    this.#sendEpoch(order, frames, { startedMs, sentCount: isInPieces ? frames.length : 0 });
+    this.#sendEpoch(order, frames, { startedMs, sentCount: isChunked ? frames.length : 0 });
     if (epoch.epoch === this.#newest) {
       this.#shipping = undefined; // No later epoch is queued.
       this.#onIdle();
@@ -155,7 +155,7 @@ export class EpochShipper {
     const frames: FrameParts[] = [];
     let rawBytes = 0;
     let bytes = 0;
-    for (const { starts, counts, from, to } of splitRuns(slot.whole, this.#pagesPerPiece)) {
+    for (const { starts, counts, from, to } of splitRuns(slot.full, this.#pagesPerChunk)) {
       const raw = slot.pages.subarray(from * PAGE_BYTES, to * PAGE_BYTES);
       const data = await compressPages(raw, COMPRESSION);
       rawBytes += raw.length;
@@ -176,14 +176,14 @@ export class EpochShipper {
   ): void {
     const frameBytes = frames.reduce((sum, parts) => sum + payloadBytesOf(parts), 0);
     const totals = {
-      pageCount: epoch.slot.whole.pageCount + epoch.slot.deltas.pageCount + (epoch.ahead?.pageCount ?? 0),
+      pageCount: epoch.slot.full.pageCount + epoch.slot.deltas.pageCount + (epoch.ahead?.pageCount ?? 0),
       diskRecords: epoch.diskRecords,
       bytes: epoch.diskBytes + frameBytes,
       deviceStateBytes: stateBytes,
     };
     this.#sender.send(epoch.epoch, [...frames.slice(sentCount), encodeEpochEnd(epoch.epoch, totals)].flat(), () => {
       const ms = monotonicMs() - startedMs;
-      this.#figures.addPhase("ship", ms);
+      this.#stats.addPhase("ship", ms);
       this.#compression = observeSent(this.#compression, frameBytes, ms);
     });
   }

@@ -14,16 +14,16 @@ const PAGES_BYTES_MIN = 4 * 1024 * 1024;
 /**
  * A larger slot is kept only while epochs need it, so a guest that once wrote all over its memory does not tie it up.
  */
-const PAGES_BYTES_KEPT = 32 * 1024 * 1024;
+const PAGES_BYTES_RETAINED = 32 * 1024 * 1024;
 /** A new slot has this multiple of the expected size, because epochs differ from each other. */
-const ROOM = 1.5;
+const HEADROOM = 1.5;
 /** A slot is replaced when it has less than this multiple of the expected size. */
-const ROOM_MIN = 1.1;
+const HEADROOM_MIN = 1.1;
 /** The factor by which the largest need so far decays with each epoch. */
-const FORGETTING = 0.95;
+const DECAY = 0.95;
 
 /** Memory of one epoch. */
-export type Slot = { pages: Buffer; readonly state: Buffer; readonly deltas: DeltaBuffer; readonly whole: PageRuns };
+export type Slot = { pages: Buffer; readonly state: Buffer; readonly deltas: DeltaBuffer; readonly full: PageRuns };
 
 export class EpochSlots {
   readonly #free: Slot[] = [];
@@ -32,27 +32,27 @@ export class EpochSlots {
 
   /** Records that the next epoch probably has `pageCount` pages. */
   expect(pageCount: number): void {
-    this.#neededBytes = Math.max(pageCount * PAGE_BYTES, this.#neededBytes * FORGETTING);
+    this.#neededBytes = Math.max(pageCount * PAGE_BYTES, this.#neededBytes * DECAY);
   }
 
   /** Returns a slot for the next epoch. Call it before the guest is stopped, because it may allocate. */
-  take(): Slot {
+  acquire(): Slot {
     const slot = this.#free.pop() ?? {
       pages: Buffer.alloc(0),
       state: allocateState(),
       deltas: new DeltaBuffer(),
-      whole: new PageRuns(256),
+      full: new PageRuns(256),
     };
     const neededBytes = this.#neededBytes;
-    const isTooLarge = slot.pages.length > Math.max(PAGES_BYTES_KEPT, 2 * ROOM * neededBytes);
-    if (slot.pages.length < Math.max(PAGES_BYTES_MIN, ROOM_MIN * neededBytes) || isTooLarge) {
-      slot.pages = Buffer.allocUnsafeSlow(Math.max(PAGES_BYTES_MIN, Math.ceil(ROOM * neededBytes)));
-      touch(slot.pages.subarray(0, ROOM_MIN * neededBytes));
+    const isTooLarge = slot.pages.length > Math.max(PAGES_BYTES_RETAINED, 2 * HEADROOM * neededBytes);
+    if (slot.pages.length < Math.max(PAGES_BYTES_MIN, HEADROOM_MIN * neededBytes) || isTooLarge) {
+      slot.pages = Buffer.allocUnsafeSlow(Math.max(PAGES_BYTES_MIN, Math.ceil(HEADROOM * neededBytes)));
+      touch(slot.pages.subarray(0, HEADROOM_MIN * neededBytes));
     }
     return slot;
   }
 
-  giveBack(slot: Slot): void {
+  release(slot: Slot): void {
     this.#free.push(slot);
   }
 }

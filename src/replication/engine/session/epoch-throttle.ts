@@ -1,20 +1,20 @@
 /** Epoch throttle: slows a guest whose epochs grow faster than the standby receives them (convergence.ts). */
-import { type EpochStrain, observeSends, planEpochHold } from "./convergence.ts";
+import { type EpochLoad, observeSends, planEpochSlowdown } from "./convergence.ts";
 import { type GuestThrottle } from "./guest-throttle.ts";
 
-type Brake = Pick<GuestThrottle, "hold" | "slowdown" | "stoodMs">;
+type Throttle = Pick<GuestThrottle, "setSlowdown" | "slowdown" | "pausedMs">;
 
 export class EpochThrottle {
-  readonly #brake: Brake;
+  readonly #throttle: Throttle;
   readonly #slowdownMax: () => number;
   #sendsPerMs = 0;
   #resumedAtMs = 0;
-  /** The throttle's `stoodMs` at `#resumedAtMs`. */
-  #stoodMs = 0;
+  /** The throttle's `pausedMs` at `#resumedAtMs`. */
+  #pausedMs = 0;
   #acknowledgedAtMs = 0;
 
-  constructor(brake: Brake, slowdownMax: () => number) {
-    this.#brake = brake;
+  constructor(throttle: Throttle, slowdownMax: () => number) {
+    this.#throttle = throttle;
     this.#slowdownMax = slowdownMax;
   }
 
@@ -24,18 +24,18 @@ export class EpochThrottle {
   }
 
   /** Call when the guest resumes after a checkpoint. */
-  noteResumed(atMs: number): void {
+  recordResumed(atMs: number): void {
     this.#resumedAtMs = atMs;
-    this.#stoodMs = this.#brake.stoodMs;
+    this.#pausedMs = this.#throttle.pausedMs;
   }
 
-  noteCaptured(pageCount: number, stoppedAtMs: number): void {
-    const ranMs = stoppedAtMs - this.#resumedAtMs - (this.#brake.stoodMs - this.#stoodMs);
-    const strain: EpochStrain = { slowdown: this.#brake.slowdown, sendsPerMs: this.#sendsPerMs };
-    this.#brake.hold(planEpochHold(strain, { pageCount, ranMs }, this.#slowdownMax()));
+  recordCaptured(pageCount: number, stoppedAtMs: number): void {
+    const ranMs = stoppedAtMs - this.#resumedAtMs - (this.#throttle.pausedMs - this.#pausedMs);
+    const load: EpochLoad = { slowdown: this.#throttle.slowdown, sendsPerMs: this.#sendsPerMs };
+    this.#throttle.setSlowdown(planEpochSlowdown(load, { pageCount, ranMs }, this.#slowdownMax()));
   }
 
-  noteAcknowledged(pageCount: number, capturedAtMs: number, nowMs: number): void {
+  recordAcknowledged(pageCount: number, capturedAtMs: number, nowMs: number): void {
     const tookMs = nowMs - Math.max(this.#acknowledgedAtMs, capturedAtMs);
     this.#acknowledgedAtMs = nowMs;
     this.#sendsPerMs = observeSends(this.#sendsPerMs, pageCount, tookMs);

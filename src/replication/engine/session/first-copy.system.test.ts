@@ -23,7 +23,7 @@ let standby: Side;
 async function startSide(): Promise<Side> {
   const guest = await FakeGuest.start();
   for (const { bytes, shared } of BLOCKS) {
-    await guest.ask({ tag: "map", bytes, shared }, "mapped");
+    await guest.call({ tag: "map", bytes, shared }, "mapped");
   }
   const shim = openShim(guest.pid);
   const blocks = planRamBlocks(BLOCKS, shim.mappings);
@@ -66,14 +66,14 @@ const everyOther = Array.from({ length: 4096 }, (_, index) => [0, 2 * index, ind
 
 test("a guest that writes while it is copied has an equal copy in the end", async () => {
   const written = Promise.all(
-    [0, 1].map((block) => primary.guest.ask({ tag: "writeAlways", block, forMs: 500, seed: block }, "done")),
+    [0, 1].map((block) => primary.guest.call({ tag: "writeAlways", block, forMs: 500, seed: block }, "done")),
   );
   await copyMemory(memories(), written);
   expectEqualMemory();
 });
 
 test("a guest that has touched every other page makes its standby no larger than itself", async () => {
-  await primary.guest.ask({ tag: "write", writes: everyOther }, "done");
+  await primary.guest.call({ tag: "write", writes: everyOther }, "done");
   await copyMemory(memories());
   expect([primary, standby].map(countTouched)).toEqual([4096, 4096]);
   expectEqualMemory();
@@ -81,8 +81,8 @@ test("a guest that has touched every other page makes its standby no larger than
 
 test("a standby that holds something else is made equal, also where the guest has nothing", async () => {
   const writes = everyOther.map(([block, page, value]) => [block, page + 1, value] as const);
-  await standby.guest.ask({ tag: "write", writes: [...writes, [1, 300, 7]] }, "done");
-  await primary.guest.ask(
+  await standby.guest.call({ tag: "write", writes: [...writes, [1, 300, 7]] }, "done");
+  await primary.guest.call(
     {
       tag: "write",
       writes: [

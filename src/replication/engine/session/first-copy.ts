@@ -3,16 +3,16 @@
  * the configured rate limit.
  *
  * Memory is sent in rounds (ram-copy.ts) and disks by granule (disk-copy.ts), both as frames of epoch 0. Concurrent
- * changes go into a later round or, for disks, into the write stream. The remainder is left in `lacking` for the first
+ * changes go into a later round or, for disks, into the write stream. The remainder is left in `missingPages` for the first
  * epoch.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { PageRuns, type PageSet, subtract } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { type Steps, takeTurns } from "../../../platform/memory/cooperative-yield.ts";
-import { type CheckpointContract } from "../../core/assignment.ts";
+import { type Steps, runCooperatively } from "../../../platform/memory/cooperative-yield.ts";
+import { type CheckpointLimits } from "../../core/assignment.ts";
 import {
-  encodeDiskHashesWanted,
+  encodeDiskHashesRequest,
   encodeDiskWrite,
   encodeDiskZero,
   encodePages,
@@ -29,18 +29,18 @@ import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { type DiskCopies, type DiskStream, type PrimaryDisks } from "../disks/primary-disks.ts";
 import { type Guest } from "../guest/guest.ts";
 import { slowdownMaxOf } from "./convergence.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import { type FrameSender } from "./frame-sender.ts";
 import { PayloadMemory } from "./payload-memory.ts";
 import {
   type CopiedGuest,
-  type CopyStrain,
+  type CopyLoad,
   copyWhileRunning,
   type PageStream,
   RamCopy,
   splitZeroPages,
 } from "./ram-copy.ts";
-import { freshPace, notePiece } from "./resync-pace.ts";
+import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
 
 /** Limits the runs of zero pages in one frame, because each may cost the standby a system call or two. */
 const ZERO_RUNS_PER_STEP = 4096;
@@ -53,10 +53,10 @@ export type FirstCopyOptions = {
   readonly stream: DiskStream;
   readonly sender: FrameSender;
   /** Pages that the standby is missing. Those left at the end belong to the first epoch. */
-  readonly lacking: PageSet;
-  readonly contract: () => CheckpointContract;
-  readonly brake: CopiedGuest;
-  readonly figures: Figures;
+  readonly missingPages: PageSet;
+  readonly contract: () => CheckpointLimits;
+  readonly throttle: CopiedGuest;
+  readonly stats: CheckpointMeter;
   readonly log: Log;
   /** Called when it is known how much there is to copy. */
   readonly onCounted: () => void;
@@ -72,9 +72,9 @@ export class FirstCopy implements PageStream, DiskCopies {
   #isCopyingMemory = false;
   #memoryDone: Promise<unknown> = Promise.resolve();
   /** By disk: called when all hashes of the standby's disk are here. */
-  readonly #hashesLeft = new Map<number, () => void>();
+  readonly #hashWaiters = new Map<number, () => void>();
   #comparing: Promise<void> = Promise.resolve();
-  #pace = freshPace;
+  #pace = initialResyncPace;
   #hasGuestWritten = false;
   #copiedBytes = 0;
   #ended = false;
@@ -138,7 +138,7 @@ export class FirstCopy implements PageStream, DiskCopies {
 
   /** The known number of bytes that remain to be copied. */
   get leftBytes(): number {
-    const leftPages = this.#ramCopy?.leftPages ?? this.#options.lacking.size();
+    const leftPages = this.#ramCopy?.leftPages ?? this.#options.missingPages.size();
     return leftPages * PAGE_BYTES + this.#options.disks.leftBytes;
   }
 
@@ -149,12 +149,12 @@ export class FirstCopy implements PageStream, DiskCopies {
   }
 
   /** The guest's write rate and the send rate during the copy; undefined until measured. */
-  get strain(): CopyStrain | undefined {
-    return this.#ramCopy?.strain;
+  get load(): CopyLoad | undefined {
+    return this.#ramCopy?.load;
   }
 
   /** Receives the standby's frames with disk hashes, and ignores others. */
-  take(frame: Frame): void {
+  receive(frame: Frame): void {
     if (frame.tag === "diskHashes") {
       const { disk, firstGranule, hashes } = frame;
       this.#comparing = this.#comparing.then(() =>
@@ -162,17 +162,17 @@ export class FirstCopy implements PageStream, DiskCopies {
       );
       this.#comparing.catch(() => undefined); // `#copyDisks` awaits the comparison and gets the error.
     } else if (frame.tag === "diskHashesEnd") {
-      this.#hashesLeft.get(frame.disk)?.();
-      this.#hashesLeft.delete(frame.disk);
+      this.#hashWaiters.get(frame.disk)?.();
+      this.#hashWaiters.delete(frame.disk);
     }
   }
 
   /** A copy gives way to a guest that writes. */
-  noteGuestWrite(): void {
+  recordGuestWrite(): void {
     this.#hasGuestWritten = true;
   }
 
-  /** After {@link end}, resolves when the copy has added to `lacking` all pages that it found written. */
+  /** After {@link end}, resolves when the copy has added to `missingPages` all pages that it found written. */
   async settle(): Promise<void> {
     await this.#memoryDone.catch(() => undefined);
   }
@@ -180,27 +180,27 @@ export class FirstCopy implements PageStream, DiskCopies {
   end(): void {
     this.#ended = true;
     this.#ramCopy?.stop();
-    for (const resolve of this.#hashesLeft.values()) {
+    for (const resolve of this.#hashWaiters.values()) {
       resolve();
     }
   }
 
   // Memory.
 
-  async #copyRam(isWhole: boolean, mayEnd: () => boolean): Promise<void> {
-    if (isWhole) {
-      await this.#beginWholeCopy();
+  async #copyRam(isFull: boolean, mayEnd: () => boolean): Promise<void> {
+    if (isFull) {
+      await this.#beginFullCopy();
     }
     if (this.#ended) {
       return;
     }
-    const { guest, lacking, brake, contract } = this.#options;
+    const { guest, missingPages, throttle, contract } = this.#options;
     this.#ramCopy = new RamCopy({
       memory: copyWhileRunning(guest.memory),
       stream: this,
-      lacking,
+      missingPages,
       runs: { scanned: new PageRuns(), chunk: new PageRuns() },
-      guest: brake,
+      guest: throttle,
       slowdownMax: () => slowdownMaxOf(contract()),
       purpose: this.#isCopyingMemory ? "move" : "protect",
     });
@@ -220,24 +220,24 @@ export class FirstCopy implements PageStream, DiskCopies {
   }
 
   /** Only memory the guest has ever touched is read and sent; the rest is sent as zero runs. */
-  async #beginWholeCopy(): Promise<void> {
-    const { guest, lacking, onCounted } = this.#options;
+  async #beginFullCopy(): Promise<void> {
+    const { guest, missingPages, onCounted } = this.#options;
     const { memory } = guest;
     const isOver = (): boolean => this.#ended;
     missing.addRun(0, memory.pageCount); // All pages count as lacking until the populated ones are listed.
-    await memory.startTrackingInTurns();
+    await memory.startTrackingAsync();
     if (isOver()) {
       return;
     }
     const populated = new PageRuns();
-    await takeTurns(memory.listPopulated(populated), isOver);
+    await runCooperatively(memory.listPopulated(populated), isOver);
     if (isOver()) {
       return; // `lacking` belongs to the next session by now.
     }
-    lacking.clear();
-    lacking.add(populated);
+    missingPages.clear();
+    missingPages.add(populated);
     onCounted();
-    await takeTurns(this.#sendUntouched(populated), isOver);
+    await runCooperatively(this.#sendUntouched(populated), isOver);
   }
 
   *#sendUntouched(populated: PageRuns): Steps {
@@ -262,13 +262,13 @@ export class FirstCopy implements PageStream, DiskCopies {
       await Promise.all(disks.sizes.map((_, disk) => this.#compareDisk(disk)));
       await this.#comparing;
     }
-    await disks.copyLacking(stream);
+    await disks.copyDirty(stream);
   }
 
   #compareDisk(disk: number): Promise<void> {
     return new Promise((resolve) => {
-      this.#hashesLeft.set(disk, resolve);
-      this.#options.sender.send(0, encodeDiskHashesWanted(disk, GRANULE_BYTES));
+      this.#hashWaiters.set(disk, resolve);
+      this.#options.sender.send(0, encodeDiskHashesRequest(disk, GRANULE_BYTES));
     });
   }
 
@@ -278,17 +278,17 @@ export class FirstCopy implements PageStream, DiskCopies {
     return this.#options.sender.backlogBytes;
   }
 
-  room(): Promise<void> | undefined {
+  backpressure(): Promise<void> | undefined {
     const waitMs = this.#pace.nextAtMs - monotonicMs();
-    return waitMs > 0 && !this.#ended ? sleep(waitMs) : this.#options.sender.room();
+    return waitMs > 0 && !this.#ended ? sleep(waitMs) : this.#options.sender.backpressure();
   }
 
   /** Resolves when the copy's pace allows `bytes` to be read. Reading uses none of the guest's share of the links. */
-  async awaitReading(bytes: number): Promise<void> {
+  async throttleRead(bytes: number): Promise<void> {
     while (this.#pace.nextAtMs > monotonicMs() && !this.#ended) {
       await sleep(this.#pace.nextAtMs - monotonicMs());
     }
-    this.#keepPace(bytes);
+    this.#advancePace(bytes);
   }
 
   allocate(bytes: number): Buffer {
@@ -296,9 +296,9 @@ export class FirstCopy implements PageStream, DiskCopies {
   }
 
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void {
-    this.#notePiece(data.byteLength);
+    this.#recordChunk(data.byteLength);
     this.#options.sender.send(0, encodePages(0, { starts, counts }, data), () => {
-      this.#chunks.giveBack(data);
+      this.#chunks.release(data);
     });
   }
 
@@ -307,7 +307,7 @@ export class FirstCopy implements PageStream, DiskCopies {
   }
 
   sendDisk(disk: number, offset: number, data: Buffer): void {
-    this.#notePiece(data.length);
+    this.#recordChunk(data.length);
     this.#sendDiskParts(encodeDiskWrite(0, disk, offset, data));
   }
 
@@ -316,20 +316,20 @@ export class FirstCopy implements PageStream, DiskCopies {
   }
 
   #sendDiskParts(parts: FrameParts): void {
-    this.#options.figures.diskBytes += payloadBytesOf(parts);
+    this.#options.stats.diskBytes += payloadBytesOf(parts);
     this.#options.sender.send(0, parts);
   }
 
-  #notePiece(bytes: number): void {
-    this.#keepPace(bytes);
+  #recordChunk(bytes: number): void {
+    this.#advancePace(bytes);
     this.#copiedBytes += bytes;
   }
 
-  #keepPace(bytes: number): void {
+  #advancePace(bytes: number): void {
     const { resyncMiBPerSecond } = this.#options.contract();
     const bytesPerSecondMax = resyncMiBPerSecond === undefined ? undefined : resyncMiBPerSecond * 2 ** 20;
-    const piece = { bytes, bytesPerSecondMax, hasGuestWritten: this.#hasGuestWritten };
-    this.#pace = notePiece(this.#pace, piece, monotonicMs());
+    const chunk = { bytes, bytesPerSecondMax, hasGuestWritten: this.#hasGuestWritten };
+    this.#pace = chargeResyncPace(this.#pace, chunk, monotonicMs());
     this.#hasGuestWritten = false;
   }
 }

@@ -6,21 +6,21 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { type Frame, type FrameParts, payloadBytesOf } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import {
-  freshLinkPace,
-  freshLinkUse,
+  initialLinkPace,
+  initialLinkUsage,
   isLimitedToShare,
   isWithinShare,
-  noteSent,
-  noteUse,
-  pieceBytesOf,
-  planPiece,
+  chargeLinkPace,
+  recordLinkUsage,
+  chunkBytesOf,
+  planChunkTime,
 } from "./link-pace.ts";
 import { SentFrames } from "./sent-frames.ts";
 
 /** Interval at which a wait for the share checks whether it can end early. */
-const SHARE_LOOK_MS = 20;
+const SHARE_POLL_MS = 20;
 const BACKLOG_BYTES_MAX = 1024 * 1024;
 /**
  * Beyond this backlog even the writes that a stop of the guest waits for are delayed. A connection takes a few times as
@@ -30,20 +30,20 @@ const STOP_BACKLOG_BYTES_MAX = 128 * 1024 * 1024;
 
 export class FrameSender {
   #connection: FrameConnection<Frame>;
-  readonly #figures: Figures;
+  readonly #stats: CheckpointMeter;
   readonly #sentFrames = new SentFrames();
   #share: number | undefined;
-  #pace = freshLinkPace;
+  #pace = initialLinkPace;
   /** The pace of the guest's disk writes alone. */
-  #writePace = freshLinkPace;
-  #use = freshLinkUse;
+  #writePace = initialLinkPace;
+  #usage = initialLinkUsage;
   readonly #waitingWrites = new Set<() => void>();
   #isUrgent = false;
   #hasEnded = false;
 
-  constructor(connection: FrameConnection<Frame>, figures: Figures, share: number | undefined) {
+  constructor(connection: FrameConnection<Frame>, stats: CheckpointMeter, share: number | undefined) {
     this.#connection = connection;
-    this.#figures = figures;
+    this.#stats = stats;
     this.#share = share;
   }
 
@@ -55,14 +55,14 @@ export class FrameSender {
   setShare(bytesPerSecond: number | undefined): void {
     this.#share = bytesPerSecond;
     if (bytesPerSecond === undefined) {
-      this.#pace = freshLinkPace;
-      this.#writePace = freshLinkPace;
-      this.#use = freshLinkUse;
+      this.#pace = initialLinkPace;
+      this.#writePace = initialLinkPace;
+      this.#usage = initialLinkUsage;
     }
   }
 
   /** Disables pacing, because the guest is paused until the switchover completes. */
-  hurry(): void {
+  expedite(): void {
     this.#isUrgent = true;
   }
 
@@ -73,21 +73,21 @@ export class FrameSender {
   }
 
   /**
-   * Sends frames. `epoch` 0 means bulk data, which is not kept to be sent again. `onWhole` is called when the frames
+   * Sends frames. `epoch` 0 means bulk data, which is not kept to be sent again. `onEpochSent` is called when the frames
    * have left; for an epoch, pass it with the last frame.
    */
-  send(epoch: number, parts: FrameParts, onWhole?: () => void): void {
+  send(epoch: number, parts: FrameParts, onEpochSent?: () => void): void {
     if (this.#hasEnded) {
       return;
     }
     const bytes = payloadBytesOf(parts);
-    this.#figures.sentBytes += bytes;
-    this.#pace = noteSent(this.#pace, bytes, this.#share, monotonicMs());
-    this.#noteUse(bytes, false);
+    this.#stats.sentBytes += bytes;
+    this.#pace = chargeLinkPace(this.#pace, bytes, this.#share, monotonicMs());
+    this.#recordUsage(bytes, false);
     if (epoch > 0) {
-      this.#sentFrames.send(this.#connection, { epoch, parts, onWhole });
+      this.#sentFrames.send(this.#connection, { epoch, parts, onEpochSent });
     } else {
-      this.#connection.send(parts, onWhole);
+      this.#connection.send(parts, onEpochSent);
     }
   }
 
@@ -98,8 +98,8 @@ export class FrameSender {
   /** Continues on another link. The standby has everything before epoch `from`; the rest is resent. */
   resume(connection: FrameConnection<Frame>, from: number): void {
     this.#connection = connection;
-    for (const { parts } of this.#sentFrames.sendAgain(connection, from)) {
-      this.#figures.sentBytes += payloadBytesOf(parts);
+    for (const { parts } of this.#sentFrames.resend(connection, from)) {
+      this.#stats.sentBytes += payloadBytesOf(parts);
     }
   }
 
@@ -113,20 +113,20 @@ export class FrameSender {
   }
 
   /** Returns a promise while bulk data has to wait; otherwise undefined. */
-  room(): Promise<void> | undefined {
-    return this.#roomFrom(() => this.#pace.nextAtMs);
+  backpressure(): Promise<void> | undefined {
+    return this.#backpressureUntil(() => this.#pace.nextAtMs);
   }
 
   /**
    * Returns a promise while the guest's disk writes and flushes have to wait. They wait for neither the share nor the
-   * link while `mustEnd` returns true, because the guest is then paused until QEMU has the last reply.
+   * link while `isStopping` returns true, because the guest is then paused until QEMU has the last reply.
    */
-  writeRoom(mustEnd: () => boolean): Promise<void> | undefined {
-    if (mustEnd() && this.backlogBytes <= STOP_BACKLOG_BYTES_MAX) {
+  writeBackpressure(isStopping: () => boolean): Promise<void> | undefined {
+    if (isStopping() && this.backlogBytes <= STOP_BACKLOG_BYTES_MAX) {
       return undefined;
     }
-    const room = this.#roomFrom(() => (mustEnd() ? 0 : this.#writePace.nextAtMs));
-    return room === undefined ? undefined : this.#awaitRoomOrStop(room);
+    const backpressure = this.#backpressureUntil(() => (isStopping() ? 0 : this.#writePace.nextAtMs));
+    return backpressure === undefined ? undefined : this.#awaitCapacityOrStop(backpressure);
   }
 
   /** Wakes all waiting disk writes so that they recheck the backpressure, because the guest is being stopped. */
@@ -140,9 +140,9 @@ export class FrameSender {
    * Counts a disk write. Writes may use the whole share, but only half of it while memory or a copy is sent too, so
    * that neither starves the other.
    */
-  noteWrite(bytes: number, isBesideBulk: boolean): void {
+  recordWrite(bytes: number, isBesideBulk: boolean): void {
     const share = this.#share === undefined || !isBesideBulk ? this.#share : this.#share / 2;
-    this.#writePace = noteSent(this.#writePace, bytes, share, monotonicMs());
+    this.#writePace = chargeLinkPace(this.#writePace, bytes, share, monotonicMs());
   }
 
   /** The time at which the share allows the next send. */
@@ -150,22 +150,22 @@ export class FrameSender {
     return this.#pace.nextAtMs;
   }
 
-  mayLeaveAtOnce(bytes: number): boolean {
+  canSendAtOnce(bytes: number): boolean {
     return this.#share === undefined || this.#isUrgent || isWithinShare(this.#pace, bytes, this.#share, monotonicMs());
   }
 
   /** The chunk size for an epoch; undefined means the maximum frame size. */
-  get pieceBytes(): number | undefined {
-    return this.#share === undefined ? undefined : pieceBytesOf(this.#share);
+  get chunkBytes(): number | undefined {
+    return this.#share === undefined ? undefined : chunkBytesOf(this.#share);
   }
 
   /** Sends an epoch in chunks, as fast as the share of the links allows and the connection drains. */
-  async sendPieces(epoch: number, frames: readonly FrameParts[], startedAtMs: number): Promise<void> {
+  async sendChunks(epoch: number, frames: readonly FrameParts[], startedAtMs: number): Promise<void> {
     const totalBytes = frames.reduce((sum, parts) => sum + payloadBytesOf(parts), 0);
     let sentBytes = 0;
     for (const parts of frames) {
-      const piece = { startedAtMs, sentBytes, totalBytes };
-      await this.#awaitShare(() => planPiece(this.#pace, piece));
+      const chunk = { startedAtMs, sentBytes, totalBytes };
+      await this.#awaitShare(() => planChunkTime(this.#pace, chunk));
       await this.#connection.drained();
       this.send(epoch, parts);
       sentBytes += payloadBytesOf(parts);
@@ -174,14 +174,14 @@ export class FrameSender {
 
   /** True if the guest has recently been throttled to its share. */
   get isLimitedToShare(): boolean {
-    return isLimitedToShare(this.#use, monotonicMs());
+    return isLimitedToShare(this.#usage, monotonicMs());
   }
 
-  #noteUse(bytes: number, hasWaited: boolean): void {
-    this.#use = noteUse(this.#use, { bytes, hasWaited }, this.#share, monotonicMs());
+  #recordUsage(bytes: number, hasWaited: boolean): void {
+    this.#usage = recordLinkUsage(this.#usage, { bytes, hasWaited }, this.#share, monotonicMs());
   }
 
-  #roomFrom(untilMs: () => number): Promise<void> | undefined {
+  #backpressureUntil(untilMs: () => number): Promise<void> | undefined {
     if (this.#mustWait(untilMs())) {
       return this.#awaitShare(untilMs);
     }
@@ -190,14 +190,14 @@ export class FrameSender {
       : undefined;
   }
 
-  #awaitRoomOrStop(room: Promise<void>): Promise<void> {
+  #awaitCapacityOrStop(backpressure: Promise<void>): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
         this.#waitingWrites.delete(wake);
         resolve();
       };
       this.#waitingWrites.add(wake);
-      void room.then(wake);
+      void backpressure.then(wake);
     });
   }
 
@@ -208,8 +208,8 @@ export class FrameSender {
   /** Waits until the time that `untilMs` returns, which may change meanwhile. */
   async #awaitShare(untilMs: () => number): Promise<void> {
     while (this.#mustWait(untilMs())) {
-      this.#noteUse(0, true);
-      await sleep(Math.min(SHARE_LOOK_MS, untilMs() - monotonicMs()));
+      this.#recordUsage(0, true);
+      await sleep(Math.min(SHARE_POLL_MS, untilMs() - monotonicMs()));
     }
   }
 }

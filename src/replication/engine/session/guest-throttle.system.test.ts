@@ -7,7 +7,7 @@ import { GuestThrottle } from "./guest-throttle.ts";
 type Capture = Checkpointer["capture"];
 
 /** A fake QEMU that stops its guest immediately and records its requests. */
-class PlayedQemu {
+class FakeQemu {
   readonly holds: number[] = [];
   readonly failures: Error[] = [];
   isCapturing = false;
@@ -47,7 +47,7 @@ afterEach(() => {
 });
 
 test("it waits for a checkpoint that is under way, and libvirt sees no stop", async () => {
-  const qemu = new PlayedQemu();
+  const qemu = new FakeQemu();
   qemu.checkpointer.isCapturing = true;
   const drained = new GuestThrottle(qemu, silentLog).drainDisks();
   await sleep(10);
@@ -58,19 +58,19 @@ test("it waits for a checkpoint that is under way, and libvirt sees no stop", as
 });
 
 test("a stop that fails once is retried, and one that a disk blocks ends the copy", async () => {
-  const qemu = new PlayedQemu();
-  const brake = new GuestThrottle(qemu, silentLog);
+  const qemu = new FakeQemu();
+  const throttle = new GuestThrottle(qemu, silentLog);
   qemu.failures.push(broken, broken);
-  await brake.drainDisks();
+  await throttle.drainDisks();
   expect(qemu.holds).toEqual([0]);
   qemu.failures.push(hangs);
-  await expect(brake.drainDisks()).rejects.toBe(hangs);
+  await expect(throttle.drainDisks()).rejects.toBe(hangs);
   qemu.failures.push(broken, broken, broken);
-  await expect(brake.drainDisks()).rejects.toBe(broken);
+  await expect(throttle.drainDisks()).rejects.toBe(broken);
 });
 
 test("disks are written out before the guest is stopped for them, until that is quickly done", async () => {
-  const qemu = new PlayedQemu();
+  const qemu = new FakeQemu();
   const tookMs = [40, 20, 0, 0];
   let nowMs = 0;
   jest.spyOn(performance, "now").mockImplementation(() => nowMs);
@@ -84,19 +84,19 @@ test("disks are written out before the guest is stopped for them, until that is 
 });
 
 test("a throttled guest is paused in short stops, between which its disks are drained, until the throttling ends", async () => {
-  const qemu = new PlayedQemu();
+  const qemu = new FakeQemu();
   const stops: number[] = [];
-  const brake = new GuestThrottle(qemu, silentLog, { onStopped: (ms) => stops.push(ms) });
-  brake.hold(0.9);
+  const throttle = new GuestThrottle(qemu, silentLog, { onStopped: (ms) => stops.push(ms) });
+  throttle.setSlowdown(0.9);
   while (qemu.holds.length < 3) {
     await sleep(1);
   }
-  await brake.drainDisks();
+  await throttle.drainDisks();
   expect(Math.max(...qemu.holds)).toBeLessThanOrEqual(80);
   expect(qemu.holds).toContain(0);
-  expect(brake.stoodMs).toBeGreaterThanOrEqual(stops.reduce((sum, ms) => sum + ms, 0));
-  brake.hold(0);
-  await brake.drainDisks(); // It comes after a stop that is still under way.
+  expect(throttle.pausedMs).toBeGreaterThanOrEqual(stops.reduce((sum, ms) => sum + ms, 0));
+  throttle.setSlowdown(0);
+  await throttle.drainDisks(); // It comes after a stop that is still under way.
   const { length } = qemu.holds;
   await sleep(100);
   expect(qemu.holds).toHaveLength(length);

@@ -18,8 +18,8 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 
 const HOLD_MS = 30;
 /** A stop that takes longer is assumed to be waiting for a hung disk. */
-const STOP_PATIENCE_MS = 5_000;
-const BUSY_LOOK_MS = 2;
+const STOP_TIMEOUT_MS = 5_000;
+const BUSY_POLL_MS = 2;
 /** The guest is stopped once a sync of the host's disks has taken less than this. */
 const SHORT_SYNC_MS = 10;
 /** The guest is stopped after this many syncs at the latest, because it keeps writing meanwhile. */
@@ -48,10 +48,10 @@ export class GuestThrottle {
   /** Receives the device state that each stop captures, which is never read. */
   #state: Buffer | undefined;
   #last: Promise<unknown> = Promise.resolve();
-  #stoodMs = 0;
+  #pausedMs = 0;
   #stoppedAtMs: number | undefined;
   #slowdown = 0;
-  #isHolding = false;
+  #isThrottling = false;
 
   constructor(guest: StoppedGuest, log: Log, options: ThrottleOptions = {}) {
     this.#guest = guest;
@@ -60,8 +60,8 @@ export class GuestThrottle {
   }
 
   /** Total time for which this throttle has paused the guest. */
-  get stoodMs(): number {
-    return this.#stoodMs + (this.#stoppedAtMs === undefined ? 0 : monotonicMs() - this.#stoppedAtMs);
+  get pausedMs(): number {
+    return this.#pausedMs + (this.#stoppedAtMs === undefined ? 0 : monotonicMs() - this.#stoppedAtMs);
   }
 
   /** The guest is being stopped, and QEMU waits for its disks. */
@@ -86,35 +86,35 @@ export class GuestThrottle {
   async syncDisks(): Promise<void> {
     for (let count = 0; count < SYNCS_MAX; count += 1) {
       const startedAtMs = monotonicMs();
-      await Promise.race([this.#options.syncDisks?.(), sleep(STOP_PATIENCE_MS, undefined, { ref: false })]);
+      await Promise.race([this.#options.syncDisks?.(), sleep(STOP_TIMEOUT_MS, undefined, { ref: false })]);
       const tookMs = monotonicMs() - startedAtMs;
-      if (tookMs < SHORT_SYNC_MS || tookMs >= STOP_PATIENCE_MS) {
+      if (tookMs < SHORT_SYNC_MS || tookMs >= STOP_TIMEOUT_MS) {
         return;
       }
     }
   }
 
   /** Sets the fraction of time for which the guest is paused; 0 disables throttling. */
-  hold(share: number): void {
+  setSlowdown(share: number): void {
     this.#slowdown = share;
-    if (share > 0 && !this.#isHolding) {
-      this.#isHolding = true;
-      void this.#holdOn();
+    if (share > 0 && !this.#isThrottling) {
+      this.#isThrottling = true;
+      void this.#runThrottleLoop();
     }
   }
 
-  async #holdOn(): Promise<void> {
+  async #runThrottleLoop(): Promise<void> {
     try {
       while (this.#slowdown > 0) {
-        const stoodMs = await this.#stop(HOLD_MS);
-        await sleep((stoodMs * (1 - this.#slowdown)) / Math.max(this.#slowdown, 0.01));
+        const pausedMs = await this.#stop(HOLD_MS);
+        await sleep((pausedMs * (1 - this.#slowdown)) / Math.max(this.#slowdown, 0.01));
       }
     } catch (error) {
       // The copy meets the same error at its own next stop.
       this.#slowdown = 0;
       this.#log.warn({ error }, "cannot throttle the VM");
     } finally {
-      this.#isHolding = false;
+      this.#isThrottling = false;
     }
   }
 
@@ -127,12 +127,12 @@ export class GuestThrottle {
 
   async #stopNow(holdMs: number): Promise<number> {
     for (let failuresCount = 1; ; failuresCount += 1) {
-      await this.#awaitOthers();
+      await this.#awaitOtherCheckpoint();
       try {
         return await this.#capture(holdMs);
       } catch (error) {
-        const mayPass = error instanceof CheckpointFailure && !error.detail.code.endsWith("TimedOut");
-        if (!mayPass || failuresCount >= FAILURES_MAX) {
+        const isTransient = error instanceof CheckpointFailure && !error.detail.code.endsWith("TimedOut");
+        if (!isTransient || failuresCount >= FAILURES_MAX) {
           throw error;
         }
       }
@@ -140,16 +140,16 @@ export class GuestThrottle {
   }
 
   /** A checkpoint of the previous session may still be under way. */
-  async #awaitOthers(): Promise<void> {
-    const untilMs = monotonicMs() + STOP_PATIENCE_MS;
+  async #awaitOtherCheckpoint(): Promise<void> {
+    const untilMs = monotonicMs() + STOP_TIMEOUT_MS;
     while (this.#guest.checkpointer?.isCapturing === true) {
       if (monotonicMs() > untilMs) {
         throw new CheckpointFailure(
-          { code: "StopTimedOut", afterMs: STOP_PATIENCE_MS },
+          { code: "StopTimedOut", afterMs: STOP_TIMEOUT_MS },
           "QEMU has not finished the previous checkpoint; a disk or a mirror's target hangs: check the disk",
         );
       }
-      await sleep(BUSY_LOOK_MS);
+      await sleep(BUSY_POLL_MS);
     }
   }
 
@@ -160,9 +160,9 @@ export class GuestThrottle {
     this.#options.onStopping?.();
     shim.setQuiet(true);
     try {
-      const options = { timeoutMs: STOP_PATIENCE_MS, holdMs };
+      const options = { timeoutMs: STOP_TIMEOUT_MS, holdMs };
       const { phases } = await present(checkpointer, "the checkpointer").capture(() => undefined, this.#state, options);
-      this.#stoodMs += phases.pauseMs;
+      this.#pausedMs += phases.pauseMs;
       this.#options.onStopped?.(phases.pauseMs);
       return phases.pauseMs;
     } finally {

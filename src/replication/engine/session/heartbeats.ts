@@ -6,12 +6,12 @@
 import {
   addLink,
   echoedAtMs,
-  excuse,
+  discountStall,
   type Liveness,
-  noteHeard,
-  noteHeartbeat,
+  recordLinkActivity,
+  recordLinkHeartbeat,
   removeLink,
-  silenceInMs,
+  nextLinkTimeoutMs,
   stepLiveness,
 } from "../../core/liveness.ts";
 import { type Message } from "../../core/messages.ts";
@@ -31,7 +31,7 @@ export type HeartbeatsOptions = {
   /** Called with a time after which the peer is known to have been alive. */
   readonly onEchoed: (sinceMs: number) => void;
   /** Called once per heartbeat interval while the peer is alive. */
-  readonly onHeard: () => void;
+  readonly onPeerAlive: () => void;
 };
 
 /** Returns a side's limits. A primary tolerates less silence than its standby, so that it asks the quorum first. */
@@ -45,7 +45,7 @@ export class Heartbeats {
   #liveness: Liveness = {};
   #limits: HeartbeatLimits = { heartbeatMs: 60, silenceMs: 500 };
   #tickedAtMs = 0;
-  #heardAtMs = -Infinity;
+  #lastSeenAtMs = -Infinity;
   #stopTicking: (() => void) | undefined;
   #stopSilenceTimer = (): void => undefined;
 
@@ -64,7 +64,7 @@ export class Heartbeats {
     if (!isSame) {
       this.#stopTicking?.();
       this.#tickedAtMs = this.#nowMs;
-      this.#planTick();
+      this.#scheduleTick();
     }
   }
 
@@ -79,20 +79,20 @@ export class Heartbeats {
   }
 
   /** To be called when anything came in on the link. */
-  noteHeard(link: string): void {
-    this.#heardAtMs = this.#nowMs;
-    this.#liveness = noteHeard(this.#liveness, link, this.#heardAtMs);
+  recordReceived(link: string): void {
+    this.#lastSeenAtMs = this.#nowMs;
+    this.#liveness = recordLinkActivity(this.#liveness, link, this.#lastSeenAtMs);
   }
 
   /** Time since anything was received, even on a link that is now lost. */
-  get heardForMs(): number {
-    return this.#nowMs - this.#heardAtMs;
+  get peerSilentMs(): number {
+    return this.#nowMs - this.#lastSeenAtMs;
   }
 
-  take(link: string, heartbeat: Heartbeat): void {
+  receive(link: string, heartbeat: Heartbeat): void {
     const sinceMs = echoedAtMs(this.#liveness, link, heartbeat);
-    this.#heardAtMs = this.#nowMs;
-    this.#liveness = noteHeartbeat(this.#liveness, link, heartbeat, this.#heardAtMs);
+    this.#lastSeenAtMs = this.#nowMs;
+    this.#liveness = recordLinkHeartbeat(this.#liveness, link, heartbeat, this.#lastSeenAtMs);
     if (sinceMs !== undefined) {
       this.#options.onEchoed(sinceMs);
     }
@@ -107,7 +107,7 @@ export class Heartbeats {
   resume(link: string): boolean {
     const wasPaused = this.#paused.delete(link);
     if (wasPaused) {
-      this.noteHeard(link);
+      this.recordReceived(link);
     }
     return wasPaused;
   }
@@ -122,9 +122,9 @@ export class Heartbeats {
     this.#stopSilenceTimer();
   }
 
-  #planTick(): void {
+  #scheduleTick(): void {
     this.#stopTicking = this.#options.time.afterReading(this.#limits.heartbeatMs, () => {
-      this.#planTick();
+      this.#scheduleTick();
       this.#tick();
     });
   }
@@ -136,16 +136,16 @@ export class Heartbeats {
     this.#tickedAtMs = nowMs;
     if (lateMs > 0) {
       // This process was stalled (an overloaded host, a debugger), which does not count as silence of the peer.
-      this.#liveness = excuse(this.#liveness, lateMs);
+      this.#liveness = discountStall(this.#liveness, lateMs);
     }
-    if (Object.values(this.#liveness).some(({ heardAtMs }) => nowMs - heardAtMs <= 1.5 * heartbeatMs)) {
-      this.#options.onHeard();
+    if (Object.values(this.#liveness).some(({ lastSeenAtMs }) => nowMs - lastSeenAtMs <= 1.5 * heartbeatMs)) {
+      this.#options.onPeerAlive();
     }
     // Every tick is due: a timer that fires a millisecond early must not leave one out.
     this.#step(nowMs, { heartbeatMs: heartbeatMs / 2, silenceMs });
-    const inMs = silenceInMs(this.#liveness, nowMs, silenceMs);
+    const inMs = nextLinkTimeoutMs(this.#liveness, nowMs, silenceMs);
     if (inMs !== undefined && inMs < heartbeatMs) {
-      this.#lookForSilenceAt(nowMs + inMs + 1);
+      this.#checkSilenceAt(nowMs + inMs + 1);
     }
   }
 
@@ -153,7 +153,7 @@ export class Heartbeats {
    * Checks for silence between two ticks, to the millisecond. Waiting for the next tick would delay a takeover by half
    * a heartbeat interval on average.
    */
-  #lookForSilenceAt(atMs: number): void {
+  #checkSilenceAt(atMs: number): void {
     this.#stopSilenceTimer();
     this.#stopSilenceTimer = this.#options.time.afterReading(Math.ceil(atMs - this.#nowMs), () => {
       const nowMs = this.#nowMs;
@@ -166,7 +166,7 @@ export class Heartbeats {
 
   #step(nowMs: number, limits: HeartbeatLimits): void {
     for (const link of this.#paused) {
-      this.#liveness = noteHeard(this.#liveness, link, nowMs);
+      this.#liveness = recordLinkActivity(this.#liveness, link, nowMs);
     }
     const { liveness, actions } = stepLiveness(this.#liveness, nowMs, limits);
     this.#liveness = liveness;

@@ -10,7 +10,7 @@ import { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { mmap, munmap } from "../../../platform/memory/libc.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
-import { type Steps, takeTurns } from "../../../platform/memory/cooperative-yield.ts";
+import { type Steps, runCooperatively } from "../../../platform/memory/cooperative-yield.ts";
 
 const GIB = 2 ** 30;
 const bytes = 256 * GIB;
@@ -51,7 +51,7 @@ class Work {
 }
 
 /** Fake guest memory in this process: a sparse file, mapped and hardly touched. */
-class ClaimedMemory {
+class SparseMemory {
   readonly fd: number;
   readonly #address: bigint;
   readonly #memory: GuestMemory;
@@ -76,13 +76,13 @@ class ClaimedMemory {
     const counted: Partial<GuestMemory> = {
       blocks: memory.blocks,
       pageCount: memory.pageCount,
-      startTrackingInTurns: () => takeTurns(work.count(start())),
+      startTrackingAsync: () => runCooperatively(work.count(start())),
       scan: (runs) => {
         runs.clear();
       },
-      scanInTurns: (runs) => {
+      scanAsync: (runs) => {
         runs.clear();
-        return takeTurns(work.count(start()));
+        return runCooperatively(work.count(start()));
       },
       listPopulated: (runs) => work.count(memory.listPopulated(runs)),
       applyZeros: (runs) => work.count(memory.applyZeros(runs)),
@@ -127,13 +127,13 @@ class ClaimedMemory {
 }
 
 let directory: string;
-let primary: ClaimedMemory;
-let standby: ClaimedMemory;
+let primary: SparseMemory;
+let standby: SparseMemory;
 
 beforeEach(() => {
   directory = mkdtempSync("/dev/shm/twinrun-large-");
-  primary = new ClaimedMemory(join(directory, "primary"));
-  standby = new ClaimedMemory(join(directory, "standby"));
+  primary = new SparseMemory(join(directory, "primary"));
+  standby = new SparseMemory(join(directory, "standby"));
 });
 
 afterEach(() => {
@@ -145,10 +145,10 @@ afterEach(() => {
 test("256 GiB in many extents: no turn has more than a few steps of work, and the standby stays as small", async () => {
   const work = new Work();
   const apart = bytes / PAGE_BYTES / 5000;
-  for (let piece = 0; piece < 5000; piece += 1) {
-    primary.touch(Math.floor(piece * apart) + (piece % 60), piece + 1);
-    if (piece % 10 === 0) {
-      standby.touch(Math.floor((piece + 0.5) * apart), 7); // Left by an earlier session.
+  for (let extent = 0; extent < 5000; extent += 1) {
+    primary.touch(Math.floor(extent * apart) + (extent % 60), extent + 1);
+    if (extent % 10 === 0) {
+      standby.touch(Math.floor((extent + 0.5) * apart), 7); // Left by an earlier session.
     }
   }
   await copyMemory({ primary: primary.counted(work), standby: standby.counted(work) });

@@ -1,33 +1,33 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
 import {
-  freshLinkPace,
-  freshLinkUse,
+  initialLinkPace,
+  initialLinkUsage,
   isLimitedToShare,
   isWithinShare,
   LIMITED_EPOCH_MS_MAX,
-  noteSent,
-  noteUse,
-  pieceBytesOf,
-  planPiece,
+  chargeLinkPace,
+  recordLinkUsage,
+  chunkBytesOf,
+  planChunkTime,
 } from "./link-pace.ts";
 
 const MIB = 2 ** 20;
 
 /** Sends an epoch in chunks from `startedAtMs` on. Returns the time of the last chunk, and the pace after it. */
-function sendEpoch(totalBytes: number, bytesPerSecond: number, startedAtMs: number, pace = freshLinkPace) {
-  const pieceBytes = pieceBytesOf(bytesPerSecond);
+function sendEpoch(totalBytes: number, bytesPerSecond: number, startedAtMs: number, pace = initialLinkPace) {
+  const chunkBytes = chunkBytesOf(bytesPerSecond);
   let nowMs = startedAtMs;
-  for (let sentBytes = 0; sentBytes < totalBytes; sentBytes += pieceBytes) {
-    nowMs = Math.max(nowMs, planPiece(pace, { startedAtMs, sentBytes, totalBytes }));
-    pace = noteSent(pace, Math.min(pieceBytes, totalBytes - sentBytes), bytesPerSecond, nowMs);
+  for (let sentBytes = 0; sentBytes < totalBytes; sentBytes += chunkBytes) {
+    nowMs = Math.max(nowMs, planChunkTime(pace, { startedAtMs, sentBytes, totalBytes }));
+    pace = chargeLinkPace(pace, Math.min(chunkBytes, totalBytes - sentBytes), bytesPerSecond, nowMs);
   }
   return { leftAtMs: nowMs, pace };
 }
 
 test("unused bandwidth allows a burst, and anything more is paced at the share", () => {
-  expect(isWithinShare(freshLinkPace, 4 * MIB, 40 * MIB, 1_000)).toBe(true);
-  expect(isWithinShare(freshLinkPace, 5 * MIB, 40 * MIB, 1_000)).toBe(false);
+  expect(isWithinShare(initialLinkPace, 4 * MIB, 40 * MIB, 1_000)).toBe(true);
+  expect(isWithinShare(initialLinkPace, 5 * MIB, 40 * MIB, 1_000)).toBe(false);
   expect(sendEpoch(4 * MIB, 40 * MIB, 1_000).leftAtMs).toBe(1_000);
   const { leftAtMs, pace } = sendEpoch(40 * MIB, 40 * MIB, 1_000);
   expect(leftAtMs).toBeGreaterThan(1_890);
@@ -37,13 +37,13 @@ test("unused bandwidth allows a burst, and anything more is paced at the share",
 
 test("without a share nothing waits, and nothing is owed when there is one later", () => {
   const { pace } = sendEpoch(400 * MIB, 40 * MIB, 1_000);
-  expect(noteSent(pace, 400 * MIB, undefined, 2_000)).toEqual(freshLinkPace);
+  expect(chargeLinkPace(pace, 400 * MIB, undefined, 2_000)).toEqual(initialLinkPace);
 });
 
 test("traffic beyond the share causes a bounded debt", () => {
-  const pace = noteSent(freshLinkPace, 10 * MIB, 40 * MIB, 1_000);
+  const pace = chargeLinkPace(initialLinkPace, 10 * MIB, 40 * MIB, 1_000);
   expect(pace.nextAtMs).toBeCloseTo(1_150);
-  expect(noteSent(pace, 4_000 * MIB, 40 * MIB, 1_000).nextAtMs).toBe(2_000);
+  expect(chargeLinkPace(pace, 4_000 * MIB, 40 * MIB, 1_000).nextAtMs).toBe(2_000);
 });
 
 test("over any ten seconds an engine sends no more than its share and a burst, and any epoch leaves in time", () => {
@@ -59,7 +59,7 @@ test("over any ten seconds an engine sends no more than its share and a burst, a
   );
   fc.assert(
     fc.property(epochs, fc.integer({ min: 10, max: 200 }), (all, share) => {
-      let [nowMs, bytesCount, pace] = [1_000, 0, freshLinkPace];
+      let [nowMs, bytesCount, pace] = [1_000, 0, initialLinkPace];
       for (const { bytes, restMs } of all) {
         const sent = sendEpoch(bytes, share * MIB, nowMs, pace);
         expect(sent.leftAtMs - nowMs).toBeLessThanOrEqual(LIMITED_EPOCH_MS_MAX);
@@ -83,11 +83,11 @@ test.each<{ when: string; mibEach: number; hasWaited: boolean; isHeld: boolean }
   { when: "it waits for one large epoch in a while", mibEach: 2, hasWaited: true, isHeld: false },
   { when: "it uses its share and never waits", mibEach: 4, hasWaited: false, isHeld: false },
 ])("a guest of 40 MiB/s is throttled to its share: $when: $isHeld", ({ mibEach, hasWaited, isHeld }) => {
-  let use = freshLinkUse;
+  let use = initialLinkUsage;
   for (let nowMs = 100; nowMs <= 10_000; nowMs += 100) {
-    use = noteUse(use, { bytes: mibEach * MIB, hasWaited }, 40 * MIB, nowMs);
+    use = recordLinkUsage(use, { bytes: mibEach * MIB, hasWaited }, 40 * MIB, nowMs);
   }
   expect(isLimitedToShare(use, 10_000)).toBe(isHeld);
   expect(isLimitedToShare(use, 21_000)).toBe(false);
-  expect(isLimitedToShare(noteUse(use, { bytes: 0, hasWaited: true }, undefined, 10_000), 10_000)).toBe(false);
+  expect(isLimitedToShare(recordLinkUsage(use, { bytes: 0, hasWaited: true }, undefined, 10_000), 10_000)).toBe(false);
 });

@@ -15,21 +15,21 @@ const BURST_MS = 100;
 /** Limits the debt for what was sent beyond the share, such as disk writes that were under way. */
 const DEBT_MS_MAX = 1_000;
 /** A chunk of an epoch takes about this long at the rate of the share. */
-const PIECE_MS = 5;
-const PIECE_BYTES_MIN = 64 * 1024;
-const PIECE_BYTES_MAX = 4 * 1024 * 1024;
+const CHUNK_MS = 5;
+const CHUNK_BYTES_MIN = 64 * 1024;
+const CHUNK_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * An epoch has left after this time, even if that exceeds the share: otherwise the output of a guest that keeps
  * changing its memory would wait for ever. Clients wait more than twice this long for an answer.
  */
 export const LIMITED_EPOCH_MS_MAX = 10_000;
 
-export const freshLinkPace: LinkPace = { nextAtMs: 0 };
+export const initialLinkPace: LinkPace = { nextAtMs: 0 };
 
 /** Returns the pace after `bytes` were handed to the link. `bytesPerSecond` is undefined if there is no share. */
-export function noteSent(pace: LinkPace, bytes: number, bytesPerSecond: number | undefined, nowMs: number): LinkPace {
+export function chargeLinkPace(pace: LinkPace, bytes: number, bytesPerSecond: number | undefined, nowMs: number): LinkPace {
   if (bytesPerSecond === undefined) {
-    return freshLinkPace;
+    return initialLinkPace;
   }
   const paidAtMs = Math.max(pace.nextAtMs, nowMs - BURST_MS) + (bytes * 1000) / bytesPerSecond;
   return { nextAtMs: Math.min(paidAtMs, nowMs + DEBT_MS_MAX) };
@@ -37,11 +37,11 @@ export function noteSent(pace: LinkPace, bytes: number, bytesPerSecond: number |
 
 /** Checks whether `bytes` fit in a burst. */
 export function isWithinShare(pace: LinkPace, bytes: number, bytesPerSecond: number, nowMs: number): boolean {
-  return noteSent(pace, bytes, bytesPerSecond, nowMs).nextAtMs <= nowMs;
+  return chargeLinkPace(pace, bytes, bytesPerSecond, nowMs).nextAtMs <= nowMs;
 }
 
 /** Returns the send time of the chunk that follows `sentBytes` of an epoch's `totalBytes`. */
-export function planPiece(
+export function planChunkTime(
   { nextAtMs }: LinkPace,
   epoch: { readonly startedAtMs: number; readonly sentBytes: number; readonly totalBytes: number },
 ): number {
@@ -49,13 +49,13 @@ export function planPiece(
   return Math.min(nextAtMs, epoch.startedAtMs + LIMITED_EPOCH_MS_MAX * share);
 }
 
-export function pieceBytesOf(bytesPerSecond: number): number {
-  const bytes = Math.round((bytesPerSecond * PIECE_MS) / 1000);
-  return Math.min(PIECE_BYTES_MAX, Math.max(PIECE_BYTES_MIN, bytes));
+export function chunkBytesOf(bytesPerSecond: number): number {
+  const bytes = Math.round((bytesPerSecond * CHUNK_MS) / 1000);
+  return Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, bytes));
 }
 
 /** Tracks whether the share really limits the guest, as opposed to a short burst. */
-export type LinkUse = {
+export type LinkUsage = {
   readonly sinceMs: number;
   readonly bytes: number;
   readonly hasWaited: boolean;
@@ -64,33 +64,33 @@ export type LinkUse = {
 };
 
 const USE_WINDOW_MS = 2_000;
-const MOST_OF_SHARE = 0.8;
+const SATURATION_RATIO = 0.8;
 /**
  * A guest counts as limited for this long afterwards, because a short break matters neither to people nor to its
  * neighbours.
  */
 const LIMITED_FOR_MS = 10_000;
 
-export const freshLinkUse: LinkUse = { sinceMs: 0, bytes: 0, hasWaited: false, limitedAtMs: -Infinity };
+export const initialLinkUsage: LinkUsage = { sinceMs: 0, bytes: 0, hasWaited: false, limitedAtMs: -Infinity };
 
 /** Records that `bytes` were handed to the link, or that something waited for the share. */
-export function noteUse(
-  use: LinkUse,
+export function recordLinkUsage(
+  usage: LinkUsage,
   { bytes, hasWaited }: { readonly bytes: number; readonly hasWaited: boolean },
   bytesPerSecond: number | undefined,
   nowMs: number,
-): LinkUse {
+): LinkUsage {
   if (bytesPerSecond === undefined) {
-    return freshLinkUse;
+    return initialLinkUsage;
   }
-  const now = { ...use, bytes: use.bytes + bytes, hasWaited: use.hasWaited || hasWaited };
-  const lastedMs = nowMs - use.sinceMs;
+  const now = { ...usage, bytes: usage.bytes + bytes, hasWaited: usage.hasWaited || hasWaited };
+  const lastedMs = nowMs - usage.sinceMs;
   if (lastedMs < USE_WINDOW_MS) {
     return now;
   }
-  const isLimited = now.hasWaited && now.bytes >= (MOST_OF_SHARE * bytesPerSecond * lastedMs) / 1000;
-  return { sinceMs: nowMs, bytes: 0, hasWaited: false, limitedAtMs: isLimited ? nowMs : use.limitedAtMs };
+  const isLimited = now.hasWaited && now.bytes >= (SATURATION_RATIO * bytesPerSecond * lastedMs) / 1000;
+  return { sinceMs: nowMs, bytes: 0, hasWaited: false, limitedAtMs: isLimited ? nowMs : usage.limitedAtMs };
 }
 
-export const isLimitedToShare = ({ limitedAtMs }: LinkUse, nowMs: number): boolean =>
+export const isLimitedToShare = ({ limitedAtMs }: LinkUsage, nowMs: number): boolean =>
   nowMs - limitedAtMs < LIMITED_FOR_MS;

@@ -27,7 +27,7 @@ async function openLinks(node: string, peerNode: string, port: number): Promise<
     onMessage: nothing,
     onData: nothing,
     onProblem: nothing,
-    onHeard: nothing,
+    onPeerAlive: nothing,
   });
   closing.push(() => {
     links.close();
@@ -46,10 +46,10 @@ test("two engines measure the link between them, not how long their heartbeats w
   b.open("listen");
   a.open("dial");
   a.setLimits(limits);
-  await until("the first heartbeat has arrived", () => b.heardForMs === 0 || undefined);
+  await until("the first heartbeat has arrived", () => b.peerSilentMs === 0 || undefined);
   b.setLimits(limits);
   for (const links of [a, b]) {
     nowMs += 150;
-    expect(await until("there is a round trip", () => links.figures()[0]?.rttMs ?? undefined)).toBeCloseTo(0);
+    expect(await until("there is a round trip", () => links.stats()[0]?.rttMs ?? undefined)).toBeCloseTo(0);
   }
 });

@@ -8,7 +8,7 @@ import { type Link } from "../../core/assignment.ts";
 import { encodeMessage, type Frame } from "../../core/frames.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import { type Message } from "../../core/messages.ts";
-import { fitMessage } from "../../core/revision.ts";
+import { downgradeMessage } from "../../core/revision.ts";
 import { type LostBy } from "../../core/side-state.ts";
 import { type ClosedReason, type FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { type NetFailure } from "../../../platform/net/net-failure.ts";
@@ -31,7 +31,7 @@ export type LinksOptions = {
   readonly onData: (link: string, frame: Frame) => void;
   readonly onProblem: (link: string | undefined, failure: NetFailure) => void;
   /** Called once per heartbeat interval while the peer is alive. */
-  readonly onHeard: () => void;
+  readonly onPeerAlive: () => void;
 };
 
 export class Links {
@@ -56,12 +56,12 @@ export class Links {
       onSilent: (link) => {
         const connection = this.#connections.get(link);
         if (connection !== undefined) {
-          this.#forget(link, connection, "silent");
+          this.#detach(link, connection, "silent");
           connection.destroy();
         }
       },
       onEchoed: options.onEchoed,
-      onHeard: options.onHeard,
+      onPeerAlive: options.onPeerAlive,
     });
   }
 
@@ -74,7 +74,7 @@ export class Links {
     if (this.#as === as) {
       return;
     }
-    this.#closeOpeners();
+    this.#closeAll();
     this.#as = as;
     const options = this.#peerOptions();
     if (as === "dial") {
@@ -95,8 +95,8 @@ export class Links {
   }
 
   /** Time since anything was received from the peer, on any link. */
-  get heardForMs(): number {
-    return this.#heartbeats.heardForMs;
+  get peerSilentMs(): number {
+    return this.#heartbeats.peerSilentMs;
   }
 
   connection(link: string): FrameConnection<Frame> | undefined {
@@ -105,7 +105,7 @@ export class Links {
 
   send(link: string, message: Message): void {
     const connection = this.#connections.get(link);
-    const parts = encodeMessage(fitMessage(message, connection?.revision ?? 0));
+    const parts = encodeMessage(downgradeMessage(message, connection?.revision ?? 0));
     if (message.tag === "heartbeat" || message.tag === "ack" || message.tag === "guestDied") {
       connection?.sendUrgent(parts);
     } else {
@@ -133,7 +133,7 @@ export class Links {
     }
   }
 
-  figures(): { readonly name: string; readonly alive: boolean; readonly rttMs: number | null }[] {
+  stats(): { readonly name: string; readonly alive: boolean; readonly rttMs: number | null }[] {
     return this.#options.links.map(({ name }) => ({
       name,
       alive: this.#connections.has(name),
@@ -143,10 +143,10 @@ export class Links {
 
   close(): void {
     this.#heartbeats.close();
-    this.#closeOpeners();
+    this.#closeAll();
   }
 
-  #closeOpeners(): void {
+  #closeAll(): void {
     this.#as = undefined;
     this.#dialer?.close();
     this.#dialer = undefined;
@@ -166,7 +166,7 @@ export class Links {
       peerNode,
       createDecoder: () => new FrameDecoder((bytes) => this.payloads.allocate(bytes)),
       onConnected: (link, connection) => {
-        this.#take(link.name, connection);
+        this.#attach(link.name, connection);
       },
       onProblem: (link, failure) => {
         this.#options.onProblem(link?.name, failure);
@@ -174,10 +174,10 @@ export class Links {
     };
   }
 
-  #take(link: string, connection: FrameConnection<Frame>): void {
+  #attach(link: string, connection: FrameConnection<Frame>): void {
     const before = this.#connections.get(link);
     if (before !== undefined) {
-      this.#forget(link, before, "closed");
+      this.#detach(link, before, "closed");
       before.destroy();
     }
     this.#connections.set(link, connection);
@@ -187,10 +187,10 @@ export class Links {
       this.#receive(link, connection, frame);
     };
     connection.onPart = () => {
-      this.#heartbeats.noteHeard(link); // The memory of an epoch may be one frame of 64 MiB.
+      this.#heartbeats.recordReceived(link); // The memory of an epoch may be one frame of 64 MiB.
     };
     connection.onClosed = (reason) => {
-      this.#forget(link, connection, lostBy(reason));
+      this.#detach(link, connection, lostBy(reason));
       if (reason.tag === "failed" && reason.failure.detail.code === "BadFrame") {
         this.#options.onProblem(link, reason.failure); // The peer runs another version; reconnecting will not help.
       }
@@ -203,10 +203,10 @@ export class Links {
       return;
     }
     if (frame.tag === "message" && frame.message.tag === "heartbeat") {
-      this.#heartbeats.take(link, frame.message);
+      this.#heartbeats.receive(link, frame.message);
       return;
     }
-    this.#heartbeats.noteHeard(link);
+    this.#heartbeats.recordReceived(link);
     if (frame.tag === "message") {
       this.#options.onMessage(link, frame.message);
     } else {
@@ -214,7 +214,7 @@ export class Links {
     }
   }
 
-  #forget(link: string, connection: FrameConnection<Frame>, by: LostBy): void {
+  #detach(link: string, connection: FrameConnection<Frame>, by: LostBy): void {
     if (this.#connections.get(link) !== connection) {
       return;
     }

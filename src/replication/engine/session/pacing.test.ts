@@ -1,10 +1,10 @@
 import { expect, test } from "@jest/globals";
-import { observeEpoch, type PacingMoment, type PacingState, planCapture, startPacing } from "./pacing.ts";
+import { observeEpoch, type PacingInput, type PacingState, planCapture, startPacing } from "./pacing.ts";
 
 const limits = { minIntervalMs: 5, maxIntervalMs: 1000, maxAddedLatencyMs: 50 };
 const calm: PacingState = { pauseMs: 2, packetsPerEpoch: 1, silentIntervalMs: 800 };
 /** Started at 100, resumed at 102, and has just sent something. */
-const moment: PacingMoment = {
+const moment: PacingInput = {
   startedAtMs: 100,
   resumedAtMs: 102,
   outputSinceMs: 103,
@@ -15,7 +15,7 @@ const moment: PacingMoment = {
 test.each<{
   when: string;
   state?: Partial<PacingState>;
-  moment?: Partial<PacingMoment>;
+  moment?: Partial<PacingInput>;
   bound?: number;
   dueMs: number;
 }>([

@@ -36,7 +36,7 @@ export type PacingState = {
   readonly silentIntervalMs: number;
 };
 
-export type PacingMoment = {
+export type PacingInput = {
   /** Start of the last checkpoint. */
   readonly startedAtMs: number;
   /** When the guest resumed after the last checkpoint. */
@@ -74,8 +74,8 @@ export function observeEpoch(
   limits: PacingLimits,
 ): PacingState {
   const smooth = (old: number, sample: number): number => old + SMOOTHING * (sample - old);
-  const wantedMs = epoch.intervalMs * (DIRTY_PAGES_TARGET / Math.max(1, epoch.pageCount));
-  const grownMs = Math.min(wantedMs, state.silentIntervalMs * 1.5);
+  const targetMs = epoch.intervalMs * (DIRTY_PAGES_TARGET / Math.max(1, epoch.pageCount));
+  const grownMs = Math.min(targetMs, state.silentIntervalMs * 1.5);
   return {
     pauseMs: smooth(state.pauseMs, Math.min(epoch.pauseMs, 50)),
     packetsPerEpoch: epoch.packetCount === 0 ? state.packetsPerEpoch : smooth(state.packetsPerEpoch, epoch.packetCount),
@@ -84,24 +84,24 @@ export function observeEpoch(
 }
 
 /** The time at which the next checkpoint should start. */
-export function planCapture(state: PacingState, moment: PacingMoment, limits: PacingLimits): number {
-  const latestMs = moment.startedAtMs + LIMITED_EPOCH_MS_MAX;
-  return Math.max(planWithoutShare(state, moment, limits), Math.min(moment.linkFreeAtMs, latestMs));
+export function planCapture(state: PacingState, input: PacingInput, limits: PacingLimits): number {
+  const latestMs = input.startedAtMs + LIMITED_EPOCH_MS_MAX;
+  return Math.max(planWithoutShare(state, input, limits), Math.min(input.linkFreeAtMs, latestMs));
 }
 
-function planWithoutShare(state: PacingState, moment: PacingMoment, limits: PacingLimits): number {
-  const earliestMs = moment.startedAtMs + limits.minIntervalMs;
-  const silentAtMs = Math.max(earliestMs, moment.startedAtMs + state.silentIntervalMs);
-  if (moment.outputSinceMs === undefined) {
+function planWithoutShare(state: PacingState, input: PacingInput, limits: PacingLimits): number {
+  const earliestMs = input.startedAtMs + limits.minIntervalMs;
+  const silentAtMs = Math.max(earliestMs, input.startedAtMs + state.silentIntervalMs);
+  if (input.outputSinceMs === undefined) {
     return silentAtMs;
   }
-  if (!moment.isBusy) {
+  if (!input.isBusy) {
     return earliestMs;
   }
   const share = Math.min(1, state.packetsPerEpoch / PACKETS_FOR_MAX_GAP);
-  const wantedMs = state.pauseMs * (GAP_PAUSES_MIN + share * (GAP_PAUSES_MAX - GAP_PAUSES_MIN));
+  const targetMs = state.pauseMs * (GAP_PAUSES_MIN + share * (GAP_PAUSES_MAX - GAP_PAUSES_MIN));
   const boundMs = limits.maxAddedLatencyMs;
   const allowedMs = Math.max(boundMs - RESERVE_PAUSES * state.pauseMs, boundMs * GAP_SHARE_OF_BOUND_MIN);
-  const gapMs = Math.min(wantedMs, allowedMs);
-  return Math.max(earliestMs, Math.min(silentAtMs, moment.resumedAtMs + gapMs));
+  const gapMs = Math.min(targetMs, allowedMs);
+  return Math.max(earliestMs, Math.min(silentAtMs, input.resumedAtMs + gapMs));
 }

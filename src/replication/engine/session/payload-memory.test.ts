@@ -5,13 +5,13 @@ const MIB = 2 ** 20;
 
 test("a released chunk buffer is reused, and an unreleased one is not", () => {
   const memory = new PayloadMemory();
-  const [kept, spare] = [memory.allocate(MIB), memory.allocate(MIB + 2000)];
-  expect([kept.length, spare.length]).toEqual([MIB, MIB + 2000]);
-  memory.giveBack(spare.subarray(100, 200)); // A subarray identifies its buffer.
+  const [stored, spare] = [memory.allocate(MIB), memory.allocate(MIB + 2000)];
+  expect([stored.length, spare.length]).toEqual([MIB, MIB + 2000]);
+  memory.release(spare.subarray(100, 200)); // A subarray identifies its buffer.
   const next = memory.allocate(MIB - 5000);
   expect(next.buffer).toBe(spare.buffer);
   expect(next.length).toBe(MIB - 5000);
-  expect(memory.allocate(MIB).buffer).not.toBe(kept.buffer);
+  expect(memory.allocate(MIB).buffer).not.toBe(stored.buffer);
 });
 
 test("payloads of other sizes get their own buffer of the exact size", () => {
@@ -19,7 +19,7 @@ test("payloads of other sizes get their own buffer of the exact size", () => {
   for (const bytes of [100, 64 * MIB]) {
     const payload = memory.allocate(bytes);
     expect([payload.length, payload.buffer.byteLength]).toEqual([bytes, bytes]);
-    memory.giveBack(payload);
+    memory.release(payload);
     expect(memory.allocate(bytes).buffer).not.toBe(payload.buffer);
   }
 });

@@ -22,7 +22,7 @@ export class PayloadMemory {
   }
 
   /** Frees the buffer that `part` lies in for reuse. Nothing may read that payload afterwards. */
-  giveBack(part: Uint8Array): void {
+  release(part: Uint8Array): void {
     const { buffer } = part;
     if (buffer instanceof ArrayBuffer && buffer.byteLength === CHUNK_BYTES && this.#free.length < FREE_MAX) {
       this.#free.push(buffer);

@@ -59,7 +59,7 @@ export class PeerDialer<Frame> {
   constructor(options: PeerLinksOptions<Frame>) {
     this.#options = options;
     for (const link of options.links) {
-      void this.#keep(link);
+      void this.#dialLoop(link);
     }
   }
 
@@ -71,7 +71,7 @@ export class PeerDialer<Frame> {
     }
   }
 
-  async #keep(link: Link): Promise<void> {
+  async #dialLoop(link: Link): Promise<void> {
     const timing = this.#options.timing ?? DIAL_TIMING;
     let pauseMs = timing.firstPauseMs;
     while (!this.#stop.signal.aborted) {
@@ -93,7 +93,7 @@ export class PeerDialer<Frame> {
         protocols: REVISION_PROTOCOLS,
         signal: this.#stop.signal,
       });
-      return await this.#carry(link, new FrameConnection({ socket, peer, decoder: this.#options.createDecoder() }));
+      return await this.#serve(link, new FrameConnection({ socket, peer, decoder: this.#options.createDecoder() }));
     } catch (error) {
       if (!this.#stop.signal.aborted) {
         this.#options.onProblem(link, parseNetFailure(error, { host: link.peerHost, port }));
@@ -102,11 +102,11 @@ export class PeerDialer<Frame> {
     }
   }
 
-  async #carry(link: Link, connection: FrameConnection<Frame>): Promise<number> {
+  async #serve(link: Link, connection: FrameConnection<Frame>): Promise<number> {
     const startedMs = performance.now();
     this.#connections.add(connection);
     const ended = new Promise<ClosedReason>((resolve) => {
-      connection.whenClosed(resolve);
+      connection.addCloseListener(resolve);
     });
     this.#options.onConnected(link, connection);
     await ended;

@@ -6,7 +6,7 @@ import { expect, test } from "@jest/globals";
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type CopyPurpose } from "./convergence.ts";
-import { type CopiedGuest, type CopiedMemory, type CopyStrain, type PageStream, RamCopy } from "./ram-copy.ts";
+import { type CopiedGuest, type CopiedMemory, type CopyLoad, type PageStream, RamCopy } from "./ram-copy.ts";
 
 const PAGES = 32_768;
 const COPIES_PER_MS = 100;
@@ -14,23 +14,23 @@ const COPIES_PER_MS = 100;
 const PAUSE_MS = 50;
 const LINK_PAGES_PER_MS = 28;
 
-type Habit = { readonly writesPerMs: number; readonly busyPages: number };
-type Reading = { readonly page: number; readonly dueMs: number };
+type Workload = { readonly writesPerMs: number; readonly busyPages: number };
+type PendingRead = { readonly page: number; readonly dueMs: number };
 
-class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
+class FakePair implements CopiedMemory, PageStream, CopiedGuest {
   readonly pageCount = PAGES;
   readonly backlogBytes = 0;
   readonly #guest = new Uint32Array(PAGES).fill(1);
   readonly #standby = new Uint32Array(PAGES);
   readonly #written = new PageSet(PAGES);
-  readonly lacking = new PageSet(PAGES);
-  #habit: Habit = { writesPerMs: 0, busyPages: 1 };
+  readonly missingPages = new PageSet(PAGES);
+  #workload: Workload = { writesPerMs: 0, busyPages: 1 };
   #owedWrites = 0;
   #next = 0;
-  #readings: Reading[] = [];
+  #readings: PendingRead[] = [];
   #linkFreeAtMs = 0;
   nowMs = 0;
-  stoodMs = 0;
+  pausedMs = 0;
   slowdown = 0;
   slowdownMax = 0;
   scansCount = 0;
@@ -45,8 +45,8 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
     },
   };
 
-  live(habit: Habit): void {
-    this.#habit = habit;
+  live(workload: Workload): void {
+    this.#workload = workload;
   }
 
   /** As with O_DIRECT: the kernel looks the page up now, which counts as a write, and the disk fills it later, which does not. */
@@ -57,10 +57,10 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
 
   #pass(ms: number): void {
     this.nowMs += ms;
-    this.stoodMs += ms * this.slowdown;
-    this.#owedWrites += ms * (1 - this.slowdown) * this.#habit.writesPerMs;
+    this.pausedMs += ms * this.slowdown;
+    this.#owedWrites += ms * (1 - this.slowdown) * this.#workload.writesPerMs;
     for (; this.#owedWrites >= 1; this.#owedWrites -= 1) {
-      this.#next = (this.#next + 1) % this.#habit.busyPages;
+      this.#next = (this.#next + 1) % this.#workload.busyPages;
       this.#guest[this.#next] = (this.#guest[this.#next] ?? 0) + 1;
       this.#written.addRun(this.#next, 1);
     }
@@ -107,7 +107,7 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
     throw new Error("no page of this guest is zero");
   }
 
-  room(): Promise<void> | undefined {
+  backpressure(): Promise<void> | undefined {
     const waitMs = this.#linkFreeAtMs - this.nowMs;
     return waitMs > 0 ? this.clock.sleep(waitMs) : undefined;
   }
@@ -121,7 +121,7 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
     this.#pass(2);
   }
 
-  hold(share: number): void {
+  setSlowdown(share: number): void {
     this.slowdown = share;
   }
 
@@ -132,8 +132,8 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
     this.#fill(Infinity);
     const runs = new PageRuns();
     this.scan(runs);
-    this.lacking.add(runs);
-    this.lacking.toRuns(runs);
+    this.missingPages.add(runs);
+    this.missingPages.toRuns(runs);
     const data = Buffer.alloc(runs.pageCount * PAGE_BYTES);
     this.read(runs, data);
     this.sendPages(runs.starts.slice(0, runs.length), runs.counts.slice(0, runs.length), data);
@@ -145,11 +145,11 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
   }
 
   copy(purpose: CopyPurpose = "protect"): RamCopy {
-    this.lacking.addRun(0, PAGES);
+    this.missingPages.addRun(0, PAGES);
     return new RamCopy({
       memory: this,
       stream: this,
-      lacking: this.lacking,
+      missingPages: this.missingPages,
       guest: this,
       clock: this.clock,
       purpose,
@@ -160,7 +160,7 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
 }
 
 test("data that a disk read delivers after a scan found its page dirty is copied", async () => {
-  const pair = new PlayedPair();
+  const pair = new FakePair();
   pair.readDisk(7, 30); // Under way when tracking has just begun.
   pair.onScan = () => {
     if (pair.scansCount < 4) {
@@ -176,20 +176,20 @@ test("data that a disk read delivers after a scan found its page dirty is copied
 test.each(["protect", "move", "epoch"] as const)(
   "a copy continues at once when its first round was too small to tell how fast the standby is: %s",
   async (purpose) => {
-    const pair = new PlayedPair();
+    const pair = new FakePair();
     pair.live({ writesPerMs: 5, busyPages: PAGES });
     pair.slowdownMax = 0.5;
     const copy = pair.copy(purpose);
-    pair.lacking.deleteRun(300, PAGES - 300);
+    pair.missingPages.deleteRun(300, PAGES - 300);
     await pair.clock.sleep(2_000); // The links were cut for so long.
     expect(await copy.run(() => true)).toBe(true);
     expect(pair.nowMs).toBeLessThan(4_000);
-    expect(pair.stoodMs).toBe(0);
+    expect(pair.pausedMs).toBe(0);
   },
 );
 
 test("a guest that writes faster than the standby receives is throttled until little is left", async () => {
-  const pair = new PlayedPair();
+  const pair = new FakePair();
   pair.live({ writesPerMs: 100, busyPages: PAGES });
   pair.slowdownMax = 0.9;
   await pair.copy().run(() => true);
@@ -200,46 +200,46 @@ test("a guest that writes faster than the standby receives is throttled until li
 });
 
 test("a guest that writes far too much is reported within a minute and not throttled; it is copied once it writes less", async () => {
-  const pair = new PlayedPair();
+  const pair = new FakePair();
   pair.live({ writesPerMs: 100, busyPages: PAGES });
   pair.slowdownMax = 0.2;
   const copy = pair.copy();
-  let strain: CopyStrain | undefined;
+  let strain: CopyLoad | undefined;
   pair.onTime = () => {
     if (strain === undefined && pair.nowMs > 60_000) {
-      strain = copy.strain;
+      strain = copy.load;
       pair.live({ writesPerMs: 1, busyPages: PAGES });
     }
   };
   await copy.run(() => true);
-  expect(strain).toMatchObject({ isHopeless: true, slowdown: 0 });
+  expect(strain).toMatchObject({ isDiverging: true, slowdown: 0 });
   expect(strain?.writesPerMs).toBeCloseTo(100, -1);
   expect(strain?.sendsPerMs).toBeGreaterThan(LINK_PAGES_PER_MS / 2);
   expect(strain?.sendsPerMs).toBeLessThanOrEqual(LINK_PAGES_PER_MS);
-  expect(copy.strain?.isHopeless).toBe(false);
+  expect(copy.load?.isDiverging).toBe(false);
   expect(pair.nowMs).toBeLessThan(75_000);
-  expect(pair.stoodMs / pair.nowMs).toBeLessThan(0.02);
+  expect(pair.pausedMs / pair.nowMs).toBeLessThan(0.02);
   expect(pair.captureFirst()).toBeLessThanOrEqual(PAUSE_MS * COPIES_PER_MS);
   expect(pair.countStale()).toBe(0);
 });
 
 test("a long copy that cannot converge is detected before its end, even while disks are copied", async () => {
-  const pair = new PlayedPair();
+  const pair = new FakePair();
   pair.live({ writesPerMs: 100, busyPages: PAGES });
   const copy = pair.copy();
-  let toldAtMs = Infinity;
+  let reportedAtMs = Infinity;
   pair.onTime = () => {
-    toldAtMs = Math.min(toldAtMs, copy.strain?.isHopeless === true ? pair.nowMs : Infinity);
+    reportedAtMs = Math.min(reportedAtMs, copy.load?.isDiverging === true ? pair.nowMs : Infinity);
     if (pair.nowMs > 100_000) {
       copy.stop();
     }
   };
   await copy.run(() => false);
-  expect(toldAtMs).toBeLessThan(60_000);
+  expect(reportedAtMs).toBeLessThan(60_000);
 });
 
 test("the remainder of a switchover is small enough to be sent quickly", async () => {
-  const pair = new PlayedPair();
+  const pair = new FakePair();
   pair.live({ writesPerMs: 20, busyPages: PAGES });
   pair.slowdownMax = 0.9;
   await pair.copy("move").run(() => true);
@@ -248,7 +248,7 @@ test("the remainder of a switchover is small enough to be sent quickly", async (
 });
 
 test("the remainder includes concurrent writes, so a stalled copy does not appear nearly done", async () => {
-  const pair = new PlayedPair();
+  const pair = new FakePair();
   pair.live({ writesPerMs: 100, busyPages: PAGES / 2 });
   const copy = pair.copy();
   const left: number[] = [];

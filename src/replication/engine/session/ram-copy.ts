@@ -15,9 +15,9 @@ import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import {
   type CopyPurpose,
-  isHopeless,
-  isSoonSent,
-  planRest,
+  cannotConverge,
+  fitsTrialRound,
+  planRemainder,
   planRound,
   type Rates,
   type RoundPlan,
@@ -35,7 +35,7 @@ export interface CopiedMemory {
 export function copyWhileRunning(memory: GuestMemory): CopiedMemory {
   return {
     pageCount: memory.pageCount,
-    scan: (runs) => memory.scanInTurns(runs),
+    scan: (runs) => memory.scanAsync(runs),
     read: (runs, target) => memory.readBulk(runs, target),
   };
 }
@@ -44,7 +44,7 @@ export interface PageStream {
   /** `data` belongs to the stream until it was sent. */
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void;
   sendZeroPages(starts: Uint32Array, counts: Uint32Array): void;
-  room(): Promise<void> | undefined;
+  backpressure(): Promise<void> | undefined;
   readonly backlogBytes: number;
   /** Returns a buffer for a chunk, which the stream reuses once it was sent. If absent, fresh memory is used. */
   allocate?(bytes: number): Buffer;
@@ -53,45 +53,45 @@ export interface PageStream {
 /** The guest that is copied; implemented by guest-throttle.ts. */
 export interface CopiedGuest {
   /** Total time for which it has been paused for the copy. */
-  readonly stoodMs: number;
+  readonly pausedMs: number;
   readonly slowdown: number;
   drainDisks(): Promise<void>;
   /** Makes the next stop short. */
   syncDisks(): Promise<void>;
-  hold(share: number): void;
+  setSlowdown(share: number): void;
 }
 
 export type CopyClock = { readonly now: () => number; readonly sleep: (ms: number) => Promise<unknown> };
 
 /** The guest's write rate and the send rate during a copy. */
-export type CopyStrain = Rates & {
+export type CopyLoad = Rates & {
   /** The fraction of time for which the guest is paused. */
   readonly slowdown: number;
   /** The copy waits for the guest to write less. */
-  readonly isHopeless: boolean;
+  readonly isDiverging: boolean;
 };
 
 const CHUNK_PAGES = 256;
 /** Duration of one measurement of the guest's write rate. */
-const LOOK_MS = 200;
+const SAMPLE_MS = 200;
 /** Interval between measurements during the copy. */
-const LOOK_EVERY_MS = 10_000;
+const SAMPLE_EVERY_MS = 10_000;
 /** Interval between measurements while the copy waits for the guest to write less. */
-const LOOK_AGAIN_MS = 5_000;
+const RESAMPLE_MS = 5_000;
 /** After this long a round is tried whatever the guest writes, because the standby may have become faster. */
 const TRY_AGAIN_MS = 60_000;
 const STEP_MS = 20;
-const LINK_PATIENCE_MS = 1_000;
-const LINK_LOOK_MS = 2;
+const LINK_DRAIN_TIMEOUT_MS = 1_000;
+const LINK_POLL_MS = 2;
 /** Fewer pages than this are too few to measure how fast they were sent. */
 const RATED_PAGES_MIN = 2_048;
 /** The share of the link that memory gets while disks are copied too. */
-const MEMORYS_SHARE = 0.5;
+const MEMORY_SHARE = 0.5;
 
 export class RamCopy {
   readonly #memory: CopiedMemory;
   readonly #stream: PageStream;
-  readonly #lacking: PageSet;
+  readonly #missingPages: PageSet;
   readonly #scanned: PageRuns;
   readonly #chunk: PageRuns;
   readonly #guest: CopiedGuest;
@@ -100,22 +100,22 @@ export class RamCopy {
   readonly #clock: CopyClock;
   #stopped = false;
   #rates: Rates = { writesPerMs: 0, sendsPerMs: 0 };
-  #hasLooked = false;
-  #lookedAtMs = 0;
+  #hasSampled = false;
+  #sampledAtMs = 0;
   #scannedAtMs = 0;
   /** The most that the guest was seen to write between two scans: it may well be the same pages again. */
   #busyPages = 0;
-  #seemedHopeless = false;
-  #isHopeless = false;
+  #seemedDiverging = false;
+  #isDiverging = false;
   /** Number of times that the copy had to wait for the guest. */
-  #vainCount = 0;
+  #waitCount = 0;
   #read = { pageCount: 0, ms: 0 };
 
-  /** `lacking` is taken over: pages leave it when they are sent, what is in it at the end belongs to the first epoch. */
+  /** `missingPages` is taken over: pages leave it when they are sent, what is in it at the end belongs to the first epoch. */
   constructor(options: {
     readonly memory: CopiedMemory;
     readonly stream: PageStream;
-    readonly lacking: PageSet;
+    readonly missingPages: PageSet;
     readonly runs: { readonly scanned: PageRuns; readonly chunk: PageRuns };
     readonly guest: CopiedGuest;
     /** See convergence.ts. */
@@ -126,7 +126,7 @@ export class RamCopy {
   }) {
     this.#memory = options.memory;
     this.#stream = options.stream;
-    this.#lacking = options.lacking;
+    this.#missingPages = options.missingPages;
     this.#scanned = options.runs.scanned;
     this.#chunk = options.runs.chunk;
     this.#guest = options.guest;
@@ -140,9 +140,9 @@ export class RamCopy {
   }
 
   /** Undefined until it is known how fast the guest writes. */
-  get strain(): CopyStrain | undefined {
-    return this.#hasLooked && this.#rates.sendsPerMs > 0
-      ? { ...this.#rates, slowdown: this.#guest.slowdown, isHopeless: this.#isHopeless }
+  get load(): CopyLoad | undefined {
+    return this.#hasSampled && this.#rates.sendsPerMs > 0
+      ? { ...this.#rates, slowdown: this.#guest.slowdown, isDiverging: this.#isDiverging }
       : undefined;
   }
 
@@ -159,7 +159,7 @@ export class RamCopy {
   /** The pages that the standby lacks, plus an estimate of those written since the last scan. */
   get leftPages(): number {
     const ranMs = (this.#clock.now() - this.#scannedAtMs) * (1 - this.#guest.slowdown);
-    return this.#lacking.size() + Math.round(Math.min(this.#busyPages, this.#rates.writesPerMs * ranMs));
+    return this.#missingPages.size() + Math.round(Math.min(this.#busyPages, this.#rates.writesPerMs * ranMs));
   }
 
   /**
@@ -168,19 +168,19 @@ export class RamCopy {
    * epoch does not converge.
    */
   async run(mayEnd: () => boolean): Promise<boolean> {
-    this.#lookedAtMs = this.#clock.now();
+    this.#sampledAtMs = this.#clock.now();
     let beforePages = Number.POSITIVE_INFINITY;
     while (await this.#sendAll(mayEnd)) {
-      await this.#awaitOthers(mayEnd);
+      await this.#awaitDiskCopy(mayEnd);
       const plan = await this.#planNext(beforePages);
       if (this.#stopped || plan.tag === "finish" || (plan.tag === "wait" && this.#purpose === "epoch")) {
-        this.#isHopeless = false;
+        this.#isDiverging = false;
         return !this.#stopped && plan.tag === "finish";
       }
-      beforePages = plan.tag === "wait" ? Number.POSITIVE_INFINITY : this.#lacking.size();
-      this.#guest.hold(plan.tag === "wait" ? 0 : plan.slowdown);
+      beforePages = plan.tag === "wait" ? Number.POSITIVE_INFINITY : this.#missingPages.size();
+      this.#guest.setSlowdown(plan.tag === "wait" ? 0 : plan.slowdown);
       if (plan.tag === "wait") {
-        await this.#awaitCalm();
+        await this.#awaitLowerWriteRate();
       }
     }
     return false;
@@ -195,16 +195,16 @@ export class RamCopy {
     }
     await this.#scan();
     const { copiesPerMs, sendsPerMs } = this;
-    const rest = planRest({ copiesPerMs, sendsPerMs }, this.#purpose);
-    if (this.#lacking.size() > rest.wantedPages && this.#guest.slowdown === 0) {
-      await this.#look();
+    const remainder = planRemainder({ copiesPerMs, sendsPerMs }, this.#purpose);
+    if (this.#missingPages.size() > remainder.targetPages && this.#guest.slowdown === 0) {
+      await this.#sampleWriteRate();
     }
     const [slowdown, slowdownMax] = [this.#guest.slowdown, this.#slowdownMax()];
     return planRound({
       ...this.#rates,
-      leftPages: this.#lacking.size(),
+      leftPages: this.#missingPages.size(),
       beforePages,
-      rest,
+      remainder,
       slowdown,
       slowdownMax,
     });
@@ -213,10 +213,10 @@ export class RamCopy {
   /**
    * Waits until the disks are copied. Pages written meanwhile are marked but not sent, as they would be written again.
    */
-  async #awaitOthers(mayEnd: () => boolean): Promise<void> {
+  async #awaitDiskCopy(mayEnd: () => boolean): Promise<void> {
     while (!this.#stopped && !mayEnd()) {
       await this.#clock.sleep(STEP_MS);
-      await this.#watch(mayEnd);
+      await this.#sampleIfDue(mayEnd);
     }
   }
 
@@ -224,16 +224,16 @@ export class RamCopy {
    * Waits until the guest writes little enough for the standby, at most TRY_AGAIN_MS. If the missing pages can be sent
    * soon, it returns earlier, after a time that doubles with each wait.
    */
-  async #awaitCalm(): Promise<void> {
-    this.#isHopeless = true;
+  async #awaitLowerWriteRate(): Promise<void> {
+    this.#isDiverging = true;
     const fromMs = this.#clock.now();
-    const trialMs = LOOK_AGAIN_MS * 2 ** this.#vainCount;
-    this.#vainCount += 1;
+    const trialMs = RESAMPLE_MS * 2 ** this.#waitCount;
+    this.#waitCount += 1;
     for (let waitedMs = 0; !this.#stopped && waitedMs < TRY_AGAIN_MS; waitedMs = this.#clock.now() - fromMs) {
-      await this.#pause(LOOK_AGAIN_MS);
-      await this.#look();
-      const isWorthATry = waitedMs >= trialMs && isSoonSent(this.#lacking.size(), this.#rates);
-      if (isWorthATry || !isHopeless(this.#rates, this.#slowdownMax())) {
+      await this.#pause(RESAMPLE_MS);
+      await this.#sampleWriteRate();
+      const isWorthATry = waitedMs >= trialMs && fitsTrialRound(this.#missingPages.size(), this.#rates);
+      if (isWorthATry || !cannotConverge(this.#rates, this.#slowdownMax())) {
         return;
       }
     }
@@ -243,32 +243,32 @@ export class RamCopy {
    * Measures the guest's write rate if that is due, and returns whether it did. So users learn before the end of a
    * long copy that it will not converge.
    */
-  async #watch(mayEnd: () => boolean): Promise<boolean> {
-    if (this.#clock.now() - this.#lookedAtMs < LOOK_EVERY_MS) {
+  async #sampleIfDue(mayEnd: () => boolean): Promise<boolean> {
+    if (this.#clock.now() - this.#sampledAtMs < SAMPLE_EVERY_MS) {
       return false;
     }
-    await this.#look();
-    const sendsPerMs = this.#rates.sendsPerMs / (mayEnd() ? 1 : MEMORYS_SHARE);
-    const seemsHopeless = isHopeless({ ...this.#rates, sendsPerMs }, this.#slowdownMax());
-    this.#isHopeless = seemsHopeless && (this.#seemedHopeless || this.#isHopeless);
-    this.#seemedHopeless = seemsHopeless;
+    await this.#sampleWriteRate();
+    const sendsPerMs = this.#rates.sendsPerMs / (mayEnd() ? 1 : MEMORY_SHARE);
+    const seemsDiverging = cannotConverge({ ...this.#rates, sendsPerMs }, this.#slowdownMax());
+    this.#isDiverging = seemsDiverging && (this.#seemedDiverging || this.#isDiverging);
+    this.#seemedDiverging = seemsDiverging;
     return true;
   }
 
   /** Measures how fast the guest writes. */
-  async #look(): Promise<void> {
+  async #sampleWriteRate(): Promise<void> {
     if (!this.#stopped) {
       await this.#scan();
     }
-    const [fromMs, stoodMs] = [this.#clock.now(), this.#guest.stoodMs];
-    await this.#pause(LOOK_MS);
+    const [fromMs, pausedMs] = [this.#clock.now(), this.#guest.pausedMs];
+    await this.#pause(SAMPLE_MS);
     if (this.#stopped) {
       return;
     }
     const writtenPages = await this.#scan();
-    this.#lookedAtMs = this.#scannedAtMs;
-    this.#hasLooked = true;
-    const ranMs = this.#lookedAtMs - fromMs - (this.#guest.stoodMs - stoodMs);
+    this.#sampledAtMs = this.#scannedAtMs;
+    this.#hasSampled = true;
+    const ranMs = this.#sampledAtMs - fromMs - (this.#guest.pausedMs - pausedMs);
     this.#rates = { ...this.#rates, writesPerMs: writtenPages / Math.max(1, ranMs) };
   }
 
@@ -283,10 +283,10 @@ export class RamCopy {
     try {
       await this.#memory.scan(this.#scanned, "running");
     } catch (error) {
-      this.#lacking.addRun(0, this.#memory.pageCount); // No later scan finds the pages that this one has protected again.
+      this.#missingPages.addRun(0, this.#memory.pageCount); // No later scan finds the pages that this one has protected again.
       throw error;
     }
-    this.#lacking.add(this.#scanned);
+    this.#missingPages.add(this.#scanned);
     this.#scannedAtMs = this.#clock.now();
     this.#busyPages = Math.max(this.#busyPages, this.#scanned.pageCount);
     return this.#scanned.pageCount;
@@ -297,34 +297,34 @@ export class RamCopy {
     await this.#drainDisks();
     let [fromMs, sentPages, page] = [this.#clock.now(), 0, 0];
     while (!this.#stopped && page < this.#memory.pageCount) {
-      const room = this.#stream.room();
-      if (room !== undefined) {
-        await room;
+      const backpressure = this.#stream.backpressure();
+      if (backpressure !== undefined) {
+        await backpressure;
         continue;
       }
       const untilMs = this.#clock.now();
-      if (await this.#watch(mayEnd)) {
-        this.#noteSent(sentPages, untilMs - fromMs);
+      if (await this.#sampleIfDue(mayEnd)) {
+        this.#recordSent(sentPages, untilMs - fromMs);
         await this.#drainDisks();
         [fromMs, sentPages] = [this.#clock.now(), 0];
         continue;
       }
-      page = this.#lacking.toRuns(this.#chunk, page, CHUNK_PAGES);
+      page = this.#missingPages.toRuns(this.#chunk, page, CHUNK_PAGES);
       if (this.#chunk.pageCount > 0) {
         sentPages += this.#sendChunk();
-        this.#lacking.delete(this.#chunk);
+        this.#missingPages.delete(this.#chunk);
         await nextTurn();
       }
     }
-    this.#noteSent(sentPages, this.#clock.now() - fromMs);
+    this.#recordSent(sentPages, this.#clock.now() - fromMs);
     return !this.#stopped;
   }
 
   /** A stop waits for the guest's writes to its disks, which in HighAvailability queue behind what is copied. */
   async #drainDisks(): Promise<void> {
-    const untilMs = this.#clock.now() + LINK_PATIENCE_MS;
+    const untilMs = this.#clock.now() + LINK_DRAIN_TIMEOUT_MS;
     while (!this.#stopped && this.#stream.backlogBytes > 0 && this.#clock.now() < untilMs) {
-      await this.#clock.sleep(LINK_LOOK_MS);
+      await this.#clock.sleep(LINK_POLL_MS);
     }
     try {
       await (this.#stopped ? undefined : this.#guest.drainDisks());
@@ -335,7 +335,7 @@ export class RamCopy {
     }
   }
 
-  #noteSent(pageCount: number, ms: number): void {
+  #recordSent(pageCount: number, ms: number): void {
     if (pageCount >= RATED_PAGES_MIN) {
       this.#rates = { ...this.#rates, sendsPerMs: pageCount / Math.max(1, ms) };
     }
@@ -361,7 +361,7 @@ export function splitZeroPages(
 ): number {
   const zero: [number, number][] = [];
   const full: [number, number][] = [];
-  let kept = 0;
+  let nonZeroCount = 0;
   let at = 0;
   for (let run = 0; run < runs.length; run += 1) {
     const end = runs.start(run) + runs.count(run);
@@ -370,10 +370,10 @@ export function splitZeroPages(
         extend(zero, page);
         continue;
       }
-      if (kept !== at) {
-        data.copyWithin(kept * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
+      if (nonZeroCount !== at) {
+        data.copyWithin(nonZeroCount * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
       }
-      kept += 1;
+      nonZeroCount += 1;
       extend(full, page);
     }
   }
@@ -381,9 +381,9 @@ export function splitZeroPages(
     stream.sendZeroPages(column(zero, 0), column(zero, 1));
   }
   if (full.length > 0) {
-    stream.sendPages(column(full, 0), column(full, 1), data.subarray(0, kept * PAGE_BYTES));
+    stream.sendPages(column(full, 0), column(full, 1), data.subarray(0, nonZeroCount * PAGE_BYTES));
   }
-  return kept;
+  return nonZeroCount;
 }
 
 function extend(runs: [number, number][], page: number): void {

@@ -6,7 +6,7 @@ import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { type PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { applyHole } from "../../../platform/memory/sparse-file.ts";
+import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
 import {
   encodeDiskHashes,
@@ -29,11 +29,11 @@ test("pending writes of an earlier session are included in the next one's hashes
   const path = join(directory, "disk.raw");
   const granules = 64;
   writeFileSync(path, Buffer.alloc(granules * GRANULE_BYTES, 1));
-  const disk = await StandbyDisk.open({ id: "disk", path }, applyHole);
+  const disk = await StandbyDisk.open({ id: "disk", path }, punchHole);
   try {
     const sent: string[] = [];
     const startedAtMs = performance.now();
-    const said = new Promise<void>((resolve, reject) => {
+    const reported = new Promise<void>((resolve, reject) => {
       const connection = {
         send: (parts: FrameParts): void => {
           sent.push(hexOf(parts));
@@ -43,7 +43,7 @@ test("pending writes of an earlier session are included in the next one's hashes
         },
         drained: () => Promise.resolve(),
       } as unknown as FrameConnection<Frame>;
-      const events = { onEpochReceived: () => undefined, onFailed: reject, onPressure: () => undefined };
+      const events = { onEpochReceived: () => undefined, onFailed: reject, onBackpressure: () => undefined };
       const parts = {
         session: "2",
         memory: {} as unknown as GuestMemory,
@@ -58,9 +58,9 @@ test("pending writes of an earlier session are included in the next one's hashes
       for (let granule = granules - 1; granule >= 0; granule -= 1) {
         disk.write(granule * GRANULE_BYTES, Buffer.alloc(GRANULE_BYTES, 2));
       }
-      reception.take({ tag: "diskHashesWanted", disk: 0, granuleBytes: GRANULE_BYTES });
+      reception.receive({ tag: "diskHashesWanted", disk: 0, granuleBytes: GRANULE_BYTES });
     });
-    await said;
+    await reported;
     expect(performance.now() - startedAtMs).toBeGreaterThan(200); // 4 MiB, as fast as a copy may be.
     const hash = hashGranule(Buffer.alloc(GRANULE_BYTES, 2));
     const all = Buffer.concat(Array.from({ length: granules }, () => hash));
@@ -77,7 +77,7 @@ test("a discarded epoch can be resent, with its device state as a delta against 
     onFailed: (why: string): void => {
       throw new Error(why);
     },
-    onPressure: () => undefined,
+    onBackpressure: () => undefined,
   };
   const reception = new Reception({
     session: "2",
@@ -92,19 +92,19 @@ test("a discarded epoch can be resent, with its device state as a delta against 
   const rawBytes = 4 * WIRE_BLOCK_BYTES;
   const totals = { pageCount: 0, diskRecords: 0, bytes: rawBytes, deviceStateBytes: rawBytes };
   const whole = new Uint8Array(rawBytes).fill(1);
-  reception.take({ tag: "deviceState", epoch: 1, rawBytes, data: whole, compressed: false, payloadBytes: rawBytes });
-  reception.take({ tag: "epochEnd", epoch: 1, ...totals });
+  reception.receive({ tag: "deviceState", epoch: 1, rawBytes, data: whole, compressed: false, payloadBytes: rawBytes });
+  reception.receive({ tag: "epochEnd", epoch: 1, ...totals });
   reception.commit(1);
   const change = (epoch: number, block: number): void => {
     const data = new Uint8Array(WIRE_BLOCK_BYTES).fill(epoch);
     const masks = Uint32Array.of(1 << block);
-    reception.take({ tag: "stateDelta", epoch, rawBytes, masks, data, payloadBytes: WIRE_BLOCK_BYTES });
+    reception.receive({ tag: "stateDelta", epoch, rawBytes, masks, data, payloadBytes: WIRE_BLOCK_BYTES });
   };
   change(2, 0);
   change(3, 1);
   reception.discardStaged();
   change(2, 0);
-  reception.take({ tag: "epochEnd", epoch: 2, ...totals, bytes: WIRE_BLOCK_BYTES });
+  reception.receive({ tag: "epochEnd", epoch: 2, ...totals, bytes: WIRE_BLOCK_BYTES });
   reception.commit(2);
   const state = reception.deviceState;
   expect([0, 1, 2, 3].map((block) => state?.at(block * WIRE_BLOCK_BYTES))).toEqual([2, 1, 1, 1]);
@@ -116,8 +116,8 @@ type Written = { readonly pages: number[]; fail: boolean };
 function receiveInto(
   written: Written,
   isWithoutMemory = false,
-): { readonly reception: Reception; readonly said: string[] } {
-  const said: string[] = [];
+): { readonly reception: Reception; readonly reported: string[] } {
+  const reported: string[] = [];
   const write = (runs: PageRuns): void => {
     if (written.fail) {
       throw new Error("the guest is gone");
@@ -144,12 +144,12 @@ function receiveInto(
     payloads: new PayloadMemory(),
     connection: {} as unknown as FrameConnection<Frame>,
     events: {
-      onEpochReceived: (epoch) => void said.push(`held ${epoch}`),
-      onFailed: (why) => void said.push(why),
-      onPressure: (paused) => void said.push(paused ? "pause" : "resume"),
+      onEpochReceived: (epoch) => void reported.push(`held ${epoch}`),
+      onFailed: (why) => void reported.push(why),
+      onBackpressure: (paused) => void reported.push(paused ? "pause" : "resume"),
     },
   });
-  return { reception, said };
+  return { reception, reported };
 }
 
 /** As many pages as a frame holds, from page `start` on. */
@@ -172,40 +172,40 @@ const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 function endEpoch(reception: Reception, epoch: number, pages: readonly Frame[]): void {
   const rawBytes = 64;
   pages.forEach((frame) => {
-    reception.take(frame);
+    reception.receive(frame);
   });
   const data = new Uint8Array(rawBytes);
-  reception.take({ tag: "deviceState", epoch, rawBytes, data, compressed: false, payloadBytes: rawBytes });
+  reception.receive({ tag: "deviceState", epoch, rawBytes, data, compressed: false, payloadBytes: rawBytes });
   const pageCount = pages.length * PAGES_PER_FRAME_MAX;
   const bytes = pageCount * PAGE_BYTES + rawBytes;
-  reception.take({ tag: "epochEnd", epoch, pageCount, diskRecords: 0, bytes, deviceStateBytes: rawBytes });
+  reception.receive({ tag: "epochEnd", epoch, pageCount, diskRecords: 0, bytes, deviceStateBytes: rawBytes });
 }
 
 test("what is copied is written in its order, and the first epoch waits for it", async () => {
   const written: Written = { pages: [], fail: false };
-  const { reception, said } = receiveInto(written);
-  reception.take(pagesFrame(0, 1, 1));
-  reception.take(zeroFrame(2)); // Takes three turns.
-  reception.take(pagesFrame(0, 3, 5000));
+  const { reception, reported } = receiveInto(written);
+  reception.receive(pagesFrame(0, 1, 1));
+  reception.receive(zeroFrame(2)); // Takes three turns.
+  reception.receive(pagesFrame(0, 3, 5000));
   expect(written.pages).toEqual([1]);
-  expect(said).toEqual(["pause"]); // 20 MiB wait.
+  expect(reported).toEqual(["pause"]); // 20 MiB wait.
   endEpoch(reception, 1, []);
   await turn();
-  expect(said).toEqual(["pause"]);
-  while (said.length < 3) {
+  expect(reported).toEqual(["pause"]);
+  while (reported.length < 3) {
     await turn();
   }
   expect(written.pages.slice(0, 3)).toEqual([1, 2, 3]);
   expect(written.pages).toHaveLength(5002);
-  expect(said).toEqual(["pause", "resume", "held 1"]);
+  expect(reported).toEqual(["pause", "resume", "held 1"]);
 });
 
 test("a large epoch is written in several turns, and at once for whoever needs the memory", async () => {
   const written: Written = { pages: [], fail: false };
-  const { reception, said } = receiveInto(written);
+  const { reception, reported } = receiveInto(written);
   endEpoch(reception, 1, [pagesFrame(1, 0), pagesFrame(1, PAGES_PER_FRAME_MAX)]);
   await turn();
-  expect(said).toEqual(["held 1"]);
+  expect(reported).toEqual(["held 1"]);
   reception.commit(1);
   const first = written.pages.length;
   expect(first).toBeGreaterThan(0);
@@ -218,51 +218,51 @@ test("a large epoch is written in several turns, and at once for whoever needs t
 
 test("an epoch that cannot be written completely is reported, and nothing comes after it", async () => {
   const written: Written = { pages: [], fail: false };
-  const { reception, said } = receiveInto(written);
+  const { reception, reported } = receiveInto(written);
   endEpoch(reception, 1, [pagesFrame(1, 0)]);
   await turn();
   reception.commit(1);
   written.fail = true;
   reception.discardStaged();
-  expect([said, reception.isTorn]).toEqual([["held 1", "the guest is gone"], true]);
+  expect([reported, reception.isTorn]).toEqual([["held 1", "the guest is gone"], true]);
 });
 
 /** A standby of HighAvailability that holds its first epoch, which has no memory. */
 async function holdDisks(written: Written): Promise<ReturnType<typeof receiveInto>> {
-  const { reception, said } = receiveInto(written, true);
-  reception.take({ tag: "epochEnd", epoch: 1, pageCount: 0, diskRecords: 0, bytes: 0, deviceStateBytes: 0 });
+  const { reception, reported } = receiveInto(written, true);
+  reception.receive({ tag: "epochEnd", epoch: 1, pageCount: 0, diskRecords: 0, bytes: 0, deviceStateBytes: 0 });
   await turn();
   reception.commit(1);
-  return { reception, said };
+  return { reception, reported };
 }
 
 test("checkpoints that follow each other while the copy of the memory is still being written are all held", async () => {
-  const { reception, said } = await holdDisks({ pages: [], fail: false });
-  reception.take(zeroFrame(2));
+  const { reception, reported } = await holdDisks({ pages: [], fail: false });
+  reception.receive(zeroFrame(2));
   endEpoch(reception, 2, []);
   endEpoch(reception, 3, []);
   for (let turns = 0; turns < 5; turns += 1) {
     await turn();
   }
-  expect(said).toEqual(["held 1", "held 2", "held 3"]);
+  expect(reported).toEqual(["held 1", "held 2", "held 3"]);
 });
 
 test("nothing of a copy of the memory is left to be written into a guest that boots, and its epoch is not held", async () => {
   const written: Written = { pages: [], fail: false };
-  const { reception, said } = await holdDisks(written);
-  reception.take(zeroFrame(2));
+  const { reception, reported } = await holdDisks(written);
+  reception.receive(zeroFrame(2));
   endEpoch(reception, 2, []);
   reception.discardStaged();
   expect(written.pages).toEqual([2]);
   await turn();
-  expect(said).toEqual(["held 1"]);
+  expect(reported).toEqual(["held 1"]);
 });
 
 test("an epoch without an end is refused before it takes all of the node's memory", () => {
-  const { reception, said } = receiveInto({ pages: [], fail: false });
+  const { reception, reported } = receiveInto({ pages: [], fail: false });
   const frame = pagesFrame(1, 0);
   for (let sent = 0; sent <= 16; sent += 1) {
-    reception.take(frame); // 64 MiB each, the same ones here.
+    reception.receive(frame); // 64 MiB each, the same ones here.
   }
-  expect(said).toEqual([textWith("1024 MiB")]);
+  expect(reported).toEqual([textWith("1024 MiB")]);
 });

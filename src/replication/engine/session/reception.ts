@@ -18,9 +18,9 @@ import { readSavedClock } from "../../../platform/qemu/saved-clock.ts";
 import { DeviceStates } from "./device-states.ts";
 import { splitRuns } from "./epoch-frames.ts";
 import { type PayloadMemory } from "./payload-memory.ts";
-import { noStateTimes, noteState } from "./state-times.ts";
+import { noStateTimes, estimateStateTime } from "./state-times.ts";
 import { type StandbyDisk } from "../disks/standby-disk.ts";
-import { VerificationAnswers } from "./verification-answers.ts";
+import { VerificationResponder } from "./verification-responder.ts";
 import { DiskHashSender } from "./disk-hash-sender.ts";
 import { decodeRunTable, pagesToRuns, decompressPages, sumPageCounts } from "./page-frames.ts";
 
@@ -41,7 +41,7 @@ export type ReceptionEvents = {
   readonly onEpochReceived: (epoch: number) => void;
   readonly onFailed: (why: string) => void;
   /** Called to pause or resume reading from the link, because the disks or the memory may be slower than the links. */
-  readonly onPressure: (paused: boolean) => void;
+  readonly onBackpressure: (paused: boolean) => void;
 };
 
 /** Reading pauses when this many bytes of pages are queued behind zeros that are being written. */
@@ -58,7 +58,7 @@ export class Reception {
   readonly #watcher: DiskWriteWatcher | undefined;
   readonly #memoryFeed: MemoryFeed | undefined;
   readonly #connection: FrameConnection<Frame>;
-  readonly #payloads: Pick<PayloadMemory, "giveBack">;
+  readonly #payloads: Pick<PayloadMemory, "release">;
   readonly #events: ReceptionEvents;
   /** True in HighAvailability, where an epoch may consist of disk writes alone. */
   readonly #isWithoutMemory: boolean;
@@ -71,7 +71,7 @@ export class Reception {
   #stateTakenAtMs = 0;
   #committed = 0;
   /** The newest epoch that has fully arrived; it is ahead of the committed one while it waits for a copy to be written. */
-  #whole = 0;
+  #complete = 0;
   /** Resolves when the disks of the first copy are written. */
   #copied: Promise<unknown> | undefined;
   #ended = false;
@@ -89,7 +89,7 @@ export class Reception {
   #isBehindDisks = false;
   #isBehindMemory = false;
   #isPaused = false;
-  readonly #answers: VerificationAnswers;
+  readonly #verificationResponder: VerificationResponder;
 
   constructor(options: {
     readonly session: string;
@@ -101,7 +101,7 @@ export class Reception {
     readonly memoryFeed?: MemoryFeed | undefined;
     readonly connection: FrameConnection<Frame>;
     /** The pool of payload buffers. */
-    readonly payloads: Pick<PayloadMemory, "giveBack">;
+    readonly payloads: Pick<PayloadMemory, "release">;
     readonly events: ReceptionEvents;
     readonly isWithoutMemory: boolean;
     /** The highest rate at which disks may be read for a comparison; undefined if unlimited. */
@@ -119,7 +119,7 @@ export class Reception {
     this.#events = options.events;
     this.#isWithoutMemory = options.isWithoutMemory;
     this.#hashes = new DiskHashSender({ ...options, hasEnded: () => this.#ended });
-    this.#answers = new VerificationAnswers({
+    this.#verificationResponder = new VerificationResponder({
       memory: this.#memory,
       disks: this.#disks,
       send: options.reply ?? ((parts) => this.#connection.send(parts)),
@@ -155,25 +155,25 @@ export class Reception {
     return this.#stateTakenAtMs;
   }
 
-  take(frame: Frame): void {
+  receive(frame: Frame): void {
     if (this.#ended) {
       return;
     }
     try {
-      this.#take(frame);
+      this.#dispatch(frame);
     } catch (error) {
       this.#fail(error);
     }
   }
 
-  #take(frame: Frame): void {
+  #dispatch(frame: Frame): void {
     switch (frame.tag) {
       case "pages":
       case "zeroPages":
         if (frame.epoch === 0) {
           this.#bulkBytes += frame.payloadBytes;
           this.#bulk.add(this.#applyBulk(frame));
-          this.#noteBacklog();
+          this.#checkBacklog();
         } else {
           this.#stagePages(frame, sumPageCounts(frame.counts));
         }
@@ -192,16 +192,16 @@ export class Reception {
         }
         return;
       case "deviceState":
-        this.#stageState(frame, this.#states.take(frame.rawBytes, frame.data));
+        this.#stageState(frame, this.#states.store(frame.rawBytes, frame.data));
         return;
       case "stateDelta":
         this.#stageState(frame, this.#states.derive(frame));
         return;
       case "epochEnd":
-        this.#whenEpochEnds(frame);
+        this.#onEpochEnd(frame);
         return;
       case "verifyWanted":
-        this.#answers.take(frame, this.#committed);
+        this.#verificationResponder.receive(frame, this.#committed);
         return;
       case "diskHashesWanted":
         void this.#hashes.send(frame.disk).catch((error: unknown) => {
@@ -223,7 +223,7 @@ export class Reception {
   #stageState(frame: Extract<Frame, { tag: "deviceState" | "stateDelta" }>, state: Uint8Array): void {
     const staged = this.#stageOf(frame.epoch);
     staged.deviceState = state;
-    const { times, takenAtMs } = noteState(this.#stateTimes, { clockMs: readSavedClock(state), atMs: monotonicMs() });
+    const { times, takenAtMs } = estimateStateTime(this.#stateTimes, { clockMs: readSavedClock(state), atMs: monotonicMs() });
     this.#stateTimes = times;
     staged.stateTakenAtMs = takenAtMs;
     staged.deviceStateBytes = frame.rawBytes;
@@ -233,25 +233,25 @@ export class Reception {
   #stageOf(epoch: number): Staged {
     let staged = this.#staged.get(epoch);
     if (staged === undefined) {
-      const nothing = { deviceState: undefined, stateTakenAtMs: 0, bytes: 0, pageCount: 0, deviceStateBytes: 0 };
-      staged = { pages: [], disk: [], ...nothing };
+      const empty = { deviceState: undefined, stateTakenAtMs: 0, bytes: 0, pageCount: 0, deviceStateBytes: 0 };
+      staged = { pages: [], disk: [], ...empty };
       this.#staged.set(epoch, staged);
     }
     return staged;
   }
 
-  #whenEpochEnds(end: Extract<Frame, { tag: "epochEnd" }>): void {
+  #onEpochEnd(end: Extract<Frame, { tag: "epochEnd" }>): void {
     const staged = this.#stageOf(end.epoch);
-    const isWhole =
+    const isComplete =
       staged.pageCount === end.pageCount &&
       staged.disk.length === end.diskRecords &&
       staged.bytes === end.bytes &&
       staged.deviceStateBytes === end.deviceStateBytes &&
       (staged.deviceState !== undefined || this.isBootOnly);
-    if (!isWhole || (this.#committed > 0 && end.epoch !== this.#whole + 1)) {
+    if (!isComplete || (this.#committed > 0 && end.epoch !== this.#complete + 1)) {
       throw new Error(`epoch ${end.epoch} is incomplete: both replicas must run the same release`);
     }
-    this.#whole = end.epoch;
+    this.#complete = end.epoch;
     // An epoch with memory builds on all that was copied of it before.
     const copiedMemory = staged.deviceState === undefined ? undefined : this.#bulk.idle;
     if (this.#committed > 0 && copiedMemory === undefined) {
@@ -282,7 +282,7 @@ export class Reception {
       return;
     }
     this.#staged.delete(epoch);
-    this.#answers.beforeWrites(staged.disk);
+    this.#verificationResponder.beforeWrites(staged.disk);
     if (this.#committed === 0) {
       this.#watcher?.beginEpoch(epoch);
     }
@@ -292,13 +292,13 @@ export class Reception {
         this.#applyDisk(frame);
       });
       if (staged.deviceState !== undefined) {
-        this.#states.giveBack(this.#deviceState);
+        this.#states.release(this.#deviceState);
         this.#deviceState = staged.deviceState;
         this.#stateTakenAtMs = staged.stateTakenAtMs;
-        this.#memoryFeed?.noteState({ epoch, state: staged.deviceState, takenAtMs: staged.stateTakenAtMs });
+        this.#memoryFeed?.setDeviceState({ epoch, state: staged.deviceState, takenAtMs: staged.stateTakenAtMs });
       }
       this.#committed = epoch;
-      this.#answers.whenDisksHave(epoch);
+      this.#verificationResponder.onWritesQueued(epoch);
       this.#watcher?.beginEpoch(epoch + 1);
     } catch (error) {
       this.#fail(error);
@@ -312,17 +312,17 @@ export class Reception {
       this.#bulk.finish(); // A takeover may follow, and its guest must not be written to.
     }
     this.#staged.clear();
-    this.#whole = this.#committed;
-    this.#states.goBackTo(this.#deviceState);
+    this.#complete = this.#committed;
+    this.#states.resetBase(this.#deviceState);
   }
 
   end(): void {
     this.#ended = true;
-    this.#answers.end();
+    this.#verificationResponder.end();
     this.#commits.finish();
     this.#bulk.clear();
     this.#bulkBytes = 0;
-    this.#noteBacklog();
+    this.#checkBacklog();
     this.#staged.clear();
   }
 
@@ -333,22 +333,22 @@ export class Reception {
       yield* this.#memory.applyZeros(runs);
     } else {
       this.#memory.writeBulk(runs, decompressPages(frame));
-      this.#payloads.giveBack(frame.data);
+      this.#payloads.release(frame.data);
     }
     this.#bulkBytes -= frame.payloadBytes;
-    this.#noteBacklog();
+    this.#checkBacklog();
   }
 
-  #noteBacklog(): void {
+  #checkBacklog(): void {
     const isBehind = this.#bulkBytes > (this.#isBehindMemory ? 0 : BULK_BYTES_MAX);
     if (this.#isBehindMemory !== isBehind) {
       this.#isBehindMemory = isBehind;
-      this.#tellPressure();
+      this.#updateBackpressure();
     }
   }
 
   *#applyEpoch(epoch: number, frames: readonly PagesFrame[]): Steps {
-    this.#answers.beforePages(frames.length);
+    this.#verificationResponder.beforePages(frames.length);
     let pages = 0;
     for (const frame of frames) {
       if (pages >= PAGES_PER_STEP) {
@@ -371,12 +371,12 @@ export class Reception {
           pages += yield* this.#applyPages(frame);
       }
     }
-    this.#answers.whenMemoryHas(epoch);
-    this.#memoryFeed?.whenMemoryHas(epoch);
+    this.#verificationResponder.onPagesApplied(epoch);
+    this.#memoryFeed?.onEpochApplied(epoch);
   }
 
   *#beforeWrite(pages: PageRuns | Uint32Array): Steps {
-    if (this.#memoryFeed?.isWanted === true) {
+    if (this.#memoryFeed?.isEnabled === true) {
       yield* this.#memoryFeed.beforeWrite(pages instanceof PageRuns ? pages : pagesToRuns(pages));
     }
   }
@@ -413,23 +413,23 @@ export class Reception {
       this.#watcher?.writeDisk(frame.disk, frame.offset, frame.data);
       disk.write(frame.offset, Buffer.from(frame.data.buffer, frame.data.byteOffset, frame.data.byteLength));
     }
-    this.#relieve(disk);
+    this.#checkDiskBacklog(disk);
   }
 
-  #relieve(disk: StandbyDisk): void {
+  #checkDiskBacklog(disk: StandbyDisk): void {
     if (this.#isBehindDisks) {
-      this.#events.onPressure(true); // The write may have come over another link than the one that was paused.
+      this.#events.onBackpressure(true); // The write may have come over another link than the one that was paused.
       return;
     }
     if (!disk.isBehind) {
       return;
     }
     this.#isBehindDisks = true;
-    this.#tellPressure();
+    this.#updateBackpressure();
     disk.catchUp().then(
       () => {
         this.#isBehindDisks = false;
-        this.#tellPressure();
+        this.#updateBackpressure();
       },
       (error: unknown) => {
         this.#fail(error);
@@ -437,11 +437,11 @@ export class Reception {
     );
   }
 
-  #tellPressure(): void {
+  #updateBackpressure(): void {
     const isPaused = this.#isBehindDisks || this.#isBehindMemory;
     if (this.#isPaused !== isPaused) {
       this.#isPaused = isPaused;
-      this.#events.onPressure(isPaused);
+      this.#events.onBackpressure(isPaused);
     }
   }
 

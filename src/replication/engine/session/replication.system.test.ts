@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { type PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
-import { Figures } from "./checkpoint-stats.ts";
+import { CheckpointMeter } from "./checkpoint-stats.ts";
 import { Replication } from "./replication.ts";
 
 const PAGES = 100_000;
@@ -31,7 +31,7 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
   const captured = Promise.withResolvers<undefined>();
   const broken = Promise.withResolvers<string>();
   const events = {
-    keepsDevices: () => looked.promise,
+    verifyDevices: () => looked.promise,
     onCaptured: () => {
       captured.resolve(undefined);
     },
@@ -43,8 +43,8 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
     },
   };
   const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
-  const figures = new Figures(undefined);
-  const lacking = new PageSet(PAGES);
+  const stats = new CheckpointMeter(undefined);
+  const missingPages = new PageSet(PAGES);
   const replication = new Replication({
     session: "1",
     guest: {
@@ -56,13 +56,13 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
     disks: { setEpoch: (epoch: number) => seen.epochs.push(epoch), acknowledge: nothing, endSession: nothing },
     connection: { backlogBytes: 0, send: nothing },
     contract: { minIntervalMs: 5, maxIntervalMs: 1_000, maxAddedLatencyMs: 50 },
-    lacking,
-    figures,
+    missingPages,
+    stats,
     events,
     log: silentLog,
   } as unknown as ConstructorParameters<typeof Replication>[0]);
   replication.startEpochs(1);
-  return { replication, stopped, looked, seen, lacking, broken, captured, figures };
+  return { replication, stopped, looked, seen, lacking: missingPages, broken, captured, figures: stats };
 }
 
 test("a guest that stops after its session has ended is not scanned, and no epoch begins", async () => {
@@ -75,14 +75,14 @@ test("a guest that stops after its session has ended is not scanned, and no epoc
 });
 
 test("the next session begins only when the pages of a checkpoint that was under way are marked as missing", async () => {
-  const { replication, stopped, looked, lacking } = beginCheckpoint();
+  const { replication, stopped, looked, lacking: missingPages } = beginCheckpoint();
   stopped.resolve(undefined);
   await turn();
   replication.end(0);
-  const lackingCount = replication.settle().then(() => lacking.size());
+  const missingCount = replication.settle().then(() => missingPages.size());
   await turn();
   looked.resolve(true);
-  expect(await lackingCount).toBe(10);
+  expect(await missingCount).toBe(10);
 });
 
 test("a copy ahead that fails ends the session, and what it left is not copied in one pause", async () => {
@@ -93,12 +93,12 @@ test("a copy ahead that fails ends the session, and what it left is not copied i
 });
 
 test("[added-latency] added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
-  const { replication, stopped, looked, captured, broken, figures } = beginCheckpoint(10, monotonicMs() - 60_000);
+  const { replication, stopped, looked, captured, broken, figures: stats } = beginCheckpoint(10, monotonicMs() - 60_000);
   stopped.resolve(undefined);
   looked.resolve(true);
   await Promise.race([captured.promise, broken.promise]);
   replication.release(1);
   replication.end(1);
-  expect(figures.totals().hold?.count).toBe(1);
-  expect(figures.totals().hold?.ms).toBeGreaterThan(60_000);
+  expect(stats.totals().hold?.count).toBe(1);
+  expect(stats.totals().hold?.ms).toBeGreaterThan(60_000);
 });

@@ -10,10 +10,10 @@
  * acknowledged. `copyMemory` and then `startEpochs` turn such a session into one with checkpoints.
  *
  * Contract with the protocol machine: `copied` once the copy has caught up, `captured` for each epoch in order, nothing after
- * `end`. Pages that were scanned and not acknowledged go back to `lacking`, so a later session may start from them. Frames that
+ * `end`. Pages that were scanned and not acknowledged go back to `missingPages`, so a later session may start from them. Frames that
  * were not acknowledged are kept, at most of EPOCHS_IN_FLIGHT epochs and the one the guest is in, to be sent again on another link.
  */
-import { type CheckpointContract } from "../../core/assignment.ts";
+import { type CheckpointLimits } from "../../core/assignment.ts";
 import {
   encodeDiskWrite,
   encodeDiskZero,
@@ -26,7 +26,7 @@ import { type PageSet } from "../../../platform/memory/page-runs.ts";
 import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { EpochShipper } from "./epoch-shipper.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import { FirstCopy } from "./first-copy.ts";
 import { FrameSender } from "./frame-sender.ts";
 import { GuestThrottle } from "./guest-throttle.ts";
@@ -47,15 +47,15 @@ export class Replication implements DiskStream {
   readonly copies: FirstCopy;
   readonly #guest: Guest;
   readonly #disks: PrimaryDisks;
-  readonly #figures: Figures;
+  readonly #stats: CheckpointMeter;
   readonly #events: ReplicationEvents;
   readonly #log: Log;
   readonly #sender: FrameSender;
   readonly #shipper: EpochShipper;
-  readonly #brake: GuestThrottle;
+  readonly #throttle: GuestThrottle;
   readonly #checkpoints: CheckpointLoop;
   readonly #writes = new WriteBatches();
-  #contract: CheckpointContract;
+  #contract: CheckpointLimits;
   /** 0 while bulk data goes out, then the epoch the guest is in. */
   #epoch = 0;
   #ended = false;
@@ -71,10 +71,10 @@ export class Replication implements DiskStream {
     readonly guest: Guest;
     readonly disks: PrimaryDisks;
     readonly connection: FrameConnection<Frame>;
-    readonly contract: CheckpointContract;
+    readonly contract: CheckpointLimits;
     readonly linkShare: number | undefined;
-    readonly lacking: PageSet;
-    readonly figures: Figures;
+    readonly missingPages: PageSet;
+    readonly stats: CheckpointMeter;
     readonly events: ReplicationEvents;
     readonly log: Log;
   }) {
@@ -82,27 +82,27 @@ export class Replication implements DiskStream {
     this.#guest = options.guest;
     this.#disks = options.disks;
     this.#contract = options.contract;
-    this.#figures = options.figures;
+    this.#stats = options.stats;
     this.#events = options.events;
     this.#log = options.log;
-    this.#sender = new FrameSender(options.connection, options.figures, options.linkShare);
-    this.#shipper = new EpochShipper(this.#sender, options.figures, () => {
+    this.#sender = new FrameSender(options.connection, options.stats, options.linkShare);
+    this.#shipper = new EpochShipper(this.#sender, options.stats, () => {
       this.#checkpoints.schedule();
     });
-    this.#brake = new GuestThrottle(options.guest, options.log, {
+    this.#throttle = new GuestThrottle(options.guest, options.log, {
       syncDisks: () => options.disks.sync(),
       onStopping: () => {
         this.#sender.wakeWrites();
       },
       onStopped: (ms) => {
-        options.figures.addPhase("hold", ms);
+        options.stats.addPhase("hold", ms);
       },
     });
     this.#checkpoints = new CheckpointLoop({
       ...options,
       sender: this.#sender,
       shipper: this.#shipper,
-      throttle: this.#brake,
+      throttle: this.#throttle,
       contract: () => this.#contract,
       verification: () => this.verification,
       copiesPerMs: () => this.copies.rates.copiesPerMs,
@@ -114,14 +114,14 @@ export class Replication implements DiskStream {
       ...options,
       stream: this,
       sender: this.#sender,
-      brake: this.#brake,
+      throttle: this.#throttle,
       contract: () => this.#contract,
       onCounted: options.events.onCounted,
       onCopied: () => {
         this.#endBatch(); // This is in the same turn as the effects of `copied`, so no write comes between.
         options.events.onCopied();
         if (this.#isSynchronous) {
-          this.#brake.hold(0); // No checkpoints follow that would end the slowdown of the copy.
+          this.#throttle.setSlowdown(0); // No checkpoints follow that would end the slowdown of the copy.
         }
       },
     });
@@ -129,19 +129,19 @@ export class Replication implements DiskStream {
 
   // The stream.
 
-  writeRoom(): Promise<void> | undefined {
-    return this.#sender.writeRoom(() => this.#checkpoints.isCapturing || this.#brake.isStopping);
+  writeBackpressure(): Promise<void> | undefined {
+    return this.#sender.writeBackpressure(() => this.#checkpoints.isCapturing || this.#throttle.isStopping);
   }
 
   sendDiskWrite(disk: number, offset: number, data: Buffer): void {
-    this.copies.noteGuestWrite();
-    this.#sender.noteWrite(data.length, this.#epoch === 0 || this.copies.isCopyingMemory || this.#shipper.isUnderWay);
-    this.verification?.noteDiskWrite(disk, offset, data.length, data);
+    this.copies.recordGuestWrite();
+    this.#sender.recordWrite(data.length, this.#epoch === 0 || this.copies.isCopyingMemory || this.#shipper.isSending);
+    this.verification?.recordDiskWrite(disk, offset, data.length, data);
     this.#sendDiskParts(encodeDiskWrite(this.#epoch, disk, offset, data), this.#epoch);
   }
 
   sendDiskWriteZero(disk: number, offset: number, bytes: number): void {
-    this.verification?.noteDiskWrite(disk, offset, bytes, undefined);
+    this.verification?.recordDiskWrite(disk, offset, bytes, undefined);
     this.#sendDiskParts(encodeDiskZero(this.#epoch, disk, offset, bytes), this.#epoch);
   }
 
@@ -161,14 +161,14 @@ export class Replication implements DiskStream {
       this.#epochRecords += 1;
       this.#epochBytes += bytes;
     }
-    this.#figures.diskBytes += bytes;
+    this.#stats.diskBytes += bytes;
     this.#sender.send(epoch, parts);
   }
 
   /** Continues on another link. The standby has everything before epoch `from`; the rest is resent. */
   resume(connection: FrameConnection<Frame>, from: number): void {
     this.#sender.resume(connection, from);
-    this.verification?.whenResumed();
+    this.verification?.onLinkChanged();
     this.#log.info({ session: this.session, from }, "the session continues over another link");
   }
 
@@ -183,8 +183,8 @@ export class Replication implements DiskStream {
           this.#sender.send(0, parts);
         },
         readSentEpoch: () => (this.#isSynchronous ? this.#epoch - 1 : undefined),
-        hurry: () => {
-          this.#checkpoints.hurry();
+        expedite: () => {
+          this.#checkpoints.expedite();
         },
         copyPages: (runs) => {
           this.#checkpoints.resendPages(runs);
@@ -196,7 +196,7 @@ export class Replication implements DiskStream {
 
   // Epochs.
 
-  setContract(contract: CheckpointContract): void {
+  setContract(contract: CheckpointLimits): void {
     this.#contract = contract;
   }
 
@@ -251,7 +251,7 @@ export class Replication implements DiskStream {
     if (this.#isSynchronous) {
       this.#guest.shim.gate.setMode("held");
       this.#isSynchronous = false;
-      this.#writes.answer(Infinity);
+      this.#writes.complete(Infinity);
     }
     this.#epoch = first;
     this.#disks.setEpoch(first);
@@ -272,7 +272,7 @@ export class Replication implements DiskStream {
       gate.releaseThrough(outputPosition);
     }
     this.#disks.acknowledge(throughEpoch);
-    this.#writes.answer(throughEpoch);
+    this.#writes.complete(throughEpoch);
     this.#checkpoints.schedule();
   }
 
@@ -292,10 +292,10 @@ export class Replication implements DiskStream {
 
   /** The fraction of time for which the guest is paused so that the standby can keep up. */
   get slowdown(): number {
-    return this.#brake.slowdown;
+    return this.#throttle.slowdown;
   }
 
-  /** After {@link end}, resolves when `lacking` is complete. The next session must wait for that. */
+  /** After {@link end}, resolves when `missingPages` is complete. The next session must wait for that. */
   async settle(): Promise<void> {
     await this.copies.settle();
     await this.#checkpoints.settle();
@@ -309,12 +309,12 @@ export class Replication implements DiskStream {
     this.#ended = true;
     this.verification?.end("the session with the standby ended");
     this.#checkpoints.closeTimer();
-    this.#brake.hold(0);
+    this.#throttle.setSlowdown(0);
     this.copies.end();
     this.#checkpoints.discardAfter(acked);
     this.#sender.end();
     this.#disks.acknowledge(acked);
     this.#disks.endSession();
-    this.#writes.answer(Infinity); // By now the guest's output is held, or may leave without the standby.
+    this.#writes.complete(Infinity); // By now the guest's output is held, or may leave without the standby.
   }
 }

@@ -5,7 +5,7 @@ import { type EngineReport } from "../../core/assignment.ts";
 import { type QuorumRecord } from "../../core/quorum-record.ts";
 import { startSide } from "../../core/side.ts";
 import { type Side } from "../../core/side-state.ts";
-import { Figures } from "./checkpoint-stats.ts";
+import { CheckpointMeter } from "./checkpoint-stats.ts";
 import { type EngineSnapshot, planReport } from "./report.ts";
 
 const record: QuorumRecord = {
@@ -44,14 +44,14 @@ function reportOf(change: Partial<Side>, more: Partial<EngineSnapshot> = {}): En
     role: "standby",
     state: side.state.tag,
     nowMs: 0,
-    figures: new Figures(),
+    stats: new CheckpointMeter(),
     contract: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1000 },
     guestState: undefined,
     isThrottled: false,
     linkShare: undefined,
     isLimitedToShare: false,
     slowdown: 0,
-    strain: undefined,
+    load: undefined,
     syncPercent: 0,
     disks: [],
     resync: undefined,
@@ -76,11 +76,11 @@ const conditionOf = (type: string, change: Partial<Side>, more: Partial<EngineSn
 
 test("a guest whose clock loses time is protected, with a warning", () => {
   const problems = new Map([["clock", "its clock loses time: restart it"]]);
-  const tell = (outputMode: EngineReport["outputMode"]): unknown =>
+  const conditionFor = (outputMode: EngineReport["outputMode"]): unknown =>
     conditionOf("InSync", { state: holding, record: { ...record, peerState: "InSync" } }, { problems, outputMode });
-  expect(tell("held")).toMatchObject({ status: "True", message: expect.stringContaining("restart it") });
+  expect(conditionFor("held")).toMatchObject({ status: "True", message: expect.stringContaining("restart it") });
   // Without checkpoints it loses none.
-  expect(tell("leased")).toMatchObject({ status: "True", message: expect.not.stringContaining("restart it") });
+  expect(conditionFor("leased")).toMatchObject({ status: "True", message: expect.not.stringContaining("restart it") });
 });
 
 test.each([
@@ -98,9 +98,9 @@ test.each([
 ] as const)(
   "a guest that writes faster than its standby receives is reported while $when",
   ({ state, change, status }) => {
-    const strain = { writesPerMs: 127, sendsPerMs: 28.2, slowdown: 0, isHopeless: true };
+    const load = { writesPerMs: 127, sendsPerMs: 28.2, slowdown: 0, isDiverging: true };
     const inSync = { record: { ...record, peerState: "InSync" as const }, ...change };
-    expect(conditionOf("InSync", inSync, { state, strain })).toMatchObject({
+    expect(conditionOf("InSync", inSync, { state, load })).toMatchObject({
       status,
       reason: "NotConverging",
       message: textWith("500 MiB/s", "110 MiB/s", "50 %"),
@@ -144,10 +144,10 @@ describe("the latency that protection adds", () => {
     { when: "output passes", outputMode: "leased", addedMs: [], status: "True" },
     { when: "output passes, and what waited before took long", outputMode: "leased", addedMs: [51], status: "True" },
   ] as const)("is evaluated when $when: $status", ({ outputMode, addedMs, status }) => {
-    const figures = new Figures();
+    const stats = new CheckpointMeter();
     addedMs.forEach((ms) => {
-      figures.addLatency(ms);
+      stats.addLatency(ms);
     });
-    expect(conditionOf("LatencyWithinBound", {}, { outputMode, figures })).toMatchObject({ status });
+    expect(conditionOf("LatencyWithinBound", {}, { outputMode, stats })).toMatchObject({ status });
   });
 });

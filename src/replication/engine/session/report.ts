@@ -1,12 +1,12 @@
 /** Engine report: builds the status and conditions for the agent from a snapshot of the engine. Pure. */
-import { type CheckpointContract, type EngineCondition, type EngineReport } from "../../core/assignment.ts";
-import { describeGeneration } from "../../core/generation.ts";
+import { type CheckpointLimits, type EngineCondition, type EngineReport } from "../../core/assignment.ts";
+import { formatGeneration } from "../../core/generation.ts";
 import { type Side } from "../../core/side-state.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { type DiskFault, isOfDisk } from "../disks/disk-faults.ts";
-import { type Figures } from "./checkpoint-stats.ts";
+import { type DiskFault, isDiskFaultReason } from "../disks/disk-faults.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
 import { slowdownMaxOf } from "./convergence.ts";
-import { type CopyStrain } from "./ram-copy.ts";
+import { type CopyLoad } from "./ram-copy.ts";
 import { type Replication } from "./replication.ts";
 import { type ResyncProgress, secondsLeftOf } from "./resync-progress.ts";
 
@@ -18,8 +18,8 @@ export type EngineSnapshot = {
   readonly state: string;
   readonly guestState: EngineReport["guestState"];
   readonly nowMs: number;
-  readonly figures: Figures;
-  readonly contract: CheckpointContract;
+  readonly stats: CheckpointMeter;
+  readonly contract: CheckpointLimits;
   readonly isThrottled: boolean;
   /** The guest's share of the links in bytes a second; undefined if unlimited. */
   readonly linkShare: number | undefined;
@@ -27,7 +27,7 @@ export type EngineSnapshot = {
   /** The fraction of time for which the guest is paused. */
   readonly slowdown: number;
   /** The rates of a primary's current or last copy of memory; undefined until they are measured. */
-  readonly strain: CopyStrain | undefined;
+  readonly load: CopyLoad | undefined;
   readonly syncPercent: number;
   readonly disks: EngineReport["disks"];
   /** The progress of a primary's copy to its standby. */
@@ -58,15 +58,15 @@ export type EngineSnapshot = {
 };
 
 /** Returns the stats that show how replication slows the guest. */
-export function figuresOf(
+export function replicationStatsOf(
   replication: Replication | undefined,
-): Pick<EngineSnapshot, "isThrottled" | "isLimitedToShare" | "oldestUnacknowledgedMs" | "slowdown" | "strain"> {
+): Pick<EngineSnapshot, "isThrottled" | "isLimitedToShare" | "oldestUnacknowledgedMs" | "slowdown" | "load"> {
   const { isThrottled = false, isLimitedToShare = false, slowdown = 0, oldestUnacknowledgedMs } = replication ?? {};
-  return { isThrottled, isLimitedToShare, slowdown, oldestUnacknowledgedMs, strain: replication?.copies.strain };
+  return { isThrottled, isLimitedToShare, slowdown, oldestUnacknowledgedMs, load: replication?.copies.load };
 }
 
 export function planReport(snapshot: EngineSnapshot): EngineReport {
-  const { side, figures, nowMs, oldestUnacknowledgedMs } = snapshot;
+  const { side, stats, nowMs, oldestUnacknowledgedMs } = snapshot;
   const inSync = isInSync(side);
   return {
     role: snapshot.role,
@@ -78,8 +78,8 @@ export function planReport(snapshot: EngineSnapshot): EngineReport {
     syncPercent: inSync ? 100 : snapshot.syncPercent,
     disks: snapshot.disks,
     resync: planResync(snapshot),
-    checkpoint: figures.checkpoint(nowMs),
-    addedLatency: figures.addedLatency(),
+    checkpoint: stats.checkpoint(nowMs),
+    addedLatency: stats.addedLatency(),
     ...planLinkShare(snapshot),
     ...(snapshot.slowdown === 0 ? {} : { slowdownPercent: Math.round(snapshot.slowdown * 100) }),
     lagMs: inSync ? Math.max(0, nowMs - (oldestUnacknowledgedMs ?? nowMs)) : null,
@@ -115,7 +115,7 @@ function planRecordConflict(snapshot: EngineSnapshot): EngineCondition | undefin
   }
   const found = recordConflict === "Missing" ? "has no record for" : "has a record that is older than";
   const message =
-    `the quorum ${found} the disks on ${node} (${describeGeneration(generation)}), so the VM cannot start or fail over; ` +
+    `the quorum ${found} the disks on ${node} (${formatGeneration(generation)}), so the VM cannot start or fail over; ` +
     describeOverride(snapshot);
   return { type: "QuorumReachable", status: "False", reason: "RecordLost", message };
 }
@@ -145,19 +145,19 @@ function isInSync({ state, record }: Side): boolean {
 }
 
 /** Before a switchover in HighAvailability, the memory is copied while the output is still leased. */
-function planResync({ state, resync, outputMode, strain }: EngineSnapshot): EngineReport["resync"] {
+function planResync({ state, resync, outputMode, load }: EngineSnapshot): EngineReport["resync"] {
   const isCopying = state === "syncing" || (state === "handingOver" && outputMode === "leased");
   if (!isCopying || resync === undefined) {
     return null;
   }
-  return { leftBytes: resync.leftBytes, secondsLeft: strain?.isHopeless === true ? null : secondsLeftOf(resync) };
+  return { leftBytes: resync.leftBytes, secondsLeft: load?.isDiverging === true ? null : secondsLeftOf(resync) };
 }
 
 function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition {
-  const { state, strain, problems } = snapshot;
+  const { state, load, problems } = snapshot;
   const status = inSync ? "True" : "False";
-  if (strain?.isHopeless === true && (inSync || state === "syncing")) {
-    return { type: "InSync", status, reason: "NotConverging", message: sayStrain(snapshot, strain) };
+  if (load?.isDiverging === true && (inSync || state === "syncing")) {
+    return { type: "InSync", status, reason: "NotConverging", message: formatNotConverging(snapshot, load) };
   }
   if (inSync) {
     const clock = snapshot.outputMode === "held" ? problems.get("clock") : undefined;
@@ -167,7 +167,7 @@ function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition 
     const message = `the standby holds every acknowledged epoch${more.join("")}`;
     return { type: "InSync", status, reason: "Protected", message };
   }
-  const why = sayWhyNotInSync(snapshot);
+  const why = formatOutOfSyncReason(snapshot);
   // The operator, including older releases, matches this prefix.
   const message = why === undefined ? `this side is ${state}` : `this side is ${state}: ${why}`;
   // The quorum has still to be told that the copy is complete.
@@ -175,10 +175,10 @@ function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition 
   return { type: "InSync", status, reason: isSynchronising ? "Synchronising" : "Unprotected", message };
 }
 
-function sayWhyNotInSync(snapshot: EngineSnapshot): string | undefined {
-  const { problems, strain, slowdown } = snapshot;
+function formatOutOfSyncReason(snapshot: EngineSnapshot): string | undefined {
+  const { problems, load, slowdown } = snapshot;
   const standby = problems.get("standby");
-  const saysSlowed = `the VM is throttled by ${Math.round(slowdown * 100)} % until the standby has caught up`;
+  const throttledMessage = `the VM is throttled by ${Math.round(slowdown * 100)} % until the standby has caught up`;
   return (
     problems.get("superseded") ??
     problems.get("certificate") ??
@@ -186,31 +186,31 @@ function sayWhyNotInSync(snapshot: EngineSnapshot): string | undefined {
     problems.get("guest") ??
     (standby === undefined ? undefined : `the standby cannot follow: ${standby}`) ??
     problems.get("sync") ??
-    (strain?.isHopeless === true ? sayStrain(snapshot, strain) : undefined) ??
-    (slowdown > 0 ? saysSlowed : undefined) ??
-    sayOwnerIsAway(snapshot)
+    (load?.isDiverging === true ? formatNotConverging(snapshot, load) : undefined) ??
+    (slowdown > 0 ? throttledMessage : undefined) ??
+    formatOwnerUnreachable(snapshot)
   );
 }
 
-function sayStrain({ contract }: EngineSnapshot, { writesPerMs, sendsPerMs }: CopyStrain): string {
+function formatNotConverging({ contract }: EngineSnapshot, { writesPerMs, sendsPerMs }: CopyLoad): string {
   const percent = Math.round(slowdownMaxOf(contract) * 100);
   const slowed = percent === 0 ? "may not be throttled" : `may be throttled by ${percent} % at most`;
   const { resyncMiBPerSecond } = contract;
   const pace = resyncMiBPerSecond === undefined ? "" : ", raise checkpoint.resyncMiBPerSecond";
   return (
-    `it changes ${sayRate(writesPerMs)} of its memory, the standby receives ${sayRate(sendsPerMs)}, and it ${slowed}: ` +
+    `it changes ${formatRate(writesPerMs)} of its memory, the standby receives ${formatRate(sendsPerMs)}, and it ${slowed}: ` +
     `reduce its load, raise checkpoint.maxSlowdownPercent${pace} or give the links more bandwidth; the copy is retried automatically`
   );
 }
 
 /** Rounds to two digits, because more would change the message with every report. */
-function sayRate(pagesPerMs: number): string {
+function formatRate(pagesPerMs: number): string {
   const mibPerSecond = (pagesPerMs * 1000 * PAGE_BYTES) / MIB;
   return `${Number(mibPerSecond.toPrecision(2))} MiB/s`;
 }
 
 /** Explains that a standby cannot take over while the guest's owner is unreachable; otherwise undefined. */
-function sayOwnerIsAway({ role, side, links }: EngineSnapshot): string | undefined {
+function formatOwnerUnreachable({ role, side, links }: EngineSnapshot): string | undefined {
   const isAlone = role === "standby" && links.every(({ alive }) => !alive);
   const owner = side.record?.owner;
   return isAlone && owner !== undefined && owner !== side.node
@@ -222,11 +222,11 @@ function planQuorum({ quorumProblem, state }: EngineSnapshot): EngineCondition {
   if (quorumProblem === undefined) {
     return { type: "QuorumReachable", status: "True", reason: "Reachable", message: "the quorum answers" };
   }
-  const meanwhile =
+  const consequence =
     state === "starting"
       ? "the VM's owner is unknown, so it is not started here"
       : "a healthy VM keeps running, but no failover is possible";
-  const message = `the quorum does not answer: ${meanwhile}; check the quorum service (${quorumProblem})`;
+  const message = `the quorum does not answer: ${consequence}; check the quorum service (${quorumProblem})`;
   return { type: "QuorumReachable", status: "False", reason: "Unreachable", message };
 }
 
@@ -235,8 +235,8 @@ function planLinkShare({ linkShare, isLimitedToShare }: EngineSnapshot): Pick<En
 }
 
 function planLatency(snapshot: EngineSnapshot): EngineCondition {
-  const { figures, contract, outputMode } = snapshot;
-  const { recentAddedLatency } = figures;
+  const { stats, contract, outputMode } = snapshot;
+  const { recentAddedLatency } = stats;
   if (outputMode === "leased") {
     const message = "HighAvailability does not buffer the VM's output";
     return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message };
@@ -246,15 +246,15 @@ function planLatency(snapshot: EngineSnapshot): EngineCondition {
     return { type: "LatencyWithinBound", status: "Unknown", reason: "NoOutput", message };
   }
   const p99Ms = Math.round(recentAddedLatency.quantile(0.99) * 10) / 10;
-  const says = `99 % of the recent packets waited at most ${p99Ms.toString()} ms, the limit is ${contract.maxAddedLatencyMs.toString()}`;
+  const summary = `99 % of the recent packets waited at most ${p99Ms.toString()} ms, the limit is ${contract.maxAddedLatencyMs.toString()}`;
   if (p99Ms <= contract.maxAddedLatencyMs) {
-    return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message: says };
+    return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message: summary };
   }
-  const message = `${says}: ${sayLateness(snapshot)}`;
+  const message = `${summary}: ${formatLatencyCause(snapshot)}`;
   return { type: "LatencyWithinBound", status: "False", reason: "BoundExceeded", message };
 }
 
-function sayLateness({ isThrottled, linkShare, isLimitedToShare }: EngineSnapshot): string {
+function formatLatencyCause({ isThrottled, linkShare, isLimitedToShare }: EngineSnapshot): string {
   if (linkShare !== undefined && isLimitedToShare) {
     return (
       `the VM's changes exceed its share of the links (${Math.round(linkShare / MIB)} MiB/s, which leaves bandwidth for ` +
@@ -271,7 +271,7 @@ function planDisks({ problems, diskFaults, slowDisks, generationProblem }: Engin
   const failed = [
     ...diskFaults,
     ...mirrors.map(([component, why]) => ({ message: `${component}: ${why}`, isFull: false })),
-    ...(isOfDisk(peer) ? [{ message: `the standby's ${peer}`, isFull: peer.includes("ENOSPC") }] : []),
+    ...(isDiskFaultReason(peer) ? [{ message: `the standby's ${peer}`, isFull: peer.includes("ENOSPC") }] : []),
   ];
   if (failed.length + slowDisks.length === 0 && generationProblem !== undefined) {
     return { type: "DisksHealthy", status: "False", reason: "GenerationNotStored", message: generationProblem };

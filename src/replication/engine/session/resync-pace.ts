@@ -11,7 +11,7 @@ export type ResyncPace = {
   readonly copiedAtMs: number;
 };
 
-export type CopiedPiece = {
+export type CopiedChunk = {
   readonly bytes: number;
   /** The limit of the copy's rate; undefined if there is none. */
   readonly bytesPerSecondMax: number | undefined;
@@ -22,10 +22,10 @@ export type CopiedPiece = {
 const CATCH_UP_MS = 50;
 const YIELD_MS_MAX = 20;
 
-export const freshPace: ResyncPace = { nextAtMs: 0, copiedAtMs: 0 };
+export const initialResyncPace: ResyncPace = { nextAtMs: 0, copiedAtMs: 0 };
 
-export function notePiece(pace: ResyncPace, piece: CopiedPiece, nowMs: number): ResyncPace {
-  const { bytes, bytesPerSecondMax, hasGuestWritten } = piece;
+export function chargeResyncPace(pace: ResyncPace, chunk: CopiedChunk, nowMs: number): ResyncPace {
+  const { bytes, bytesPerSecondMax, hasGuestWritten } = chunk;
   const limitMs = bytesPerSecondMax === undefined ? 0 : (bytes * 1000) / bytesPerSecondMax;
   const tookMs = nowMs - Math.max(pace.copiedAtMs, pace.nextAtMs);
   const yieldMs = hasGuestWritten ? Math.min(YIELD_MS_MAX, Math.max(0, tookMs)) : 0;

@@ -5,8 +5,8 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 export class ResyncWatch {
   #percent = 0;
   #progress: ResyncProgress | undefined;
-  #isFullWanted = false;
-  #mustBeginAnew = false;
+  #isFullRequested = false;
+  #mustRestart = false;
   #fullResync: string | undefined;
 
   /** `fullResync` is the request that an earlier engine has already carried out or begun. */
@@ -23,37 +23,37 @@ export class ResyncWatch {
   }
 
   /** True if the next copy must be a full one, whatever the standby has. */
-  get isFullWanted(): boolean {
-    return this.#isFullWanted;
+  get isFullRequested(): boolean {
+    return this.#isFullRequested;
   }
 
   /** True if the current copy started before a full one was requested. */
-  get mustBeginAnew(): boolean {
-    return this.#mustBeginAnew;
+  get mustRestart(): boolean {
+    return this.#mustRestart;
   }
 
   /**
    * Takes a request for a full resync, and returns whether it is new and for this side to carry out. Both sides get the
    * request; a standby has nothing to copy, and must not act on it after a takeover.
    */
-  isAskedAnew(fullResync: string | undefined, isStandby: boolean): boolean {
+  acceptFullResync(fullResync: string | undefined, isStandby: boolean): boolean {
     if (fullResync === undefined || fullResync === this.#fullResync) {
       return false;
     }
     this.#fullResync = fullResync;
-    this.#isFullWanted = !isStandby;
-    this.#mustBeginAnew = !isStandby;
+    this.#isFullRequested = !isStandby;
+    this.#mustRestart = !isStandby;
     return !isStandby;
   }
 
   /** Call when a copy is scheduled. */
-  announce(): void {
+  resetPercent(): void {
     this.#percent = 0;
   }
 
   /** Call when a copy starts, which satisfies all earlier requests. */
   begin(): void {
-    this.#mustBeginAnew = false;
+    this.#mustRestart = false;
   }
 
   start(leftBytes: number): void {
@@ -62,17 +62,17 @@ export class ResyncWatch {
 
   observe(leftBytes: number): void {
     if (this.#progress !== undefined) {
-      this.#progress = observeLeft(this.#progress, leftBytes, monotonicMs());
+      this.#progress = observeRemaining(this.#progress, leftBytes, monotonicMs());
       this.#percent = percentOf(this.#progress);
     }
   }
 
-  whenCopied(): void {
-    this.#isFullWanted = false;
+  onCopied(): void {
+    this.#isFullRequested = false;
   }
 
   /** To be called when an epoch was captured: from then on the standby needs nothing more than the epochs. */
-  whenCaptured(): void {
+  onCaptured(): void {
     this.#percent = 100;
   }
 }
@@ -86,7 +86,7 @@ export type ResyncProgress = {
   readonly bytesPerSecond: number | undefined;
 };
 
-const LOOK_MS_MIN = 500;
+const SAMPLE_MS_MIN = 500;
 /** The weight of the newest measurement in the smoothed rate. */
 const WEIGHT = 0.3;
 
@@ -94,9 +94,9 @@ export function startProgress(leftBytes: number, nowMs: number): ResyncProgress 
   return { totalBytes: leftBytes, leftBytes, seenAtMs: nowMs, bytesPerSecond: undefined };
 }
 
-export function observeLeft(progress: ResyncProgress, leftBytes: number, nowMs: number): ResyncProgress {
+export function observeRemaining(progress: ResyncProgress, leftBytes: number, nowMs: number): ResyncProgress {
   const { totalBytes, seenAtMs, bytesPerSecond } = progress;
-  if (nowMs - seenAtMs < LOOK_MS_MIN) {
+  if (nowMs - seenAtMs < SAMPLE_MS_MIN) {
     return progress;
   }
   // The rate falls to zero if the guest writes as fast as the copy goes.

@@ -6,7 +6,7 @@ import { type FrameParts } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
 /** The required subset of FrameConnection. */
-export interface EpochCarrier {
+export interface EpochTransport {
   readonly backlogBytes: number;
   readonly isClosed: boolean;
   readonly progressedAtMs: number;
@@ -17,26 +17,26 @@ export type SentFrame = {
   readonly epoch: number;
   readonly parts: FrameParts;
   /** Set on the last frame of an epoch; called when the epoch is fully sent. */
-  readonly onWhole?: (() => void) | undefined;
+  readonly onEpochSent?: (() => void) | undefined;
 };
 
-type Kept = SentFrame & { leftAtMs: number | undefined };
+type RetainedFrame = SentFrame & { sentAtMs: number | undefined };
 
 export class SentFrames {
-  #frames: Kept[] = [];
+  #frames: RetainedFrame[] = [];
 
-  send(connection: EpochCarrier, frame: SentFrame): void {
-    const kept: Kept = { ...frame, leftAtMs: undefined };
-    this.#frames.push(kept);
-    carry(connection, kept, frame.onWhole);
+  send(connection: EpochTransport, frame: SentFrame): void {
+    const retained: RetainedFrame = { ...frame, sentAtMs: undefined };
+    this.#frames.push(retained);
+    transmit(connection, retained, frame.onEpochSent);
   }
 
   /** Sends the frames from epoch `from` on once more, and returns them. */
-  sendAgain(connection: EpochCarrier, from: number): readonly SentFrame[] {
+  resend(connection: EpochTransport, from: number): readonly SentFrame[] {
     const again = this.#frames.filter(({ epoch }) => epoch >= from);
-    for (const kept of again) {
-      kept.leftAtMs = undefined;
-      carry(connection, kept);
+    for (const retained of again) {
+      retained.sentAtMs = undefined;
+      transmit(connection, retained);
     }
     return again;
   }
@@ -53,19 +53,19 @@ export class SentFrames {
    * Returns since when the oldest epoch has been waiting on the standby, which either has all of it or takes no more
    * data. Time before this side hands it to the link, while it is compressed or waits for its share, does not count.
    */
-  waitsSinceMs({ backlogBytes, isClosed, progressedAtMs }: EpochCarrier): number {
+  waitsSinceMs({ backlogBytes, isClosed, progressedAtMs }: EpochTransport): number {
     if (isClosed) {
       return -Infinity;
     }
-    const end = this.#frames.find(({ onWhole }) => onWhole !== undefined);
-    return end?.leftAtMs ?? (backlogBytes === 0 ? monotonicMs() : progressedAtMs);
+    const end = this.#frames.find(({ onEpochSent }) => onEpochSent !== undefined);
+    return end?.sentAtMs ?? (backlogBytes === 0 ? monotonicMs() : progressedAtMs);
   }
 }
 
-function carry(connection: EpochCarrier, kept: Kept, onWhole?: () => void): void {
+function transmit(connection: EpochTransport, retained: RetainedFrame, onEpochSent?: () => void): void {
   const onSent = (): void => {
-    kept.leftAtMs = monotonicMs();
-    onWhole?.();
+    retained.sentAtMs = monotonicMs();
+    onEpochSent?.();
   };
-  connection.send(kept.parts, kept.onWhole === undefined ? undefined : onSent);
+  connection.send(retained.parts, retained.onEpochSent === undefined ? undefined : onSent);
 }

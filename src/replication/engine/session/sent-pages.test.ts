@@ -20,7 +20,7 @@ function writeSomewhere(random: Random, memory: Buffer, page: number): void {
   }
 }
 
-function applyWhole(runs: PageRuns, pages: Buffer, standby: Buffer): void {
+function applyFull(runs: PageRuns, pages: Buffer, standby: Buffer): void {
   let at = 0;
   for (let run = 0; run < runs.length; run += 1) {
     const bytes = runs.count(run) * PAGE_BYTES;
@@ -49,7 +49,7 @@ test.each([1, 2, 3])("pages of two hundred epochs, seed %i", (seed) => {
   const standby = Buffer.alloc(PAGES * PAGE_BYTES);
   const sent = new SentPages();
   const deltas = new DeltaBuffer();
-  const whole = new PageRuns(4);
+  const full = new PageRuns(4);
   let deltaPages = 0;
   for (let epoch = 0; epoch < 200; epoch += 1) {
     const runs = new PageRuns();
@@ -61,9 +61,9 @@ test.each([1, 2, 3])("pages of two hundred epochs, seed %i", (seed) => {
       pages.push(memory.subarray(page * PAGE_BYTES, (page + 1) * PAGE_BYTES));
     }
     const copied = Buffer.concat(pages);
-    sent.sort(runs, copied, deltas, whole);
+    sent.sort(runs, copied, deltas, full);
     deltaPages += deltas.pageCount;
-    applyWhole(whole, copied, standby);
+    applyFull(full, copied, standby);
     applyDeltas(deltas, standby);
     if (random.below(50) === 0) {
       sent.forget();
@@ -76,28 +76,28 @@ test.each([1, 2, 3])("pages of two hundred epochs, seed %i", (seed) => {
 test("a page that was written with what it held is not sent", () => {
   const sent = new SentPages();
   const deltas = new DeltaBuffer();
-  const whole = new PageRuns(4);
+  const full = new PageRuns(4);
   const runs = new PageRuns(4);
   runs.add(7, 1);
   const page = Buffer.alloc(PAGE_BYTES, 5);
-  sent.sort(runs, page, deltas, whole);
-  expect([whole.pageCount, deltas.pageCount]).toEqual([1, 0]);
-  sent.sort(runs, page, deltas, whole);
-  expect([whole.pageCount, deltas.pageCount]).toEqual([0, 0]);
+  sent.sort(runs, page, deltas, full);
+  expect([full.pageCount, deltas.pageCount]).toEqual([1, 0]);
+  sent.sort(runs, page, deltas, full);
+  expect([full.pageCount, deltas.pageCount]).toEqual([0, 0]);
 });
 
 test("pages that are written in every epoch are sent in full once, whatever their numbers and whatever else is written", () => {
   const random = new Random(6);
   const hot = Array.from({ length: 500 }, (_, index) => 400 * index + random.below(400));
-  const [sent, deltas, whole] = [new SentPages(), new DeltaBuffer(), new PageRuns()];
+  const [sent, deltas, full] = [new SentPages(), new DeltaBuffer(), new PageRuns()];
   for (let epoch = 0; epoch < 50; epoch += 1) {
     const runs = new PageRuns();
     for (const page of hot) {
       runs.add(page, 1);
     }
     runs.add(200_000 + 100 * epoch, 100);
-    sent.sort(runs, Buffer.alloc(runs.pageCount * PAGE_BYTES), deltas, whole);
-    expect(whole.pageCount).toBe(epoch === 0 ? 600 : 100);
+    sent.sort(runs, Buffer.alloc(runs.pageCount * PAGE_BYTES), deltas, full);
+    expect(full.pageCount).toBe(epoch === 0 ? 600 : 100);
   }
 });
 
@@ -130,9 +130,9 @@ test.each([4, 5])("device states of changing length, seed %i", (seed) => {
       frame?.tag === "stateDelta"
         ? states.derive(frame)
         : frame?.tag === "deviceState"
-          ? states.take(bytes, frame.data)
+          ? states.store(bytes, frame.data)
           : undefined;
-    states.giveBack(held);
+    states.release(held);
     held = state;
     expect(Buffer.compare(Buffer.from(state ?? []), expected)).toBe(0);
   }
@@ -143,6 +143,6 @@ test("a delta without its base state is refused", () => {
   const states = new DeviceStates();
   const delta = { rawBytes: 64, masks: Uint32Array.of(1), data: new Uint8Array(64) };
   expect(() => states.derive(delta)).toThrow(failureWith("Error"));
-  states.take(65, new Uint8Array(65));
+  states.store(65, new Uint8Array(65));
   expect(() => states.derive(delta)).toThrow(failureWith("Error", "65"));
 });

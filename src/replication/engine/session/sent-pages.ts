@@ -17,7 +17,7 @@ const BLOCK_WORDS = WIRE_BLOCK_BYTES / 8;
 const PAGE_WORDS = PAGE_BYTES / 8;
 const STATE_MASK_BLOCKS = 32;
 /** The cache holds 8 MiB of pages. A guest that writes little touches little of that memory. */
-const PLACES = 2048;
+const SLOTS = 2048;
 
 /** Deltas of one epoch in memory that is used again; see `pageDeltas` in replication/core/frames.ts. */
 export class DeltaBuffer {
@@ -47,20 +47,20 @@ export class DeltaBuffer {
 type EpochPages = { readonly pages: Buffer; readonly words: BigInt64Array };
 
 export class SentPages {
-  readonly #placeOf = new Map<number, number>();
-  readonly #pageAt = new Float64Array(PLACES).fill(-1);
+  readonly #slotOf = new Map<number, number>();
+  readonly #pageAt = new Float64Array(SLOTS).fill(-1);
   /** 1 where the page was written again since the hand last passed its slot. */
-  readonly #isUsed = new Uint8Array(PLACES);
-  readonly #sent = new BigInt64Array(PLACES * PAGE_WORDS);
+  readonly #isUsed = new Uint8Array(SLOTS);
+  readonly #sent = new BigInt64Array(SLOTS * PAGE_WORDS);
   readonly #sentBytes = Buffer.from(this.#sent.buffer);
   #hand = 0;
 
   /**
-   * Sorts the pages of an epoch: deltas of those that are known go into `deltas`, the others are listed in `whole`, their
+   * Sorts the pages of an epoch: deltas of those that are known go into `deltas`, the others are listed in `full`, their
    * bytes moved together at the beginning of `pages`. Pages that did not change are in neither.
    */
-  sort(runs: PageRuns, pages: Buffer, deltas: DeltaBuffer, whole: PageRuns): void {
-    whole.clear();
+  sort(runs: PageRuns, pages: Buffer, deltas: DeltaBuffer, full: PageRuns): void {
+    full.clear();
     deltas.clear(runs.pageCount);
     const words = wordsOf(pages);
     const source = { pages, words };
@@ -68,54 +68,54 @@ export class SentPages {
     for (let run = 0; run < runs.length; run += 1) {
       const end = runs.start(run) + runs.count(run);
       for (let page = runs.start(run); page < end; page += 1, at += 1) {
-        const place = this.#placeOf.get(page);
-        if (place !== undefined) {
-          this.#isUsed[place] = 1;
-          this.#addDelta(place, source, at, deltas);
+        const slot = this.#slotOf.get(page);
+        if (slot !== undefined) {
+          this.#isUsed[slot] = 1;
+          this.#addDelta(slot, source, at, deltas);
           continue;
         }
-        this.#sent.set(words.subarray(at * PAGE_WORDS, (at + 1) * PAGE_WORDS), this.#takePlace(page) * PAGE_WORDS);
-        if (whole.pageCount !== at) {
-          pages.copyWithin(whole.pageCount * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
+        this.#sent.set(words.subarray(at * PAGE_WORDS, (at + 1) * PAGE_WORDS), this.#allocateSlot(page) * PAGE_WORDS);
+        if (full.pageCount !== at) {
+          pages.copyWithin(full.pageCount * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
         }
-        whole.add(page, 1);
+        full.add(page, 1);
       }
     }
   }
 
   /** Forgets all pages, because the standby gets some by another way and deltas against them would be wrong. */
   forget(): void {
-    this.#placeOf.clear();
+    this.#slotOf.clear();
     this.#pageAt.fill(-1);
   }
 
-  #takePlace(page: number): number {
+  #allocateSlot(page: number): number {
     while (this.#isUsed[this.#hand] === 1) {
       this.#isUsed[this.#hand] = 0;
-      this.#hand = (this.#hand + 1) % PLACES;
+      this.#hand = (this.#hand + 1) % SLOTS;
     }
-    const place = this.#hand;
-    this.#hand = (place + 1) % PLACES;
-    this.#placeOf.delete(this.#pageAt[place] as number);
-    this.#placeOf.set(page, place);
-    this.#pageAt[place] = page;
-    return place;
+    const slot = this.#hand;
+    this.#hand = (slot + 1) % SLOTS;
+    this.#slotOf.delete(this.#pageAt[slot] as number);
+    this.#slotOf.set(page, slot);
+    this.#pageAt[slot] = page;
+    return slot;
   }
 
-  #addDelta(place: number, { pages, words }: EpochPages, at: number, deltas: DeltaBuffer): void {
+  #addDelta(slot: number, { pages, words }: EpochPages, at: number, deltas: DeltaBuffer): void {
     // Many dirty pages are unchanged. The native comparison is faster, and loads the others into the CPU's cache.
-    const sentStart = place * PAGE_BYTES;
+    const sentStart = slot * PAGE_BYTES;
     if (
       pages.compare(this.#sentBytes, sentStart, sentStart + PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES) === 0
     ) {
       return;
     }
     const from = at * PAGE_WORDS;
-    const sent = place * PAGE_WORDS;
+    const sent = slot * PAGE_WORDS;
     const index = deltas.pageCount;
-    deltas.pages[index] = this.#pageAt[place] as number;
-    deltas.masks[2 * index] = takeChanges(words, from, this.#sent, sent, deltas);
-    deltas.masks[2 * index + 1] = takeChanges(words, from + PAGE_WORDS / 2, this.#sent, sent + PAGE_WORDS / 2, deltas);
+    deltas.pages[index] = this.#pageAt[slot] as number;
+    deltas.masks[2 * index] = collectChanges(words, from, this.#sent, sent, deltas);
+    deltas.masks[2 * index + 1] = collectChanges(words, from + PAGE_WORDS / 2, this.#sent, sent + PAGE_WORDS / 2, deltas);
     deltas.pageCount = index + 1;
   }
 }
@@ -152,7 +152,7 @@ export class SentState {
       const end = start + count * WIRE_BLOCK_BYTES;
       // Most of a state is the zeros of unused virtio queues, which a native comparison passes several times faster.
       const isSame = state.compare(sentBytes, start, end, start, end) === 0;
-      this.masks[mask] = isSame ? 0 : takeChanges(words, at, this.#sent, at, this.changes, count);
+      this.masks[mask] = isSame ? 0 : collectChanges(words, at, this.#sent, at, this.changes, count);
     }
     return true;
   }
@@ -163,7 +163,7 @@ export class SentState {
  * of shipping: hence words instead of bytes, and no view made for a block.
  */
 // eslint-disable-next-line max-params -- places in two arrays, without an object for each call
-function takeChanges(
+function collectChanges(
   words: BigInt64Array,
   from: number,
   sent: BigInt64Array,

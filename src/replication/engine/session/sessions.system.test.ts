@@ -4,14 +4,14 @@ import { silentLog } from "../../../platform/telemetry/log.ts";
 import { type Reception } from "./reception.ts";
 import { type Replication } from "./replication.ts";
 import { ResyncWatch } from "./resync-progress.ts";
-import { type SessionEnds, Sessions } from "./sessions.ts";
+import { type SessionEndpoints, Sessions } from "./sessions.ts";
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** Sessions of a side whose state names the session `now.session` on the link `a`. */
 function openSessions(ends: object, now: { session: string }): Sessions {
   return new Sessions({
-    ends: ends as SessionEnds<Replication, Reception>,
+    endpoints: ends as SessionEndpoints<Replication, Reception>,
     log: silentLog,
     resync: new ResyncWatch(undefined),
     problems: new Map(),
@@ -56,12 +56,12 @@ test.each([
   [false, [{ session: "1", epoch: 7 }]],
   [true, []],
 ])("the next engine gets the held checkpoint, unless the memory is torn (%s)", async (tears, expected) => {
-  const kept: object[] = [];
+  const stored: object[] = [];
   const reception = { isTorn: false, end: () => void (reception.isTorn = tears) };
-  const ends = { openStandby: () => reception, keepHolding: async (holding: object) => void kept.push(holding) };
+  const ends = { openStandby: () => reception, keepHolding: async (holding: object) => void stored.push(holding) };
   const { performers } = openSessions(ends, { session: "1" });
   performers.beginReceiving({ session: "1" } as EffectOf<"beginReceiving">);
   performers.keepHolding({ tag: "keepHolding", session: "1", epoch: 7 });
   await turn();
-  expect(kept).toEqual(expected);
+  expect(stored).toEqual(expected);
 });

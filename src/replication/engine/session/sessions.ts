@@ -2,10 +2,10 @@
  * Session manager: holds this side's endpoint of the current replication session. There is at most one at a time, and
  * events of an earlier session are ignored.
  *
- * The endpoints are replication.ts and reception.ts (see session-ends.ts); the simulator has its own.
+ * The endpoints are replication.ts and reception.ts (see session-endpoints.ts); the simulator has its own.
  */
-import { type Holding, type SyncBasis } from "../../core/messages.ts";
-import { type EffectOf, type Performers, type Side, type SideEvent } from "../../core/side-state.ts";
+import { type StandbyPosition, type SyncBasis } from "../../core/messages.ts";
+import { type EffectOf, type EffectHandlers, type Side, type SideEvent } from "../../core/side-state.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { linkOf, sessionOf, stateName } from "../guest/side-predicates.ts";
 import { type FirstCopy } from "./first-copy.ts";
@@ -13,12 +13,12 @@ import { type Reception } from "./reception.ts";
 import { type Replication, type ReplicationEvents } from "./replication.ts";
 import { type ResyncWatch } from "./resync-progress.ts";
 
-export type PrimaryEnd = Pick<
+export type PrimaryEndpoint = Pick<
   Replication,
   "session" | "startEpochs" | "startWrites" | "captureFinal" | "release" | "end" | "settle"
 > & { readonly copies: Pick<FirstCopy, "copy" | "copyMemory" | "leftBytes"> };
 
-export type StandbyEnd = Pick<Reception, "commit" | "discardStaged" | "end" | "isBootOnly" | "isTorn">;
+export type StandbyEndpoint = Pick<Reception, "commit" | "discardStaged" | "end" | "isBootOnly" | "isTorn">;
 
 export type PrimaryEvents = Pick<ReplicationEvents, "onCounted" | "onCopied" | "onCaptured" | "onBroken">;
 export type StandbyEvents = {
@@ -30,24 +30,24 @@ export type StandbyEvents = {
 export type SessionStart = { readonly session: string; readonly link: string };
 
 /** Factory of session endpoints, for an engine or for the simulator. */
-export type SessionEnds<Primary, Standby> = {
+export type SessionEndpoints<Primary, Standby> = {
   /** Returns a function that opens the primary's end; undefined when there is nothing to copy, or the link is down by now. */
   readonly preparePrimary: (start: SessionStart, events: PrimaryEvents) => (() => Primary) | undefined;
   /** Resolves when a copy may begin: every write of the guest is seen from then on. */
-  readonly whenReady: () => Promise<void>;
+  readonly waitUntilReady: () => Promise<void>;
   /** Resolves when another copy may be tried. */
-  readonly whenCopyFailed: (error: unknown) => Promise<void>;
+  readonly onCopyFailed: (error: unknown) => Promise<void>;
   /** Sends everything from epoch `from` on over another link. If that is down, the state machine gets an event. */
   readonly resume: (end: Primary, link: string, from: number) => void;
   /** Opens the standby's end; undefined when there is no QEMU to write to, or the link is down by now. */
   readonly openStandby: (start: SessionStart, ram: SyncBasis, events: StandbyEvents) => Standby | undefined;
   /** Saves the held checkpoint for the next engine, which finds this QEMU waiting. */
-  readonly keepHolding: (holding: Holding) => Promise<void>;
+  readonly saveHolding: (holding: StandbyPosition) => Promise<void>;
   readonly closeLink: (link: string) => void;
 };
 
 export type SessionsOptions<Primary, Standby> = {
-  readonly ends: SessionEnds<Primary, Standby>;
+  readonly endpoints: SessionEndpoints<Primary, Standby>;
   readonly log: Log;
   readonly resync: ResyncWatch;
   /** User-facing problems, by component. */
@@ -58,7 +58,7 @@ export type SessionsOptions<Primary, Standby> = {
 
 const FULL: SyncBasis = { tag: "full" };
 
-export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends StandbyEnd = Reception> {
+export class Sessions<Primary extends PrimaryEndpoint = Replication, Standby extends StandbyEndpoint = Reception> {
   readonly #options: SessionsOptions<Primary, Standby>;
   #replication: Primary | undefined;
   #reception: Standby | undefined;
@@ -71,7 +71,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
   }
 
   readonly performers: Pick<
-    Performers,
+    EffectHandlers,
     | "beginSync"
     | "copyMemory"
     | "startEpochs"
@@ -97,7 +97,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
     releaseOutput: ({ throughEpoch }) => this.#replication?.release(throughEpoch),
     resumeStream: ({ session, link, from }) => {
       if (this.#replication?.session === session) {
-        this.#options.ends.resume(this.#replication, link, from);
+        this.#options.endpoints.resume(this.#replication, link, from);
       }
     },
     endSession: ({ session, acked }) => {
@@ -111,7 +111,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
     commitEpoch: ({ epoch }) => this.#reception?.commit(epoch),
     discardStaged: () => this.#reception?.discardStaged(),
     keepHolding: ({ session, epoch }) => {
-      void this.#keepHolding({ session, epoch });
+      void this.#saveHolding({ session, epoch });
     },
   };
 
@@ -157,46 +157,46 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
   }
 
   async #beginSync({ session, link, ram, disks }: EffectOf<"beginSync">): Promise<void> {
-    const { ends, resync, log, problems } = this.#options;
-    const open = ends.preparePrimary({ session, link }, this.#listenTo(session));
+    const { endpoints, resync, log, problems } = this.#options;
+    const open = endpoints.preparePrimary({ session, link }, this.#createEvents(session));
     if (open === undefined) {
-      ends.closeLink(link);
+      endpoints.closeLink(link);
       return;
     }
-    resync.announce();
+    resync.resetPercent();
     try {
       await this.#settled;
-      await ends.whenReady(); // This comes last, because a mirror may be lost during any other wait.
+      await endpoints.waitUntilReady(); // This comes last, because a mirror may be lost during any other wait.
       if (sessionOf(this.#options.side()) !== session) {
         return;
       }
       this.#replication = open();
       const { copies } = this.#replication;
       resync.begin();
-      const copied = resync.isFullWanted ? copies.copy(FULL, FULL) : copies.copy(ram, disks);
+      const copied = resync.isFullRequested ? copies.copy(FULL, FULL) : copies.copy(ram, disks);
       resync.start(copies.leftBytes);
       await copied;
     } catch (error) {
       log.warn({ error, session }, "the copy to the standby failed");
       problems.set("sync", error instanceof Error ? error.message : String(error));
-      await ends.whenCopyFailed(error);
-      ends.closeLink(link);
+      await endpoints.onCopyFailed(error);
+      endpoints.closeLink(link);
     }
   }
 
-  #listenTo(session: string): PrimaryEvents {
+  #createEvents(session: string): PrimaryEvents {
     const { resync, post, problems } = this.#options;
     return {
       onCounted: () => {
         resync.start(this.#replication?.copies.leftBytes ?? 0);
       },
       onCopied: () => {
-        resync.whenCopied();
+        resync.onCopied();
         problems.delete("sync");
         post({ tag: "copied", session });
       },
       onCaptured: (epoch, final) => {
-        resync.whenCaptured();
+        resync.onCaptured();
         post({ tag: "captured", session, epoch, final });
       },
       onBroken: () => {
@@ -231,12 +231,12 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
     this.#settled = replication?.settle() ?? this.#settled;
   }
 
-  async #keepHolding(holding: Holding): Promise<void> {
-    const { ends, log, post } = this.#options;
+  async #saveHolding(holding: StandbyPosition): Promise<void> {
+    const { endpoints, log, post } = this.#options;
     this.endReception(); // Nothing is written from here on.
     try {
       if (this.#lastReception?.isTorn !== true) {
-        await ends.keepHolding(holding);
+        await endpoints.saveHolding(holding);
       }
     } catch (error) {
       log.warn({ error }, "cannot save the held checkpoint; the next engine needs a full copy");
@@ -245,7 +245,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
   }
 
   #beginReceiving({ session, ram }: EffectOf<"beginReceiving">): void {
-    const { ends, log, post, side } = this.#options;
+    const { endpoints, log, post, side } = this.#options;
     const link = linkOf(side());
     this.#lastReception?.end();
     const events: StandbyEvents = {
@@ -257,7 +257,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
         post({ tag: "applyFailed", session, reason });
       },
     };
-    const reception = link === null ? undefined : ends.openStandby({ session, link }, ram, events);
+    const reception = link === null ? undefined : endpoints.openStandby({ session, link }, ram, events);
     if (reception !== undefined) {
       this.#reception = reception;
       this.#lastReception = reception;

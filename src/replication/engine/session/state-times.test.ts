@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { noStateTimes, noteState, type StateTimes } from "./state-times.ts";
+import { noStateTimes, estimateStateTime, type StateTimes } from "./state-times.ts";
 
 /** The guest's clock began when this host's read 500,000 ms. */
 const CONSTANT_MS = 500_000;
@@ -10,7 +10,7 @@ function listErrors(
 ): number[] {
   let times: StateTimes = noStateTimes;
   return states.map(({ takenAtMs, wayMs, pausedMs = 0 }) => {
-    const noted = noteState(times, { clockMs: takenAtMs - CONSTANT_MS - pausedMs, atMs: takenAtMs + wayMs });
+    const noted = estimateStateTime(times, { clockMs: takenAtMs - CONSTANT_MS - pausedMs, atMs: takenAtMs + wayMs });
     times = noted.times;
     return noted.takenAtMs - takenAtMs;
   });
@@ -43,6 +43,6 @@ describe("the estimated capture time of a state", () => {
   });
 
   test("is the arrival time if the state has no clock", () => {
-    expect(noteState(noStateTimes, { clockMs: undefined, atMs: 7 })).toEqual({ times: noStateTimes, takenAtMs: 7 });
+    expect(estimateStateTime(noStateTimes, { clockMs: undefined, atMs: 7 })).toEqual({ times: noStateTimes, takenAtMs: 7 });
   });
 });

@@ -8,14 +8,14 @@
  * compared.
  *
  * A manual pause changes the constant. While the old one is remembered, a state seems to have been in transit
- * longer than it was; `ON_ITS_WAY_MS_MAX` limits that error.
+ * longer than it was; `TRANSIT_MS_MAX` limits that error.
  */
 export type StateTimes = {
   /**
-   * The smallest arrival time minus the guest's clock since `sinceMs`; `leastBeforeMs` is that of the period before.
+   * The smallest arrival time minus the guest's clock since `sinceMs`; `previousMinOffsetMs` is that of the period before.
    */
-  readonly leastMs: number;
-  readonly leastBeforeMs: number;
+  readonly minOffsetMs: number;
+  readonly previousMinOffsetMs: number;
   readonly sinceMs: number;
 };
 export type ArrivedState = {
@@ -24,23 +24,23 @@ export type ArrivedState = {
   readonly atMs: number;
 };
 
-const REMEMBERED_MS = 5_000;
-const ON_ITS_WAY_MS_MAX = 2_000;
+const WINDOW_MS = 5_000;
+const TRANSIT_MS_MAX = 2_000;
 
-export const noStateTimes: StateTimes = { leastMs: Infinity, leastBeforeMs: Infinity, sinceMs: -Infinity };
+export const noStateTimes: StateTimes = { minOffsetMs: Infinity, previousMinOffsetMs: Infinity, sinceMs: -Infinity };
 
-export function noteState(
+export function estimateStateTime(
   times: StateTimes,
   { clockMs, atMs }: ArrivedState,
 ): { readonly times: StateTimes; readonly takenAtMs: number } {
   if (clockMs === undefined) {
     return { times, takenAtMs: atMs };
   }
-  const aheadMs = atMs - clockMs;
-  const isOver = atMs - times.sinceMs >= REMEMBERED_MS;
-  const noted = isOver
-    ? { leastMs: aheadMs, leastBeforeMs: times.leastMs, sinceMs: atMs }
-    : { ...times, leastMs: Math.min(times.leastMs, aheadMs) };
-  const takenAtMs = clockMs + Math.min(noted.leastMs, noted.leastBeforeMs);
-  return { times: noted, takenAtMs: Math.max(takenAtMs, atMs - ON_ITS_WAY_MS_MAX) };
+  const offsetMs = atMs - clockMs;
+  const isWindowOver = atMs - times.sinceMs >= WINDOW_MS;
+  const updated = isWindowOver
+    ? { minOffsetMs: offsetMs, previousMinOffsetMs: times.minOffsetMs, sinceMs: atMs }
+    : { ...times, minOffsetMs: Math.min(times.minOffsetMs, offsetMs) };
+  const takenAtMs = clockMs + Math.min(updated.minOffsetMs, updated.previousMinOffsetMs);
+  return { times: updated, takenAtMs: Math.max(takenAtMs, atMs - TRANSIT_MS_MAX) };
 }

@@ -43,11 +43,11 @@ export type ReadPart = (offset: number, target: Buffer) => Promise<boolean> | bo
 export class ChunkStore {
   readonly #spare: Buffer[] = [];
 
-  take(): Buffer {
+  acquire(): Buffer {
     return this.#spare.pop() ?? allocateAligned(CHUNK_BYTES);
   }
 
-  giveBack(chunk: Buffer): void {
+  release(chunk: Buffer): void {
     this.#spare.push(chunk);
   }
 
@@ -89,26 +89,26 @@ export class VerificationImage {
   }
 
   /** Memory used by the chunks with data; holes take none. */
-  get keptBytes(): number {
+  get dataBytes(): number {
     return this.#chunks.filter((chunk) => chunk !== undefined).length * CHUNK_BYTES;
   }
 
   /** Reads the next chunk. */
   async read(readPart: ReadPart): Promise<void> {
     const offset = this.#part.offset + this.#chunks.length * CHUNK_BYTES;
-    const chunk = this.#store.take();
+    const chunk = this.#store.acquire();
     this.#missed = [];
-    const read = readPart(offset, this.#cut(chunk, this.#chunks.length));
+    const read = readPart(offset, this.#trim(chunk, this.#chunks.length));
     // Memory is read without an await, so no checkpoint's pages get into `#missed`: their buffer is reused.
     const hasData = typeof read === "boolean" ? read : await read;
     this.#chunks.push(hasData ? chunk : undefined);
     if (!hasData) {
-      this.#store.giveBack(chunk);
+      this.#store.release(chunk);
     }
     const missed = this.#missed;
     this.#missed = undefined;
     missed.forEach((write) => {
-      this.#lay(this.#chunks.length - 1, write);
+      this.#overlay(this.#chunks.length - 1, write);
     });
   }
 
@@ -134,7 +134,7 @@ export class VerificationImage {
     const last = Math.floor((to - 1 - this.#part.offset) / CHUNK_BYTES);
     for (let index = Math.floor((from - this.#part.offset) / CHUNK_BYTES); index <= last; index += 1) {
       if (index < this.#chunks.length) {
-        this.#lay(index, write);
+        this.#overlay(index, write);
       } else if (index === this.#chunks.length) {
         this.#missed?.push(write);
       }
@@ -155,23 +155,23 @@ export class VerificationImage {
   chunkAt(offset: number): Buffer | undefined {
     const index = (offset - this.#part.offset) / CHUNK_BYTES;
     const chunk = this.#chunks[index];
-    return chunk === undefined ? undefined : this.#cut(chunk, index);
+    return chunk === undefined ? undefined : this.#trim(chunk, index);
   }
 
   /** Gives the chunks back to the store. The image must not be read afterwards. */
   release(): void {
     for (const chunk of this.#chunks.splice(0)) {
       if (chunk !== undefined) {
-        this.#store.giveBack(chunk);
+        this.#store.release(chunk);
       }
     }
   }
 
-  #cut(chunk: Buffer, index: number): Buffer {
+  #trim(chunk: Buffer, index: number): Buffer {
     return chunk.subarray(0, Math.min(CHUNK_BYTES, this.#part.bytes - index * CHUNK_BYTES));
   }
 
-  #lay(index: number, { offset, bytes, data }: Write): void {
+  #overlay(index: number, { offset, bytes, data }: Write): void {
     const start = this.#part.offset + index * CHUNK_BYTES;
     const from = Math.max(offset, start);
     const to = Math.min(offset + bytes, start + CHUNK_BYTES, this.#part.offset + this.#part.bytes);
@@ -180,7 +180,7 @@ export class VerificationImage {
       if (data === undefined) {
         return;
       }
-      chunk = this.#store.take().fill(0);
+      chunk = this.#store.acquire().fill(0);
       this.#chunks[index] = chunk;
     }
     if (data === undefined) {

@@ -19,7 +19,7 @@ export function readMemory(memory: Pick<GuestMemory, "readBulk">, offset: number
 }
 
 /** Lays pages that are sent to the standby over the image. `data` has them one after another; undefined means zeros. */
-export function layPages(image: VerificationImage, { starts, counts }: RunTable, data: Uint8Array | undefined): void {
+export function overlayPages(image: VerificationImage, { starts, counts }: RunTable, data: Uint8Array | undefined): void {
   const firstPage = image.part.offset / PAGE_BYTES;
   const endPage = firstPage + image.part.bytes / PAGE_BYTES;
   let at = 0;

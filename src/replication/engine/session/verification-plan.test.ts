@@ -3,7 +3,7 @@ import { present } from "../../../lib/assert.ts";
 import { areaOfDisk, MEMORY_AREA, WIRE_GRANULE_BYTES, WIRE_PAGE_BYTES } from "../../core/frames.ts";
 import {
   type Difference,
-  noteLook,
+  recordComparison,
   percentVerified,
   planPart,
   startVerification,
@@ -24,15 +24,15 @@ const differ = (unit: number, change: Partial<Difference> = {}): Difference => (
 });
 
 /** Runs the planned comparisons, each with the next list of differences, and then without differences to the end. */
-function lookThrough(
+function runComparisons(
   start: VerificationState,
-  looks: readonly (readonly Difference[])[],
+  comparisons: readonly (readonly Difference[])[],
 ): { readonly state: VerificationState; readonly copied: readonly (readonly number[])[]; readonly looksCount: number } {
   let state = start;
   const copied: (readonly number[])[] = [];
   let looksCount = 0;
   for (let part = planPart(state, ANY); part !== undefined; part = planPart(state, ANY)) {
-    const found = noteLook(state, { part, comparedBytes: part.bytes, differences: looks[looksCount] ?? [] });
+    const found = recordComparison(state, { part, comparedBytes: part.bytes, differences: comparisons[looksCount] ?? [] });
     looksCount += 1;
     state = found.state;
     copied.push(found.copyAgain.map((offset) => offset / WIRE_PAGE_BYTES));
@@ -82,8 +82,8 @@ test.each([
     copied: Array.from({ length: 9 }, (_, look) => (look === 7 ? [3] : [])),
     found: [page, 0, 0],
   },
-])("$what", ({ looks, copied, found }) => {
-  const { state, copied: all } = lookThrough(startVerification([memory]), looks);
+])("$what", ({ looks: comparisons, copied, found }) => {
+  const { state, copied: all } = runComparisons(startVerification([memory]), comparisons);
   const { differingBytes, leftBytes, unknownBytes } = state.findings[0] ?? {};
   expect(all).toEqual(copied);
   expect([differingBytes, leftBytes, unknownBytes]).toEqual(found);
@@ -95,7 +95,7 @@ test("memory and disks come one after the other, in parts, as far as the standby
   for (let part = planPart(state, 6 * page); part !== undefined; part = planPart(state, 6 * page)) {
     const comparedBytes = Math.min(part.bytes, part.area === MEMORY_AREA ? 4 * page : ANY);
     seen.push([part.area, part.offset / page, comparedBytes, percentVerified(state)]);
-    ({ state } = noteLook(state, { part, comparedBytes, differences: [] }));
+    ({ state } = recordComparison(state, { part, comparedBytes, differences: [] }));
   }
   const percentAt = (bytes: number): number => Math.floor((100 * bytes) / (memory.bytes + diskBytes));
   expect(seen.slice(0, 4)).toEqual([
@@ -108,15 +108,15 @@ test("memory and disks come one after the other, in parts, as far as the standby
 });
 
 test("units that the standby had no time to hash stay suspect", () => {
-  const doubted = noteLook(startVerification([memory]), {
+  const doubted = recordComparison(startVerification([memory]), {
     part: { area: MEMORY_AREA, offset: 0, bytes: memory.bytes },
     comparedBytes: memory.bytes,
     differences: [differ(2), differ(7)],
   }).state;
   const part = planPart(doubted, ANY);
   expect(part).toEqual({ area: MEMORY_AREA, offset: 2 * page, bytes: 6 * page });
-  const { state } = noteLook(doubted, { part: present(part, "a part"), comparedBytes: page, differences: [] });
-  expect([...state.doubts.keys()]).toEqual([7 * page]);
+  const { state } = recordComparison(doubted, { part: present(part, "a part"), comparedBytes: page, differences: [] });
+  expect([...state.suspects.keys()]).toEqual([7 * page]);
 });
 
 test("a standby that differs everywhere is repaired in small batches", () => {
@@ -128,7 +128,7 @@ test("a standby that differs everywhere is repaired in small batches", () => {
   for (let part = planPart(state, ANY); part !== undefined; part = planPart(state, ANY)) {
     const { offset: from, bytes } = part;
     const differences = all.filter(({ offset }) => wrong.has(offset) && offset >= from && offset < from + bytes);
-    const found = noteLook(state, { part, comparedBytes: bytes, differences });
+    const found = recordComparison(state, { part, comparedBytes: bytes, differences });
     state = found.state;
     copied.push(found.copyAgain.length);
     wrong = new Set([...wrong].filter((offset) => !found.copyAgain.includes(offset)));

@@ -30,10 +30,10 @@ export type AreaFindings = {
   readonly unknownBytes: number;
 };
 
-type Doubt = {
+type Suspect = {
   /** `copiedUncertain`: it differed in every comparison, but the guest wrote to it each time. */
   readonly stage: "suspect" | "copiedAgain" | "copiedUncertain";
-  readonly looksCount: number;
+  readonly attemptsCount: number;
 };
 
 export type VerificationState = {
@@ -44,7 +44,7 @@ export type VerificationState = {
   /** The area has been compared up to this offset, apart from the suspect units. */
   readonly offset: number;
   /** The suspect units, by their offsets. */
-  readonly doubts: ReadonlyMap<number, Doubt>;
+  readonly suspects: ReadonlyMap<number, Suspect>;
 };
 
 export type Difference = {
@@ -54,23 +54,23 @@ export type Difference = {
   readonly isDiscarded: boolean;
 };
 
-export type Look = {
+export type PartComparison = {
   readonly part: VerifiedPart;
   /** The bytes compared from the beginning of the part; the standby may have had no time for the rest. */
   readonly comparedBytes: number;
   readonly differences: readonly Difference[];
 };
 
-const NOTHING: AreaFindings = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
+const NO_FINDINGS: AreaFindings = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
 /**
  * Limits what one comparison copies again, because that happens while the guest is paused, or competes with its disk writes.
  */
 const COPIED_AT_ONCE_BYTES = 4 * 1024 * 1024;
 /** Number of comparisons of a unit that the guest keeps writing to, before it is copied again or counted as unknown. */
-const LOOKS_MAX = 8;
+const ATTEMPTS_MAX = 8;
 
 export function startVerification(areas: readonly VerifiedArea[]): VerificationState {
-  const state = { areas, findings: areas.map(() => NOTHING), index: 0, offset: 0, doubts: new Map<number, Doubt>() };
+  const state = { areas, findings: areas.map(() => NO_FINDINGS), index: 0, offset: 0, suspects: new Map<number, Suspect>() };
   return skipFinished(state);
 }
 
@@ -84,19 +84,19 @@ export function planPart(state: VerificationState, bytesMax: number): VerifiedPa
     return undefined;
   }
   const { area, bytes } = current;
-  if (state.doubts.size === 0) {
+  if (state.suspects.size === 0) {
     return { area, offset: state.offset, bytes: Math.min(bytesMax, bytes - state.offset) };
   }
-  const offsets = [...state.doubts.keys()];
+  const offsets = [...state.suspects.keys()];
   const offset = offsets.reduce((least, each) => Math.min(least, each));
   const end = Math.min(bytes, offsets.reduce((most, each) => Math.max(most, each)) + verifiedUnitBytes(area));
   return { area, offset, bytes: Math.min(bytesMax, end - offset) };
 }
 
 /** `copyAgain`: the offsets of units that the standby is to get once more. */
-export function noteLook(
+export function recordComparison(
   state: VerificationState,
-  { part, comparedBytes, differences }: Look,
+  { part, comparedBytes, differences }: PartComparison,
 ): { readonly state: VerificationState; readonly copyAgain: readonly number[] } {
   const current = state.areas[state.index];
   if (current === undefined) {
@@ -104,75 +104,75 @@ export function noteLook(
   }
   const unitBytes = verifiedUnitBytes(part.area);
   const end = part.offset + comparedBytes;
-  const judged = new JudgedUnits(state, unitBytes, current.bytes);
+  const evaluation = new UnitEvaluation(state, unitBytes, current.bytes);
   const differing = new Set(differences.map(({ offset }) => offset));
-  for (const offset of state.doubts.keys()) {
+  for (const offset of state.suspects.keys()) {
     if (offset >= part.offset && offset < end && !differing.has(offset)) {
-      judged.noteEqual(offset);
+      evaluation.recordEqual(offset);
     }
   }
   for (const difference of differences) {
-    judged.note(difference);
+    evaluation.recordDifference(difference);
   }
-  const findings = state.findings.map((each, index) => (index === state.index ? judged.findings : each));
-  const after = { ...state, findings, doubts: judged.doubts, offset: Math.max(state.offset, end) };
-  return { state: skipFinished(after), copyAgain: judged.copyAgain };
+  const findings = state.findings.map((each, index) => (index === state.index ? evaluation.findings : each));
+  const after = { ...state, findings, suspects: evaluation.suspects, offset: Math.max(state.offset, end) };
+  return { state: skipFinished(after), copyAgain: evaluation.copyAgain };
 }
 
-/** Collects the changes of one comparison. It is mutable, but never leaves `noteLook`. */
-class JudgedUnits {
-  readonly doubts: Map<number, Doubt>;
+/** Collects the changes of one comparison. It is mutable, but never leaves `recordComparison`. */
+class UnitEvaluation {
+  readonly suspects: Map<number, Suspect>;
   readonly copyAgain: number[] = [];
   findings: AreaFindings;
   readonly #unitBytes: number;
   readonly #areaBytes: number;
 
-  constructor({ doubts, findings, index }: VerificationState, unitBytes: number, areaBytes: number) {
-    this.doubts = new Map(doubts);
-    this.findings = findings[index] ?? NOTHING;
+  constructor({ suspects, findings, index }: VerificationState, unitBytes: number, areaBytes: number) {
+    this.suspects = new Map(suspects);
+    this.findings = findings[index] ?? NO_FINDINGS;
     this.#unitBytes = unitBytes;
     this.#areaBytes = areaBytes;
   }
 
-  noteEqual(offset: number): void {
-    if (this.doubts.get(offset)?.stage === "copiedUncertain") {
+  recordEqual(offset: number): void {
+    if (this.suspects.get(offset)?.stage === "copiedUncertain") {
       this.#add("differingBytes", offset);
     }
-    this.doubts.delete(offset);
+    this.suspects.delete(offset);
   }
 
-  note({ offset, isCertain, isDiscarded }: Difference): void {
-    const { stage, looksCount } = this.doubts.get(offset) ?? { stage: "unseen", looksCount: 0 };
+  recordDifference({ offset, isCertain, isDiscarded }: Difference): void {
+    const { stage, attemptsCount } = this.suspects.get(offset) ?? { stage: "unseen", attemptsCount: 0 };
     if (!isCertain) {
-      this.#lookAgain(offset, stage === "unseen" ? "suspect" : stage, looksCount + 1);
+      this.#retry(offset, stage === "unseen" ? "suspect" : stage, attemptsCount + 1);
     } else if (stage === "copiedAgain") {
-      this.doubts.delete(offset);
+      this.suspects.delete(offset);
       this.#add("leftBytes", offset);
-    } else if (isDiscarded && this.#hasRoom()) {
+    } else if (isDiscarded && this.#hasCapacity()) {
       this.copyAgain.push(offset);
-      this.doubts.set(offset, { stage: "suspect", looksCount });
-    } else if (stage !== "unseen" && !isDiscarded && this.#hasRoom()) {
+      this.suspects.set(offset, { stage: "suspect", attemptsCount });
+    } else if (stage !== "unseen" && !isDiscarded && this.#hasCapacity()) {
       this.copyAgain.push(offset);
-      this.doubts.set(offset, { stage: "copiedAgain", looksCount: 0 });
+      this.suspects.set(offset, { stage: "copiedAgain", attemptsCount: 0 });
       this.#add("differingBytes", offset);
     } else {
-      this.doubts.set(offset, { stage: "suspect", looksCount });
+      this.suspects.set(offset, { stage: "suspect", attemptsCount });
     }
   }
 
-  #lookAgain(offset: number, stage: Doubt["stage"], looksCount: number): void {
-    if (looksCount < LOOKS_MAX) {
-      this.doubts.set(offset, { stage, looksCount });
-    } else if (stage === "suspect" && this.#hasRoom()) {
+  #retry(offset: number, stage: Suspect["stage"], attemptsCount: number): void {
+    if (attemptsCount < ATTEMPTS_MAX) {
+      this.suspects.set(offset, { stage, attemptsCount });
+    } else if (stage === "suspect" && this.#hasCapacity()) {
       this.copyAgain.push(offset);
-      this.doubts.set(offset, { stage: "copiedUncertain", looksCount: 0 });
+      this.suspects.set(offset, { stage: "copiedUncertain", attemptsCount: 0 });
     } else {
-      this.doubts.delete(offset);
+      this.suspects.delete(offset);
       this.#add("unknownBytes", offset);
     }
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     return (this.copyAgain.length + 1) * this.#unitBytes <= COPIED_AT_ONCE_BYTES;
   }
 
@@ -184,7 +184,7 @@ class JudgedUnits {
 
 function skipFinished(state: VerificationState): VerificationState {
   const current = state.areas[state.index];
-  return current !== undefined && state.doubts.size === 0 && state.offset >= current.bytes
+  return current !== undefined && state.suspects.size === 0 && state.offset >= current.bytes
     ? skipFinished({ ...state, index: state.index + 1, offset: 0 })
     : state;
 }

@@ -1,28 +1,28 @@
 import { expect, test } from "@jest/globals";
-import { isVerificationDue, latestTurnMs } from "./verification-schedule.ts";
+import { isVerificationDue, latestSlotMs } from "./verification-schedule.ts";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const nowMs = Date.parse("2026-01-31T08:30:00Z");
 
 test("a guest has one slot in each period, whenever it is computed", () => {
-  const first = latestTurnMs("web", DAY_MS, nowMs);
+  const first = latestSlotMs("web", DAY_MS, nowMs);
   expect(first).toBeLessThanOrEqual(nowMs);
-  expect(latestTurnMs("web", DAY_MS, first)).toBe(first);
-  expect(latestTurnMs("web", DAY_MS, first + DAY_MS - 1)).toBe(first);
-  expect(latestTurnMs("web", DAY_MS, first + DAY_MS)).toBe(first + DAY_MS);
+  expect(latestSlotMs("web", DAY_MS, first)).toBe(first);
+  expect(latestSlotMs("web", DAY_MS, first + DAY_MS - 1)).toBe(first);
+  expect(latestSlotMs("web", DAY_MS, first + DAY_MS)).toBe(first + DAY_MS);
 });
 
 test("the slots of a node's guests are spread over the period", () => {
   const hours = new Set(
     Array.from({ length: 50 }, (_, index) =>
-      Math.floor((nowMs - latestTurnMs(`guest-${index}`, DAY_MS, nowMs)) / HOUR_MS),
+      Math.floor((nowMs - latestSlotMs(`guest-${index}`, DAY_MS, nowMs)) / HOUR_MS),
     ),
   );
   expect(hours.size).toBeGreaterThan(15);
 });
 
-const turnMs = latestTurnMs("web", DAY_MS, nowMs);
+const turnMs = latestSlotMs("web", DAY_MS, nowMs);
 
 test.each([
   { when: "there is no schedule", every: undefined, lastAtMs: 0, due: false },

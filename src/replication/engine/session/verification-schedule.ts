@@ -18,11 +18,11 @@ export function isVerificationDue(guest: string, every: string | undefined, sinc
   if (everyMs <= 0) {
     return false;
   }
-  return since.lastAtMs < latestTurnMs(guest, everyMs, since.nowMs);
+  return since.lastAtMs < latestSlotMs(guest, everyMs, since.nowMs);
 }
 
 /** The guest's latest slot before `nowMs`. */
-export function latestTurnMs(guest: string, everyMs: number, nowMs: number): number {
+export function latestSlotMs(guest: string, everyMs: number, nowMs: number): number {
   const shareOfPeriod = createHash("sha256").update(guest).digest().readUInt32BE(0) / 2 ** 32;
   const shiftMs = Math.floor(shareOfPeriod * everyMs);
   return Math.floor((nowMs - shiftMs) / everyMs) * everyMs + shiftMs;

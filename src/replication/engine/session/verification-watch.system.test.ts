@@ -8,7 +8,7 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { FaultReporter } from "../guest/fault-reporter.ts";
 import { type Replication } from "./replication.ts";
 import { type Verified, VerificationEnded } from "./verification.ts";
-import { sayObstacle, type VerificationMoment, VerificationWatch } from "./verification-watch.ts";
+import { findVerificationBlocker, type VerificationContext, VerificationWatch } from "./verification-watch.ts";
 
 const silence = (): void => undefined;
 const log = { info: silence, warn: silence, error: silence, debug: silence } as unknown as Log;
@@ -22,11 +22,11 @@ const found = (area: Partial<typeof equal> = {}): Verified => ({
 });
 
 let runDirectory = "";
-let told: EngineMessage[] = [];
+let reported: EngineMessage[] = [];
 
 beforeEach(() => {
   runDirectory = mkdtempSync(join(tmpdir(), "twinrun-watch-"));
-  told = [];
+  reported = [];
 });
 
 afterEach(() => {
@@ -34,20 +34,20 @@ afterEach(() => {
   rmSync(runDirectory, { recursive: true });
 });
 
-const startWatch = (asked?: string): VerificationWatch =>
+const startWatch = (requested?: string): VerificationWatch =>
   new VerificationWatch({
     guest: "web",
     peerNode: "node-b",
     runDirectory,
-    asked,
+    initialRequest: requested,
     log,
     onDiskFailed: silence,
-    onNews: silence,
-    teller: new FaultReporter((message) => told.push(message)),
+    onChanged: silence,
+    faultReporter: new FaultReporter((message) => reported.push(message)),
   });
 
 /** A fake session whose verifications the test completes. */
-function playSession(): { readonly replication: Replication; readonly ends: ((how: Verified | Error) => void)[] } {
+function fakeSession(): { readonly replication: Replication; readonly ends: ((how: Verified | Error) => void)[] } {
   const ends: ((how: Verified | Error) => void)[] = [];
   const verify = (): unknown => ({
     percent: 40,
@@ -63,7 +63,7 @@ function playSession(): { readonly replication: Replication; readonly ends: ((ho
 }
 
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-const momentOf = (replication: Replication, change: Partial<VerificationMoment> = {}): VerificationMoment => ({
+const momentOf = (replication: Replication, change: Partial<VerificationContext> = {}): VerificationContext => ({
   state: "protected",
   replication,
   revision: 1,
@@ -72,50 +72,50 @@ const momentOf = (replication: Replication, change: Partial<VerificationMoment> 
 });
 
 test("a request is served once, and reported with its token", async () => {
-  const { replication, ends } = playSession();
+  const { replication, ends } = fakeSession();
   const watch = startWatch("of before");
-  watch.hear("of before", false);
-  watch.look(momentOf(replication));
+  watch.request("of before", false);
+  watch.tick(momentOf(replication));
   expect(ends.length).toBe(0);
-  watch.hear("now", false);
-  watch.look(momentOf(replication));
+  watch.request("now", false);
+  watch.tick(momentOf(replication));
   expect(watch.report).toMatchObject({ percent: 40 });
   ends[0]?.(found());
   await settle();
-  watch.hear("now", false);
-  watch.look(momentOf(replication));
+  watch.request("now", false);
+  watch.tick(momentOf(replication));
   expect(ends.length).toBe(1);
   expect(watch.report).toMatchObject({ percent: null, last: { asked: "now", comparedBytes: 8192, differingBytes: 0 } });
   expect(startWatch("now").report).toEqual(watch.report);
 });
 
 test("a difference is a fault of the other node, which ends when it is repaired", async () => {
-  const { replication, ends } = playSession();
+  const { replication, ends } = fakeSession();
   const watch = startWatch();
-  watch.hear("first", false);
-  watch.look(momentOf(replication));
+  watch.request("first", false);
+  watch.tick(momentOf(replication));
   ends[0]?.(found({ differingBytes: 8192 }));
   await settle();
   const fault = { component: "memory", code: "StandbyDiffers", node: "node-b" };
-  expect(told).toEqual([
+  expect(reported).toEqual([
     { tag: "fault", ...fault, message: textWith("2", "7") },
     { tag: "repaired", ...fault },
   ]);
-  watch.hear("second", false);
-  watch.look(momentOf(replication));
+  watch.request("second", false);
+  watch.tick(momentOf(replication));
   ends[1]?.(found({ differingBytes: 8192, leftBytes: 4096 }));
   await settle();
   expect(watch.report?.last).toMatchObject({ differingBytes: 8192, leftBytes: 4096 });
-  expect(told.filter(({ tag }) => tag === "repaired").length).toBe(1);
+  expect(reported.filter(({ tag }) => tag === "repaired").length).toBe(1);
 });
 
 test("a scheduled verification also serves a request that arrives meanwhile", async () => {
-  const { replication, ends } = playSession();
+  const { replication, ends } = fakeSession();
   const watch = startWatch();
   const moment = momentOf(replication, { every: "1ms" });
   await new Promise((resolve) => setTimeout(resolve, 5));
-  watch.look(moment);
-  watch.hear("now", false);
+  watch.tick(moment);
+  watch.request("now", false);
   ends[0]?.(found());
   await settle();
   expect(watch.report?.last?.asked).toBe("now");
@@ -123,37 +123,37 @@ test("a scheduled verification also serves a request that arrives meanwhile", as
 
 describe("an unfinished verification", () => {
   test("says why, keeps the last result, and waits before the schedule tries again", async () => {
-    const { replication, ends } = playSession();
+    const { replication, ends } = fakeSession();
     const watch = startWatch();
-    watch.hear("first", false);
-    watch.look(momentOf(replication));
+    watch.request("first", false);
+    watch.tick(momentOf(replication));
     ends[0]?.(found());
     await settle();
-    watch.hear("second", false);
-    watch.look(momentOf(replication));
+    watch.request("second", false);
+    watch.tick(momentOf(replication));
     ends[1]?.(new VerificationEnded({ code: "VerificationEnded" }, "the standby was lost"));
     await settle();
     expect(watch.report).toMatchObject({
       last: { asked: "first" },
       refusal: { asked: "second", message: textWith("40 %") },
     });
-    watch.look(momentOf(replication, { every: "1ms" }));
+    watch.tick(momentOf(replication, { every: "1ms" }));
     expect(ends.length).toBe(2);
   });
 
   test("is reported by the next engine", () => {
-    const { replication } = playSession();
+    const { replication } = fakeSession();
     const watch = startWatch();
-    watch.hear("now", false);
-    watch.look(momentOf(replication));
+    watch.request("now", false);
+    watch.tick(momentOf(replication));
     expect(startWatch("now").report).toMatchObject({ percent: null, refusal: { asked: "now" } });
   });
 
   test("a standby ignores a request, even after a takeover", () => {
-    const { replication, ends } = playSession();
+    const { replication, ends } = fakeSession();
     const watch = startWatch();
-    watch.hear("now", true);
-    watch.look(momentOf(replication));
+    watch.request("now", true);
+    watch.tick(momentOf(replication));
     expect([ends.length, watch.report]).toEqual([0, undefined]);
   });
 
@@ -162,20 +162,20 @@ describe("an unfinished verification", () => {
     { state: "syncing", revision: 1, says: "syncing" },
     { state: "protected", revision: 0, says: "node-b" },
     { state: "protected", revision: undefined, says: "node-b" },
-  ])("$state, revision $revision", ({ state, revision, says }) => {
-    const obstacle = sayObstacle({ state, revision }, "node-b");
-    expect(obstacle).toEqual(says === undefined ? undefined : textWith(says));
+  ])("$state, revision $revision", ({ state, revision, says: message }) => {
+    const blocker = findVerificationBlocker({ state, revision }, "node-b");
+    expect(blocker).toEqual(message === undefined ? undefined : textWith(message));
   });
 });
 
 test("a clock that was a year ahead does not delay the next scheduled verification", () => {
   const [nowMs, dayMs] = [Date.now(), 86_400_000];
   const clock = jest.spyOn(Date, "now").mockReturnValue(nowMs + 365 * dayMs);
-  const { replication, ends } = playSession();
+  const { replication, ends } = fakeSession();
   const watch = startWatch();
   for (const days of [0, 1]) {
     clock.mockReturnValue(nowMs + days * dayMs);
-    watch.look(momentOf(replication, { every: "24h" }));
+    watch.tick(momentOf(replication, { every: "24h" }));
     expect(ends).toHaveLength(days);
   }
 });

@@ -23,16 +23,16 @@ export type VerificationWatchOptions = {
   readonly peerNode: string;
   readonly runDirectory: string;
   /** The request from before this engine started, which an earlier engine has handled. */
-  readonly asked: string | undefined;
+  readonly initialRequest: string | undefined;
   readonly log: Log;
-  readonly teller: FaultReporter;
+  readonly faultReporter: FaultReporter;
   /** A disk of this side cannot be read. */
   readonly onDiskFailed: (disk: string, message: string) => void;
   /** There is something to report. */
-  readonly onNews: () => void;
+  readonly onChanged: () => void;
 };
 
-export type VerificationMoment = {
+export type VerificationContext = {
   /** The state of the protocol machine. */
   readonly state: string;
   readonly replication: Replication | undefined;
@@ -42,7 +42,7 @@ export type VerificationMoment = {
   readonly every: string | undefined;
 };
 
-type Kept = Omit<VerificationReport, "percent"> & {
+type StoredState = Omit<VerificationReport, "percent"> & {
   /** The time since which this side has been waiting for the guest's next slot. */
   readonly sinceMs: number;
   /** The verification under way, so that the next engine can report it if this one ends first. */
@@ -50,26 +50,26 @@ type Kept = Omit<VerificationReport, "percent"> & {
 };
 
 /** Delay of the schedule after a verification that did not finish. */
-const REST_MS = 60_000;
+const RETRY_MS = 60_000;
 
 export class VerificationWatch {
   readonly #options: VerificationWatchOptions;
   readonly #path: string;
-  #kept: Kept;
-  #heard: string | undefined;
-  #asked: string | undefined;
+  #stored: StoredState;
+  #lastRequest: string | undefined;
+  #pendingRequest: string | undefined;
   #running: Verification | undefined;
-  #runsFor: string | undefined;
+  #activeRequest: string | undefined;
   #notBeforeMs = 0;
   /** When a stored time from the future was first noticed. It replaces that time, so the next slot is not skipped. */
   #futureSeenAtMs = Infinity;
 
   constructor(options: VerificationWatchOptions) {
     this.#options = options;
-    this.#heard = options.asked;
+    this.#lastRequest = options.initialRequest;
     this.#path = join(options.runDirectory, VERIFICATION_FILE);
-    this.#kept = readKept(this.#path) ?? { sinceMs: Date.now() };
-    const { underWay } = this.#kept;
+    this.#stored = readStored(this.#path) ?? { sinceMs: Date.now() };
+    const { underWay } = this.#stored;
     if (underWay !== undefined) {
       this.#refuse("the engine was restarted meanwhile: try again", underWay.asked);
     }
@@ -77,7 +77,7 @@ export class VerificationWatch {
 
   /** Undefined if there is nothing to report. */
   get report(): VerificationReport | undefined {
-    const { last, refusal } = this.#kept;
+    const { last, refusal } = this.#stored;
     const percent = this.#running?.percent ?? null;
     return percent === null && last === undefined && refusal === undefined ? undefined : { percent, last, refusal };
   }
@@ -85,68 +85,68 @@ export class VerificationWatch {
   /**
    * Receives a user's request for a verification. Both sides get it, and the side that runs the guest carries it out.
    */
-  hear(word: string | undefined, isStandby: boolean): void {
-    if (word === undefined || word === this.#heard) {
+  request(token: string | undefined, isStandby: boolean): void {
+    if (token === undefined || token === this.#lastRequest) {
       return;
     }
-    this.#heard = word;
+    this.#lastRequest = token;
     if (isStandby) {
       return;
     }
-    if (this.#running !== undefined && this.#runsFor === undefined) {
-      this.#runsFor = word; // The scheduled verification under way serves the request.
+    if (this.#running !== undefined && this.#activeRequest === undefined) {
+      this.#activeRequest = token; // The scheduled verification under way serves the request.
     } else {
-      this.#asked = word;
+      this.#pendingRequest = token;
     }
   }
 
   /** To be called every second. */
-  look(moment: VerificationMoment): void {
+  tick(context: VerificationContext): void {
     if (this.#running !== undefined) {
       return;
     }
-    const asked = this.#asked;
-    if (asked === undefined && !this.#isDue(moment)) {
+    const asked = this.#pendingRequest;
+    if (asked === undefined && !this.#isDue(context)) {
       return;
     }
-    const obstacle = sayObstacle(moment, this.#options.peerNode);
-    if (obstacle === undefined && moment.replication !== undefined) {
-      this.#asked = undefined;
-      void this.#run(moment.replication, asked);
+    const blocker = findVerificationBlocker(context, this.#options.peerNode);
+    if (blocker === undefined && context.replication !== undefined) {
+      this.#pendingRequest = undefined;
+      void this.#run(context.replication, asked);
     } else if (asked !== undefined) {
-      this.#asked = undefined;
-      this.#refuse(obstacle ?? "there is no session with the standby: try again", asked);
+      this.#pendingRequest = undefined;
+      this.#refuse(blocker ?? "there is no session with the standby: try again", asked);
     }
   }
 
-  #isDue({ every }: VerificationMoment): boolean {
+  #isDue({ every }: VerificationContext): boolean {
     const nowMs = Date.now();
-    const storedMs = Date.parse(this.#kept.last?.at ?? "") || this.#kept.sinceMs;
+    const storedMs = Date.parse(this.#stored.last?.at ?? "") || this.#stored.sinceMs;
     this.#futureSeenAtMs = storedMs > nowMs ? Math.min(this.#futureSeenAtMs, nowMs) : Infinity;
     const lastAtMs = Math.min(storedMs, this.#futureSeenAtMs);
     return performance.now() >= this.#notBeforeMs && isVerificationDue(this.#options.guest, every, { lastAtMs, nowMs });
   }
 
   async #run(replication: Replication, asked: string | undefined): Promise<void> {
-    const { log, onNews } = this.#options;
+    const { log, onChanged } = this.#options;
     const startedAtMs = performance.now();
     const running = replication.verify();
     this.#running = running;
-    this.#runsFor = asked;
-    this.#keep({ ...this.#kept, underWay: { asked } });
-    onNews();
+    this.#activeRequest = asked;
+    this.#save({ ...this.#stored, underWay: { asked } });
+    onChanged();
     try {
       const verified = await running.run();
-      this.#tellFaults(verified, true);
+      this.#reportFaults(verified, true);
       this.#conclude(verified);
       const seconds = Math.round(performance.now() - startedAtMs) / 1000;
-      log.info({ ...this.#kept.last, seconds }, "the standby was compared with the primary");
+      log.info({ ...this.#stored.last, seconds }, "the standby was compared with the primary");
     } catch (error) {
-      this.#tellFaults(running.found, false);
-      this.#whenEnded(error, running.percent);
+      this.#reportFaults(running.found, false);
+      this.#onAborted(error, running.percent);
     } finally {
       this.#running = undefined;
-      onNews();
+      onChanged();
     }
   }
 
@@ -160,45 +160,45 @@ export class VerificationWatch {
       differingBytes: sum("differingBytes"),
       leftBytes: sum("leftBytes"),
       unknownBytes: sum("unknownBytes"),
-      ...(this.#runsFor === undefined ? {} : { asked: this.#runsFor }),
+      ...(this.#activeRequest === undefined ? {} : { asked: this.#activeRequest }),
     };
-    this.#keep({ sinceMs: this.#kept.sinceMs, last });
+    this.#save({ sinceMs: this.#stored.sinceMs, last });
   }
 
-  #whenEnded(error: unknown, percent: number): void {
+  #onAborted(error: unknown, percent: number): void {
     const why = error instanceof Error ? error.message : String(error);
     if (error instanceof DiskReadFailure) {
       this.#options.onDiskFailed(error.detail.disk, why);
     }
-    this.#notBeforeMs = performance.now() + REST_MS;
-    this.#refuse(`it ended at ${percent} %: ${why}`, this.#runsFor);
+    this.#notBeforeMs = performance.now() + RETRY_MS;
+    this.#refuse(`it ended at ${percent} %: ${why}`, this.#activeRequest);
   }
 
   #refuse(message: string, asked: string | undefined): void {
     this.#options.log.warn({ asked, reason: message }, "the standby was not compared with the primary");
     const refusal = { at: new Date().toISOString(), message, ...(asked === undefined ? {} : { asked }) };
-    this.#keep({ ...this.#kept, refusal, underWay: undefined });
+    this.#save({ ...this.#stored, refusal, underWay: undefined });
   }
 
   /** Reports differences as faults of the standby's node, because the guest runs on this side's data. */
-  #tellFaults({ areas, epoch }: Verified, isWhole: boolean): void {
-    const { teller, peerNode } = this.#options;
+  #reportFaults({ areas, epoch }: Verified, isComplete: boolean): void {
+    const { faultReporter, peerNode } = this.#options;
     for (const { component, differingBytes, leftBytes } of areas) {
       const fault = { component, code: "StandbyDiffers", node: peerNode } as const;
       if (differingBytes > 0) {
-        teller.tell({ ...fault, message: sayDifference(component, { differingBytes, leftBytes, epoch }) });
+        faultReporter.report({ ...fault, message: formatDifference(component, { differingBytes, leftBytes, epoch }) });
       }
-      if (isWhole && leftBytes === 0) {
-        teller.tellRepaired(fault);
+      if (isComplete && leftBytes === 0) {
+        faultReporter.reportRepaired(fault);
       }
     }
   }
 
   /** Saves the state. A failure is only logged, because only the next engine needs the file. */
-  #keep(kept: Kept): void {
-    this.#kept = kept;
+  #save(stored: StoredState): void {
+    this.#stored = stored;
     try {
-      replaceFileSync(this.#path, JSON.stringify(kept));
+      replaceFileSync(this.#path, JSON.stringify(stored));
     } catch (error) {
       this.#options.log.error(
         { error, path: this.#path },
@@ -209,8 +209,8 @@ export class VerificationWatch {
 }
 
 /** Returns a user-facing reason why the standby cannot be compared now, if any. */
-export function sayObstacle(
-  { state, revision = 0 }: Pick<VerificationMoment, "state" | "revision">,
+export function findVerificationBlocker(
+  { state, revision = 0 }: Pick<VerificationContext, "state" | "revision">,
   peerNode: string,
 ): string | undefined {
   if (state !== "protected") {
@@ -223,17 +223,17 @@ export function sayObstacle(
 
 type FoundDifference = { readonly differingBytes: number; readonly leftBytes: number; readonly epoch: number };
 
-function sayDifference(component: string, { differingBytes, leftBytes, epoch }: FoundDifference): string {
-  const writeSize = (bytes: number): string =>
+function formatDifference(component: string, { differingBytes, leftBytes, epoch }: FoundDifference): string {
+  const formatSize = (bytes: number): string =>
     component === "memory" ? `${bytes / PAGE_BYTES} pages of memory` : `${Math.ceil(bytes / 1024)} KiB of ${component}`;
-  const rest = leftBytes === 0 ? "" : `; ${writeSize(leftBytes)} still differ after they were copied again`;
-  return `${writeSize(differingBytes)} differed from the primary at checkpoint ${epoch}${rest}`;
+  const rest = leftBytes === 0 ? "" : `; ${formatSize(leftBytes)} still differ after they were copied again`;
+  return `${formatSize(differingBytes)} differed from the primary at checkpoint ${epoch}${rest}`;
 }
 
-function readKept(path: string): Kept | undefined {
+function readStored(path: string): StoredState | undefined {
   try {
-    const kept = JSON.parse(readFileSync(path, "utf8")) as Partial<Kept> | null;
-    return typeof kept?.sinceMs === "number" ? { ...kept, sinceMs: kept.sinceMs } : undefined;
+    const stored = JSON.parse(readFileSync(path, "utf8")) as Partial<StoredState> | null;
+    return typeof stored?.sinceMs === "number" ? { ...stored, sinceMs: stored.sinceMs } : undefined;
   } catch {
     return undefined;
   }

@@ -10,17 +10,17 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { Random } from "../../../lib/random.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { applyHole } from "../../../platform/memory/sparse-file.ts";
+import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import { type Frame, type FrameParts, WIRE_BLOCK_BYTES, WIRE_GRANULE_BYTES } from "../../core/frames.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
-import { VerificationAnswers } from "./verification-answers.ts";
+import { VerificationResponder } from "./verification-responder.ts";
 import { type Verified, Verification } from "./verification.ts";
 
 const PAGES = 1024;
 const DISK_BYTES = 24 * WIRE_GRANULE_BYTES + 512;
 
-class PlayedMemory {
+class FakeMemory {
   readonly pageCount = PAGES;
   readonly bytes = Buffer.alloc(PAGES * PAGE_BYTES);
 
@@ -51,14 +51,14 @@ type DiskFrame = Extract<Frame, { tag: "diskWrite" }>;
  * A guest that writes all the time, and its standby. With checkpoints pages travel as the blocks that changed, as they do for
  * real.
  */
-class PlayedPair {
+class FakePair {
   readonly #random = new Random(7);
-  readonly guest = new PlayedMemory();
-  readonly standby = new PlayedMemory();
+  readonly guest = new FakeMemory();
+  readonly standby = new FakeMemory();
   readonly guestDisk = Buffer.alloc(DISK_BYTES);
   readonly #standbyDisk: StandbyDisk;
   readonly #hasCheckpoints: boolean;
-  readonly #answers: VerificationAnswers;
+  readonly #responder: VerificationResponder;
   readonly #sent = new Map<number, Buffer>();
   readonly #dirty = new Set<number>();
   readonly #whole = new Set<number>();
@@ -70,14 +70,14 @@ class PlayedPair {
   constructor(standbyDisk: StandbyDisk, hasCheckpoints: boolean) {
     this.#standbyDisk = standbyDisk;
     this.#hasCheckpoints = hasCheckpoints;
-    this.#answers = new VerificationAnswers({
+    this.#responder = new VerificationResponder({
       memory: this.standby,
       disks: [standbyDisk],
       send: (parts) => {
         const frame = decode(parts);
         setImmediate(() => {
           if (frame.tag === "verifyHashes") {
-            this.#verification?.take(frame);
+            this.#verification?.receive(frame);
           }
         });
       },
@@ -113,11 +113,11 @@ class PlayedPair {
         send: (parts) => {
           const frame = decode(parts);
           if (frame.tag === "verifyWanted") {
-            this.#answers.take(frame, this.#epoch - 1);
+            this.#responder.receive(frame, this.#epoch - 1);
           }
         },
         readSentEpoch: () => (this.#hasCheckpoints ? undefined : this.#epoch - 1),
-        hurry: () => undefined,
+        expedite: () => undefined,
         copyPages: (runs) => {
           listPages(runs).forEach((page) => this.#whole.add(page));
         },
@@ -171,7 +171,7 @@ class PlayedPair {
   }
 
   #stream(offset: number, data: Buffer): void {
-    this.#verification?.noteDiskWrite(0, offset, data.length, data);
+    this.#verification?.recordDiskWrite(0, offset, data.length, data);
     this.#writes.push({ tag: "diskWrite", epoch: this.#epoch, payloadBytes: 0, disk: 0, offset, data });
     if (!this.#hasCheckpoints) {
       this.#commit([], Buffer.alloc(0));
@@ -190,7 +190,7 @@ class PlayedPair {
     const data = Buffer.alloc(pages.length * PAGE_BYTES);
     this.guest.readBulk(runs, data);
     const [starts, counts] = [runs.starts.slice(0, runs.length), runs.counts.slice(0, runs.length)];
-    this.#verification?.notePages({ starts, counts }, data);
+    this.#verification?.recordPages({ starts, counts }, data);
     this.#ahead = pages.map((page, index) => [page, data.subarray(index * PAGE_BYTES, (index + 1) * PAGE_BYTES)]);
     await nextTurn();
     this.#work();
@@ -209,13 +209,13 @@ class PlayedPair {
     const data = Buffer.alloc(pages.length * PAGE_BYTES);
     this.guest.readBulk(runs, data);
     this.#dirty.clear();
-    this.#verification?.whenStopped(epoch);
+    this.#verification?.onStopped(epoch);
     const writes = this.#writes;
     this.#writes = [];
     await nextTurn();
     this.#work(); // The guest resumes before the epoch is sent.
     const later = this.#writes;
-    this.#verification?.whenCaptured(epoch, runs, data);
+    this.#verification?.onCaptured(epoch, runs, data);
     this.#writes = writes;
     this.#commit(pages, data);
     this.#writes = later;
@@ -224,7 +224,7 @@ class PlayedPair {
   #commit(pages: readonly number[], data: Buffer): void {
     const writes = this.#writes;
     this.#writes = [];
-    this.#answers.beforePages(pages.length + this.#ahead.length);
+    this.#responder.beforePages(pages.length + this.#ahead.length);
     for (const [page, data] of this.#ahead.splice(0)) {
       this.#sent.delete(page);
       this.#applyPage(page, data);
@@ -232,12 +232,12 @@ class PlayedPair {
     pages.forEach((page, index) => {
       this.#applyPage(page, data.subarray(index * PAGE_BYTES, (index + 1) * PAGE_BYTES));
     });
-    this.#answers.whenMemoryHas(this.#epoch);
-    this.#answers.beforeWrites(writes);
+    this.#responder.onPagesApplied(this.#epoch);
+    this.#responder.beforeWrites(writes);
     for (const { offset, data } of writes) {
       this.#standbyDisk.write(offset, Buffer.from(data));
     }
-    this.#answers.whenDisksHave(this.#epoch);
+    this.#responder.onWritesQueued(this.#epoch);
     this.#epoch += 1;
   }
 
@@ -274,7 +274,7 @@ beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-verification-"));
   path = join(directory, "standby.raw");
   writeFileSync(path, Buffer.alloc(DISK_BYTES));
-  standbyDisk = await StandbyDisk.open({ id: "system", path }, applyHole);
+  standbyDisk = await StandbyDisk.open({ id: "system", path }, punchHole);
 });
 
 afterEach(async () => {
@@ -282,8 +282,8 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-async function playPair(hasCheckpoints: boolean): Promise<PlayedPair> {
-  const pair = new PlayedPair(standbyDisk, hasCheckpoints);
+async function createFakePair(hasCheckpoints: boolean): Promise<FakePair> {
+  const pair = new FakePair(standbyDisk, hasCheckpoints);
   for (let epoch = 0; epoch < 20; epoch += 1) {
     await pair.play();
   }
@@ -303,7 +303,7 @@ async function damageDisk(offset: number): Promise<void> {
 
 describe("with checkpoints", () => {
   test("a busy guest and its standby are equal; a changed bit is found wherever it is, and repaired", async () => {
-    const pair = await playPair(true);
+    const pair = await createFakePair(true);
     const equal = [
       ["memory", 0, 0, 0],
       ["disk/system", 0, 0, 0],
@@ -329,7 +329,7 @@ describe("with checkpoints", () => {
 
 describe("in HighAvailability", () => {
   test("disks are compared while writes are in flight; a changed bit is found and repaired", async () => {
-    const pair = await playPair(false);
+    const pair = await createFakePair(false);
     expect(differingOf(await pair.verify())).toEqual([["disk/system", 0, 0, 0]]);
     await standbyDisk.settle();
     await damageDisk(9 * WIRE_GRANULE_BYTES + 40_000);

@@ -16,7 +16,7 @@ import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import {
   areaOfDisk,
   DISK_HASH_BYTES,
-  encodeVerifyWanted,
+  encodeVerifyRequest,
   type Frame,
   type FrameParts,
   MEMORY_AREA,
@@ -28,15 +28,15 @@ import {
 import { Failure } from "../../../lib/failure.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { type PrimaryDisks } from "../disks/primary-disks.ts";
-import { freshPace, notePiece } from "./resync-pace.ts";
+import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
 import { CHUNK_BYTES, ChunkStore, hashUnits, VerificationImage } from "./verification-image.ts";
-import { layPages, readMemory } from "./verification-memory.ts";
+import { overlayPages, readMemory } from "./verification-memory.ts";
 import {
   type AreaFindings,
   comparedBytesOf,
   type Difference,
-  type Look,
-  noteLook,
+  type PartComparison,
+  recordComparison,
   percentVerified,
   planPart,
   startVerification,
@@ -51,7 +51,7 @@ export interface VerifiedSession {
   /** Without checkpoints: the newest epoch, all of which was sent; undefined where the next stop is to be waited for. */
   readSentEpoch(): number | undefined;
   /** Takes the next checkpoint without waiting until it is due. */
-  hurry(): void;
+  expedite(): void;
   /** Sends these pages in full with the next checkpoint. */
   copyPages(runs: PageRuns): void;
 }
@@ -77,20 +77,20 @@ export type Verified = {
 /** The session has ended or changed its mode before everything was compared. The message is the user-facing reason. */
 export class VerificationEnded extends Failure<{ readonly code: "VerificationEnded" }> {}
 
-const REST_FACTOR = 4;
+const SLEEP_FACTOR = 4;
 /** Work is added up until it reaches this time before a sleep follows. */
 const WORK_MS_MIN = 1;
-const REST_MS_MAX = 200;
+const SLEEP_MS_MAX = 200;
 /**
  * The most data that an image holds; holes cost nothing. The limit starts lower, and adapts to how much the standby has
  * time to hash.
  */
-const KEPT_BYTES_MAX = 16 * CHUNK_BYTES;
+const DATA_BYTES_MAX = 16 * CHUNK_BYTES;
 const PART_BYTES_MAX = 64 * CHUNK_BYTES;
 /**
  * Time to wait for a checkpoint before requesting one, because an idle guest may get only one a second, or fewer.
  */
-const STOP_PATIENCE_MS = 100;
+const CHECKPOINT_WAIT_MS = 100;
 /** After this time, writes that were under way when a disk was read have usually entered the stream. */
 const SETTLE_MS = 100;
 
@@ -100,7 +100,7 @@ export class Verification {
   readonly #store = new ChunkStore();
   #state: VerificationState;
   #image: VerificationImage | undefined;
-  #keptBytesMax = 2 * CHUNK_BYTES;
+  #dataBytesMax = 2 * CHUNK_BYTES;
   /** The stop at which the image is sealed; its pages are in the checkpoint that is taken there. */
   #sealingEpoch: number | undefined;
   /** These two resume the wait for the epoch at which the image is sealed, and the wait for the standby's response. */
@@ -109,7 +109,7 @@ export class Verification {
   #endedBy: string | undefined;
   #epoch = 0;
   #workMs = 0;
-  #pace = freshPace;
+  #pace = initialResyncPace;
 
   constructor(options: VerificationOptions) {
     this.#options = options;
@@ -162,9 +162,9 @@ export class Verification {
 
   async #verifyPart(part: VerifiedPart): Promise<void> {
     const image = await this.#readImage(part);
-    const hashes = await this.#askStandby(image);
+    const hashes = await this.#requestHashes(image);
     if (hashes !== undefined) {
-      const { state, copyAgain } = noteLook(this.#state, await this.#compare(image, hashes));
+      const { state, copyAgain } = recordComparison(this.#state, await this.#compare(image, hashes));
       this.#state = state;
       await this.#copyAgain(part.area, copyAgain);
     }
@@ -181,23 +181,23 @@ export class Verification {
   // Calls from the session.
 
   /** Records a disk write of the guest as it enters the stream. `data` is undefined for zeros. */
-  noteDiskWrite(disk: number, offset: number, bytes: number, data: Uint8Array | undefined): void {
+  recordDiskWrite(disk: number, offset: number, bytes: number, data: Uint8Array | undefined): void {
     if (this.#image?.part.area === areaOfDisk(disk)) {
       this.#image.write({ offset, bytes, data });
     }
   }
 
   /** Records pages that are sent ahead of their epoch's stop. Without `data` they are zero pages. */
-  notePages(runs: RunTable, data?: Uint8Array): void {
+  recordPages(runs: RunTable, data?: Uint8Array): void {
     if (this.#image?.part.area === MEMORY_AREA && !this.#image.isSealed) {
-      layPages(this.#image, runs, data);
+      overlayPages(this.#image, runs, data);
     }
   }
 
   /**
    * Call this while the guest is paused at the end of `epoch`, after the scan. It adds next to nothing to the pause.
    */
-  whenStopped(epoch: number): void {
+  onStopped(epoch: number): void {
     const image = this.#image;
     if (image?.isRead === true && !image.isSealed && this.#onSealed !== undefined) {
       this.#sealingEpoch = epoch;
@@ -208,23 +208,23 @@ export class Verification {
   }
 
   /** To be called before the frames of `epoch` leave: `pages` are those of `runs`, one after another. */
-  whenCaptured(epoch: number, runs: PageRuns, pages: Uint8Array): void {
-    this.notePages(runs.table(), pages);
+  onCaptured(epoch: number, runs: PageRuns, pages: Uint8Array): void {
+    this.recordPages(runs.table(), pages);
     const image = this.#image;
     if (image !== undefined && this.#sealingEpoch === epoch) {
       this.#sealingEpoch = undefined;
       image.seal();
-      this.#options.session.send(encodeVerifyWanted(epoch, image.part));
+      this.#options.session.send(encodeVerifyRequest(epoch, image.part));
       this.#onSealed?.(epoch);
     }
   }
 
   /** Stops waiting for the standby's hashes after a change of link, in which the request or the response may be lost. */
-  whenResumed(): void {
+  onLinkChanged(): void {
     this.#onHashes?.(undefined);
   }
 
-  take({ epoch, area, offset, hashes }: Extract<Frame, { tag: "verifyHashes" }>): void {
+  receive({ epoch, area, offset, hashes }: Extract<Frame, { tag: "verifyHashes" }>): void {
     const part = this.#image?.part;
     if (epoch === this.#epoch && area === part?.area && offset === part.offset) {
       this.#onHashes?.(hashes);
@@ -238,7 +238,7 @@ export class Verification {
     const image = new VerificationImage(part, this.#store);
     this.#image = image;
     while (!image.isRead) {
-      const keptBytes = image.keptBytes;
+      const dataBytes = image.dataBytes;
       await this.#work(() =>
         image.read((offset, target) =>
           part.area === MEMORY_AREA && memory !== undefined
@@ -246,8 +246,8 @@ export class Verification {
             : disks.readPart(part.area - 1, offset, target),
         ),
       );
-      await this.#keepPace(image.keptBytes - keptBytes);
-      if (image.keptBytes >= this.#keptBytesMax) {
+      await this.#limitRate(image.dataBytes - dataBytes);
+      if (image.dataBytes >= this.#dataBytesMax) {
         image.shorten();
       }
     }
@@ -262,64 +262,64 @@ export class Verification {
     if (this.#workMs < WORK_MS_MIN) {
       await new Promise((resolve) => setImmediate(resolve));
     } else {
-      const restMs = Math.min(REST_MS_MAX, REST_FACTOR * this.#workMs);
+      const sleepMs = Math.min(SLEEP_MS_MAX, SLEEP_FACTOR * this.#workMs);
       this.#workMs = 0;
-      await this.#sleep(restMs);
+      await this.#sleep(sleepMs);
     }
-    this.#throwEnd();
+    this.#throwIfEnded();
   }
 
-  async #keepPace(bytes: number): Promise<void> {
+  async #limitRate(bytes: number): Promise<void> {
     const limit = this.#options.mibPerSecond();
     if (limit !== undefined && bytes > 0) {
-      const piece = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
-      this.#pace = notePiece(this.#pace, piece, monotonicMs());
+      const chunk = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
+      this.#pace = chargeResyncPace(this.#pace, chunk, monotonicMs());
       await this.#sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
-      this.#throwEnd();
+      this.#throwIfEnded();
     }
   }
 
   /** Returns the standby's hashes; undefined if the link was lost meanwhile, so that the part has to be read again. */
-  async #askStandby(image: VerificationImage): Promise<Uint8Array | undefined> {
+  async #requestHashes(image: VerificationImage): Promise<Uint8Array | undefined> {
     const { session } = this.#options;
     if (session.readSentEpoch() === undefined) {
       this.#epoch = await this.#awaitStop();
     } else {
       await this.#sleep(SETTLE_MS);
-      this.#throwEnd();
+      this.#throwIfEnded();
       this.#epoch = session.readSentEpoch() ?? 0;
       image.seal();
-      session.send(encodeVerifyWanted(this.#epoch, image.part));
+      session.send(encodeVerifyRequest(this.#epoch, image.part));
     }
     const hashes = await new Promise<Uint8Array | undefined>((resolve) => {
       this.#onHashes = resolve;
     });
     this.#onHashes = undefined;
-    this.#throwEnd();
+    this.#throwIfEnded();
     return hashes;
   }
 
   async #awaitStop(): Promise<number> {
-    this.#throwEnd();
+    this.#throwIfEnded();
     const timer = setTimeout(() => {
-      this.#options.session.hurry();
-    }, STOP_PATIENCE_MS);
+      this.#options.session.expedite();
+    }, CHECKPOINT_WAIT_MS);
     const epoch = await new Promise<number | undefined>((resolve) => {
       this.#onSealed = resolve;
     });
     clearTimeout(timer);
     this.#onSealed = undefined;
-    this.#throwEnd();
+    this.#throwIfEnded();
     return epoch ?? 0;
   }
 
-  async #compare(image: VerificationImage, hashes: Uint8Array): Promise<Look> {
+  async #compare(image: VerificationImage, hashes: Uint8Array): Promise<PartComparison> {
     const { part } = image;
     const comparedBytes = Math.min(part.bytes, (hashes.length / DISK_HASH_BYTES) * verifiedUnitBytes(part.area));
-    const isWhole = comparedBytes === part.bytes;
-    this.#keptBytesMax = isWhole
-      ? Math.min(KEPT_BYTES_MAX, 2 * this.#keptBytesMax)
-      : Math.max(CHUNK_BYTES, Math.min(this.#keptBytesMax, comparedBytes));
+    const isComplete = comparedBytes === part.bytes;
+    this.#dataBytesMax = isComplete
+      ? Math.min(DATA_BYTES_MAX, 2 * this.#dataBytesMax)
+      : Math.max(CHUNK_BYTES, Math.min(this.#dataBytesMax, comparedBytes));
     const offsets: number[] = [];
     for (let at = 0; at < comparedBytes; at += CHUNK_BYTES) {
       const bytes = Math.min(CHUNK_BYTES, comparedBytes - at);
@@ -329,9 +329,9 @@ export class Verification {
     }
     const { memory, disks, session } = this.#options;
     const isExact = session.readSentEpoch() === undefined;
-    const isNobodys = (offset: number): boolean =>
+    const isUnallocated = (offset: number): boolean =>
       part.area === MEMORY_AREA && memory?.isHole(offset / WIRE_PAGE_BYTES) === true;
-    const differing = offsets.filter((offset) => !isNobodys(offset));
+    const differing = offsets.filter((offset) => !isUnallocated(offset));
     const differences = differing.map((offset): Difference => ({
       offset,
       isCertain: isExact || !image.hasChanged(offset),
@@ -385,12 +385,12 @@ export class Verification {
     this.#image = image;
     disks.forgetDiscarded(disk, offset);
     await image.read((at, target) => disks.readPart(disk, at, target));
-    this.#throwEnd();
+    this.#throwIfEnded();
     disks.writeDisk(disk, offset, Buffer.from(image.chunkAt(offset) ?? Buffer.alloc(bytes)));
     image.release();
   }
 
-  #throwEnd(): void {
+  #throwIfEnded(): void {
     if (this.#endedBy !== undefined) {
       throw new VerificationEnded({ code: "VerificationEnded" }, this.#endedBy);
     }

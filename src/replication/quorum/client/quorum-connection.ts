@@ -14,7 +14,7 @@
  */
 import type { QuorumDecision, QuorumRecord, QuorumRequest } from "../../core/quorum-record.ts";
 import { QuorumFailure, QuorumLink, type QuorumTiming } from "./quorum-link.ts";
-import { QuorumRound, type RoundEnd } from "./quorum-round.ts";
+import { QuorumRound, type RoundResult } from "./quorum-round.ts";
 import type { QuorumCall } from "./quorum-wire.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { type Endpoint } from "../../../lib/endpoint.ts";
@@ -37,26 +37,26 @@ export type QuorumConnectionOptions = {
 };
 
 export const QUORUM_TIMING: QuorumTiming = {
-  askTimeoutMs: 2_000,
-  answerTimeoutMs: 1_000,
+  requestTimeoutMs: 2_000,
+  responseTimeoutMs: 1_000,
   connectTimeoutMs: 1_000,
   hedgeMs: 20,
-  healthEveryMs: 2_000,
+  healthIntervalMs: 2_000,
 };
 
 /** The result of a call's last round; `failure` is the cause if there is no response. */
-type LastRound = RoundEnd & { readonly failure: QuorumFailure };
+type LastRound = RoundResult & { readonly failure: QuorumFailure };
 
 /** The time that a request waits for a connection if every endpoint is known to be down. */
 const WAIT_FOR_LINK_MS = 300;
-const RETRY_PAUSE_MS = 30;
+const RETRY_DELAY_MS = 30;
 export class QuorumConnection {
   readonly #options: QuorumConnectionOptions;
   readonly #timing: QuorumTiming;
   #links: readonly QuorumLink[] = [];
   #reachable = false;
   #isClosed = false;
-  #waiting: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
 
   constructor(options: QuorumConnectionOptions) {
     this.#options = options;
@@ -98,25 +98,25 @@ export class QuorumConnection {
     return known.length === 0 ? undefined : Math.min(...known);
   }
 
-  async ask(request: QuorumRequest): Promise<RequestOutcome> {
-    const { answer, mayBeDone, failure } = await this.#call({ tag: "change", request });
+  async submit(request: QuorumRequest): Promise<RequestOutcome> {
+    const { response: answer, mayBeApplied, failure } = await this.#call({ tag: "change", request });
     if (answer?.tag === "granted") {
       return answer;
     }
     if (answer?.tag === "refused") {
       return { tag: "refused", reason: answer.reason, record: answer.record };
     }
-    return mayBeDone ? { tag: "unknown", why: failure.message } : { tag: "unreachable", failure };
+    return mayBeApplied ? { tag: "unknown", why: failure.message } : { tag: "unreachable", failure };
   }
 
   async read(guest: string): Promise<QuorumReading> {
-    const { answer, failure } = await this.#call({ tag: "read", guest });
+    const { response: answer, failure } = await this.#call({ tag: "read", guest });
     return answer?.tag === "record" ? { tag: "read", record: answer.record } : { tag: "unreachable", failure };
   }
 
   /** Removes the record of a deleted guest; idempotent. Throws a {@link QuorumFailure} if the removal is not certain. */
   async remove(guest: string): Promise<void> {
-    const { answer, failure } = await this.#call({ tag: "remove", guest });
+    const { response: answer, failure } = await this.#call({ tag: "remove", guest });
     if (answer?.tag !== "removed") {
       throw failure;
     }
@@ -144,25 +144,25 @@ export class QuorumConnection {
   }
 
   async #call(call: QuorumCall): Promise<LastRound> {
-    const deadlineMs = performance.now() + this.#timing.askTimeoutMs;
-    let mayBeDone = false;
+    const deadlineMs = performance.now() + this.#timing.requestTimeoutMs;
+    let mayBeApplied = false;
     for (;;) {
-      const round = await this.#askRound(call, deadlineMs);
-      mayBeDone ||= round.mayBeDone;
-      const isLast = this.#isClosed || performance.now() + RETRY_PAUSE_MS >= deadlineMs;
-      if (round.isFinal || !mayBeDone || isLast) {
-        return { ...round, mayBeDone, failure: round.failure ?? this.#unreachable() };
+      const round = await this.#runRound(call, deadlineMs);
+      mayBeApplied ||= round.mayBeApplied;
+      const isLast = this.#isClosed || performance.now() + RETRY_DELAY_MS >= deadlineMs;
+      if (round.isFinal || !mayBeApplied || isLast) {
+        return { ...round, mayBeApplied, failure: round.failure ?? this.#unreachable() };
       }
-      await this.#changed(RETRY_PAUSE_MS);
+      await this.#waitForChange(RETRY_DELAY_MS);
     }
   }
 
-  async #askRound(call: QuorumCall, deadlineMs: number): Promise<RoundEnd> {
+  async #runRound(call: QuorumCall, deadlineMs: number): Promise<RoundResult> {
     await this.#waitForLink(deadlineMs);
-    const leftMs = Math.max(1, deadlineMs - performance.now());
-    const round = new QuorumRound(this.#inOrder(), call, {
+    const remainingMs = Math.max(1, deadlineMs - performance.now());
+    const round = new QuorumRound(this.#rankLinks(), call, {
       hedgeMs: this.#timing.hedgeMs,
-      answerTimeoutMs: Math.min(leftMs, this.#timing.answerTimeoutMs),
+      responseTimeoutMs: Math.min(remainingMs, this.#timing.responseTimeoutMs),
     });
     return await round.run();
   }
@@ -171,26 +171,26 @@ export class QuorumConnection {
   async #waitForLink(deadlineMs: number): Promise<void> {
     const startedMs = performance.now();
     while (!this.#isClosed && !this.#links.some((link) => link.isUp)) {
-      const areKnown = this.#links.every((link) => link.failure !== undefined);
-      const endMs = areKnown ? Math.min(deadlineMs, startedMs + WAIT_FOR_LINK_MS) : deadlineMs;
-      const leftMs = endMs - performance.now();
-      if (leftMs <= 0) {
+      const areAllDown = this.#links.every((link) => link.failure !== undefined);
+      const endMs = areAllDown ? Math.min(deadlineMs, startedMs + WAIT_FOR_LINK_MS) : deadlineMs;
+      const remainingMs = endMs - performance.now();
+      if (remainingMs <= 0) {
         return;
       }
-      await this.#changed(leftMs);
+      await this.#waitForChange(remainingMs);
     }
   }
 
-  #inOrder(): QuorumLink[] {
+  #rankLinks(): QuorumLink[] {
     const rank = ({ isHealthy, isLate }: QuorumLink): number => (isHealthy ? (isLate ? 1 : 0) : 2);
     return this.#links.filter((link) => link.isUp).sort((one, other) => rank(one) - rank(other));
   }
 
   /** Resolves when a link changes, or after the timeout. */
-  #changed(timeoutMs: number): Promise<void> {
+  #waitForChange(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
-      this.#waiting.push(() => {
+      this.#waiters.push(() => {
         clearTimeout(timer);
         resolve();
       });
@@ -219,7 +219,7 @@ export class QuorumConnection {
   }
 
   #wake(): void {
-    for (const resolve of this.#waiting.splice(0)) {
+    for (const resolve of this.#waiters.splice(0)) {
       resolve();
     }
   }

@@ -11,12 +11,12 @@ import { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { NetFailure, parseNetFailure } from "../../../platform/net/net-failure.ts";
 import {
   encodeQuorumMessage,
-  parseAnswerMessage,
+  parseResponseMessage,
   QUORUM_WIRE_VERSION,
   QuorumMessageDecoder,
   QuorumWireFailure,
   type NotDoneCode,
-  type QuorumAnswer,
+  type QuorumResponse,
   type QuorumCall,
 } from "./quorum-wire.ts";
 import { connectSecurely, type SecureSocket } from "../../../platform/net/secure-connect.ts";
@@ -32,17 +32,17 @@ export class QuorumFailure extends Failure<QuorumFailureDetail> {}
 
 export type QuorumTiming = {
   /** Timeout of a request across all endpoints. */
-  readonly askTimeoutMs: number;
+  readonly requestTimeoutMs: number;
   /** Timeout of one response on one connection, after which the connection is considered dead. */
-  readonly answerTimeoutMs: number;
+  readonly responseTimeoutMs: number;
   readonly connectTimeoutMs: number;
   /** After this time without a response, the request is also sent to the next endpoint. */
   readonly hedgeMs: number;
-  readonly healthEveryMs: number;
+  readonly healthIntervalMs: number;
 };
 
 export type QuorumReply =
-  | { readonly tag: "answered"; readonly answer: QuorumAnswer }
+  | { readonly tag: "answered"; readonly response: QuorumResponse }
   /** The request was sent, and then the connection closed or timed out. */
   | { readonly tag: "lost" }
   | { readonly tag: "notSent" };
@@ -55,17 +55,17 @@ export type QuorumLinkOptions = {
   readonly onChanged: () => void;
 };
 
-type Asked = { readonly atMs: number; readonly settle: (reply: QuorumReply) => void };
+type PendingCall = { readonly atMs: number; readonly settle: (reply: QuorumReply) => void };
 
-const PAUSE_FIRST_MS = 50;
-const PAUSE_LAST_MS = 1_000;
-const SETTLED_AFTER_MS = 2_000;
+const BACKOFF_FIRST_MS = 50;
+const BACKOFF_MAX_MS = 1_000;
+const STABLE_AFTER_MS = 2_000;
 
 export class QuorumLink {
   readonly #options: QuorumLinkOptions;
   readonly #stop = new AbortController();
-  readonly #calls = new Map<number, Asked>();
-  readonly #health: NodeJS.Timeout;
+  readonly #calls = new Map<number, PendingCall>();
+  readonly #healthTimer: NodeJS.Timeout;
   #connection: FrameConnection<unknown> | undefined;
   #isUp = false;
   #isHealthy = false;
@@ -75,8 +75,8 @@ export class QuorumLink {
 
   constructor(options: QuorumLinkOptions) {
     this.#options = options;
-    this.#health = setInterval(() => void this.#askHealth(), options.timing.healthEveryMs);
-    void this.#keep();
+    this.#healthTimer = setInterval(() => void this.#checkHealth(), options.timing.healthIntervalMs);
+    void this.#reconnectLoop();
   }
 
   get endpoint(): Endpoint {
@@ -115,10 +115,10 @@ export class QuorumLink {
 
   /** Calls in flight end as lost. */
   close(): void {
-    clearInterval(this.#health);
+    clearInterval(this.#healthTimer);
     this.#stop.abort();
     this.#connection?.destroy();
-    this.#end();
+    this.#onClosed();
   }
 
   #exchange(call: QuorumCall, timeoutMs: number): Promise<QuorumReply> {
@@ -131,8 +131,8 @@ export class QuorumLink {
       this.#nextId += 1;
       const stopTimer = startLateTimer(timeoutMs, () => {
         settle({ tag: "lost" });
-        if (timeoutMs >= this.#options.timing.answerTimeoutMs) {
-          connection.destroy(silent(this.endpoint, timeoutMs));
+        if (timeoutMs >= this.#options.timing.responseTimeoutMs) {
+          connection.destroy(timeoutFailure(this.endpoint, timeoutMs));
         }
       });
       const settle = (reply: QuorumReply): void => {
@@ -145,18 +145,18 @@ export class QuorumLink {
     });
   }
 
-  async #keep(): Promise<void> {
-    let pauseMs = PAUSE_FIRST_MS;
+  async #reconnectLoop(): Promise<void> {
+    let backoffMs = BACKOFF_FIRST_MS;
     while (!this.#stop.signal.aborted) {
       const startedMs = performance.now();
       try {
-        await this.#carry(await this.#connect());
+        await this.#runConnection(await this.#connect());
       } catch (error) {
-        this.#change(false, false, parseNetFailure(error, this.endpoint));
+        this.#setState(false, false, parseNetFailure(error, this.endpoint));
       }
-      const hadSettled = performance.now() - startedMs > SETTLED_AFTER_MS;
-      pauseMs = hadSettled ? PAUSE_FIRST_MS : Math.min(pauseMs * 2, PAUSE_LAST_MS);
-      await sleep(pauseMs, this.#stop.signal);
+      const wasStable = performance.now() - startedMs > STABLE_AFTER_MS;
+      backoffMs = wasStable ? BACKOFF_FIRST_MS : Math.min(backoffMs * 2, BACKOFF_MAX_MS);
+      await sleep(backoffMs, this.#stop.signal);
     }
   }
 
@@ -168,39 +168,39 @@ export class QuorumLink {
   }
 
   /** Resolves when the connection has ended. */
-  async #carry({ socket, peer }: SecureSocket): Promise<void> {
+  async #runConnection({ socket, peer }: SecureSocket): Promise<void> {
     const connection = new FrameConnection({ socket, peer, decoder: new QuorumMessageDecoder() });
     this.#connection = connection;
     connection.onFrame = (message) => {
-      this.#takeAnswer(connection, message);
+      this.#onResponse(connection, message);
     };
     const ended = new Promise<void>((resolve) => {
       connection.onClosed = (reason) => {
-        const gone = new NetFailure({ code: "ConnectionLost", reason: "closed" }, "the quorum closed the connection");
-        this.#end(reason.tag === "failed" ? reason.failure : gone);
+        const closedFailure = new NetFailure({ code: "ConnectionLost", reason: "closed" }, "the quorum closed the connection");
+        this.#onClosed(reason.tag === "failed" ? reason.failure : closedFailure);
         resolve();
       };
     });
-    await this.#askHealth();
+    await this.#checkHealth();
     await ended;
   }
 
   /** Checks the endpoint's health. The first response marks the link as up. */
-  async #askHealth(): Promise<void> {
+  async #checkHealth(): Promise<void> {
     const connection = this.#connection;
-    const askedMs = performance.now();
-    const reply = await this.#exchange({ tag: "health" }, this.#options.timing.answerTimeoutMs);
+    const sentAtMs = performance.now();
+    const reply = await this.#exchange({ tag: "health" }, this.#options.timing.responseTimeoutMs);
     if (reply.tag === "answered" && connection === this.#connection) {
-      this.#latencyMs = performance.now() - askedMs;
-      const storeAnswers = reply.answer.tag === "health" && reply.answer.storeAnswers;
-      this.#change(true, storeAnswers, storeAnswers ? undefined : notHealthy(reply.answer));
+      this.#latencyMs = performance.now() - sentAtMs;
+      const isStoreHealthy = reply.response.tag === "health" && reply.response.storeAnswers;
+      this.#setState(true, isStoreHealthy, isStoreHealthy ? undefined : healthFailure(reply.response));
     }
   }
 
-  #takeAnswer(connection: FrameConnection<unknown>, message: unknown): void {
+  #onResponse(connection: FrameConnection<unknown>, message: unknown): void {
     try {
-      const { id, answer } = parseAnswerMessage(message);
-      this.#calls.get(id)?.settle({ tag: "answered", answer });
+      const { id, answer: response } = parseResponseMessage(message);
+      this.#calls.get(id)?.settle({ tag: "answered", response });
     } catch (error) {
       if (!(error instanceof QuorumWireFailure)) {
         throw error;
@@ -209,15 +209,15 @@ export class QuorumLink {
     }
   }
 
-  #end(failure?: NetFailure): void {
+  #onClosed(failure?: NetFailure): void {
     this.#connection = undefined;
     for (const { settle } of [...this.#calls.values()]) {
       settle({ tag: "lost" });
     }
-    this.#change(false, false, failure);
+    this.#setState(false, false, failure);
   }
 
-  #change(isUp: boolean, isHealthy: boolean, failure: QuorumFailure | NetFailure | undefined): void {
+  #setState(isUp: boolean, isHealthy: boolean, failure: QuorumFailure | NetFailure | undefined): void {
     this.#isUp = isUp;
     this.#isHealthy = isHealthy;
     this.#failure = failure;
@@ -227,17 +227,17 @@ export class QuorumLink {
   }
 }
 
-function silent({ host, port }: Endpoint, afterMs: number): NetFailure {
+function timeoutFailure({ host, port }: Endpoint, afterMs: number): NetFailure {
   return new NetFailure(
     { code: "ConnectTimedOut", host, port, afterMs },
     `the quorum at ${host} port ${port} has not responded for ${afterMs} ms: check whether it is overloaded or its host is down`,
   );
 }
 
-function notHealthy(answer: QuorumAnswer): QuorumFailure {
-  if (answer.tag === "notDone") {
-    return new QuorumFailure({ code: answer.code }, `the quorum refuses this client: ${answer.why}`);
+function healthFailure(response: QuorumResponse): QuorumFailure {
+  if (response.tag === "notDone") {
+    return new QuorumFailure({ code: response.code }, `the quorum refuses this client: ${response.why}`);
   }
-  const says = "the quorum responds but its store does not: check its etcd or its disk";
-  return new QuorumFailure({ code: "StoreUnavailable" }, says);
+  const message = "the quorum responds but its store does not: check its etcd or its disk";
+  return new QuorumFailure({ code: "StoreUnavailable" }, message);
 }

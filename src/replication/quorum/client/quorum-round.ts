@@ -4,24 +4,24 @@
  */
 import { QuorumFailure, type QuorumLink, type QuorumReply } from "./quorum-link.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
-import type { NotDoneCode, QuorumAnswer, QuorumCall } from "./quorum-wire.ts";
+import type { NotDoneCode, QuorumResponse, QuorumCall } from "./quorum-wire.ts";
 
-type DefiniteAnswer = Exclude<QuorumAnswer, { readonly tag: "notDone" | "unknown" }>;
+type DefiniteResponse = Exclude<QuorumResponse, { readonly tag: "notDone" | "unknown" }>;
 
-export type RoundEnd = {
-  readonly answer: DefiniteAnswer | undefined;
+export type RoundResult = {
+  readonly response: DefiniteResponse | undefined;
   /** An endpoint has received the request, and its response is missing. */
-  readonly mayBeDone: boolean;
+  readonly mayBeApplied: boolean;
   /** There is a response, or a rejection that every endpoint would repeat. */
   readonly isFinal: boolean;
   /** The failure that the last endpoint reported, if it reported one. */
   readonly failure: QuorumFailure | undefined;
 };
 
-export type RoundTiming = { readonly hedgeMs: number; readonly answerTimeoutMs: number };
+export type RoundTiming = { readonly hedgeMs: number; readonly responseTimeoutMs: number };
 
 /** Refusals after which another replica may succeed. */
-const OF_ONE_REPLICA: ReadonlySet<NotDoneCode> = new Set<NotDoneCode>([
+const REPLICA_SPECIFIC_CODES: ReadonlySet<NotDoneCode> = new Set<NotDoneCode>([
   "StoreUnavailable",
   "Stopping",
   "PeerVersionMismatch",
@@ -30,71 +30,71 @@ const OF_ONE_REPLICA: ReadonlySet<NotDoneCode> = new Set<NotDoneCode>([
 type Arrival = { readonly promise: Promise<Arrival>; readonly reply: QuorumReply };
 
 export class QuorumRound {
-  readonly #unasked: QuorumLink[];
+  readonly #untried: QuorumLink[];
   readonly #call: QuorumCall;
   readonly #timing: RoundTiming;
   readonly #pending = new Set<Promise<Arrival>>();
-  #end: RoundEnd = { answer: undefined, mayBeDone: false, isFinal: false, failure: undefined };
+  #result: RoundResult = { response: undefined, mayBeApplied: false, isFinal: false, failure: undefined };
 
   constructor(links: readonly QuorumLink[], call: QuorumCall, timing: RoundTiming) {
-    this.#unasked = [...links];
+    this.#untried = [...links];
     this.#call = call;
     this.#timing = timing;
   }
 
-  async run(): Promise<RoundEnd> {
+  async run(): Promise<RoundResult> {
     for (;;) {
-      this.#askNext();
+      this.#tryNext();
       if (this.#pending.size === 0) {
-        return this.#end;
+        return this.#result;
       }
       const arrival = await this.#nextArrival();
       if (arrival !== undefined) {
         this.#pending.delete(arrival.promise);
-        this.#end = judge(arrival.reply, this.#end);
+        this.#result = evaluateReply(arrival.reply, this.#result);
       }
-      if (this.#end.isFinal) {
-        return { ...this.#end, mayBeDone: this.#end.mayBeDone || this.#pending.size > 0 };
+      if (this.#result.isFinal) {
+        return { ...this.#result, mayBeApplied: this.#result.mayBeApplied || this.#pending.size > 0 };
       }
     }
   }
 
-  #askNext(): void {
-    const link = this.#unasked.shift();
+  #tryNext(): void {
+    const link = this.#untried.shift();
     if (link !== undefined) {
-      const reply = link.call(this.#call, this.#timing.answerTimeoutMs);
-      const promise: Promise<Arrival> = reply.then((came) => ({ promise, reply: came }));
+      const reply = link.call(this.#call, this.#timing.responseTimeoutMs);
+      const promise: Promise<Arrival> = reply.then((received) => ({ promise, reply: received }));
       this.#pending.add(promise);
     }
   }
 
   /** Undefined when it is time to try the next endpoint as well. */
   async #nextArrival(): Promise<Arrival | undefined> {
-    if (this.#unasked.length === 0) {
+    if (this.#untried.length === 0) {
       return await Promise.race(this.#pending);
     }
     return await firstWithin(this.#timing.hedgeMs, this.#pending);
   }
 }
 
-function judge(reply: QuorumReply, before: RoundEnd): RoundEnd {
+function evaluateReply(reply: QuorumReply, before: RoundResult): RoundResult {
   if (reply.tag === "notSent") {
     return before;
   }
   if (reply.tag === "lost") {
-    return { ...before, mayBeDone: true };
+    return { ...before, mayBeApplied: true };
   }
-  const { answer } = reply;
-  if (answer.tag === "unknown") {
+  const { response } = reply;
+  if (response.tag === "unknown") {
     const failure = new QuorumFailure(
       { code: "StoreUnavailable" },
-      `the outcome of the quorum request is unknown: ${answer.why}`,
+      `the outcome of the quorum request is unknown: ${response.why}`,
     );
-    return { ...before, mayBeDone: true, failure };
+    return { ...before, mayBeApplied: true, failure };
   }
-  if (answer.tag === "notDone") {
-    const failure = new QuorumFailure({ code: answer.code }, `the quorum did not apply the request: ${answer.why}`);
-    return { ...before, isFinal: !OF_ONE_REPLICA.has(answer.code), failure };
+  if (response.tag === "notDone") {
+    const failure = new QuorumFailure({ code: response.code }, `the quorum did not apply the request: ${response.why}`);
+    return { ...before, isFinal: !REPLICA_SPECIFIC_CODES.has(response.code), failure };
   }
-  return { ...before, answer, isFinal: true };
+  return { ...before, response, isFinal: true };
 }

@@ -4,12 +4,12 @@ import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { aRecord, aRequest } from "../../../../test/fixtures/quorum/records.ts";
 import {
   encodeQuorumMessage,
-  parseAnswerMessage,
+  parseResponseMessage,
   parseCallMessage,
   QuorumMessageDecoder,
   QuorumWireFailure,
   type CallMessage,
-  type QuorumAnswer,
+  type QuorumResponse,
 } from "./quorum-wire.ts";
 
 const CALLS: readonly CallMessage[] = [
@@ -20,7 +20,7 @@ const CALLS: readonly CallMessage[] = [
   { version: 1, id: 4, call: { tag: "change", request: aRequest({ change: { tag: "handOver", epoch: 5 } }) } },
   { version: 1, id: 5, call: { tag: "change", request: aRequest({ change: { tag: "takeOver" } }) } },
 ];
-const ANSWERS: readonly QuorumAnswer[] = [
+const RESPONSES: readonly QuorumResponse[] = [
   { tag: "granted", changed: true, record: aRecord() },
   { tag: "refused", reason: "PeerStale", record: aRecord() },
   { tag: "refused", reason: "NoRecord", record: undefined },
@@ -35,7 +35,7 @@ describe("messages", () => {
   test("round-trip however the stream is chunked", () => {
     const bytes = Buffer.concat([
       ...CALLS.map(encodeQuorumMessage),
-      ...ANSWERS.map((answer, id) => encodeQuorumMessage({ version: 1, id, answer })),
+      ...RESPONSES.map((response, id) => encodeQuorumMessage({ version: 1, id, answer: response })),
     ]);
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 200 }), { minLength: 1 }), (sizes) => {
@@ -47,7 +47,7 @@ describe("messages", () => {
           at = end;
         }
         expect(messages.slice(0, CALLS.length).map(parseCallMessage)).toEqual(CALLS);
-        expect(messages.slice(CALLS.length).map((message) => parseAnswerMessage(message).answer)).toEqual(ANSWERS);
+        expect(messages.slice(CALLS.length).map((message) => parseResponseMessage(message).answer)).toEqual(RESPONSES);
       }),
       { numRuns: 50 },
     );
@@ -59,7 +59,7 @@ describe("messages", () => {
         typeof value === "object" ? { ...value, added: 1 } : value,
       );
     expect(CALLS.map(extend).map(parseCallMessage)).toEqual(CALLS);
-    expect(ANSWERS.map((answer) => parseAnswerMessage(extend({ id: 1, answer })).answer)).toEqual(ANSWERS);
+    expect(RESPONSES.map((response) => parseResponseMessage(extend({ id: 1, answer: response })).answer)).toEqual(RESPONSES);
   });
 
   test("arbitrary input throws only a Failure", () => {
@@ -78,8 +78,8 @@ describe("messages", () => {
     check(fc.jsonValue(), parseCallMessage);
     const call = { tag: fc.constantFrom("change", "read"), guest: fc.jsonValue(), request: fc.jsonValue() };
     check(fc.record({ version: fc.constant(1), id: fc.nat(), call: fc.record(call) }), parseCallMessage);
-    const answer = { tag: fc.constantFrom("granted", "refused", "record"), record: fc.jsonValue() };
-    check(fc.record({ id: fc.nat(), answer: fc.record(answer) }), parseAnswerMessage);
+    const response = { tag: fc.constantFrom("granted", "refused", "record"), record: fc.jsonValue() };
+    check(fc.record({ id: fc.nat(), answer: fc.record(response) }), parseResponseMessage);
   });
 
   test("a message longer than allowed is refused by its length alone", () => {

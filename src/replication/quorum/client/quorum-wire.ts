@@ -27,7 +27,7 @@ import {
   aLenientVariant,
   aNameOf,
   aNumber,
-  aWord,
+  anEnum,
   MessageFailure,
   optional,
   type Parse,
@@ -47,7 +47,7 @@ const aCall = aLenientVariant({
 
 /** The reason that a call was definitely not applied. */
 export type NotDoneCode = ParsedBy<typeof aNotDoneCode>;
-const aNotDoneCode = aWord(
+const aNotDoneCode = anEnum(
   "StoreUnavailable",
   "RecordDamaged",
   /** `by` is not the node in the caller's certificate, or the caller is not authorized for the call. */
@@ -64,7 +64,7 @@ const aFlag: Parse<boolean> = (value) => value === true;
 const aReason = aNameOf(4096);
 const recordField = { record: optional(aQuorumRecord) };
 
-export type QuorumAnswer = ParsedBy<typeof aResponse>;
+export type QuorumResponse = ParsedBy<typeof aResponse>;
 const aResponse = aLenientVariant({
   /** If `changed` is false, the same request was applied before. */
   granted: { record: aQuorumRecord, changed: aFlag },
@@ -83,7 +83,7 @@ const aHeader = aLenientObject(headerFields);
 export type CallMessage = ParsedBy<typeof aCallMessage>;
 const aCallMessage = aLenientObject({ ...headerFields, call: aCall });
 
-export type AnswerMessage = ParsedBy<typeof aResponseMessage>;
+export type QuorumResponseMessage = ParsedBy<typeof aResponseMessage>;
 const aResponseMessage = aLenientObject({ id: aNumber, answer: aResponse });
 const anAttachedRecord = aLenientObject({ answer: aLenientObject(recordField) });
 
@@ -92,7 +92,7 @@ export type QuorumWireFailureDetail =
   | { readonly code: "BadMessage"; readonly problem: string };
 export class QuorumWireFailure extends Failure<QuorumWireFailureDetail> {}
 
-export function encodeQuorumMessage(message: CallMessage | (AnswerMessage & { readonly version: number })): Uint8Array {
+export function encodeQuorumMessage(message: CallMessage | (QuorumResponseMessage & { readonly version: number })): Uint8Array {
   const json = Buffer.from(JSON.stringify(message));
   const bytes = Buffer.allocUnsafe(4 + json.length);
   bytes.writeUInt32BE(json.length, 0);
@@ -122,7 +122,7 @@ function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw bad("it is not JSON", error);
+    throw invalidMessage("it is not JSON", error);
   }
 }
 
@@ -134,7 +134,7 @@ export function parseCallMessage(value: unknown): CallMessage {
     : { ...header, call: { tag: "health" } };
 }
 
-export function parseAnswerMessage(value: unknown): AnswerMessage {
+export function parseResponseMessage(value: unknown): QuorumResponseMessage {
   parseWith(anAttachedRecord, value); // An invalid record is an error with any tag.
   return parseWith(aResponseMessage, value);
 }
@@ -147,11 +147,11 @@ function parseWith<Value>(parse: Parse<Value>, value: unknown, path = "message")
   try {
     return parse(value, path);
   } catch (error) {
-    throw error instanceof MessageFailure ? bad(`${error.detail.field} ${error.detail.problem}`) : error;
+    throw error instanceof MessageFailure ? invalidMessage(`${error.detail.field} ${error.detail.problem}`) : error;
   }
 }
 
-function bad(problem: string, cause?: unknown): QuorumWireFailure {
+function invalidMessage(problem: string, cause?: unknown): QuorumWireFailure {
   return new QuorumWireFailure({ code: "BadMessage", problem }, `invalid quorum protocol message: ${problem}`, {
     cause,
   });

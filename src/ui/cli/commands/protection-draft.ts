@@ -2,17 +2,17 @@
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { type Invocation } from "../shell/command-line.ts";
-import { findPauseTrouble } from "../../core/live-progress.ts";
+import { validateMaxPause } from "../../core/live-progress.ts";
 import { encodeProtection, parseLabelPairs } from "../../core/new-protection.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 
 export type ProtectionDraft = {
   /** The object as it is sent: without fields that have their default. */
   readonly object: KubeObject & { readonly spec: Readonly<Record<string, unknown>> };
   /** The object with its defaults, for checks. */
-  readonly vm: ShownVm;
+  readonly vm: ProtectedVmView;
 };
 
 /** Throws UsageWrong, or an InputFailure that names the field. */
@@ -52,9 +52,9 @@ export function parseSettings({ texts, numbers }: Invocation): Readonly<Record<s
 /** The value of --max-pause in milliseconds; throws UsageWrong if it is out of range. */
 export function parseLivePauseMs({ numbers }: Invocation): number | undefined {
   const pauseMs = numbers.get("max-pause");
-  const trouble = pauseMs === undefined ? undefined : findPauseTrouble(pauseMs);
-  if (trouble !== undefined) {
-    throw usageWrong(`--max-pause, in milliseconds, ${trouble}; found ${pauseMs ?? ""}`);
+  const error = pauseMs === undefined ? undefined : validateMaxPause(pauseMs);
+  if (error !== undefined) {
+    throw usageError(`--max-pause, in milliseconds, ${error}; found ${pauseMs ?? ""}`);
   }
   return pauseMs;
 }
@@ -64,14 +64,14 @@ export function parsePlacement(
   selector: string | undefined,
 ): Readonly<Record<string, unknown>> {
   if (nodes !== undefined && selector !== undefined) {
-    throw usageWrong("--nodes and --selector are mutually exclusive: name two nodes, or select them by label");
+    throw usageError("--nodes and --selector are mutually exclusive: name two nodes, or select them by label");
   }
   if (selector !== undefined) {
     return { nodeSelector: parseSelector(selector) };
   }
   const names = (nodes ?? "").split(",").map((name) => name.trim());
   if (names.length !== 2 || names.includes("") || names[0] === names[1]) {
-    throw usageWrong(`--nodes must name two different nodes, as in --nodes node-a,node-b; found "${nodes ?? ""}"`);
+    throw usageError(`--nodes must name two different nodes, as in --nodes node-a,node-b; found "${nodes ?? ""}"`);
   }
   return { nodes: names };
 }
@@ -79,7 +79,7 @@ export function parsePlacement(
 function parseSelector(text: string): Readonly<Record<string, string>> {
   const parsed = parseLabelPairs(text);
   if ("wrong" in parsed) {
-    throw usageWrong(`--selector must be KEY=VALUE,..., and "${parsed.wrong}" is not a valid pair`);
+    throw usageError(`--selector must be KEY=VALUE,..., and "${parsed.wrong}" is not a valid pair`);
   }
   return parsed.labels;
 }

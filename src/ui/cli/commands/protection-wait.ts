@@ -1,82 +1,82 @@
 /** Wait for a new protection: progress, result and suggested next commands. */
-import { writeCondition } from "../../doctor/core/guest-checks.ts";
-import { isAskedAgain } from "../../../live-protection/core/plan/live-status.ts";
+import { formatConditionText } from "../../doctor/core/guest-checks.ts";
+import { isRetryRequested } from "../../../live-protection/core/plan/live-status.ts";
 import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
 import {
-  findLeftNode,
+  findVacatedNode,
   findLongerPauseMs,
-  sayLeftNode,
-  writeArrival,
-  writeMigration,
+  formatVirtctlWarning,
+  formatMigrationResult,
+  formatMigrationProgress,
 } from "../../core/live-progress.ts";
 import { type WaitStep } from "../../core/requests.ts";
-import { findVmCondition, isStatusBehind, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { type Invocation } from "../shell/command-line.ts";
-import { writeRelatedCommand, writeRepetition } from "../shell/command-text.ts";
-import { type Wait, waitForVm } from "../shell/follow.ts";
+import { formatRelatedCommand, formatRepeatedCommand } from "../shell/command-text.ts";
+import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
 import { type Session } from "../shell/session.ts";
 
 /** Resolves with the final message when the ProtectedVM is Ready. */
-export function waitForReady(session: Session, vm: Pick<Wait, "namespace" | "name">): Promise<string> {
-  const stays = "it continues in the background; check with: kubectl twinrun status";
-  return waitForVm(session, { ...vm, stays, decide: (now) => addCommands(decideReady(now), now, session.invocation) });
+export function waitForReady(session: Session, vm: Pick<VmWaitOptions, "namespace" | "name">): Promise<string> {
+  const timeoutHint = "it continues in the background; check with: kubectl twinrun status";
+  return waitForVm(session, { ...vm, timeoutHint, decide: (now) => addCommands(decideReady(now), now, session.invocation) });
 }
 
-export function decideReady(vm: ShownVm | undefined): WaitStep {
+export function decideReady(vm: ProtectedVmView | undefined): WaitStep {
   if (vm === undefined) {
-    return { tag: "refused", says: "the ProtectedVM was deleted meanwhile" };
+    return { tag: "refused", message: "the ProtectedVM was deleted meanwhile" };
   }
   const [ready, stalled] = [findVmCondition(vm, "Ready"), findVmCondition(vm, "Stalled")];
   if (ready?.status === "True") {
-    return { tag: "done", says: `protected: ${writeCondition(ready)}` };
+    return { tag: "done", message: `protected: ${formatConditionText(ready)}` };
   }
   if (stalled?.status !== "True") {
-    return { tag: "waiting", says: writeMigration(vm) ?? writeCreation(vm) };
+    return { tag: "waiting", message: formatMigrationProgress(vm) ?? formatCreation(vm) };
   }
-  return isRefusalAnswered(vm)
-    ? { tag: "waiting", says: "waiting for the operator" }
-    : { tag: "refused", says: `action required: ${writeCondition(stalled)}` };
+  return isRemedyPending(vm)
+    ? { tag: "waiting", message: "waiting for the operator" }
+    : { tag: "refused", message: `action required: ${formatConditionText(stalled)}` };
 }
 
 /** The status keeps a refusal until the operator has seen the remedy. */
-function isRefusalAnswered(vm: ShownVm): boolean {
+function isRemedyPending(vm: ProtectedVmView): boolean {
   const live = vm.status?.liveProtection;
   const isRetried =
-    live?.generation !== undefined && (live.generation !== vm.metadata.generation || isAskedAgain(vm.metadata, live));
+    live?.generation !== undefined && (live.generation !== vm.metadata.generation || isRetryRequested(vm.metadata, live));
   return isStatusBehind(vm) || (awaitsRestart(vm) && (isRestartAllowed(vm) || isRetried));
 }
 
-function writeCreation(vm: ShownVm): string {
-  const says = findVmCondition(vm, "Ready")?.message ?? "waiting for the operator";
+function formatCreation(vm: ProtectedVmView): string {
+  const message = findVmCondition(vm, "Ready")?.message ?? "waiting for the operator";
   // The disks have a percentage even while there is no standby.
   const percent = vm.status?.resync?.percent;
-  const now = percent === undefined ? says : `${says} (disks ${Math.floor(percent)}%)`;
-  const arrival = writeArrival(vm);
+  const now = percent === undefined ? message : `${message} (disks ${Math.floor(percent)}%)`;
+  const arrival = formatMigrationResult(vm);
   return arrival === undefined ? now : `${arrival}; ${now}`;
 }
 
 /** Appends suggested commands to the final step of a live protection. */
-export function addCommands(step: WaitStep, vm: ShownVm | undefined, invocation: Invocation): WaitStep {
+export function addCommands(step: WaitStep, vm: ProtectedVmView | undefined, invocation: Invocation): WaitStep {
   if (vm === undefined || step.tag === "waiting") {
     return step;
   }
   const remedies = awaitsRestart(vm) ? listRemedies(invocation, findLongerPauseMs(vm)) : [];
   return {
     ...step,
-    says: [step.says, ...(step.tag === "done" ? listArrivalLines(vm, invocation) : remedies)].join("\n"),
+    message: [step.message, ...(step.tag === "done" ? listArrivalLines(vm, invocation) : remedies)].join("\n"),
   };
 }
 
-function listArrivalLines(vm: ShownVm, invocation: Invocation): readonly string[] {
+function listArrivalLines(vm: ProtectedVmView, invocation: Invocation): readonly string[] {
   const { name, namespace = "default" } = vm.metadata;
-  const [arrival, left] = [writeArrival(vm), findLeftNode(vm)];
-  if (arrival === undefined || left === undefined) {
+  const [arrival, sourceNode] = [formatMigrationResult(vm), findVacatedNode(vm)];
+  if (arrival === undefined || sourceNode === undefined) {
     return arrival === undefined ? [] : [arrival];
   }
   return [
     arrival,
-    `${sayLeftNode(vm, left)}; to run the VM there again, after another short pause:`,
-    `  ${writeRelatedCommand(invocation, ["switchover", name, "-n", namespace, "--to", left])}`,
+    `${formatVirtctlWarning(vm, sourceNode)}; to run the VM there again, after another short pause:`,
+    `  ${formatRelatedCommand(invocation, ["switchover", name, "-n", namespace, "--to", sourceNode])}`,
   ];
 }
 
@@ -84,13 +84,13 @@ function listArrivalLines(vm: ShownVm, invocation: Invocation): readonly string[
 export function listRemedies(invocation: Invocation, pauseMs?: number): readonly string[] {
   const restart = [
     "to protect it with one restart, in which its clients lose their connections:",
-    `  ${writeRepetition(invocation, { "allow-restart": true })}`,
+    `  ${formatRepeatedCommand(invocation, { "allow-restart": true })}`,
   ];
   return pauseMs === undefined
     ? restart
     : [
         `to protect it without a restart, with a pause of about ${pauseMs} ms:`,
-        `  ${writeRepetition(invocation, { "max-pause": `${pauseMs}ms` })}`,
+        `  ${formatRepeatedCommand(invocation, { "max-pause": `${pauseMs}ms` })}`,
         ...restart,
       ];
 }

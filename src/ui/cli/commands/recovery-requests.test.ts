@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { failureWith, textWith } from "../../../../test/fixtures/messages.ts";
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { judgeTakeover, judgeTestRun } from "../../core/new-recovery.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { evaluateRecoveryStart, evaluateTestRun } from "../../core/new-recovery.ts";
 import { draftRecovery } from "./recovery-requests.ts";
 import { parseCommandLine } from "../shell/command-line.ts";
 import type { Session } from "../shell/session.ts";
@@ -67,7 +67,7 @@ const recovery: RecoveryStatus = {
   use: "Test",
 };
 
-const show = (status: ShownVm["status"] & object): ShownVm => ({
+const show = (status: ProtectedVmView["status"] & object): ProtectedVmView => ({
   apiVersion: "twinrun.dev/v1alpha1",
   kind: "ProtectedVM",
   metadata: { name: "web", namespace: "shop" },
@@ -84,35 +84,35 @@ const condition = (type: string, status: "True" | "False", message: string) => (
 describe("the output shows", () => {
   test("the progress of the volumes", () => {
     const conditions = [condition("Ready", "False", "waiting for disk system")];
-    expect(judgeTestRun(show({ recovery, conditions }))).toEqual({
+    expect(evaluateTestRun(show({ recovery, conditions }))).toEqual({
       tag: "waiting",
-      says: textWith("system", "25%"),
+      message: textWith("system", "25%"),
     });
   });
 
   test("what the operator waits for", () => {
     const conditions = [condition("Stalled", "True", "there is no vault")];
-    expect(judgeTakeover(show({ conditions }))).toEqual({
+    expect(evaluateRecoveryStart(show({ conditions }))).toEqual({
       tag: "refused",
-      says: textWith("Because", "there is no vault"),
+      message: textWith("Because", "there is no vault"),
     });
-    expect(judgeTakeover(undefined)).toMatchObject({ tag: "refused" });
+    expect(evaluateRecoveryStart(undefined)).toMatchObject({ tag: "refused" });
   });
 
   test.each([
     ["Passed", "done", "passed: shop/web, point 17"],
     ["Failed", "refused", "failed: shop/web, point 17"],
     ["Unproven", "refused", ["shop/web", "17"]],
-  ] as const)("how a test ended: %s", (result, tag, says) => {
-    const judged = judgeTestRun(show({ recovery: { ...recovery, test: { result, message: "it", at: recovery.at } } }));
-    expect(judged).toEqual({ tag, says: textWith(says) });
+  ] as const)("how a test ended: %s", (result, tag, message) => {
+    const evaluated = evaluateTestRun(show({ recovery: { ...recovery, test: { result, message: "it", at: recovery.at } } }));
+    expect(evaluated).toEqual({ tag, message: textWith(message) });
   });
 
   test("where the guest runs", () => {
     const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
-    expect(judgeTakeover(show({ recovery, primary }))).toMatchObject({
+    expect(evaluateRecoveryStart(show({ recovery, primary }))).toMatchObject({
       tag: "done",
-      says: textWith("shop/web", "node-a", "17"),
+      message: textWith("shop/web", "node-a", "17"),
     });
   });
 });

@@ -1,45 +1,45 @@
 /** `unprotect`, `switchover` and `failover`: send a request to the operator and wait for the result. */
-import { decideFarewell, encodeFarewell, encodeRequest, offerFailover } from "../../core/confirmations.ts";
-import { askOwner, findOwnerObstacle } from "../../core/owner-confirmation.ts";
+import { decideUnprotectStep, buildUnprotectConfirmation, encodeRequest, offerFailover } from "../../core/confirmations.ts";
+import { buildForceOwnerConfirmation, findOwnerBlocker } from "../../core/owner-confirmation.ts";
 import { confirm } from "../shell/confirm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
-import { isToWait, type Wait, waitForVm } from "../shell/follow.ts";
+import { shouldWait, type VmWaitOptions, waitForVm } from "../shell/follow.ts";
 import { type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
-import { listNodes, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { annotationOf, countEvents, judgeRequest, listNewEvents, type Request } from "../../core/requests.ts";
+import { listNodes, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { annotationOf, countEvents, evaluateRequest, listNewEvents, type Request } from "../../core/requests.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
-import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 export const CLI_FIELD_MANAGER = "kubectl-twinrun";
 
-async function readNamed(session: Session): Promise<ShownVm> {
+async function readNamed(session: Session): Promise<ProtectedVmView> {
   const [name = ""] = session.invocation.names;
   return readVm(session, await readNamespace(session), name);
 }
 
-const namespaceOf = ({ metadata }: ShownVm): string => metadata.namespace ?? "default";
+const namespaceOf = ({ metadata }: ProtectedVmView): string => metadata.namespace ?? "default";
 
 export async function runUnprotect(session: Session): Promise<number> {
   const vm = await readNamed(session);
   const { name, uid } = vm.metadata;
   const namespace = namespaceOf(vm);
-  await confirm(session, encodeFarewell(vm));
+  await confirm(session, buildUnprotectConfirmation(vm));
   await session.cluster.remove(
     { kind: kinds.protectedVm, namespace, name },
     { ...session.call, ...(uid === undefined ? {} : { uid }) },
   );
-  if (!isToWait(session)) {
+  if (!shouldWait(session)) {
     session.terminal.print([`protectedvm.twinrun.dev/${name} is being deleted`]);
     return 0;
   }
-  const says = await waitForVm(session, {
+  const message = await waitForVm(session, {
     namespace,
     name,
-    stays: "it continues in the background; check with: kubectl twinrun status",
-    decide: (now) => decideFarewell(now, vm),
+    timeoutHint: "it continues in the background; check with: kubectl twinrun status",
+    decide: (now) => decideUnprotectStep(now, vm),
   });
-  session.terminal.print([says]);
+  session.terminal.print([message]);
   return 0;
 }
 
@@ -57,7 +57,7 @@ export async function runSwitchover(session: Session): Promise<number> {
     return 0;
   }
   if (!listNodes(vm).includes(to)) {
-    throw usageWrong(`--to must be a node of one of its replicas (${listNodes(vm).join(", ")}), not ${to}`);
+    throw usageError(`--to must be a node of one of its replicas (${listNodes(vm).join(", ")}), not ${to}`);
   }
   return sendRequest(session, vm, { tag: "switchover", to });
 }
@@ -68,32 +68,32 @@ export async function runFailover(session: Session): Promise<number> {
   return owner === undefined ? failOver(session, vm) : overrideQuorum(session, vm, owner);
 }
 
-async function failOver(session: Session, vm: ShownVm): Promise<number> {
+async function failOver(session: Session, vm: ProtectedVmView): Promise<number> {
   const offer = offerFailover(vm);
   if (offer.tag === "refused") {
-    throw new CliFailure("Refused", offer.says);
+    throw new CliFailure("Refused", offer.message);
   }
-  await confirm(session, offer.question);
+  await confirm(session, offer.confirmation);
   return sendRequest(session, vm, offer.request);
 }
 
 /** Refuses what the operator would refuse anyway, before the user is asked. The operator checks again. */
-async function overrideQuorum(session: Session, vm: ShownVm, node: string): Promise<number> {
+async function overrideQuorum(session: Session, vm: ProtectedVmView, node: string): Promise<number> {
   const { invocation } = session;
   const why = invocation.texts.get("reason");
   const nodes = listNodes(vm);
   if (why === undefined) {
-    throw usageWrong("--force-owner needs --reason: it is stored in the VM's record");
+    throw usageError("--force-owner needs --reason: it is stored in the VM's record");
   }
   // An unreachable side may be missing from the list; the operator checks that case.
   if (nodes.length > 1 && !nodes.includes(node)) {
-    throw usageWrong(`--force-owner must be a node of one of its replicas (${nodes.join(", ")}), not ${node}`);
+    throw usageError(`--force-owner must be a node of one of its replicas (${nodes.join(", ")}), not ${node}`);
   }
-  const obstacle = findOwnerObstacle(vm, node);
-  if (obstacle !== undefined) {
-    throw new CliFailure("Refused", obstacle);
+  const blocker = findOwnerBlocker(vm, node);
+  if (blocker !== undefined) {
+    throw new CliFailure("Refused", blocker);
   }
-  await confirm(session, askOwner(vm, node));
+  await confirm(session, buildForceOwnerConfirmation(vm, node));
   const isCertain = invocation.switches.has("i-know-the-other-side-is-down");
   const who = await readOwnName(session);
   const override = { who, node, why: why.slice(0, 1_024), at: new Date().toISOString(), isCertain };
@@ -114,30 +114,30 @@ export async function readOwnName({ cluster, call }: Session): Promise<string> {
 }
 
 /** Writes the annotation and waits for the operator's result. */
-export async function sendRequest(session: Session, vm: ShownVm, asked: Request): Promise<number> {
+export async function sendRequest(session: Session, vm: ProtectedVmView, request: Request): Promise<number> {
   const { name } = vm.metadata;
   const namespace = namespaceOf(vm);
-  const decide = await submitRequest(session, vm, asked);
-  const stays = `the request is still pending; cancel it with: kubectl annotate pvm -n ${namespace} ${name} ${annotationOf(asked)}-`;
+  const decide = await submitRequest(session, vm, request);
+  const timeoutHint = `the request is still pending; cancel it with: kubectl annotate pvm -n ${namespace} ${name} ${annotationOf(request)}-`;
   session.terminal.print([
-    isToWait(session)
-      ? await waitForVm(session, { namespace, name, stays, decide })
-      : `${asked.tag} of ${name} was requested`,
+    shouldWait(session)
+      ? await waitForVm(session, { namespace, name, timeoutHint, decide })
+      : `${request.tag} of ${name} was requested`,
   ]);
   return 0;
 }
 
 /** Writes the annotation. Returns the function that determines the request's progress. */
-export async function submitRequest(session: Session, vm: ShownVm, request: Request): Promise<Wait["decide"]> {
+export async function submitRequest(session: Session, vm: ProtectedVmView, request: Request): Promise<VmWaitOptions["decide"]> {
   const ref = { kind: kinds.protectedVm, namespace: namespaceOf(vm), name: vm.metadata.name };
   const before = countEvents(await readEvents(session, vm));
   await session.cluster.patch(ref, encodeRequest(vm, request), { ...session.call, fieldManager: CLI_FIELD_MANAGER });
   let goneAtMs: number | undefined;
   return async (now) => {
-    const isThere = now?.metadata.annotations?.[annotationOf(request)] !== undefined;
-    goneAtMs = isThere ? undefined : (goneAtMs ?? performance.now());
-    const newEvents = isThere ? [] : listNewEvents(await readEvents(session, vm), before);
-    return judgeRequest({
+    const isPending = now?.metadata.annotations?.[annotationOf(request)] !== undefined;
+    goneAtMs = isPending ? undefined : (goneAtMs ?? performance.now());
+    const newEvents = isPending ? [] : listNewEvents(await readEvents(session, vm), before);
+    return evaluateRequest({
       vm: now,
       request,
       newEvents,
@@ -147,7 +147,7 @@ export async function submitRequest(session: Session, vm: ShownVm, request: Requ
 }
 
 /** Reads only events of the ProtectedVM itself, because the operator answers there. */
-async function readEvents(session: Session, vm: ShownVm): Promise<readonly KubeEvent[]> {
+async function readEvents(session: Session, vm: ProtectedVmView): Promise<readonly KubeEvent[]> {
   const events = await listEvents(session, [{ ...vm, status: {} }]);
   return events.filter(({ regarding }) => regarding?.kind === "ProtectedVM");
 }

@@ -5,15 +5,15 @@ import {
   type CompletionPlan,
   completeNames,
   planCompletion,
-  writeCandidates,
+  formatCandidates,
 } from "../shell/completion.ts";
 import { kinds } from "../shell/session.ts";
 import { listContexts, openCluster } from "../shell/connection.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLEAR_WORD } from "./run-faults.ts";
 
 /** Short, because the user is waiting at the prompt. */
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 
 export async function runComplete(
   words: readonly string[],
@@ -21,22 +21,22 @@ export async function runComplete(
 ): Promise<readonly string[]> {
   const plan = planCompletion(words);
   if (plan.tag === "files") {
-    return writeCandidates("files");
+    return formatCandidates("files");
   }
-  return writeCandidates(plan.tag === "words" ? plan.candidates : await askNames(plan, environment).catch(() => []));
+  return formatCandidates(plan.tag === "words" ? plan.candidates : await lookUpNames(plan, environment).catch(() => []));
 }
 
-type Asked = Extract<CompletionPlan, { tag: "ask" }>;
+type Lookup = Extract<CompletionPlan, { tag: "ask" }>;
 
-async function askNames(asked: Asked, environment: NodeJS.ProcessEnv): Promise<readonly Suggestion[]> {
-  const { what, prefix, flags } = asked;
-  if (what === "context") {
+async function lookUpNames(lookup: Lookup, environment: NodeJS.ProcessEnv): Promise<readonly Suggestion[]> {
+  const { source, prefix, flags } = lookup;
+  if (source === "context") {
     return completeNames(await listContexts(flags, environment), prefix);
   }
   const cluster = openCluster(flags, environment);
   try {
     const names =
-      what === "fault" ? await listOfFaults(cluster, asked) : await listNames(cluster, what, flags.namespace);
+      source === "fault" ? await listFaultArguments(cluster, lookup) : await listNames(cluster, source, flags.namespace);
     return completeNames(names, prefix);
   } finally {
     cluster.close();
@@ -45,18 +45,18 @@ async function askNames(asked: Asked, environment: NodeJS.ProcessEnv): Promise<r
 
 async function listNames(
   cluster: Cluster,
-  what: Exclude<Asked["what"], "context" | "fault">,
+  what: Exclude<Lookup["source"], "context" | "fault">,
   given: string | undefined,
 ): Promise<readonly string[]> {
   const namespaced = { protectedVm: kinds.protectedVm, virtualMachine: kinds.virtualMachine } as const;
   const kind = { ...namespaced, namespace: kinds.namespace, node: kinds.node }[what];
   const namespace = kind.namespaced ? (given ?? (await cluster.readOwnNamespace()) ?? "default") : undefined;
-  const { items } = await cluster.list(kind, { namespace }, { timeoutMs: PATIENCE_MS });
+  const { items } = await cluster.list(kind, { namespace }, { timeoutMs: TIMEOUT_MS });
   return items.map(({ metadata }) => metadata.name);
 }
 
 /** The first word is a protected VM or `clear`; after `clear` comes a VM, and then one of its faults. */
-async function listOfFaults(cluster: Cluster, { flags, given = [] }: Asked): Promise<readonly string[]> {
+async function listFaultArguments(cluster: Cluster, { flags, given = [] }: Lookup): Promise<readonly string[]> {
   const [word, name] = given;
   if (word !== CLEAR_WORD || name === undefined) {
     const vms = await listNames(cluster, "protectedVm", flags.namespace);
@@ -67,6 +67,6 @@ async function listOfFaults(cluster: Cluster, { flags, given = [] }: Asked): Pro
 
 async function listFaultsOf(cluster: Cluster, name: string, given: string | undefined): Promise<readonly string[]> {
   const namespace = given ?? (await cluster.readOwnNamespace()) ?? "default";
-  const vm = await cluster.read<ShownVm>({ kind: kinds.protectedVm, namespace, name }, { timeoutMs: PATIENCE_MS });
+  const vm = await cluster.read<ProtectedVmView>({ kind: kinds.protectedVm, namespace, name }, { timeoutMs: TIMEOUT_MS });
   return [...new Set((vm?.status?.faults ?? []).map(({ node, component }) => `${node}/${component}`))];
 }

@@ -5,13 +5,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { buildSampleCluster, changeSample } from "../../../../test/console/sample-clusters.ts";
-import { PlayedApiServer, type PlayedObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { FakeApiServer, type FakeObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { requestAnnotations, VERIFY_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
-import { listTemplateObstacles, sayRefusal } from "../../../cluster/core/objects/template-obstacles.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { listTemplateBlockers, formatBlockers } from "../../../cluster/core/objects/template-blockers.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
 import { type Finding } from "../../doctor/core/findings.ts";
 import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
@@ -21,11 +21,11 @@ import { type Terminal } from "../shell/terminal.ts";
 jest.setTimeout(60_000);
 const directory = mkdtempSync(join(tmpdir(), "twinrun-doctor-"));
 const kubeconfig = join(directory, "config");
-let api: PlayedApiServer;
+let api: FakeApiServer;
 let operator: NodeJS.Timeout | undefined;
 
 beforeAll(async () => {
-  api = await PlayedApiServer.open({ "": "alice" });
+  api = await FakeApiServer.open({ "": "alice" });
   const config = {
     "current-context": "lab",
     contexts: [{ name: "lab", context: { cluster: "lab", user: "alice", namespace: "shop" } }],
@@ -51,8 +51,8 @@ afterEach(() => {
 async function doctor(line: string, signal = new AbortController().signal) {
   let [output, errors] = ["{}", ""];
   const print = (lines: readonly string[]): void => void (output = lines.join("\n"));
-  const say = (text: string): void => void (errors += `${text}\n`);
-  const terminal = { paint: plainPaint, saysPaint: plainPaint, print, say, showProgress: say } as Terminal;
+  const log = (text: string): void => void (errors += `${text}\n`);
+  const terminal = { paint: plainPalette, stderrPaint: plainPalette, print, log, showProgress: log } as Terminal;
   const environment = { KUBECONFIG: kubeconfig };
   const status = await run(`doctor -o json ${line}`.split(" "), { terminal, environment, ownVersion: "0.1.0", signal });
   const { findings = [] } = JSON.parse(output) as { findings?: readonly (Finding & { subject: string })[] };
@@ -61,10 +61,10 @@ async function doctor(line: string, signal = new AbortController().signal) {
 }
 
 const SMOKE_TEST = "--smoke-test -n empty --nodes node-b,node-c";
-const findVm = (): PlayedObject | undefined =>
+const findVm = (): FakeObject | undefined =>
   api.objects.find(({ metadata }) => metadata.name.startsWith("smoke-test-"));
 
-function operate(plan: (vm: PlayedObject) => Json): void {
+function operate(plan: (vm: FakeObject) => Json): void {
   operator = setInterval(() => {
     const vm = findVm();
     if (vm !== undefined) {
@@ -85,8 +85,8 @@ function fakeCluster({ differingBytes = 0, reboots = false } = {}): void {
       sides.reverse();
       guest.memory = reboots ? "--------" : guest.memory;
     }
-    const asked = readText(vm, "metadata", "annotations", VERIFY_ANNOTATION);
-    const last = { asked, epoch: 1, comparedBytes: 8192, differingBytes, leftBytes: 0, unknownBytes: 0 };
+    const request = readText(vm, "metadata", "annotations", VERIFY_ANNOTATION);
+    const last = { asked: request, epoch: 1, comparedBytes: 8192, differingBytes, leftBytes: 0, unknownBytes: 0 };
     return {
       metadata: { annotations: { [requestAnnotations.failoverFrom]: null } },
       spec: parseProtectedVm({ ...vm, status: {} }, "the VM").spec,
@@ -187,7 +187,7 @@ test.each(["Sidecar", "NetworkBinding", "Plugin"])("the operator accepts the VM 
     network: undefined,
   });
   expect(
-    sayRefusal(listTemplateObstacles(readObject(spec, "virtualMachineTemplate", "spec", "template"), hookMode)),
+    formatBlockers(listTemplateBlockers(readObject(spec, "virtualMachineTemplate", "spec", "template"), hookMode)),
   ).toBeUndefined();
 });
 

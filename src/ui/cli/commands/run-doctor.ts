@@ -1,13 +1,13 @@
 /** `doctor`: reads the cluster, runs the checks and prints the findings. */
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { EXIT_STATUSES } from "../shell/cli-failure.ts";
-import { encodeReport, hasFailure, writeFindings } from "../../doctor/core/findings.ts";
+import { encodeReport, hasFailure, formatFindings } from "../../doctor/core/findings.ts";
 import { type Known } from "../../../lib/known.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { examine } from "../../doctor/examine.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { runDoctorChecks } from "../../doctor/run-checks.ts";
 import { readClusterFacts } from "../../doctor/read-facts.ts";
-import { ask, readNamespace, readScope, readVms, type Session } from "../shell/session.ts";
+import { tryLookup, readNamespace, readScope, readVms, type Session } from "../shell/session.ts";
 import { parseSmokeTestFlags, runSmokeTest } from "./smoke-test.ts";
 
 export async function runDoctor(session: Session): Promise<number> {
@@ -19,28 +19,28 @@ export async function runDoctor(session: Session): Promise<number> {
       throw error;
     }
   });
-  const vms = await askVms(session);
+  const vms = await tryReadVms(session);
   const facts = await readClusterFacts(session, { readsSecrets: true });
   const groups = [
-    ...(await examine(session, facts, vms)),
+    ...(await runDoctorChecks(session, facts, vms)),
     ...(smokeTest === undefined ? [] : [await runSmokeTest(session, facts, smokeTest)]),
   ];
   const output = invocation.texts.get("output") ?? "table";
   if (output === "json" || output === "yaml") {
     terminal.print([encodeOutput(encodeReport(groups), output)]);
   } else {
-    terminal.print(writeFindings(groups, terminal.paint, output === "wide"));
+    terminal.print(formatFindings(groups, terminal.paint, output === "wide"));
   }
   return hasFailure(groups) ? EXIT_STATUSES.Failed.status : 0;
 }
 
 /** Lists all protected VMs if no namespace is given. Users who may not list all get those of their own namespace. */
-async function askVms(session: Session): Promise<Known<readonly ShownVm[]>> {
+async function tryReadVms(session: Session): Promise<Known<readonly ProtectedVmView[]>> {
   const { texts, names } = session.invocation;
   if (texts.has("namespace") || names.length > 0) {
     const vms = readVms(session, await readScope(session));
-    return names.length > 0 ? { tag: "known", value: await vms } : ask(vms);
+    return names.length > 0 ? { tag: "known", value: await vms } : tryLookup(vms);
   }
-  const all = await ask(readVms(session, undefined));
-  return all.tag === "unknown" ? ask(readVms(session, await readNamespace(session))) : all;
+  const all = await tryLookup(readVms(session, undefined));
+  return all.tag === "unknown" ? tryLookup(readVms(session, await readNamespace(session))) : all;
 }

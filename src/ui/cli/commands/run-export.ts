@@ -1,10 +1,10 @@
 /** `export`: src/transfer/steps/disk-reading.ts copies a guest's disks into raw files, which qemu-img converts. */
 import { access, constants, open, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { copyDisks, type DiskKeeper, findExport } from "../../../transfer/steps/disk-reading.ts";
-import { askPause, type ExportFormat, parseExportFormat } from "../../../transfer/steps/export-plan.ts";
+import { copyDisks, type DiskSink, findExport } from "../../../transfer/steps/disk-reading.ts";
+import { buildPauseConfirmation, type ExportFormat, parseExportFormat } from "../../../transfer/steps/export-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { confirm } from "../shell/confirm.ts";
 import { readNamespace, type Session } from "../shell/session.ts";
@@ -19,30 +19,30 @@ import {
   roundPercent,
   runQemuImg,
 } from "../../../transfer/local/qemu-img.ts";
-import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
-type Exported = { readonly disk: string; readonly rawPath: string };
+type ExportedDisk = { readonly disk: string; readonly rawPath: string };
 
 export async function runExport(session: Session): Promise<number> {
   const { invocation, terminal, signal } = session;
   const { texts, names } = invocation;
   const given = texts.get("file");
   if (given === undefined || given === "-") {
-    throw usageWrong("export needs --file FILE, as in -f web.qcow2");
+    throw usageError("export needs --file FILE, as in -f web.qcow2");
   }
   const format = parseExportFormat(given, texts.get("format"));
   await assertWritable(given, format, signal);
-  const place = { namespace: await readNamespace(session), name: names[0] ?? "" };
-  const found = await findExport(session, place, format === "ova");
+  const vmName = { namespace: await readNamespace(session), name: names[0] ?? "" };
+  const found = await findExport(session, vmName, format === "ova");
   const { vm, side, machine, disks } = found;
   if (side.isRunning) {
-    await confirm(session, askPause(vm.metadata.name, side));
+    await confirm(session, buildPauseConfirmation(vm.metadata.name, side));
   }
   const path = resolve(given);
   const rawPathOf = (disk: string): string => `${path}.${disk}.part`;
   const image = await readTransferImage(session);
-  await copyDisks(session, { ...found, image, keep: keepInFiles(rawPathOf) }).catch((error: unknown) => {
-    terminal.say("the transferred data is kept: repeat the command to resume");
+  await copyDisks(session, { ...found, image, sink: storeInFiles(rawPathOf) }).catch((error: unknown) => {
+    terminal.log("the transferred data is kept: repeat the command to resume");
     throw error;
   });
   const copies = disks.map(({ disk }) => ({ disk, rawPath: rawPathOf(disk) }));
@@ -56,12 +56,12 @@ export async function runExport(session: Session): Promise<number> {
 
 /** Checks the output path first, because copying may take hours. */
 async function assertWritable(given: string, format: ExportFormat, signal: AbortSignal): Promise<void> {
-  const folder = dirname(resolve(given));
-  await access(folder, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
+  const directory = dirname(resolve(given));
+  await access(directory, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
     const { code = "" } = cause as NodeJS.ErrnoException;
     throw new CliFailure(
       "Failed",
-      `${given} cannot be written: ${folder} does not exist or is not writable (${code})`,
+      `${given} cannot be written: ${directory} does not exist or is not writable (${code})`,
       {
         cause,
       },
@@ -75,7 +75,7 @@ async function assertWritable(given: string, format: ExportFormat, signal: Abort
   }
 }
 
-function keepInFiles(rawPathOf: (disk: string) => string): DiskKeeper {
+function storeInFiles(rawPathOf: (disk: string) => string): DiskSink {
   return async (disk, bytes, copy) => {
     await prepareFile(rawPathOf(disk), bytes);
     const target = await LocalVolume.open(rawPathOf(disk), "write", bytes);
@@ -103,23 +103,23 @@ async function prepareFile(path: string, bytesMax: number): Promise<void> {
   }
 }
 
-type Writing = {
-  readonly vm: ShownVm;
+type WriteOptions = {
+  readonly vm: ProtectedVmView;
   readonly machine: Json;
   readonly format: ExportFormat;
   readonly path: string;
-  readonly copies: readonly Exported[];
+  readonly copies: readonly ExportedDisk[];
 };
 
 /** Writes to a temporary name, and renames the file when it is complete. */
-async function writeFiles(session: Session, { vm, machine, format, path, copies }: Writing): Promise<void> {
+async function writeFiles(session: Session, { vm, machine, format, path, copies }: WriteOptions): Promise<void> {
   const { terminal, signal } = session;
   const [first] = copies;
   if (first === undefined) {
     return;
   }
   const part = `${path}.part`;
-  const convert = async (from: Exported, to: string, options: readonly string[]): Promise<void> => {
+  const convert = async (from: ExportedDisk, to: string, options: readonly string[]): Promise<void> => {
     await prepareFile(to, 0);
     await runQemuImg({
       cpuSeconds: readSecondsMax(2 ** 40),

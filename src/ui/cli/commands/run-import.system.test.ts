@@ -5,10 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildSampleCluster } from "../../../../test/console/sample-clusters.ts";
-import { PlayedApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { FakeApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { listOvaParts } from "../../../transfer/core/ova-writer.ts";
 import { listVmdkParts } from "../../../transfer/core/vmdk-writer.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
 import { type Terminal } from "../shell/terminal.ts";
 
@@ -18,10 +18,10 @@ const write = (name: string, content: string | Uint8Array): string => {
   return join(directory, name);
 };
 const disk = write("disk.raw", Buffer.alloc(1024));
-let api: PlayedApiServer;
+let api: FakeApiServer;
 
 beforeAll(async () => {
-  api = await PlayedApiServer.open({ "": "alice" });
+  api = await FakeApiServer.open({ "": "alice" });
   api.put(...buildSampleCluster({ nowMs: Date.now() }));
   const config = {
     "current-context": "lab",
@@ -39,17 +39,17 @@ afterAll(async () => {
 });
 
 async function twinrun(...words: readonly string[]) {
-  const [said, printed]: [string[], string[]] = [[], []];
-  const say = (text: string): void => void said.push(text);
+  const [output, printed]: [string[], string[]] = [[], []];
+  const log = (text: string): void => void output.push(text);
   const print = (texts: readonly string[]): void => void printed.push(...texts);
-  const terminal = { paint: plainPaint, saysPaint: plainPaint, canAsk: false, print, say, showProgress: say };
+  const terminal = { paint: plainPalette, stderrPaint: plainPalette, isInteractive: false, print, log, showProgress: log };
   const status = await run(words, {
     terminal: terminal as Partial<Terminal> as Terminal,
     environment: { KUBECONFIG: join(directory, "config") },
     ownVersion: "0.1.0",
     signal: new AbortController().signal,
   });
-  return { status, said: said.join("\n"), printed: printed.join("\n") };
+  return { status, said: output.join("\n"), printed: printed.join("\n") };
 }
 
 const GUEST = ["--name", "imported", "--nodes", "node-a,node-b", "--memory", "1Gi"];
@@ -73,9 +73,9 @@ test.each([
     text: "kind: ProtectedVM\n---\nkind: ProtectedVM\n",
     says: ["--template", "ProtectedVM", "template.yaml", "2"],
   },
-])("a template that is $what is refused with a clear message", async ({ text, says }) => {
-  const { said } = await twinrun("import", disk, ...GUEST, "--template", write("template.yaml", text));
-  expect(said).toEqual(textWith(says));
+])("a template that is $what is refused with a clear message", async ({ text, says: message }) => {
+  const { said: output } = await twinrun("import", disk, ...GUEST, "--template", write("template.yaml", text));
+  expect(output).toEqual(textWith(message));
 });
 
 test.each([
@@ -84,10 +84,10 @@ test.each([
   { flags: ["--nodes", "node-a,node-x"], says: "node-x" },
 ])(
   "[import-invalid-flags] an import with $flags is refused before a disk is read or a volume is made",
-  async ({ flags, says }) => {
+  async ({ flags, says: message }) => {
     const before = api.objects.length;
-    const { said } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
-    expect(said).toEqual(textWith(says));
+    const { said: output } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
+    expect(output).toEqual(textWith(message));
     expect(api.objects).toHaveLength(before);
   },
 );
@@ -106,14 +106,14 @@ test.each([
   // The descriptor and the manifest are three parts each: header, content and padding.
   const ova = write("web.ova", Buffer.concat(hasSums ? parts : parts.toSpliced(3, 3)));
   jest.replaceProperty(process, "env", { ...process.env, PATH: directory });
-  const { said } = await twinrun("import", ova, ...GUEST, "--work-dir", directory, "--image", "twinrun");
-  expect(said).toEqual(textWith("qemu-img"));
+  const { said: output } = await twinrun("import", ova, ...GUEST, "--work-dir", directory, "--image", "twinrun");
+  expect(output).toEqual(textWith("qemu-img"));
 });
 
 test.each([
   { what: "is a folder", name: "exports.ova", says: [] },
   { what: "lies in no folder", name: "missing/web.ova", says: "missing" },
-])("an export to a file that $what is refused at once", async ({ name, says }) => {
+])("an export to a file that $what is refused at once", async ({ name, says: message }) => {
   mkdirSync(join(directory, "exports.ova"), { recursive: true });
-  expect((await twinrun("export", "imported", "-f", join(directory, name))).said).toEqual(textWith(says));
+  expect((await twinrun("export", "imported", "-f", join(directory, name))).said).toEqual(textWith(message));
 });

@@ -6,15 +6,15 @@
  * transferred.
  */
 import { readFile } from "node:fs/promises";
-import { describeDisk, type ImageSource, parseLooking, type SourceDisk } from "../../../transfer/files/image-search.ts";
+import { describeDisk, type ImageSource, parseInspectOptions, type SourceDisk } from "../../../transfer/files/image-search.ts";
 import { findTemplate } from "../../../transfer/files/template-file.ts";
 import { present } from "../../../lib/assert.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { assertAcceptable } from "../../../transfer/steps/import-checks.ts";
-import { type ImportPlan, parseImportWish, parseTemplate, planImport } from "../../../transfer/steps/import-plan.ts";
+import { type ImportPlan, parseImportSpec, parseTemplate, planImport } from "../../../transfer/steps/import-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { assertFillable, assertNew, fillVolumes, type SentDisk } from "../../../transfer/steps/volume-filling.ts";
-import { isToWait } from "../shell/follow.ts";
+import { shouldWait } from "../shell/follow.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { readNamespace, type Session } from "../shell/session.ts";
 import { findImages, inspectImages } from "../../../transfer/local/image-source.ts";
@@ -34,52 +34,52 @@ export async function runImport(session: Session): Promise<number> {
   const { invocation, terminal, cluster, call } = session;
   const namespace = await readNamespace(session);
   const template = await readTemplate(invocation.texts.get("template"));
-  const source = await findImages(invocation.names, parseLooking(invocation.texts));
-  const wish = parseImportWish(invocation, { namespace, machine: source.machine, template });
+  const source = await findImages(invocation.names, parseInspectOptions(invocation.texts));
+  const options = parseImportSpec(invocation, { namespace, machine: source.machine, template });
   const planned = source.disks.map(({ header, identity }) => ({ virtualBytes: header.virtualBytes, identity }));
-  const plan = planImport(wish, planned);
-  const isDry = invocation.switches.has("dry-run");
+  const plan = planImport(options, planned);
+  const isDryRun = invocation.switches.has("dry-run");
   // Validate first: reading and copying the disks may take hours.
-  await assertAcceptable(session, wish, plan);
-  const image = isDry ? "" : await prepareFilling(session, plan);
+  await assertAcceptable(session, options, plan);
+  const image = isDryRun ? "" : await prepareTransfer(session, plan);
   const disks = await inspectSource(session, source);
   for (const note of plan.notes) {
-    terminal.say(note);
+    terminal.log(note);
   }
-  if (isDry) {
+  if (isDryRun) {
     const objects = [...plan.volumes.map(({ object }) => object), plan.vm];
     terminal.print([objects.map((object) => encodeOutput(object, "yaml")).join("\n---\n")]);
-    terminal.say("dry run: nothing was created");
+    terminal.log("dry run: nothing was created");
     return 0;
   }
   await assertConvertible(disks, await openWorkDirectory(invocation.texts.get("work-dir")), session.signal);
   await fillVolumes(session, {
     volumes: plan.volumes,
     image,
-    node: wish.nodes[0],
+    node: options.nodes[0],
     fieldManager: CLI_FIELD_MANAGER,
     openDisk: (index) => openRawDisk(session, present(disks[index], "a disk for each volume")),
   }).catch((error: unknown) => {
-    terminal.say("the transferred data is kept: repeat the command to resume");
+    terminal.log("the transferred data is kept: repeat the command to resume");
     throw error;
   });
   await cluster.create(plan.vm, { ...call, fieldManager: CLI_FIELD_MANAGER });
-  terminal.print([`protectedvm.twinrun.dev/${wish.name} created`]);
-  if (isToWait(session)) {
-    terminal.print([await waitForReady(session, { namespace, name: wish.name })]);
+  terminal.print([`protectedvm.twinrun.dev/${options.name} created`]);
+  if (shouldWait(session)) {
+    terminal.print([await waitForReady(session, { namespace, name: options.name })]);
   } else {
-    terminal.say(`follow it with: kubectl twinrun status -n ${namespace} ${wish.name} --watch`);
+    terminal.log(`follow it with: kubectl twinrun status -n ${namespace} ${options.name} --watch`);
   }
   return 0;
 }
 
 async function inspectSource({ terminal, signal }: Session, source: ImageSource): Promise<readonly SourceDisk[]> {
-  const say = (line: string): void => {
-    terminal.say(line);
+  const log = (line: string): void => {
+    terminal.log(line);
   };
-  const disks = await inspectImages(source, { signal, say });
+  const disks = await inspectImages(source, { signal, print: log });
   for (const disk of disks) {
-    say(describeDisk(disk));
+    log(describeDisk(disk));
   }
   return disks;
 }
@@ -95,7 +95,7 @@ async function readTemplate(path: string | undefined): Promise<Json> {
 }
 
 /** Checks the preconditions of the transfer, and returns the transfer pod's image. */
-async function prepareFilling(session: Session, { volumes, vm }: ImportPlan): Promise<string> {
+async function prepareTransfer(session: Session, { volumes, vm }: ImportPlan): Promise<string> {
   await assertNew(session, vm);
   await assertFillable(session, volumes);
   await openWorkDirectory(session.invocation.texts.get("work-dir"));
@@ -118,5 +118,5 @@ async function openRawDisk({ invocation, terminal, signal }: Session, disk: Sour
       await removeRawDisk(raw);
     }
   };
-  return { source, isBlank: disk.place === undefined, close };
+  return { source, isBlank: disk.location === undefined, close };
 }

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { parseWatchdogConfig, type WatchdogConfig } from "../../../monitoring/api/watchdog-config.ts";
 import { startWatch, type WatchState } from "../../../monitoring/watchdog/core/watch-state.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { runWatchdogVerb } from "../../../monitoring/watchdog/run-watchdog-verb.ts";
 import { parseWatchdogCommand } from "../../../monitoring/watchdog/watchdog-command.ts";
 import { writeWatchFile } from "../../../monitoring/watchdog/watch-file.ts";
@@ -47,7 +47,7 @@ function runInPod(command: readonly string[]): unknown {
       take = taker;
     },
     get ended(): Promise<number> {
-      return runWatchdogVerb(parseVerb(args), config, { paint: plainPaint, print, say: print });
+      return runWatchdogVerb(parseVerb(args), config, { paint: plainPalette, print, warn: print });
     },
   };
 }
@@ -69,7 +69,7 @@ async function type(
     invocation: parseCommandLine(line.split(" ")),
     systemNamespace: "twinrun",
     call: {},
-    terminal: { paint: plainPaint, print: (lines: readonly string[]) => printed.push(...lines), say: () => undefined },
+    terminal: { paint: plainPalette, print: (lines: readonly string[]) => printed.push(...lines), log: () => undefined },
     cluster: {
       list: () => Promise.resolve({ items: pods }),
       openPodStream: ({ command }: { readonly command: readonly string[] }) => Promise.resolve(runInPod(command)),
@@ -102,8 +102,8 @@ test("shows open incidents and their remedies, as reported by the watchdog's pod
     ],
   };
   writeWatchFile(stateDirectory, { version: 1, state, notices: [] });
-  const shown = await type("incidents");
-  expect(shown).toEqual(
+  const result = await type("incidents");
+  expect(result).toEqual(
     textWith(/node\/node-a +critical +\d\w+ +All 5 guests run on[.] node-a is lost/, "see to it", varying(/\d\w+ +/)),
   );
   expect(JSON.parse(await type("incidents -o json"))).toMatchObject({ open: [{ incident: "node/node-a" }], over: [] });

@@ -1,9 +1,9 @@
 /** `incidents`, `incidents ack` and `notify test`: the watchdog's incidents and notifications. */
-import { findStaleness, writeIncidents } from "../../../monitoring/watchdog/core/incident-report.ts";
+import { findStaleness, formatIncidents } from "../../../monitoring/watchdog/core/incident-report.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { type Session } from "../shell/session.ts";
-import { askWatchdog, readIncidents } from "../../doctor/watchdog-pod.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { execWatchdogCommand, readIncidents } from "../../doctor/watchdog-pod.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 
 const DEFAULT_ACK_MS = 2 * 3_600_000;
 
@@ -13,21 +13,21 @@ export async function runIncidents(session: Session): Promise<number> {
     return showIncidents(session);
   }
   if (word !== "ack" || incident === undefined || more.length > 0) {
-    throw usageWrong("incidents takes no arguments, or ack and one INCIDENT such as node/node-a");
+    throw usageError("incidents takes no arguments, or ack and one INCIDENT such as node/node-a");
   }
   const seconds = Math.round((session.invocation.numbers.get("for") ?? DEFAULT_ACK_MS) / 1_000);
-  return printAnswer(session, ["ack", incident, `--for=${seconds}s`, "--by=kubectl-twinrun"]);
+  return printResponse(session, ["ack", incident, `--for=${seconds}s`, "--by=kubectl-twinrun"]);
 }
 
 export async function runNotify(session: Session): Promise<number> {
   if (session.invocation.names[0] !== "test") {
-    throw usageWrong("notify needs the subcommand test, which sends a test notification");
+    throw usageError("notify needs the subcommand test, which sends a test notification");
   }
-  return printAnswer(session, ["notify", "test"]);
+  return printResponse(session, ["notify", "test"]);
 }
 
-async function printAnswer(session: Session, words: readonly string[]): Promise<number> {
-  session.terminal.print((await askWatchdog(session, words)).trimEnd().split("\n"));
+async function printResponse(session: Session, words: readonly string[]): Promise<number> {
+  session.terminal.print((await execWatchdogCommand(session, words)).trimEnd().split("\n"));
   return 0;
 }
 
@@ -41,8 +41,8 @@ async function showIncidents(session: Session): Promise<number> {
   }
   const stale = findStaleness(report, Date.now());
   if (stale !== undefined) {
-    terminal.say(stale);
+    terminal.log(stale);
   }
-  terminal.print(writeIncidents(report, terminal.paint, Date.now()));
+  terminal.print(formatIncidents(report, terminal.paint, Date.now()));
   return 0;
 }

@@ -5,27 +5,27 @@ import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
 import { MAINTENANCE_STEPS } from "../shell/command-table.ts";
 import { confirm } from "../shell/confirm.ts";
-import { isToWait, waitUntil } from "../shell/follow.ts";
+import { shouldWait, waitUntil } from "../shell/follow.ts";
 import { type WaitStep } from "../../core/requests.ts";
 import { type Node } from "../../../cluster/core/objects/object-views.ts";
 import {
-  decideBeginning,
-  decideEmptied,
-  decideWhole,
-  encodeBeginning,
-  encodeEnd,
+  decideMaintenanceStart,
+  decideEvacuationStep,
+  decideReprotectionStep,
+  encodeMaintenanceStart,
+  encodeMaintenanceEnd,
   guestColumns,
-  judgeNode,
+  evaluatePowerOff,
   listGuestsOn,
   type MaintenanceFacts,
-  sayMaintenance,
+  formatMaintenance,
 } from "../../core/node-maintenance.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { type ShownPair } from "../../../cluster/core/objects/vm-views.ts";
+import { type GuestPairView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { kinds, listObjects, type Session, sortObjects } from "../shell/session.ts";
-import { writeTable } from "../../../lib/table.ts";
-import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+import { formatTable } from "../../../lib/table.ts";
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 export function runMaintenance(session: Session): Promise<number> {
   const [name = "", step = ""] = session.invocation.names;
@@ -37,7 +37,7 @@ export function runMaintenance(session: Session): Promise<number> {
     case "status":
       return showStatus(session, name);
     default:
-      throw usageWrong(`maintenance needs ${MAINTENANCE_STEPS.join(", ")} after the node, not ${step}`);
+      throw usageError(`maintenance needs ${MAINTENANCE_STEPS.join(", ")} after the node, not ${step}`);
   }
 }
 
@@ -45,7 +45,7 @@ async function readFacts(session: Session, name: string): Promise<MaintenanceFac
   const { systemNamespace } = session;
   const [nodes, pairs] = await Promise.all([
     listObjects<Node>(session, kinds.node),
-    listObjects<ShownPair>(session, kinds.guestPair, { namespace: systemNamespace }),
+    listObjects<GuestPairView>(session, kinds.guestPair, { namespace: systemNamespace }),
   ]);
   const node = nodes.find(({ metadata }) => metadata.name === name);
   if (node === undefined) {
@@ -57,32 +57,32 @@ async function readFacts(session: Session, name: string): Promise<MaintenanceFac
 
 async function begin(session: Session, name: string): Promise<number> {
   const facts = await readFacts(session, name);
-  const beginning = decideBeginning(facts);
-  if (beginning.tag === "refused") {
-    throw new CliFailure("Refused", beginning.says);
+  const decision = decideMaintenanceStart(facts);
+  if (decision.tag === "refused") {
+    throw new CliFailure("Refused", decision.message);
   }
-  if (beginning.tag === "possible") {
-    await confirm(session, { explains: beginning.explains, asks: `Begin the maintenance of ${name}?` });
-    await mark(session, facts);
+  if (decision.tag === "possible") {
+    await confirm(session, { explains: decision.explains, asks: `Begin the maintenance of ${name}?` });
+    await annotateNode(session, facts);
   }
-  if (!isToWait(session)) {
+  if (!shouldWait(session)) {
     session.terminal.print([`the maintenance of ${name} has begun; see: kubectl twinrun maintenance ${name} status`]);
     return 0;
   }
-  return wait(session, name, decideEmptied);
+  return wait(session, name, decideEvacuationStep);
 }
 
 /** If maintenance begins on two nodes at once, neither may proceed: each checks again and removes its annotation. */
-async function mark(session: Session, { node }: MaintenanceFacts): Promise<void> {
+async function annotateNode(session: Session, { node }: MaintenanceFacts): Promise<void> {
   const reason = session.invocation.texts.get("reason") ?? "";
   const since = new Date().toISOString();
   const { name } = node.metadata;
-  await patchNode(session, name, encodeBeginning(node, { by: await readOwnName(session), since, reason }));
+  await patchNode(session, name, encodeMaintenanceStart(node, { by: await readOwnName(session), since, reason }));
   const after = await readFacts(session, name);
-  const answer = decideBeginning(after);
-  if (answer.tag === "refused") {
-    await patchNode(session, name, encodeEnd(after.node));
-    throw new CliFailure("Refused", answer.says);
+  const decision = decideMaintenanceStart(after);
+  if (decision.tag === "refused") {
+    await patchNode(session, name, encodeMaintenanceEnd(after.node));
+    throw new CliFailure("Refused", decision.message);
   }
 }
 
@@ -111,20 +111,20 @@ async function end(session: Session, name: string): Promise<number> {
     session.terminal.print([`${name} is not in maintenance`]);
     return 0;
   }
-  await patchNode(session, name, encodeEnd(node));
-  if (!isToWait(session)) {
+  await patchNode(session, name, encodeMaintenanceEnd(node));
+  if (!shouldWait(session)) {
     session.terminal.print([`the maintenance of ${name} has ended`]);
     return 0;
   }
-  return wait(session, name, decideWhole);
+  return wait(session, name, decideReprotectionStep);
 }
 
 async function wait(session: Session, name: string, decide: (facts: MaintenanceFacts) => WaitStep): Promise<number> {
-  const says = await waitUntil(session, {
-    stays: `it continues in the background; check with: kubectl twinrun maintenance ${name} status`,
-    look: async () => decide(await readFacts(session, name)),
+  const message = await waitUntil(session, {
+    timeoutHint: `it continues in the background; check with: kubectl twinrun maintenance ${name} status`,
+    poll: async () => decide(await readFacts(session, name)),
   });
-  session.terminal.print([says]);
+  session.terminal.print([message]);
   return 0;
 }
 
@@ -134,20 +134,20 @@ async function showStatus(session: Session, name: string): Promise<number> {
   const output = invocation.texts.get("output");
   const maintenance = findMaintenance(facts.node);
   const guests = listGuestsOn(facts);
-  const verdict = judgeNode(facts);
+  const verdict = evaluatePowerOff(facts);
   if (output === "json" || output === "yaml") {
-    const { mayBeSwitchedOff, says } = verdict;
+    const { mayBeSwitchedOff, message } = verdict;
     terminal.print([
-      encodeOutput({ node: name, maintenance: maintenance ?? null, mayBeSwitchedOff, says, guests }, output),
+      encodeOutput({ node: name, maintenance: maintenance ?? null, mayBeSwitchedOff, says: message, guests }, output),
     ]);
     return 0;
   }
   if (maintenance !== undefined) {
-    terminal.print([sayMaintenance(facts.node, maintenance, Date.now())]);
+    terminal.print([formatMaintenance(facts.node, maintenance, Date.now())]);
   }
   if (guests.length > 0) {
-    terminal.print(writeTable(guestColumns, guests, { paint: terminal.paint }));
+    terminal.print(formatTable(guestColumns, guests, { paint: terminal.paint }));
   }
-  terminal.print([verdict.says]);
+  terminal.print([verdict.message]);
   return 0;
 }

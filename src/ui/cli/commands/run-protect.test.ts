@@ -11,10 +11,10 @@ import {
   changeSample,
   findSample,
 } from "../../../../test/console/sample-clusters.ts";
-import { PlayedApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { FakeApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
 import { type Terminal } from "../shell/terminal.ts";
 import { buildOperatorLease } from "../../../../test/fixtures/cluster/operator-lease.ts";
@@ -22,11 +22,11 @@ import { buildOperatorLease } from "../../../../test/fixtures/cluster/operator-l
 const directory = mkdtempSync(join(tmpdir(), "twinrun-protect-"));
 const kubeconfig = join(directory, "config");
 const stop = new AbortController();
-let api: PlayedApiServer;
+let api: FakeApiServer;
 
 beforeAll(async () => {
   // As kubectl does, the command sends no token without TLS.
-  api = await PlayedApiServer.open({ "": "alice" });
+  api = await FakeApiServer.open({ "": "alice" });
   const config = {
     "current-context": "lab",
     contexts: ["lab", "my lab"].map((name) => ({
@@ -48,20 +48,20 @@ beforeEach(() => {
   api.put(...buildSampleCluster({ nowMs: Date.now() }), buildRunningInstance("shop/billing", "node-b"));
 });
 
-type Ran = { readonly status: number; readonly said: string };
+type RunResult = { readonly status: number; readonly said: string };
 
 /** `said` has results, progress and errors in their order. */
 function start(line: string, ...words: readonly string[]) {
   const lines: string[] = [];
-  const say = (text: string): void => void lines.push(text);
+  const log = (text: string): void => void lines.push(text);
   const print = (texts: readonly string[]): void => void lines.push(...texts);
-  const terminal = { paint: plainPaint, saysPaint: plainPaint, canAsk: false, print, say, showProgress: say };
+  const terminal = { paint: plainPalette, stderrPaint: plainPalette, isInteractive: false, print, log, showProgress: log };
   const ended = run([...line.split(" "), ...words], {
     terminal: terminal as Partial<Terminal> as Terminal,
     environment: { KUBECONFIG: kubeconfig },
     ownVersion: "0.1.0",
     signal: stop.signal,
-  }).then((status): Ran => ({ status, said: lines.join("\n") }));
+  }).then((status): RunResult => ({ status, said: lines.join("\n") }));
   let seenCount = 0;
   /** Waits for the next line that contains all `names`. */
   const see = async (...names: readonly string[]): Promise<void> => {
@@ -75,7 +75,7 @@ function start(line: string, ...words: readonly string[]) {
   };
   return { ended, see };
 }
-const twinrun = (line: string, ...words: readonly string[]): Promise<Ran> => start(line, ...words).ended;
+const twinrun = (line: string, ...words: readonly string[]): Promise<RunResult> => start(line, ...words).ended;
 
 const PROTECT = "protect billing --nodes node-b,node-c";
 const nodes = { sourceNode: "node-b", targetNode: "node-c" };
@@ -100,9 +100,9 @@ function refuse(more: Json = {}): void {
 test("[protect-instance-type] a VM with an instance type is refused at once, and nothing is made", async () => {
   changeSample(api, "VirtualMachine", "billing", { spec: { instancetype: { name: "u1.medium" } } });
   const before = api.objects.length;
-  const { status, said } = await twinrun(`${PROTECT} --allow-restart`);
+  const { status, said: output } = await twinrun(`${PROTECT} --allow-restart`);
   expect([status, api.objects.length]).toEqual([3, before]);
-  expect(said).toEqual(textWith("u1.medium"));
+  expect(output).toEqual(textWith("u1.medium"));
 });
 
 describe("protect of a VM that runs", () => {
@@ -131,10 +131,10 @@ describe("protect of a VM that runs", () => {
     report({ phase: "Moved", pauseMs: 212 });
     await see(...arrival, "the pair is being made");
     report({ phase: "Moved", pauseMs: 212 }, { conditions: ready, primary: side("node-c"), standby: side("node-b") });
-    const { status, said } = await ended;
+    const { status, said: output } = await ended;
     expect(status).toBe(0);
-    expect(said.split("\n")[0]).toEqual(textWith(/note +Restart:/));
-    expect(said.split("\n").slice(-3)).toEqual([
+    expect(output.split("\n")[0]).toEqual(textWith(/note +Restart:/));
+    expect(output.split("\n").slice(-3)).toEqual([
       textWith(arrival),
       textWith("virtctl", "billing", "node-b"),
       "  kubectl twinrun switchover billing -n shop --to node-b --context 'my lab'",
@@ -150,10 +150,10 @@ describe("protect of a VM that runs", () => {
   ])("that %s makes nothing, and offers the restart", async (_what, change, why) => {
     changeSample(api, "VirtualMachineInstance", "billing", change);
     const before = api.objects.length;
-    const { status, said } = await twinrun(PROTECT);
+    const { status, said: output } = await twinrun(PROTECT);
     expect([status, api.objects.length]).toEqual([3, before]);
-    expect(said).toEqual(textWith(why));
-    expect(said.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
+    expect(output).toEqual(textWith(why));
+    expect(output.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
     expect([(await twinrun(`${PROTECT} --allow-restart`)).status, api.objects.length]).toEqual([0, before + 1]);
   });
 
@@ -161,9 +161,9 @@ describe("protect of a VM that runs", () => {
     const first = start(`${PROTECT} --wait --timeout 5m`);
     await first.see("protectedvm.twinrun.dev/billing created");
     refuse({ neededPauseMs: 1_800 });
-    const { status, said } = await first.ended;
-    expect([status, said]).toEqual([3, expect.stringContaining("RestartNeeded: its memory changes too fast")]);
-    const [longer = "", restart = ""] = [...said.matchAll(/^ {2}kubectl twinrun (.*)$/gm)].map(([, line]) => line);
+    const { status, said: output } = await first.ended;
+    expect([status, output]).toEqual([3, expect.stringContaining("RestartNeeded: its memory changes too fast")]);
+    const [longer = "", restart = ""] = [...output.matchAll(/^ {2}kubectl twinrun (.*)$/gm)].map(([, line]) => line);
     const given = `${PROTECT} --timeout 300000ms --wait`;
     expect([longer, restart]).toEqual([`${given} --max-pause 1800ms`, `${given} --allow-restart`]);
 
@@ -214,11 +214,11 @@ describe("protect of a VM that runs", () => {
     ["protect billing --name other --mode HighAvailability --allow-restart", 3, "spec.mode"],
     ["protect billing --allow-restart --dry-run", 0, "configured (dry run)"],
     ["protect web --allow-restart", 3, ["VirtualMachine web", "ProtectedVM web"]],
-  ])("after a refusal, %s changes nothing", async (line, status, says) => {
+  ])("after a refusal, %s changes nothing", async (line, status, message) => {
     await twinrun(PROTECT);
     refuse();
     const before = JSON.stringify(api.objects);
-    expect(await twinrun(line)).toEqual({ status, said: textWith(says) });
+    expect(await twinrun(line)).toEqual({ status, said: textWith(message) });
     expect(JSON.stringify(api.objects)).toBe(before);
   });
 });
@@ -230,13 +230,13 @@ describe("a migrating VM", () => {
 
   test("has its progress in status, describe and doctor", async () => {
     report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 74, leftBytes: 3 * 2 ** 30 });
-    const says = `${DISKS}: 43 %, about 74s left`;
+    const message = `${DISKS}: 43 %, about 74s left`;
     expect((await twinrun("status billing -o wide")).said).toMatch(
-      new RegExp(`False +Creating,Disks .* 43% .*${says}`),
+      new RegExp(`False +Creating,Disks .* 43% .*${message}`),
     );
-    const { said } = await twinrun("describe billing");
-    expect(said).toMatch(new RegExp(`Live protection:\n +Phase: +Disks\n +Says: +${says}\n.*\n +Left to copy: +3 GiB`));
-    expect((await twinrun("doctor billing")).said).toMatch(new RegExp(`note +LiveProtection: ${says}`));
+    const { said: output } = await twinrun("describe billing");
+    expect(output).toMatch(new RegExp(`Live protection:\n +Phase: +Disks\n +Says: +${message}\n.*\n +Left to copy: +3 GiB`));
+    expect((await twinrun("doctor billing")).said).toMatch(new RegExp(`note +LiveProtection: ${message}`));
     expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("unchanged") });
   });
 
@@ -250,9 +250,9 @@ describe("a migrating VM", () => {
     ["Switch", "node-c", 3, []],
     ["Switch", "node-d", 2, ["node-b", "node-c"]],
     ["Disks", "node-c", 3, ["node-c", "billing"]],
-  ])("in phase %s is told what a forced owner %s means", async (phase, node, status, says) => {
+  ])("in phase %s is told what a forced owner %s means", async (phase, node, status, message) => {
     report({ phase });
     const ran = await twinrun(`failover billing --force-owner ${node} --reason fire`);
-    expect(ran).toEqual({ status, said: textWith(says) });
+    expect(ran).toEqual({ status, said: textWith(message) });
   });
 });

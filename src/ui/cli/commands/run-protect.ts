@@ -1,21 +1,21 @@
 /** `protect`: runs the checks, then creates the ProtectedVM. */
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { examineDraft } from "../../doctor/examine.ts";
+import { runDraftChecks } from "../../doctor/run-checks.ts";
 import { type ClusterFacts } from "../../doctor/core/facts.ts";
-import { type FindingGroup, writeFinding } from "../../doctor/core/findings.ts";
-import { isToWait } from "../shell/follow.ts";
+import { type FindingGroup, formatFinding } from "../../doctor/core/findings.ts";
+import { shouldWait } from "../shell/follow.ts";
 import { RESTART_CHECK } from "../../doctor/core/live-checks.ts";
-import { type ShownVirtualMachine } from "../../../cluster/core/objects/object-views.ts";
-import { listFitNodes } from "../../doctor/core/node-checks.ts";
+import { type VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
+import { listEligibleNodes } from "../../doctor/core/node-checks.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { amendProtection } from "./protection-again.ts";
+import { amendProtection } from "./protection-update.ts";
 import { parseDraft } from "./protection-draft.ts";
 import { listRemedies, waitForReady } from "./protection-wait.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { readClusterFacts } from "../../doctor/read-facts.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
-import { ask, findObject, kinds, listObjects, readNamespace, type Session } from "../shell/session.ts";
-import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
+import { tryLookup, findObject, kinds, listObjects, readNamespace, type Session } from "../shell/session.ts";
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 export async function runProtect(session: Session): Promise<number> {
   const { invocation, terminal } = session;
@@ -26,11 +26,11 @@ export async function runProtect(session: Session): Promise<number> {
   }
   const name = existing?.metadata.name ?? (await createProtection(session, namespace));
   if (invocation.switches.has("dry-run")) {
-    terminal.say("dry run: nothing was created");
-  } else if (isToWait(session)) {
+    terminal.log("dry run: nothing was created");
+  } else if (shouldWait(session)) {
     terminal.print([await waitForReady(session, { namespace, name })]);
   } else {
-    terminal.say(`follow it with: kubectl twinrun status -n ${namespace} ${name} --watch`);
+    terminal.log(`follow it with: kubectl twinrun status -n ${namespace} ${name} --watch`);
   }
   return 0;
 }
@@ -41,47 +41,47 @@ async function createProtection(session: Session, namespace: string): Promise<st
   const facts = await readClusterFacts(session, { readsSecrets: false });
   assertPlacement(session, facts);
   const draft = parseDraft(invocation, namespace);
-  const isDry = invocation.switches.has("dry-run");
+  const isDryRun = invocation.switches.has("dry-run");
   const { name } = draft.object.metadata;
   await assertVirtualMachine(session, namespace);
-  const groups = await examineDraft(session, facts, draft.vm);
+  const groups = await runDraftChecks(session, facts, draft.vm);
   showGroups(session, groups);
-  assertMended(session, groups);
-  await cluster.create(draft.object, { ...call, fieldManager: CLI_FIELD_MANAGER, dryRun: isDry });
-  terminal.print([isDry ? encodeOutput(draft.object, "yaml") : `protectedvm.twinrun.dev/${name} created`]);
+  assertNoFailures(session, groups);
+  await cluster.create(draft.object, { ...call, fieldManager: CLI_FIELD_MANAGER, dryRun: isDryRun });
+  terminal.print([isDryRun ? encodeOutput(draft.object, "yaml") : `protectedvm.twinrun.dev/${name} created`]);
   return name;
 }
 
 /** The restart is offered only if it would fix everything. */
-function assertMended({ invocation }: Session, groups: readonly FindingGroup[]): void {
+function assertNoFailures({ invocation }: Session, groups: readonly FindingGroup[]): void {
   const failures = groups.flatMap(({ findings }) => findings).filter(({ level }) => level === "failure");
   if (failures.length > 0 && !invocation.switches.has("force")) {
     const remedies = failures.every(({ check }) => check === RESTART_CHECK) ? listRemedies(invocation) : [];
-    const says = `nothing was created: ${failures.length} to fix first (--force creates it anyway)`;
-    throw new CliFailure("Refused", [says, ...remedies].join("\n"));
+    const message = `nothing was created: ${failures.length} to fix first (--force creates it anyway)`;
+    throw new CliFailure("Refused", [message, ...remedies].join("\n"));
   }
 }
 
 function showGroups({ terminal }: Session, groups: readonly FindingGroup[]): void {
-  const shown = groups.flatMap(({ findings }) => findings).filter(({ level }) => level !== "ok" && level !== "unknown");
-  for (const line of shown.flatMap((finding) => writeFinding(finding, terminal.saysPaint))) {
-    terminal.say(line);
+  const relevant = groups.flatMap(({ findings }) => findings).filter(({ level }) => level !== "ok" && level !== "unknown");
+  for (const line of relevant.flatMap((finding) => formatFinding(finding, terminal.stderrPaint))) {
+    terminal.log(line);
   }
 }
 
 /** If no nodes are given, the error lists the eligible ones. */
 function assertPlacement({ invocation: { texts } }: Session, facts: ClusterFacts): void {
   if (!texts.has("nodes") && !texts.has("selector")) {
-    const fit = listFitNodes(facts).map(({ metadata }) => metadata.name);
+    const eligible = listEligibleNodes(facts).map(({ metadata }) => metadata.name);
     const advice =
-      fit.length < 2 ? "kubectl twinrun doctor shows why nodes are not eligible" : `eligible nodes: ${fit.join(", ")}`;
-    throw usageWrong(`protect needs --nodes A,B or --selector KEY=VALUE; ${advice}`);
+      eligible.length < 2 ? "kubectl twinrun doctor shows why nodes are not eligible" : `eligible nodes: ${eligible.join(", ")}`;
+    throw usageError(`protect needs --nodes A,B or --selector KEY=VALUE; ${advice}`);
   }
 }
 
 async function assertVirtualMachine(session: Session, namespace: string): Promise<void> {
   const [name = ""] = session.invocation.names;
-  const found = await ask(findObject<ShownVirtualMachine>(session, { kind: kinds.virtualMachine, namespace, name }));
+  const found = await tryLookup(findObject<VirtualMachineView>(session, { kind: kinds.virtualMachine, namespace, name }));
   if (found.tag === "absent") {
     throw new CliFailure(
       "Failed",
@@ -90,8 +90,8 @@ async function assertVirtualMachine(session: Session, namespace: string): Promis
   }
 }
 
-async function findProtection(session: Session, namespace: string): Promise<ShownVm | undefined> {
+async function findProtection(session: Session, namespace: string): Promise<ProtectedVmView | undefined> {
   const [vm = ""] = session.invocation.names;
-  const others = await listObjects<ShownVm>(session, kinds.protectedVm, { namespace });
+  const others = await listObjects<ProtectedVmView>(session, kinds.protectedVm, { namespace });
   return others.find((each) => machineNameOf(each) === vm);
 }

@@ -1,5 +1,5 @@
 /** `resync`: requests a full copy to the standby, regardless of change tracking. */
-import { askResync, encodeResync } from "../../core/confirmations.ts";
+import { buildResyncConfirmation, encodeResync } from "../../core/confirmations.ts";
 import { confirm } from "../shell/confirm.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
@@ -10,7 +10,7 @@ export async function runResync(session: Session): Promise<number> {
   const namespace = await readNamespace(session);
   const vm = await readVm(session, namespace, given);
   const { name } = vm.metadata;
-  await confirm(session, askResync(vm));
+  await confirm(session, buildResyncConfirmation(vm));
   await cluster.patch({ kind: kinds.protectedVm, namespace, name }, encodeResync(vm, new Date().toISOString()), {
     ...call,
     fieldManager: CLI_FIELD_MANAGER,

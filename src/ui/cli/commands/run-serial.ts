@@ -1,29 +1,29 @@
 /** `serial`: attaches the terminal to the guest's serial console. */
 import { type WebSocket } from "ws";
-import { decideReturn } from "../../../api/guest-streams.ts";
-import { type ConnectionEnd, connectGuest, openWindow, PATIENCE_MS } from "../shell/guest-connection.ts";
+import { reconnectPolicyOf } from "../../../api/guest-streams.ts";
+import { type ConnectionEnd, connectGuest, resolveConsoleTarget, CONSOLE_CONNECT_TIMEOUTS_MS } from "../shell/guest-connection.ts";
 import { type Session } from "../shell/session.ts";
 import { type Terminal } from "../shell/terminal.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 
 /** Ctrl+], as in telnet and virtctl. */
-const LEAVE_KEY = 0x1d;
+const ESCAPE_KEY = 0x1d;
 
 export async function runSerial(session: Session): Promise<number> {
   const { terminal, invocation } = session;
-  const window = await openWindow(session, "serial");
+  const target = await resolveConsoleTarget(session, "serial");
   const takesOver = invocation.switches.has("take-over");
-  const first = await connectGuest(session, window, {
-    patienceMs: PATIENCE_MS.first,
+  const first = await connectGuest(session, target, {
+    timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.first,
     signal: session.signal,
     takesOver,
   });
-  terminal.say(`Connected to the serial console of ${window.name}. Press Ctrl+] to leave, Enter if you see nothing.`);
+  terminal.log(`Connected to the serial console of ${target.name}. Press Ctrl+] to leave, Enter if you see nothing.`);
   const leaving = new AbortController();
   const signal = AbortSignal.any([session.signal, leaving.signal]);
   let socket = first;
-  const release = terminal.takeKeys((keys) => {
-    const end = keys.indexOf(LEAVE_KEY);
+  const release = terminal.captureKeys((keys) => {
+    const end = keys.indexOf(ESCAPE_KEY);
     const typed = end === -1 ? keys : keys.subarray(0, end);
     if (typed.length > 0 && socket.readyState === socket.OPEN) {
       socket.send(typed, { binary: true });
@@ -34,14 +34,14 @@ export async function runSerial(session: Session): Promise<number> {
   });
   try {
     for (;;) {
-      const end = await showLine(socket, terminal, signal);
+      const end = await pipeOutput(socket, terminal, signal);
       signal.throwIfAborted();
-      if (decideReturn(end.code) === "never") {
-        throw new CliFailure("Refused", end.says);
+      if (reconnectPolicyOf(end.code) === "never") {
+        throw new CliFailure("Refused", end.message);
       }
-      terminal.say(`${end.says}; connecting again`);
-      socket = await connectGuest(session, window, { patienceMs: PATIENCE_MS.again, signal });
-      terminal.say("Connected again.");
+      terminal.log(`${end.message}; connecting again`);
+      socket = await connectGuest(session, target, { timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.reconnect, signal });
+      terminal.log("Connected again.");
     }
   } catch (error) {
     if (leaving.signal.aborted) {
@@ -55,7 +55,7 @@ export async function runSerial(session: Session): Promise<number> {
 }
 
 /** Shows what the guest writes until the connection ends. */
-function showLine(socket: WebSocket, terminal: Terminal, signal: AbortSignal): Promise<ConnectionEnd> {
+function pipeOutput(socket: WebSocket, terminal: Terminal, signal: AbortSignal): Promise<ConnectionEnd> {
   return new Promise((resolve) => {
     const leave = (): void => {
       socket.terminate();
@@ -66,12 +66,12 @@ function showLine(socket: WebSocket, terminal: Terminal, signal: AbortSignal): P
       if (isBinary) {
         void terminal.write(content);
       } else {
-        terminal.say(`[${content.toString()}]`);
+        terminal.log(`[${content.toString()}]`);
       }
     });
     socket.on("close", (code, reason) => {
       signal.removeEventListener("abort", leave);
-      resolve({ code, says: reason.length === 0 ? "the connection was lost" : reason.toString() });
+      resolve({ code, message: reason.length === 0 ? "the connection was lost" : reason.toString() });
     });
     socket.resume();
   });

@@ -3,30 +3,30 @@ import { adviseVm } from "../../core/advice-text.ts";
 import { buildServiceMap } from "../../core/service-map.ts";
 import { isProbed, rankServices, summarizeService } from "../../core/service-summary.ts";
 import { encodeService, listServiceColumns } from "../../core/service-tables.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { valueOr } from "../../../lib/known.ts";
-import { writeTable } from "../../../lib/table.ts";
+import { formatTable } from "../../../lib/table.ts";
 import {
   type ReportStyle,
-  writeAdvice,
-  writeFirstProbe,
-  writeServiceNotes,
-  writeServiceReport,
+  formatAdvice,
+  formatFirstProbe,
+  formatServiceNotes,
+  formatServiceReport,
 } from "../display/slow-report.ts";
-import { ask, kinds, listObjects, readScope, readVerifiedVms, type Session } from "../shell/session.ts";
+import { tryLookup, kinds, listObjects, readScope, readVerifiedVms, type Session } from "../shell/session.ts";
 import { maskConditions } from "../../../cluster/core/objects/operator-outage.ts";
 import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 
-type Asked = {
+type Selection = {
   readonly namespace: string | undefined;
-  readonly vms: readonly ShownVm[];
+  readonly vms: readonly ProtectedVmView[];
   /** The guest that the command line names, if it names one. */
-  readonly named: ShownVm | undefined;
+  readonly named: ProtectedVmView | undefined;
   readonly style: ReportStyle;
 };
 
-async function readAsked(session: Session): Promise<Asked> {
+async function readSelection(session: Session): Promise<Selection> {
   const namespace = await readScope(session);
   const vms = await readVerifiedVms(session, namespace);
   const style = { paint: session.terminal.paint, nowMs: Date.now(), withNamespace: namespace === undefined };
@@ -34,7 +34,7 @@ async function readAsked(session: Session): Promise<Asked> {
 }
 
 /** Prints `value` and returns true if -o is JSON or YAML. */
-function printForPrograms({ invocation, terminal }: Session, value: unknown): boolean {
+function printStructured({ invocation, terminal }: Session, value: unknown): boolean {
   const output = invocation.texts.get("output");
   if (output !== "json" && output !== "yaml") {
     return false;
@@ -43,56 +43,56 @@ function printForPrograms({ invocation, terminal }: Session, value: unknown): bo
   return true;
 }
 
-function sayNoProbes({ terminal }: Session, namespace: string | undefined): void {
+function printNoProbes({ terminal }: Session, namespace: string | undefined): void {
   const where = namespace === undefined ? "" : ` in namespace ${namespace}; -A shows all namespaces`;
-  terminal.say(`No protected VM has probes${where}. \`kubectl twinrun slow NAME\` shows how to add one.`);
+  terminal.log(`No protected VM has probes${where}. \`kubectl twinrun slow NAME\` shows how to add one.`);
 }
 
 export async function runSlow(session: Session): Promise<number> {
-  const asked = await readAsked(session);
-  if (asked.named === undefined) {
-    showServices(session, asked);
+  const selection = await readSelection(session);
+  if (selection.named === undefined) {
+    showServices(session, selection);
   } else {
-    await showService(session, asked.named, asked);
+    await showService(session, selection.named, selection);
   }
   return 0;
 }
 
-function showServices(session: Session, { namespace, vms, style }: Asked): void {
+function showServices(session: Session, { namespace, vms, style }: Selection): void {
   const { invocation, terminal } = session;
   const services = rankServices(vms, style.nowMs);
-  if (printForPrograms(session, { services: services.map(encodeService) })) {
+  if (printStructured(session, { services: services.map(encodeService) })) {
     return;
   }
   if (services.length === 0) {
-    sayNoProbes(session, namespace);
+    printNoProbes(session, namespace);
     return;
   }
-  const headless = invocation.switches.has("no-headers");
-  terminal.print(writeTable(listServiceColumns(style.withNamespace), services, { paint: style.paint, headless }));
-  if (!headless) {
-    terminal.print(writeServiceNotes(services, buildServiceMap(vms, { nowMs: style.nowMs, isComplete: true }), style));
+  const noHeaders = invocation.switches.has("no-headers");
+  terminal.print(formatTable(listServiceColumns(style.withNamespace), services, { paint: style.paint, noHeaders }));
+  if (!noHeaders) {
+    terminal.print(formatServiceNotes(services, buildServiceMap(vms, { nowMs: style.nowMs, isComplete: true }), style));
   }
 }
 
-async function showService(session: Session, vm: ShownVm, { namespace, style }: Asked): Promise<void> {
+async function showService(session: Session, vm: ProtectedVmView, { namespace, style }: Selection): Promise<void> {
   const { nowMs } = style;
   const service = { vm, summary: summarizeService(vm, nowMs) };
-  if (printForPrograms(session, encodeService(service))) {
+  if (printStructured(session, encodeService(service))) {
     return;
   }
   // A user who may read only this guest still sees what its own status says of its dependencies.
-  const all = await ask(listObjects<ShownVm>(session, kinds.protectedVm, { namespace }));
+  const all = await tryLookup(listObjects<ProtectedVmView>(session, kinds.protectedVm, { namespace }));
   const outage = await readOperatorOutage(session, [vm]);
   const vms = valueOr(all, [vm]).map((each) => maskConditions(each, outage));
   const map = buildServiceMap(vms, { nowMs, isComplete: all.tag === "known" });
-  session.terminal.print(writeServiceReport(service, map, style));
+  session.terminal.print(formatServiceReport(service, map, style));
 }
 
 const ADVICE_ORDER = ["step", "fits", "tooEarly"] as const;
 
 export async function runAdvise(session: Session): Promise<number> {
-  const { namespace, vms, named, style } = await readAsked(session);
+  const { namespace, vms, named, style } = await readSelection(session);
   const advised = vms
     .filter(isProbed)
     .map((vm) => ({ vm, advice: adviseVm(vm, style.nowMs) }))
@@ -103,16 +103,16 @@ export async function runAdvise(session: Session): Promise<number> {
     verdict: tag,
     ...rest,
   }));
-  if (printForPrograms(session, { advice: encoded })) {
+  if (printStructured(session, { advice: encoded })) {
     return 0;
   }
   if (advised.length > 0) {
-    const texts = advised.map(({ vm, advice }) => writeAdvice(vm, advice, style));
+    const texts = advised.map(({ vm, advice }) => formatAdvice(vm, advice, style));
     session.terminal.print(texts.flatMap((lines) => ["", ...lines]).slice(1));
   } else if (named === undefined) {
-    sayNoProbes(session, namespace);
+    printNoProbes(session, namespace);
   } else {
-    session.terminal.print(["Usage is recorded only for VMs with probes.", ...writeFirstProbe(named)]);
+    session.terminal.print(["Usage is recorded only for VMs with probes.", ...formatFirstProbe(named)]);
   }
   return 0;
 }

@@ -1,17 +1,17 @@
 /** Read-only commands: `status`, `describe` and `events`. */
 import { keyOf } from "../../../platform/kube/kube-object.ts";
-import { writeDescription } from "../display/description.ts";
+import { formatVmDescription } from "../display/description.ts";
 import { sortEvents, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { listEventColumns } from "../display/event-table.ts";
 import { isEventOf, listEventSubjects } from "../../core/event-subjects.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
 import { followObjects } from "../shell/follow.ts";
-import { encodeOutput, type ObjectForm } from "../../../platform/kube/object-text.ts";
+import { encodeOutput, type ObjectFormat } from "../../../platform/kube/object-text.ts";
 import { encodeObjects } from "../shell/output.ts";
-import { findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import {
-  ask,
-  askPair,
+  tryLookup,
+  tryReadPair,
   kinds,
   readNamespace,
   readScope,
@@ -24,11 +24,11 @@ import {
 import { hasPolicy } from "../../core/recovery-text.ts";
 import { isProbed } from "../../core/service-summary.ts";
 import { listStatusColumns, type StatusTable } from "../display/status-table.ts";
-import { type Column, measureTable, writeTable } from "../../../lib/table.ts";
+import { type Column, measureTable, formatTable } from "../../../lib/table.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 import { followVerifiedVms } from "../shell/follow-vms.ts";
 
-const formOf = ({ invocation }: Session): ObjectForm | undefined => {
+const outputFormatOf = ({ invocation }: Session): ObjectFormat | undefined => {
   const output = invocation.texts.get("output");
   return output === "json" || output === "yaml" ? output : undefined;
 };
@@ -41,9 +41,9 @@ export async function runStatus(session: Session): Promise<number> {
     return 0;
   }
   const vms = await readVerifiedVms(session, namespace);
-  const form = formOf(session);
-  if (form !== undefined) {
-    terminal.print([encodeOutput(encodeObjects(vms, invocation.names.length === 1), form)]);
+  const format = outputFormatOf(session);
+  if (format !== undefined) {
+    terminal.print([encodeOutput(encodeObjects(vms, invocation.names.length === 1), format)]);
   } else if (invocation.texts.get("output") === "name") {
     terminal.print(vms.map(({ metadata }) => `protectedvm.twinrun.dev/${metadata.name}`));
   } else {
@@ -52,15 +52,15 @@ export async function runStatus(session: Session): Promise<number> {
   return 0;
 }
 
-function printStatus(session: Session, vms: readonly ShownVm[], namespace: string | undefined): void {
+function printStatus(session: Session, vms: readonly ProtectedVmView[], namespace: string | undefined): void {
   const { terminal, invocation } = session;
   if (vms.length === 0) {
     const where = namespace === undefined ? "in any namespace" : `in namespace ${namespace}; -A shows all namespaces`;
-    terminal.say(`No protected VMs ${where}.`);
+    terminal.log(`No protected VMs ${where}.`);
     return;
   }
   terminal.print(
-    writeTable(
+    formatTable(
       listColumns(session, namespace, {
         nowMs: Date.now(),
         withRecovery: vms.some(hasPolicy),
@@ -69,7 +69,7 @@ function printStatus(session: Session, vms: readonly ShownVm[], namespace: strin
       vms,
       {
         paint: terminal.paint,
-        headless: invocation.switches.has("no-headers"),
+        noHeaders: invocation.switches.has("no-headers"),
       },
     ),
   );
@@ -79,7 +79,7 @@ const listColumns = (
   { invocation }: Session,
   namespace: string | undefined,
   table: Pick<StatusTable, "nowMs" | "withRecovery" | "withProbes">,
-): readonly Column<ShownVm>[] =>
+): readonly Column<ProtectedVmView>[] =>
   listStatusColumns({
     ...table,
     withNamespace: namespace === undefined,
@@ -89,40 +89,40 @@ const listColumns = (
 /** Prints a row whenever a visible value other than an age changes. */
 async function watchStatus(session: Session, namespace: string | undefined): Promise<void> {
   const { terminal, invocation } = session;
-  const isWanted = ({ metadata }: ShownVm): boolean =>
+  const isSelected = ({ metadata }: ProtectedVmView): boolean =>
     invocation.names.length === 0 || invocation.names.includes(metadata.name);
   const startedMs = Date.now();
-  const shown = new Map<string, string>();
+  const printedRows = new Map<string, string>();
   let widths: readonly number[] = [];
-  let headless = invocation.switches.has("no-headers");
+  let noHeaders = invocation.switches.has("no-headers");
   let withRecovery = false;
   let withProbes = false;
-  const show = (vms: readonly ShownVm[]): void => {
-    const form = formOf(session);
-    if (form !== undefined) {
-      terminal.print(vms.map((vm) => (form === "yaml" ? "---\n" : "") + encodeOutput(encodeObjects([vm], true), form)));
+  const show = (vms: readonly ProtectedVmView[]): void => {
+    const format = outputFormatOf(session);
+    if (format !== undefined) {
+      terminal.print(vms.map((vm) => (format === "yaml" ? "---\n" : "") + encodeOutput(encodeObjects([vm], true), format)));
       return;
     }
     const columns = listColumns(session, namespace, { nowMs: Date.now(), withRecovery, withProbes });
     widths = measureTable(columns, vms, widths);
-    terminal.print(writeTable(columns, vms, { paint: terminal.paint, headless, widths }));
-    headless = true;
+    terminal.print(formatTable(columns, vms, { paint: terminal.paint, noHeaders, widths }));
+    noHeaders = true;
   };
-  const isNews = (vm: ShownVm): boolean => {
+  const hasChanged = (vm: ProtectedVmView): boolean => {
     const columns = listColumns(session, namespace, { nowMs: startedMs, withRecovery: false, withProbes: true });
     const text = [
-      ...writeTable(columns, [vm], { headless: true }),
+      ...formatTable(columns, [vm], { noHeaders: true }),
       findVmCondition(vm, "RecoveryPointFresh")?.reason,
     ].join();
-    const before = shown.get(keyOf(vm.metadata));
-    shown.set(keyOf(vm.metadata), text);
-    return before !== text || formOf(session) !== undefined;
+    const before = printedRows.get(keyOf(vm.metadata));
+    printedRows.set(keyOf(vm.metadata), text);
+    return before !== text || outputFormatOf(session) !== undefined;
   };
   await followVerifiedVms(session, {
     scope: { namespace },
     onFirst: (vms) => {
-      const first = sortObjects(vms.filter(isWanted));
-      first.forEach(isNews);
+      const first = sortObjects(vms.filter(isSelected));
+      first.forEach(hasChanged);
       withRecovery = first.some(hasPolicy);
       withProbes = first.some(isProbed);
       if (first.length > 0) {
@@ -131,10 +131,10 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
     },
     onChange: ({ key, after }) => {
       if (after === undefined) {
-        if (shown.delete(key)) {
-          terminal.say(`${key} is gone`);
+        if (printedRows.delete(key)) {
+          terminal.log(`${key} is gone`);
         }
-      } else if (isWanted(after) && isNews(after)) {
+      } else if (isSelected(after) && hasChanged(after)) {
         show([after]);
       }
     },
@@ -144,8 +144,8 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
 export async function runDescribe(session: Session): Promise<number> {
   const [name = ""] = session.invocation.names;
   const vm = await verifyVmStatus(session, await readVm(session, await readNamespace(session), name));
-  const [pair, events] = await Promise.all([askPair(session, vm), ask(listEvents(session, [vm]))]);
-  session.terminal.print(writeDescription({ vm, pair, events, nowMs: Date.now() }, session.terminal.paint));
+  const [pair, events] = await Promise.all([tryReadPair(session, vm), tryLookup(listEvents(session, [vm]))]);
+  session.terminal.print(formatVmDescription({ vm, pair, events, nowMs: Date.now() }, session.terminal.paint));
   return 0;
 }
 
@@ -157,11 +157,11 @@ export async function runEvents(session: Session): Promise<number> {
     return 0;
   }
   const events = sortEvents(await listEvents(session, vms));
-  const form = formOf(session);
-  if (form !== undefined) {
-    session.terminal.print([encodeOutput(encodeObjects(events, false), form)]);
+  const format = outputFormatOf(session);
+  if (format !== undefined) {
+    session.terminal.print([encodeOutput(encodeObjects(events, false), format)]);
   } else if (events.length === 0) {
-    session.terminal.say("No events of protected VMs. (By default, Kubernetes deletes events after an hour.)");
+    session.terminal.log("No events of protected VMs. (By default, Kubernetes deletes events after an hour.)");
   } else {
     printEvents(session, events, { namespace, headless: session.invocation.switches.has("no-headers") });
   }
@@ -176,10 +176,10 @@ type EventStyle = {
 
 /** Returns the column widths, so that later rows align. */
 function printEvents({ terminal }: Session, events: readonly KubeEvent[], style: EventStyle): readonly number[] {
-  const { namespace, headless, widths = [] } = style;
+  const { namespace, headless: noHeaders, widths = [] } = style;
   const columns = listEventColumns({ withNamespace: namespace === undefined, withObject: true, nowMs: Date.now() });
   const wider = measureTable(columns, events, widths);
-  terminal.print(writeTable(columns, events, { paint: terminal.paint, headless, widths: wider }));
+  terminal.print(formatTable(columns, events, { paint: terminal.paint, noHeaders, widths: wider }));
   return wider;
 }
 
@@ -187,31 +187,31 @@ function printEvents({ terminal }: Session, events: readonly KubeEvent[], style:
  * Watches one namespace, or all with -A, which is needed for a standby or GuestPair in another namespace. The related
  * objects are recomputed for each event, because sides may move.
  */
-async function watchEvents(session: Session, namespace: string | undefined, vms: readonly ShownVm[]): Promise<void> {
+async function watchEvents(session: Session, namespace: string | undefined, vms: readonly ProtectedVmView[]): Promise<void> {
   const { invocation } = session;
   const current = new Map(vms.map((vm) => [keyOf(vm.metadata), vm]));
   let widths: readonly number[] | undefined;
   const show = (events: readonly KubeEvent[]): void => {
     const subjects = listEventSubjects([...current.values()], session.systemNamespace);
-    const wanted = sortEvents(events.filter((event) => isEventOf(event, subjects)));
-    if (wanted.length === 0) {
+    const matching = sortEvents(events.filter((event) => isEventOf(event, subjects)));
+    if (matching.length === 0) {
       return;
     }
-    const form = formOf(session);
-    if (form !== undefined) {
-      session.terminal.print(wanted.map((event) => encodeOutput(encodeObjects([event], true), form)));
+    const format = outputFormatOf(session);
+    if (format !== undefined) {
+      session.terminal.print(matching.map((event) => encodeOutput(encodeObjects([event], true), format)));
       return;
     }
     const headless = widths !== undefined || invocation.switches.has("no-headers");
-    widths = printEvents(session, wanted, { namespace, headless, ...(widths === undefined ? {} : { widths }) });
+    widths = printEvents(session, matching, { namespace, headless, ...(widths === undefined ? {} : { widths }) });
   };
-  const followVms = followObjects<ShownVm>(session, {
+  const followVms = followObjects<ProtectedVmView>(session, {
     kind: kinds.protectedVm,
     scope: { namespace },
     onFirst: () => undefined,
     onChange: ({ key, after }) => {
-      const isWanted = invocation.names.length === 0 || invocation.names.includes(after?.metadata.name ?? "");
-      if (after !== undefined && isWanted) {
+      const isSelected = invocation.names.length === 0 || invocation.names.includes(after?.metadata.name ?? "");
+      if (after !== undefined && isSelected) {
         current.set(key, after);
       }
     },

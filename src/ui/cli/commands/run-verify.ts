@@ -1,10 +1,10 @@
 /** `verify`: compares the standby's memory and disks with the primary's while the guest runs. */
-import { isToWait, waitForVm } from "../shell/follow.ts";
+import { shouldWait, waitForVm } from "../shell/follow.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
 import {
   decideVerification,
   encodeVerify,
-  explainObstacle,
+  findVerifyBlocker,
   hasDiffered,
   ONLY_DISKS_COMPARED,
   type VerifyOutcome,
@@ -21,32 +21,32 @@ export async function runVerify(session: Session): Promise<number> {
   const namespace = await readNamespace(session);
   const vm = await readVm(session, namespace, given);
   const { name } = vm.metadata;
-  const obstacle = explainObstacle(vm);
-  if (obstacle !== undefined) {
-    throw new CliFailure("Refused", `${name} cannot be verified: ${obstacle}`);
+  const blocker = findVerifyBlocker(vm);
+  if (blocker !== undefined) {
+    throw new CliFailure("Refused", `${name} cannot be verified: ${blocker}`);
   }
   if (vm.spec?.mode === "HighAvailability") {
-    terminal.say(ONLY_DISKS_COMPARED);
+    terminal.log(ONLY_DISKS_COMPARED);
   }
-  const asked = new Date().toISOString();
-  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, encodeVerify(vm, asked), {
+  const requestId = new Date().toISOString();
+  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, encodeVerify(vm, requestId), {
     ...call,
     fieldManager: CLI_FIELD_MANAGER,
   });
-  if (!isToWait(session)) {
+  if (!shouldWait(session)) {
     terminal.print([`a verification of ${name} was requested; kubectl twinrun describe ${name} shows the result`]);
     return 0;
   }
   const seen: { last?: VerifyOutcome | undefined } = {};
-  const says = await waitForVm(session, {
+  const message = await waitForVm(session, {
     namespace,
     name,
-    stays: `it continues in the background; check with: kubectl twinrun describe ${name}`,
+    timeoutHint: `it continues in the background; check with: kubectl twinrun describe ${name}`,
     decide: (now) => {
       seen.last = now?.status?.verification?.last;
-      return decideVerification(now, { asked, node: vm.status?.primary?.node });
+      return decideVerification(now, { requestId, node: vm.status?.primary?.node });
     },
   });
-  terminal.print([says]);
+  terminal.print([message]);
   return hasDiffered(seen.last) ? DIFFERED_STATUS : 0;
 }

@@ -4,8 +4,8 @@ import { type Known } from "../../../lib/known.ts";
 import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
 import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { OURS } from "../../doctor/read-facts.ts";
-import { ask, kinds, listObjects, type Session } from "../shell/session.ts";
+import { TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";
+import { tryLookup, kinds, listObjects, type Session } from "../shell/session.ts";
 
 type Versions = Readonly<Record<string, string>>;
 
@@ -31,30 +31,30 @@ async function readVersions(session: Session): Promise<Versions> {
   // Read first and without a fallback, so that an unreachable cluster is reported.
   const { gitVersion } = await cluster.readServerVersion(call);
   const [kubevirts, deployments, daemonSets] = await Promise.all([
-    ask(listObjects<KubeVirt>(session, kinds.kubevirt)),
-    ask(listObjects<Workload>(session, kinds.deployment, { namespace, labelSelector: OURS })),
-    ask(listObjects<Workload>(session, kinds.daemonSet, { namespace, labelSelector: OURS })),
+    tryLookup(listObjects<KubeVirt>(session, kinds.kubevirt)),
+    tryLookup(listObjects<Workload>(session, kinds.deployment, { namespace, labelSelector: TWINRUN_SELECTOR })),
+    tryLookup(listObjects<Workload>(session, kinds.daemonSet, { namespace, labelSelector: TWINRUN_SELECTOR })),
   ]);
   return {
     kubernetes: gitVersion,
-    kubevirt: write(kubevirts, ([first]) => first?.status?.observedKubeVirtVersion),
-    operator: writePart(deployments, "operator"),
-    agent: writePart(daemonSets, "agent"),
-    quorum: writePart(deployments, "quorum"),
+    kubevirt: formatFact(kubevirts, ([first]) => first?.status?.observedKubeVirtVersion),
+    operator: formatComponent(deployments, "operator"),
+    agent: formatComponent(daemonSets, "agent"),
+    quorum: formatComponent(deployments, "quorum"),
   };
 }
 
-function write<Value>(fact: Known<Value>, make: (value: Value) => string | undefined): string {
+function formatFact<Value>(fact: Known<Value>, format: (value: Value) => string | undefined): string {
   return fact.tag === "unknown"
     ? "unknown (cannot be read)"
     : fact.tag === "absent"
       ? "none"
-      : (make(fact.value) ?? "none");
+      : (format(fact.value) ?? "none");
 }
 
 /** The version label of a component and its image. */
-function writePart(fact: Known<readonly Workload[]>, component: string): string {
-  return write(fact, (workloads) => {
+function formatComponent(fact: Known<readonly Workload[]>, component: string): string {
+  return formatFact(fact, (workloads) => {
     const found = workloads.find((each) => componentOf(each) === component);
     return found && `${found.metadata.labels?.["app.kubernetes.io/version"] ?? "unknown"} (${findImage(found)})`;
   });

@@ -3,13 +3,13 @@ import { type WebSocket } from "ws";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { type GuestTokens, parseTokens, TOKEN_QUERY } from "../../doctor/core/smoke-test-guest.ts";
 import { waitUntil } from "../shell/follow.ts";
-import { connectGuest, type GuestWindow, PATIENCE_MS } from "../shell/guest-connection.ts";
+import { connectGuest, type GuestConsoleTarget, CONSOLE_CONNECT_TIMEOUTS_MS } from "../shell/guest-connection.ts";
 import { type Session } from "../shell/session.ts";
 
 const OUTPUT_LENGTH_MAX = 256;
 
-export const openSerial = (session: Session, window: GuestWindow): Promise<WebSocket> =>
-  connectGuest(session, window, { patienceMs: PATIENCE_MS.first, signal: session.signal });
+export const openSerial = (session: Session, target: GuestConsoleTarget): Promise<WebSocket> =>
+  connectGuest(session, target, { timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.first, signal: session.signal });
 
 /** Resolves when the guest has the token in memory and on disk. Closes the socket. */
 export async function writeToken(session: Session, socket: WebSocket, token: string): Promise<void> {
@@ -47,17 +47,17 @@ async function queryUntil(session: Session, socket: WebSocket, isDone: (found: G
   });
   socket.resume();
   await waitUntil(session, {
-    stays: "the guest does not run, or cannot write to its disk",
-    look: () => {
+    timeoutHint: "the guest does not run, or cannot write to its disk",
+    poll: () => {
       const found = parseTokens(output);
       if (found !== undefined && isDone(found)) {
-        return Promise.resolve({ tag: "done", says: "" });
+        return Promise.resolve({ tag: "done", message: "" });
       }
       if (socket.readyState !== socket.OPEN) {
-        return Promise.resolve({ tag: "refused", says: "the connection to the serial console was closed" });
+        return Promise.resolve({ tag: "refused", message: "the connection to the serial console was closed" });
       }
       socket.send(Buffer.from(TOKEN_QUERY));
-      return Promise.resolve({ tag: "waiting", says: "waiting for the guest's reply on the serial console" });
+      return Promise.resolve({ tag: "waiting", message: "waiting for the guest's reply on the serial console" });
     },
   });
 }

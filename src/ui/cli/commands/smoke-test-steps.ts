@@ -1,20 +1,20 @@
 /** Steps of the smoke test. They use the same requests as `verify`, `failover` and `serial`. */
 import { randomUUID } from "node:crypto";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { offerFailover } from "../../core/confirmations.ts";
 import { decideVerification, encodeVerify, hasDiffered } from "../../core/verify-request.ts";
 import { type Finding } from "../../doctor/core/findings.ts";
 import { TOKEN_LENGTH } from "../../doctor/core/smoke-test-guest.ts";
-import { type Wait, waitForVm } from "../shell/follow.ts";
-import { type GuestWindow } from "../shell/guest-connection.ts";
+import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
+import { type GuestConsoleTarget } from "../shell/guest-connection.ts";
 import { kinds, readVm, type Session } from "../shell/session.ts";
 import { decideReady } from "./protection-wait.ts";
 import { CLI_FIELD_MANAGER, submitRequest } from "./run-changes.ts";
 import { assertToken, openSerial, writeToken } from "./smoke-test-console.ts";
 
-export type VmName = Pick<Wait, "namespace" | "name">;
+export type VmName = Pick<VmWaitOptions, "namespace" | "name">;
 
 /** `run` throws a Failure if the step fails. */
 export type SmokeTestStep = { readonly check: string; readonly run: () => Promise<Outcome> };
@@ -38,14 +38,14 @@ export function listSmokeTestSteps(session: Session, vm: VmName): readonly Smoke
 }
 
 /** Consoles are optional in the chart, and protection does not depend on them, so the other steps run without one. */
-function planTokenSteps(session: Session, window: GuestWindow): Record<"write" | "read", SmokeTestStep["run"]> {
+function planTokenSteps(session: Session, target: GuestConsoleTarget): Record<"write" | "read", SmokeTestStep["run"]> {
   const token = randomUUID().slice(0, TOKEN_LENGTH);
   let isWritten = false;
   return {
     write: async () => {
       let socket;
       try {
-        socket = await openSerial(session, window);
+        socket = await openSerial(session, target);
       } catch (error) {
         if (error instanceof Failure && !session.signal.aborted) {
           return { level: "unknown", message: error.message };
@@ -63,47 +63,47 @@ function planTokenSteps(session: Session, window: GuestWindow): Record<"write" |
           message: "without the serial console, the guest's data was not checked after the failover",
         };
       }
-      await assertToken(session, await openSerial(session, window), token);
+      await assertToken(session, await openSerial(session, target), token);
       return passed("the guest still has the token in memory and on disk, so it did not restart");
     },
   };
 }
 
 async function waitUntilProtected(session: Session, vm: VmName): Promise<Outcome> {
-  const decide: Wait["decide"] = (now) => {
+  const decide: VmWaitOptions["decide"] = (now) => {
     const step = decideReady(now);
-    return step.tag === "done" && now !== undefined ? { ...step, says: describeReplicas(now) } : step;
+    return step.tag === "done" && now !== undefined ? { ...step, message: describeReplicas(now) } : step;
   };
-  return passed(await waitForVm(session, { ...vm, stays: ON_TIMEOUT, decide }));
+  return passed(await waitForVm(session, { ...vm, timeoutHint: ON_TIMEOUT, decide }));
 }
 
-const describeReplicas = ({ status }: ShownVm): string =>
+const describeReplicas = ({ status }: ProtectedVmView): string =>
   `runs on ${status?.primary?.node ?? "?"}, with a standby on ${status?.standby?.node ?? "?"}`;
 
 async function verify(session: Session, vm: VmName): Promise<Outcome> {
   const before = await readVm(session, vm.namespace, vm.name);
-  const asked = new Date().toISOString();
+  const requestId = new Date().toISOString();
   const options = { ...session.call, fieldManager: CLI_FIELD_MANAGER };
-  await session.cluster.patch({ kind: kinds.protectedVm, ...vm }, encodeVerify(before, asked), options);
-  const decide: Wait["decide"] = (now) => {
-    const step = decideVerification(now, { asked, node: before.status?.primary?.node });
+  await session.cluster.patch({ kind: kinds.protectedVm, ...vm }, encodeVerify(before, requestId), options);
+  const decide: VmWaitOptions["decide"] = (now) => {
+    const step = decideVerification(now, { requestId, node: before.status?.primary?.node });
     return step.tag === "done" && hasDiffered(now?.status?.verification?.last) ? { ...step, tag: "refused" } : step;
   };
-  return passed(await waitForVm(session, { ...vm, stays: ON_TIMEOUT, decide }));
+  return passed(await waitForVm(session, { ...vm, timeoutHint: ON_TIMEOUT, decide }));
 }
 
 async function failOver(session: Session, { namespace, name }: VmName): Promise<Outcome> {
   const vm = await readVm(session, namespace, name);
   const offer = offerFailover(vm);
   if (offer.tag === "refused") {
-    throw new CliFailure("Refused", offer.says);
+    throw new CliFailure("Refused", offer.message);
   }
   const decideRequest = await submitRequest(session, vm, offer.request);
-  const decide: Wait["decide"] = async (now) => {
+  const decide: VmWaitOptions["decide"] = async (now) => {
     const step = await decideRequest(now);
     // The event can arrive before the status, whose old Ready the next steps would then believe.
     const isStale = step.tag === "done" && now?.status?.primary?.node !== vm.status?.standby?.node;
-    return isStale ? { tag: "waiting", says: "waiting for the standby to become the primary" } : step;
+    return isStale ? { tag: "waiting", message: "waiting for the standby to become the primary" } : step;
   };
-  return passed(await waitForVm(session, { namespace, name, stays: ON_TIMEOUT, decide }));
+  return passed(await waitForVm(session, { namespace, name, timeoutHint: ON_TIMEOUT, decide }));
 }

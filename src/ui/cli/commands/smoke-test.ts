@@ -1,13 +1,13 @@
 /** `doctor --smoke-test`: creates a temporary ProtectedVM, runs the steps on it, and deletes it whatever happens. */
 import { randomUUID } from "node:crypto";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 import { Failure, messageOf } from "../../../lib/failure.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import { type ClusterFacts } from "../../doctor/core/facts.ts";
-import { failure, type Finding, type FindingGroup, hasFailure, ok, writeFinding } from "../../doctor/core/findings.ts";
+import { failure, type Finding, type FindingGroup, hasFailure, ok, formatFinding } from "../../doctor/core/findings.ts";
 import { checkGuest } from "../../doctor/core/guest-checks.ts";
 import { encodeSmokeTestVm, type SmokeTestSettings } from "../../doctor/core/smoke-test-vm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
@@ -15,7 +15,7 @@ import { readLauncherLogs } from "../../doctor/launcher-logs.ts";
 import { readGuestFacts } from "../../doctor/read-facts.ts";
 import { type Invocation } from "../shell/command-line.ts";
 import { waitUntil } from "../shell/follow.ts";
-import { ask, findObject, kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
+import { tryLookup, findObject, kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
 import { parsePlacement } from "./protection-draft.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { listSmokeTestSteps, type VmName } from "./smoke-test-steps.ts";
@@ -29,13 +29,13 @@ export function parseSmokeTestFlags({ switches, texts, numbers }: Invocation): S
       (each) => texts.has(each) || numbers.has(each),
     );
     if (flag !== undefined) {
-      throw usageWrong(`--${flag} applies only to the smoke test: add --smoke-test`);
+      throw usageError(`--${flag} applies only to the smoke test: add --smoke-test`);
     }
     return undefined;
   }
   const [nodes, selector, network] = [texts.get("nodes"), texts.get("selector"), texts.get("network")];
   if (network?.includes(",") === true) {
-    throw usageWrong("--network must name one network: the smoke test's VM has one interface");
+    throw usageError("--network must name one network: the smoke test's VM has one interface");
   }
   return { placement: (nodes ?? selector) === undefined ? undefined : parsePlacement(nodes, selector), network };
 }
@@ -88,7 +88,7 @@ async function testVm(session: Session, facts: ClusterFacts, settings: SmokeTest
   // Also for the creation: an aborted request could still be executed after the deletion.
   const uninterruptible = withSignal(session, new AbortController().signal);
   session.signal.throwIfAborted();
-  terminal.say(`smoke test: creating ProtectedVM ${vm.namespace}/${vm.name}`);
+  terminal.log(`smoke test: creating ProtectedVM ${vm.namespace}/${vm.name}`);
   try {
     await cluster.create(encodeSmokeTestVm(settings), { ...uninterruptible.call, fieldManager: CLI_FIELD_MANAGER });
   } catch (error) {
@@ -101,13 +101,13 @@ async function testVm(session: Session, facts: ClusterFacts, settings: SmokeTest
     findings.push(...(await runSteps(session, vm)));
     const hasFailed = findings.some(({ level }) => level === "failure");
     if (!session.signal.aborted) {
-      findings.push(...valueOr(await ask(diagnose(session, facts, vm, hasFailed)), []));
+      findings.push(...valueOr(await tryLookup(diagnose(session, facts, vm, hasFailed)), []));
     }
   } finally {
     const removal = await removeVm(uninterruptible, vm);
     findings.push(removal);
     if (session.signal.aborted) {
-      terminal.say(writeFinding(removal, terminal.saysPaint).join("\n"));
+      terminal.log(formatFinding(removal, terminal.stderrPaint).join("\n"));
     }
   }
   return findings;
@@ -147,9 +147,9 @@ async function diagnose(
     return findings.filter(({ check }) => check === "Tracking");
   }
   for (const line of await readLauncherLogs(session, vm)) {
-    session.terminal.say(line);
+    session.terminal.log(line);
   }
-  const events = valueOr(await ask(listEvents(session, [vm])), []).filter(({ type }) => type === "Warning");
+  const events = valueOr(await tryLookup(listEvents(session, [vm])), []).filter(({ type }) => type === "Warning");
   const messages = new Set(events.map(({ reason = "", note = "" }) => `${reason}: ${note}`));
   return [
     // The containerDisk and the pod network, of which GuestSpec warns, are intended.
@@ -164,12 +164,12 @@ async function removeVm(session: Session, vm: VmName): Promise<Finding> {
   const subject = `ProtectedVM ${vm.namespace}/${vm.name}`;
   try {
     await waitUntil(session, {
-      stays: "it may still exist",
-      look: async () => {
+      timeoutHint: "it may still exist",
+      poll: async () => {
         await session.cluster.remove(ref, session.call);
         return {
           tag: (await findObject(session, ref)) === undefined ? "done" : "waiting",
-          says: `deleting ${subject}`,
+          message: `deleting ${subject}`,
         };
       },
     });

@@ -1,112 +1,112 @@
 /** The text of `describe` for a ProtectedVM, in the style of kubectl describe. */
 import {
   listFailoverFields,
-  listFigureFields,
-  listHeadFields,
+  listMetricFields,
+  listOverviewFields,
   listPlacementFields,
   listReportFields,
 } from "../../core/described-fields.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { sortEvents, type KubeCondition, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { listEventColumns } from "./event-table.ts";
-import { indentLines, writeFields } from "./field-lines.ts";
+import { indentLines, formatFieldLines } from "./field-lines.ts";
 import { type Known } from "../../../lib/known.ts";
-import { listFaultColumns, listShownFaults } from "../../core/fault-table.ts";
+import { listFaultColumns, listFaultViews } from "../../core/fault-table.ts";
 import { listLiveFields } from "../../core/live-progress.ts";
-import { type Paint } from "../../../lib/colors.ts";
-import { type ShownPair, type ShownSide, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type Palette } from "../../../lib/colors.ts";
+import { type GuestPairView, type SideStatusView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { listRecoveryFields } from "../../core/recovery-text.ts";
-import { listReturnFields } from "../../core/return-request.ts";
+import { listFailbackFields } from "../../core/failback-request.ts";
 import { isProbed, summarizeService } from "../../core/service-summary.ts";
-import { listShownProbes, probeColumns } from "../../core/service-tables.ts";
+import { listProbeViews, probeColumns } from "../../core/service-tables.ts";
 import { round } from "../../../lib/round.ts";
-import { type Column, oneLine, writeTable } from "../../../lib/table.ts";
+import { type Column, oneLine, formatTable } from "../../../lib/table.ts";
 import { listVerificationFields } from "../../core/verification-text.ts";
 
-export type Described = {
-  readonly vm: ShownVm;
-  readonly pair: Known<ShownPair>;
+export type DescribeInput = {
+  readonly vm: ProtectedVmView;
+  readonly pair: Known<GuestPairView>;
   readonly events: Known<readonly KubeEvent[]>;
   readonly nowMs: number;
 };
 
-export function writeDescription(described: Described, paint: Paint): readonly string[] {
-  const { vm } = described;
+export function formatVmDescription(input: DescribeInput, paint: Palette): readonly string[] {
+  const { vm } = input;
   return [
-    ...writeFields("", listHeadFields(vm, described.nowMs)),
-    ...writeSection("Placement", writeFields("  ", listPlacementFields(vm))),
-    ...writeSection("Live protection", writeFields("  ", listLiveFields(vm, described.nowMs))),
-    ...writeSection("Metrics", writeFields("  ", listFigureFields(vm))),
-    ...writeSection("Services", writeServices(vm, described.nowMs, paint)),
-    ...writeSection("Links", writeLinks(vm)),
-    ...writeSection("Disks", writeDisks(vm)),
-    ...writeSection(
+    ...formatFieldLines("", listOverviewFields(vm, input.nowMs)),
+    ...formatSection("Placement", formatFieldLines("  ", listPlacementFields(vm))),
+    ...formatSection("Live protection", formatFieldLines("  ", listLiveFields(vm, input.nowMs))),
+    ...formatSection("Metrics", formatFieldLines("  ", listMetricFields(vm))),
+    ...formatSection("Services", formatServices(vm, input.nowMs, paint)),
+    ...formatSection("Links", formatLinks(vm)),
+    ...formatSection("Disks", formatDisks(vm)),
+    ...formatSection(
       "Verification",
-      writeFields("  ", listVerificationFields(vm.status?.verification, described.nowMs)),
+      formatFieldLines("  ", listVerificationFields(vm.status?.verification, input.nowMs)),
     ),
-    ...writeSection("Recovery points", writeFields("  ", listRecoveryFields(vm, described.nowMs))),
-    ...writeSection("Failback", writeFields("  ", listReturnFields(vm))),
-    ...writeSection("Last failover", writeFields("  ", listFailoverFields(vm, described.nowMs))),
-    ...writeSection("History", writeHistory(vm, described.nowMs)),
-    ...writeSection("Faults", writeFaults(vm, described.nowMs, paint)),
-    ...writeSection("Conditions", writeConditions(vm.status?.conditions ?? [], described.nowMs, paint)),
-    ...writeSides(described, paint),
-    ...writeEvents(described, paint),
+    ...formatSection("Recovery points", formatFieldLines("  ", listRecoveryFields(vm, input.nowMs))),
+    ...formatSection("Failback", formatFieldLines("  ", listFailbackFields(vm))),
+    ...formatSection("Last failover", formatFieldLines("  ", listFailoverFields(vm, input.nowMs))),
+    ...formatSection("History", formatHistory(vm, input.nowMs)),
+    ...formatSection("Faults", formatFaults(vm, input.nowMs, paint)),
+    ...formatSection("Conditions", formatConditions(vm.status?.conditions ?? [], input.nowMs, paint)),
+    ...formatSides(input, paint),
+    ...formatEvents(input, paint),
   ];
 }
 
 /** A section without lines is left out. */
-const writeSection = (title: string, lines: readonly string[]): readonly string[] =>
+const formatSection = (title: string, lines: readonly string[]): readonly string[] =>
   lines.length === 0 ? [] : [`${title}:`, ...lines];
 
-function writeServices(vm: ShownVm, nowMs: number, paint: Paint): readonly string[] {
+function formatServices(vm: ProtectedVmView, nowMs: number, paint: Palette): readonly string[] {
   if (!isProbed(vm)) {
     return [];
   }
   const { word, sentence } = summarizeService(vm, nowMs);
   return indentLines([
     `${word}: ${oneLine(sentence)}`,
-    ...writeTable(probeColumns, listShownProbes(vm, nowMs), { paint }),
+    ...formatTable(probeColumns, listProbeViews(vm, nowMs), { paint }),
   ]);
 }
 
-type ShownLink = NonNullable<NonNullable<ShownVm["status"]>["links"]>[number];
+type LinkView = NonNullable<NonNullable<ProtectedVmView["status"]>["links"]>[number];
 
-function writeLinks({ status }: ShownVm): readonly string[] {
-  const columns: readonly Column<ShownLink>[] = [
+function formatLinks({ status }: ProtectedVmView): readonly string[] {
+  const columns: readonly Column<LinkView>[] = [
     { head: "NAME", cell: ({ name }) => name },
     { head: "STATE", cell: ({ alive }) => (alive ? "up" : "down") },
     { head: "ROUND TRIP", cell: ({ rttMs }) => (rttMs === undefined ? "" : `${round(rttMs)} ms`) },
     { head: "CARRIES", cell: ({ carriesData }) => (carriesData === true ? "checkpoints" : "heartbeats") },
   ];
-  return status?.links === undefined || status.links.length === 0 ? [] : indentLines(writeTable(columns, status.links));
+  return status?.links === undefined || status.links.length === 0 ? [] : indentLines(formatTable(columns, status.links));
 }
 
-type ShownTurn = NonNullable<NonNullable<ShownVm["status"]>["history"]>[number];
+type HistoryEntry = NonNullable<NonNullable<ProtectedVmView["status"]>["history"]>[number];
 
-function writeHistory({ status }: ShownVm, nowMs: number): readonly string[] {
-  const columns: readonly Column<ShownTurn>[] = [
-    { head: "SINCE", cell: ({ at }) => writeAgeOf(at, nowMs) },
+function formatHistory({ status }: ProtectedVmView, nowMs: number): readonly string[] {
+  const columns: readonly Column<HistoryEntry>[] = [
+    { head: "SINCE", cell: ({ at }) => formatAgeOf(at, nowMs) },
     { head: "PRIMARY", cell: ({ primary }) => primary ?? "<none>" },
     { head: "STANDBY", cell: ({ standby }) => standby ?? "<none>" },
     { head: "READY", cell: ({ ready }) => (ready ? "True" : "False") },
-    { head: "WHAT HAPPENED", cell: ({ says, by }) => (by === undefined ? says : `${says} (requested by ${by})`) },
+    { head: "WHAT HAPPENED", cell: ({ says: message, by }) => (by === undefined ? message : `${message} (requested by ${by})`) },
   ];
   return status?.history === undefined || status.history.length === 0
     ? []
-    : indentLines(writeTable(columns, status.history));
+    : indentLines(formatTable(columns, status.history));
 }
 
-function writeDisks({ status }: ShownVm): readonly string[] {
+function formatDisks({ status }: ProtectedVmView): readonly string[] {
   const columns: readonly Column<{ readonly name: string; readonly syncPercent: number }>[] = [
     { head: "NAME", cell: ({ name }) => name },
     { head: "STANDBY HAS", cell: ({ syncPercent }) => `${round(syncPercent)}%` },
   ];
-  const disks = status?.disks === undefined || status.disks.length === 0 ? [] : writeTable(columns, status.disks);
-  return indentLines([...disks, ...writeResync(status?.resync)]);
+  const disks = status?.disks === undefined || status.disks.length === 0 ? [] : formatTable(columns, status.disks);
+  return indentLines([...disks, ...formatResync(status?.resync)]);
 }
 
-function writeResync(resync: NonNullable<ShownVm["status"]>["resync"]): readonly string[] {
+function formatResync(resync: NonNullable<ProtectedVmView["status"]>["resync"]): readonly string[] {
   if (resync === undefined) {
     return [];
   }
@@ -115,16 +115,16 @@ function writeResync(resync: NonNullable<ShownVm["status"]>["resync"]): readonly
   return [`copying: the standby has ${round(percent)}%, ${Math.ceil(leftBytes / 2 ** 20)} MiB are left${estimate}`];
 }
 
-function writeFaults(vm: ShownVm, nowMs: number, paint: Paint): readonly string[] {
-  const shown = listShownFaults([vm]);
+function formatFaults(vm: ProtectedVmView, nowMs: number, paint: Palette): readonly string[] {
+  const faults = listFaultViews([vm]);
   const columns = listFaultColumns({ withNamespace: false, withName: false, isWide: false, nowMs });
-  return shown.length === 0 ? [] : indentLines(writeTable(columns, shown, { paint }));
+  return faults.length === 0 ? [] : indentLines(formatTable(columns, faults, { paint }));
 }
 
 /** Condition types with negative polarity. */
 const GOOD_WHEN_FALSE = new Set(["Reconciling", "Stalled"]);
 
-function writeConditions(conditions: readonly KubeCondition[], nowMs: number, paint: Paint): readonly string[] {
+function formatConditions(conditions: readonly KubeCondition[], nowMs: number, paint: Palette): readonly string[] {
   const columns: readonly Column<KubeCondition>[] = [
     { head: "TYPE", cell: ({ type }) => type },
     {
@@ -133,36 +133,36 @@ function writeConditions(conditions: readonly KubeCondition[], nowMs: number, pa
       paint: ({ type, status }) =>
         status === (GOOD_WHEN_FALSE.has(type) ? "False" : "True") ? "good" : type === "Stalled" ? "bad" : "doubtful",
     },
-    { head: "SINCE", cell: ({ lastTransitionTime }) => writeAgeOf(lastTransitionTime, nowMs) },
+    { head: "SINCE", cell: ({ lastTransitionTime }) => formatAgeOf(lastTransitionTime, nowMs) },
     { head: "REASON", cell: ({ reason }) => reason ?? "" },
     { head: "MESSAGE", cell: ({ message }) => message ?? "" },
   ];
   return conditions.length === 0
     ? ["  none: the operator has not seen it yet"]
-    : indentLines(writeTable(columns, conditions, { paint }));
+    : indentLines(formatTable(columns, conditions, { paint }));
 }
 
-function writeSides({ pair, nowMs }: Described, paint: Paint): readonly string[] {
+function formatSides({ pair, nowMs }: DescribeInput, paint: Palette): readonly string[] {
   if (pair.tag !== "known") {
     return pair.tag === "unknown" ? ["Agents' reports:", `  not shown: ${oneLine(pair.why)}`] : [];
   }
   const sides = pair.value.status?.sides ?? [];
   return [
     "Agents' reports:",
-    ...(sides.length === 0 ? ["  none yet"] : sides.flatMap((side) => writeReport(side, nowMs, paint))),
+    ...(sides.length === 0 ? ["  none yet"] : sides.flatMap((side) => formatReport(side, nowMs, paint))),
   ];
 }
 
-const writeReport = (side: ShownSide, nowMs: number, paint: Paint): readonly string[] => [
+const formatReport = (side: SideStatusView, nowMs: number, paint: Palette): readonly string[] => [
   `  ${side.node}:`,
-  ...writeFields("    ", listReportFields(side, nowMs, paint)),
+  ...formatFieldLines("    ", listReportFields(side, nowMs, paint)),
 ];
 
-function writeEvents({ events, nowMs }: Described, paint: Paint): readonly string[] {
+function formatEvents({ events, nowMs }: DescribeInput, paint: Palette): readonly string[] {
   if (events.tag !== "known") {
     return ["Events:", `  not shown: ${events.tag === "unknown" ? oneLine(events.why) : "there are none"}`];
   }
   const columns = listEventColumns({ withNamespace: false, withObject: true, nowMs });
   const rows = sortEvents(events.value);
-  return rows.length === 0 ? ["Events:  <none>"] : ["Events:", ...indentLines(writeTable(columns, rows, { paint }))];
+  return rows.length === 0 ? ["Events:  <none>"] : ["Events:", ...indentLines(formatTable(columns, rows, { paint }))];
 }

@@ -1,5 +1,5 @@
 /** The table of `events`. */
-import { writeAgeOf } from "../../../lib/age.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { countOccurrences, findEventTime, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { type Column } from "../../../lib/table.ts";
 
@@ -8,14 +8,14 @@ export type EventTable = { readonly withNamespace: boolean; readonly withObject:
 export function listEventColumns({ withNamespace, withObject, nowMs }: EventTable): readonly Column<KubeEvent>[] {
   return [
     ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ metadata }: KubeEvent) => metadata.namespace ?? "" }] : []),
-    { head: "LAST SEEN", cell: (event) => writeAgeOf(findEventTime(event), nowMs) },
+    { head: "LAST SEEN", cell: (event) => formatAgeOf(findEventTime(event), nowMs) },
     {
       head: "TYPE",
       cell: ({ type }) => type ?? "",
       paint: ({ type }) => (type === "Warning" ? "doubtful" : undefined),
     },
     { head: "REASON", cell: ({ reason }) => reason ?? "" },
-    ...(withObject ? [{ head: "OBJECT", cell: ({ regarding }: KubeEvent) => writeObject(regarding) }] : []),
+    ...(withObject ? [{ head: "OBJECT", cell: ({ regarding }: KubeEvent) => formatObject(regarding) }] : []),
     {
       head: "MESSAGE",
       cell: (event) => `${event.note ?? ""}${countOccurrences(event) > 1 ? ` (x${countOccurrences(event)})` : ""}`,
@@ -23,5 +23,5 @@ export function listEventColumns({ withNamespace, withObject, nowMs }: EventTabl
   ];
 }
 
-const writeObject = (regarding: KubeEvent["regarding"]): string =>
+const formatObject = (regarding: KubeEvent["regarding"]): string =>
   `${(regarding?.kind ?? "").toLowerCase()}/${regarding?.name ?? ""}`;

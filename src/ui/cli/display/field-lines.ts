@@ -2,7 +2,7 @@
 import { type DescribedField } from "../../core/described-fields.ts";
 import { oneLine } from "../../../lib/table.ts";
 
-export function writeFields(margin: string, fields: readonly DescribedField[]): readonly string[] {
+export function formatFieldLines(margin: string, fields: readonly DescribedField[]): readonly string[] {
   const given = fields.filter((field): field is readonly [string, string] => field[1] !== undefined);
   const width = Math.max(0, ...given.map(([name]) => name.length));
   return given.map(([name, value]) => `${margin}${`${name}:`.padEnd(width + 1)}  ${oneLine(value)}`);

@@ -6,32 +6,32 @@ import {
   listMapRows,
   mapKeyOfVm,
   type MapRow,
-  nameMapNode,
-  sayMapNote,
+  formatMapNodeName,
+  formatMapNote,
   type ServiceMap,
 } from "../../core/service-map.ts";
-import { FIRST_PROBE, isProbed, type ShownService } from "../../core/service-summary.ts";
+import { FIRST_PROBE, isProbed, type ServiceView } from "../../core/service-summary.ts";
 import {
-  listProbeTroubles,
-  listShownProbes,
+  listProbeProblems,
+  listProbeViews,
   probeColumns,
   TONE_PAINTS,
-  writeLatency,
+  formatProbeLatency,
 } from "../../core/service-tables.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import {
-  listShownShares,
+  listShareViews,
   listSlowdownFields,
-  sayPastSlowdown,
-  sayShared,
-  type ShownShare,
+  formatPastSlowdown,
+  formatBreakdownTitle,
+  type ShareView,
 } from "../../core/slowdown-text.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
-import { type Paint } from "../../../lib/colors.ts";
-import { type Column, oneLine, writeTable } from "../../../lib/table.ts";
-import { indentLines, writeFields } from "./field-lines.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
+import { type Palette } from "../../../lib/colors.ts";
+import { type Column, oneLine, formatTable } from "../../../lib/table.ts";
+import { indentLines, formatFieldLines } from "./field-lines.ts";
 
-export type ReportStyle = { readonly paint: Paint; readonly nowMs: number; readonly withNamespace: boolean };
+export type ReportStyle = { readonly paint: Palette; readonly nowMs: number; readonly withNamespace: boolean };
 
 /** Puts an empty line before each part that has lines. */
 const separate = (...parts: readonly (readonly string[])[]): readonly string[] =>
@@ -43,52 +43,52 @@ const nameOf = (
 ): string => (style.withNamespace ? `${namespace}/${name}` : name);
 
 /** Prefixes the sentence with the guest's name, unless it already starts with it. */
-function writeAbout({ metadata }: ShownVm, sentence: string, style: ReportStyle): string {
+function formatAbout({ metadata }: ProtectedVmView, sentence: string, style: ReportStyle): string {
   const rest = sentence.startsWith(`${metadata.name} `) ? sentence.slice(metadata.name.length) : `: ${sentence}`;
   return style.paint.strong(nameOf(metadata, style)) + oneLine(rest);
 }
 
 /** Formats the notes below the service table: a sentence for each service that is not healthy, and the map. */
-export function writeServiceNotes(
-  services: readonly ShownService[],
+export function formatServiceNotes(
+  services: readonly ServiceView[],
   map: ServiceMap,
   style: ReportStyle,
 ): readonly string[] {
   const sentences = services
     .filter(({ summary }) => summary.state !== "Met")
-    .map(({ vm, summary }) => writeAbout(vm, summary.sentence, style));
-  return separate(sentences, writeMap("Service map:", listMapRows(map), style));
+    .map(({ vm, summary }) => formatAbout(vm, summary.sentence, style));
+  return separate(sentences, formatMap("Service map:", listMapRows(map), style));
 }
 
 /** Formats the full report for one guest. */
-export function writeServiceReport(
-  { vm, summary }: ShownService,
+export function formatServiceReport(
+  { vm, summary }: ServiceView,
   map: ServiceMap,
   style: ReportStyle,
 ): readonly string[] {
   const { paint, nowMs } = style;
-  const dependencies = writeMap("Depends on:", listMapRows(map, mapKeyOfVm(vm)), style);
+  const dependencies = formatMap("Depends on:", listMapRows(map, mapKeyOfVm(vm)), style);
   if (!isProbed(vm)) {
-    return [...writeFirstProbe(vm), ...separate(dependencies)];
+    return [...formatFirstProbe(vm), ...separate(dependencies)];
   }
-  const probes = listShownProbes(vm, nowMs);
+  const probes = listProbeViews(vm, nowMs);
   const { at, slowdown } = vm.status?.monitoring ?? {};
   return [
     `${paint[TONE_PAINTS[summary.tone]](`${summary.word}:`)} ${oneLine(summary.sentence)}`,
     ...separate(
       [
-        ...writeTable(probeColumns, probes, { paint }),
-        ...listProbeTroubles(probes, summary.sentence).map(oneLine),
-        ...(at === undefined ? [] : [paint.faint(`Measured ${writeAgeOf(at, nowMs)} ago.`)]),
+        ...formatTable(probeColumns, probes, { paint }),
+        ...listProbeProblems(probes, summary.sentence).map(oneLine),
+        ...(at === undefined ? [] : [paint.faint(`Measured ${formatAgeOf(at, nowMs)} ago.`)]),
       ],
-      slowdown === undefined ? [] : writeSlowdown(slowdown, { vm, summary }, style),
+      slowdown === undefined ? [] : formatSlowdown(slowdown, { vm, summary }, style),
       dependencies,
     ),
   ];
 }
 
-export const writeFirstProbe = ({ metadata: { name, namespace = "default" } }: ShownVm): readonly string[] => [
-  `${name} has no probes. ${FIRST_PROBE.says}`,
+export const formatFirstProbe = ({ metadata: { name, namespace = "default" } }: ProtectedVmView): readonly string[] => [
+  `${name} has no probes. ${FIRST_PROBE.message}`,
   "",
   ...indentLines(FIRST_PROBE.lines),
   "",
@@ -96,64 +96,64 @@ export const writeFirstProbe = ({ metadata: { name, namespace = "default" } }: S
 ];
 
 /** A remedy is offered only for a slowdown that is known to be ongoing. */
-function writeSlowdown(
+function formatSlowdown(
   slowdown: Slowdown,
-  { summary }: ShownService,
+  { summary }: ServiceView,
   { paint, nowMs }: ReportStyle,
 ): readonly string[] {
-  const { says, until, remedy } = slowdown;
+  const { says: message, until, remedy } = slowdown;
   const details = [
-    `${oneLine(sayShared(slowdown))}:`,
-    ...indentLines(writeTable(shareColumns, listShownShares(slowdown), { paint, headless: true })),
-    ...writeFields("", listSlowdownFields(slowdown)),
+    `${oneLine(formatBreakdownTitle(slowdown))}:`,
+    ...indentLines(formatTable(shareColumns, listShareViews(slowdown), { paint, noHeaders: true })),
+    ...formatFieldLines("", listSlowdownFields(slowdown)),
   ];
   if (until !== undefined) {
-    return [`${sayPastSlowdown(slowdown, nowMs)}:`, ...indentLines([oneLine(says), ...details])];
+    return [`${formatPastSlowdown(slowdown, nowMs)}:`, ...indentLines([oneLine(message), ...details])];
   }
   const toDo =
     remedy === undefined || summary.state === "Stale"
       ? []
-      : [`${paint.strong("What to do:")} ${oneLine(remedy.says)}`, ...writeCommand(remedy.command)];
-  return [...(summary.sentence === says ? [] : [oneLine(says)]), ...details, ...separate(toDo)];
+      : [`${paint.strong("What to do:")} ${oneLine(remedy.says)}`, ...formatCommand(remedy.command)];
+  return [...(summary.sentence === message ? [] : [oneLine(message)]), ...details, ...separate(toDo)];
 }
 
-const writeCommand = (command: string | undefined): readonly string[] =>
+const formatCommand = (command: string | undefined): readonly string[] =>
   command === undefined ? [] : [`  ${oneLine(command)}`];
 
 const BAR_WIDTH = 30;
 
-const shareColumns: readonly Column<ShownShare>[] = [
-  { head: "", cell: ({ says }) => says },
-  { head: "", cell: ({ ms }) => writeLatency(ms).padStart(8) },
+const shareColumns: readonly Column<ShareView>[] = [
+  { head: "", cell: ({ label: message }) => message },
+  { head: "", cell: ({ ms }) => formatProbeLatency(ms).padStart(8) },
   {
     head: "",
-    cell: ({ part, role }) => (role === "unexplained" ? "░" : "█").repeat(Math.ceil(part * BAR_WIDTH)),
+    cell: ({ fraction, role }) => (role === "unexplained" ? "░" : "█").repeat(Math.ceil(fraction * BAR_WIDTH)),
     paint: ({ role }) => (role === "cause" ? "bad" : undefined),
   },
   { head: "", cell: ({ subject }) => subject },
 ];
 
-function writeMap(title: string, rows: readonly MapRow[], style: ReportStyle): readonly string[] {
-  const writeBranch = ({ node, lasts }: MapRow): string => {
-    const trunks = lasts.slice(0, -1).map((isLast) => (isLast ? "   " : "│  "));
-    const twig = lasts.at(-1) === true ? "└─ " : "├─ ";
-    return lasts.length === 0 ? nameOf(node, style) : `${trunks.join("")}${twig}${nameMapNode(node)}`;
+function formatMap(title: string, rows: readonly MapRow[], style: ReportStyle): readonly string[] {
+  const formatBranch = ({ node, lasts }: MapRow): string => {
+    const indents = lasts.slice(0, -1).map((isLast) => (isLast ? "   " : "│  "));
+    const connector = lasts.at(-1) === true ? "└─ " : "├─ ";
+    return lasts.length === 0 ? nameOf(node, style) : `${indents.join("")}${connector}${formatMapNodeName(node)}`;
   };
   const columns: readonly Column<MapRow>[] = [
-    { head: "", cell: writeBranch },
-    { head: "", cell: ({ node, from }) => writeLatency((from ?? node).latencyMs) },
+    { head: "", cell: formatBranch },
+    { head: "", cell: ({ node, from }) => formatProbeLatency((from ?? node).latencyMs) },
     { head: "", cell: ({ node }) => node.summary.word, paint: ({ node }) => TONE_PAINTS[node.summary.tone] },
-    { head: "", cell: sayMapNote },
+    { head: "", cell: formatMapNote },
   ];
   return rows.length === 0
     ? []
-    : [title, ...indentLines(writeTable(columns, rows, { paint: style.paint, headless: true }))];
+    : [title, ...indentLines(formatTable(columns, rows, { paint: style.paint, noHeaders: true }))];
 }
 
-export function writeAdvice(vm: ShownVm, advice: Advice, style: ReportStyle): readonly string[] {
+export function formatAdvice(vm: ProtectedVmView, advice: Advice, style: ReportStyle): readonly string[] {
   const fields = [
     ...listAdviceFields(advice),
     ["Command", advice.tag === "step" ? advice.step.command : undefined] as const,
   ];
-  return [writeAbout(vm, advice.says, style), ...writeFields("  ", fields)];
+  return [formatAbout(vm, advice.says, style), ...formatFieldLines("  ", fields)];
 }

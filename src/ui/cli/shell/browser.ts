@@ -9,8 +9,8 @@ const FILE_LIFETIME_MS = 120_000;
 /** Does nothing where that is not possible. The file is removed when `signal` is aborted, at the latest. */
 export function openBrowser(url: string, environment: NodeJS.ProcessEnv, signal: AbortSignal): void {
   const isMac = process.platform === "darwin";
-  const hasScreen = isMac || (environment["DISPLAY"] ?? environment["WAYLAND_DISPLAY"] ?? "") !== "";
-  const path = hasScreen ? writeRedirect(url, signal) : undefined;
+  const hasDisplay = isMac || (environment["DISPLAY"] ?? environment["WAYLAND_DISPLAY"] ?? "") !== "";
+  const path = hasDisplay ? writeRedirect(url, signal) : undefined;
   if (path !== undefined) {
     spawn(isMac ? "open" : "xdg-open", [path], { detached: true, stdio: "ignore" })
       .on("error", () => undefined)

@@ -28,12 +28,12 @@ describe("a valid command line", () => {
   });
 
   test("its values are typed", () => {
-    const { texts, numbers, switches, refused } = parse("logs -n shop --since 2h --tail 50 -A");
+    const { texts, numbers, switches, negated } = parse("logs -n shop --since 2h --tail 50 -A");
     expect(texts.get("namespace")).toBe("shop");
     expect(Object.fromEntries(numbers)).toEqual({ since: 7_200_000, tail: 50 });
     expect([...switches]).toEqual(["all-namespaces"]);
-    expect([...refused]).toEqual([]);
-    expect([...parse("failover web --no-wait").refused]).toEqual(["wait"]);
+    expect([...negated]).toEqual([]);
+    expect([...parse("failover web --no-wait").negated]).toEqual(["wait"]);
     expect([...parse("status --no-headers").switches]).toEqual(["no-headers"]);
   });
 });
@@ -52,9 +52,9 @@ describe("an invalid command line gets an error that names the argument and the 
     { line: "logs --tail all", says: ["--tail", "all"] },
     { line: "status --namespace=", says: "--namespace" },
     { line: "status -n", says: "argument missing" },
-  ])("$line", ({ line, says }) => {
+  ])("$line", ({ line, says: message }) => {
     expect(() => parse(line)).toThrow(CliFailure);
-    expect(() => parse(line)).toThrow(failureWith("UsageWrong", says));
+    expect(() => parse(line)).toThrow(failureWith("UsageWrong", message));
   });
 });
 
@@ -96,7 +96,7 @@ describe("the ProtectedVM of a command line", () => {
       says: ["InputInvalid", "spec.mode", "FaultTolerant", "HighAvailability"],
     },
     { line: "protect Web --nodes a,b", says: ["InputInvalid", "metadata.name"] },
-  ])("$line", ({ line, says }) => {
-    expect(() => draft(line)).toThrow(failureWith(says));
+  ])("$line", ({ line, says: message }) => {
+    expect(() => draft(line)).toThrow(failureWith(message));
   });
 });

@@ -9,7 +9,7 @@ import {
   listFlags,
   resolveCommandName,
 } from "./command-table.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 import { parseFlagValue } from "../../../lib/flag-table.ts";
 import { tokenizeFlags } from "../../../platform/linux/flag-parser.ts";
 import { FlagFailure } from "../../../lib/flag-failure.ts";
@@ -20,7 +20,7 @@ export type Invocation = {
   readonly names: readonly string[];
   readonly switches: ReadonlySet<FlagName>;
   /** A switch that was given as --no-NAME. */
-  readonly refused: ReadonlySet<FlagName>;
+  readonly negated: ReadonlySet<FlagName>;
   readonly texts: ReadonlyMap<FlagName, string>;
   /** Durations in milliseconds, and counts. */
   readonly numbers: ReadonlyMap<FlagName, number>;
@@ -35,7 +35,7 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   try {
     return parseInvocation(args);
   } catch (error) {
-    throw error instanceof FlagFailure ? usageWrong(suggestFlag(error.message)) : error;
+    throw error instanceof FlagFailure ? usageError(suggestFlag(error.message)) : error;
   }
 }
 
@@ -47,7 +47,7 @@ function parseInvocation(args: readonly string[]): Invocation {
   if (wantsHelp || command === "help") {
     return build("help", wantsHelp && word !== undefined ? [command] : rest, {});
   }
-  assertFlagsFit(command, values);
+  assertFlagsAllowed(command, values);
   assertCount(command, rest);
   return build(command, rest, values);
 }
@@ -82,28 +82,28 @@ function parseCommand(word: string): CommandName {
   }
   const near = findNearest(word, COMMAND_NAMES);
   const advice = near === undefined ? `commands are ${COMMAND_NAMES.join(", ")}` : `did you mean ${near}?`;
-  throw usageWrong(`there is no command ${word}; ${advice}`);
+  throw usageError(`there is no command ${word}; ${advice}`);
 }
 
-function assertFlagsFit(command: CommandName, values: Values): void {
-  const fitting = listFlags(command) as readonly string[];
-  const wrong = Object.keys(values).find((name) => !fitting.includes(name));
-  if (wrong !== undefined) {
-    const takers = COMMAND_NAMES.filter((name) => (COMMANDS[name].flags as readonly string[]).includes(wrong));
-    throw usageWrong(`${command} takes no --${wrong}; it belongs to ${takers.join(", ")}`);
+function assertFlagsAllowed(command: CommandName, values: Values): void {
+  const allowed = listFlags(command) as readonly string[];
+  const unsupported = Object.keys(values).find((name) => !allowed.includes(name));
+  if (unsupported !== undefined) {
+    const owners = COMMAND_NAMES.filter((name) => (COMMANDS[name].flags as readonly string[]).includes(unsupported));
+    throw usageError(`${command} takes no --${unsupported}; it belongs to ${owners.join(", ")}`);
   }
 }
 
 function assertCount(command: CommandName, names: readonly string[]): void {
-  const { takes, arguments: wanted } = COMMANDS[command];
-  if (names.length < wanted.min) {
-    throw usageWrong(
-      `${command} needs ${takes}, as in: kubectl twinrun ${COMMANDS[command].examples[0]?.line ?? command}`,
+  const { usage, arguments: desired } = COMMANDS[command];
+  if (names.length < desired.min) {
+    throw usageError(
+      `${command} needs ${usage}, as in: kubectl twinrun ${COMMANDS[command].examples[0]?.line ?? command}`,
     );
   }
-  if (names.length > wanted.max) {
-    const surplus = names.slice(wanted.max).join(" ");
-    throw usageWrong(`${command} takes ${wanted.max === 0 ? "no argument" : takes}; unexpected: ${surplus}`);
+  if (names.length > desired.max) {
+    const surplus = names.slice(desired.max).join(" ");
+    throw usageError(`${command} takes ${desired.max === 0 ? "no argument" : usage}; unexpected: ${surplus}`);
   }
 }
 
@@ -118,7 +118,7 @@ function build(command: CommandName, names: readonly string[], values: Values): 
     command,
     names,
     switches: new Set(given.filter(({ value }) => value === true).map(({ name }) => name)),
-    refused: new Set(given.filter(({ value }) => value === false).map(({ name }) => name)),
+    negated: new Set(given.filter(({ value }) => value === false).map(({ name }) => name)),
     texts: new Map(
       texts.filter(({ type }) => typeof type === "string").map(({ name, value }) => [name, notEmpty(name, value)]),
     ),
@@ -133,13 +133,13 @@ function build(command: CommandName, names: readonly string[], values: Values): 
 function assertOutput(command: CommandName, output: string | undefined): void {
   const { outputs } = COMMANDS[command];
   if (output !== undefined && outputs !== undefined && !outputs.includes(output)) {
-    throw usageWrong(`--output of ${command} must be ${outputs.join(" or ")}, not ${output}`);
+    throw usageError(`--output of ${command} must be ${outputs.join(" or ")}, not ${output}`);
   }
 }
 
 function notEmpty(name: FlagName, value: string): string {
   if (value === "") {
-    throw usageWrong(`--${name} must not be empty`);
+    throw usageError(`--${name} must not be empty`);
   }
   return value;
 }

@@ -11,9 +11,9 @@ export type Choice = readonly [string, ...string[]];
 export type Flag = Omit<FlagSpec, "value"> & {
   readonly value?: string | FlagType<number>;
   /** Completion source for the flag's value: a kind of cluster object, or files. */
-  readonly completes?: Completes;
+  readonly completes?: CompletionSource;
 };
-export type Completes = "protectedVm" | "fault" | "virtualMachine" | "namespace" | "node" | "context" | "file";
+export type CompletionSource = "protectedVm" | "fault" | "virtualMachine" | "namespace" | "node" | "context" | "file";
 
 export const DURATION_VALUE = {
   placeholder: "DURATION",
@@ -141,7 +141,7 @@ export const COMMON_FLAGS = [
 ] as const satisfies readonly FlagName[];
 
 /** Defaults of a command that supports --wait. */
-export type Waiting = {
+export type WaitDefaults = {
   readonly isDefault: boolean;
   /** The awaited condition, worded to follow "wait until". */
   readonly until: string;
@@ -151,25 +151,25 @@ export type Waiting = {
 export type Command = {
   /** A former name, which still works. */
   readonly alias?: string;
-  readonly says: string;
+  readonly summary: string;
   /** The arguments after the name, as the help shows them. */
-  readonly takes: string;
+  readonly usage: string;
   readonly arguments: {
     readonly min: number;
     readonly max: number;
-    readonly completes?: Completes;
+    readonly completes?: CompletionSource;
     /** The values that the first argument may have. */
     readonly first?: Choice;
     /** The values that the last argument may have. */
-    readonly then?: Choice;
+    readonly last?: Choice;
   };
   readonly flags: readonly FlagName[];
   /** Valid values of -o. */
   readonly outputs?: Choice;
-  readonly waits?: Waiting;
+  readonly waits?: WaitDefaults;
   /** Paragraphs below the first line of its help. */
   readonly details: readonly string[];
-  readonly examples: readonly { readonly line: string; readonly says: string }[];
+  readonly examples: readonly { readonly line: string; readonly summary: string }[];
 };
 
 const someProtectedVms = { min: 0, max: 100, completes: "protectedVm" } as const;
@@ -187,28 +187,28 @@ export type RecoveryVerb = (typeof RECOVERY_VERBS)[number];
 
 const commandTable = {
   status: {
-    says: "show protected VMs and whether they would survive a node failure",
-    takes: "[NAME...]",
+    summary: "show protected VMs and whether they would survive a node failure",
+    usage: "[NAME...]",
     arguments: someProtectedVms,
     flags: ["all-namespaces", "output", "no-headers", "watch"],
     outputs: ["table", "wide", "json", "yaml", "name"],
     details: ["READY is True when the VM is running and would survive the loss of either replica right now."],
     examples: [
-      { line: "status -A", says: "all protected VMs of the cluster" },
-      { line: "status web -o wide --watch", says: "watch one protected VM and its metrics" },
+      { line: "status -A", summary: "all protected VMs of the cluster" },
+      { line: "status web -o wide --watch", summary: "watch one protected VM and its metrics" },
     ],
   },
   describe: {
-    says: "show the details and events of a protected VM",
-    takes: "NAME",
+    summary: "show the details and events of a protected VM",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: [],
     details: ["Includes both agents' reports if you have permission to read GuestPairs in the system namespace."],
-    examples: [{ line: "describe web -n shop", says: "replicas, conditions, metrics, disks, events" }],
+    examples: [{ line: "describe web -n shop", summary: "replicas, conditions, metrics, disks, events" }],
   },
   protect: {
-    says: "protect an existing VirtualMachine",
-    takes: "VM",
+    summary: "protect an existing VirtualMachine",
+    usage: "VM",
     arguments: { min: 1, max: 1, completes: "virtualMachine" },
     flags: [
       ...(["nodes", "selector", "name", "mode", "max-added-latency", "detection-timeout", "allow-restart"] as const),
@@ -229,15 +229,15 @@ const commandTable = {
     examples: [
       {
         line: "protect web --nodes node-a,node-b --wait",
-        says: "protect a VM on two nodes, and wait until it is protected",
+        summary: "protect a VM on two nodes, and wait until it is protected",
       },
-      { line: "protect web --max-pause 2s --wait", says: "try again with a longer pause, after a refusal" },
-      { line: "protect web --selector rack=1 --dry-run > web.yaml", says: "only check, and keep the manifest for Git" },
+      { line: "protect web --max-pause 2s --wait", summary: "try again with a longer pause, after a refusal" },
+      { line: "protect web --selector rack=1 --dry-run > web.yaml", summary: "only check, and keep the manifest for Git" },
     ],
   },
   unprotect: {
-    says: "remove protection from a VM",
-    takes: "NAME",
+    summary: "remove protection from a VM",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["yes", "wait", "timeout"],
     waits: { isDefault: true, until: "protection has ended", timeoutMs: 10 * MINUTE_MS },
@@ -246,11 +246,11 @@ const commandTable = {
         "own template exists only under protection: it is shut off, and the volumes that were created for it are " +
         "deleted.",
     ],
-    examples: [{ line: "unprotect web", says: "explain the consequences, ask for confirmation, and wait" }],
+    examples: [{ line: "unprotect web", summary: "explain the consequences, ask for confirmation, and wait" }],
   },
   switchover: {
-    says: "move the VM to its standby, with a brief pause for clients",
-    takes: "NAME",
+    summary: "move the VM to its standby, with a brief pause for clients",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["to", "wait", "timeout"],
     waits: { isDefault: true, until: "the switchover is complete", timeoutMs: 5 * MINUTE_MS },
@@ -258,11 +258,11 @@ const commandTable = {
       "A planned swap of primary and standby, for example before maintenance. It is refused while the standby is not in sync, " +
         "while clients could not reach the VM on the other node, and while the quorum is unreachable.",
     ],
-    examples: [{ line: "switchover web --to node-b", says: "move the VM before node-a is taken down" }],
+    examples: [{ line: "switchover web --to node-b", summary: "move the VM before node-a is taken down" }],
   },
   failover: {
-    says: "kill the primary and let the standby take over, as after a fault",
-    takes: "NAME",
+    summary: "kill the primary and let the standby take over, as after a fault",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["yes", "force-owner", "reason", "i-know-the-other-side-is-down", "wait", "timeout"],
     waits: { isDefault: true, until: "the failover is complete", timeoutMs: 5 * MINUTE_MS },
@@ -279,16 +279,16 @@ const commandTable = {
         "source node to resume it there unprotected, or the target node to resume it there.",
     ],
     examples: [
-      { line: "failover web", says: "asks you to type the name first" },
+      { line: "failover web", summary: "asks you to type the name first" },
       {
         line: 'failover web --force-owner node-b --reason "site A burnt down"',
-        says: "site A is permanently lost; asks you to type the name first",
+        summary: "site A is permanently lost; asks you to type the name first",
       },
     ],
   },
   resync: {
-    says: "force a full resync of the standby",
-    takes: "NAME",
+    summary: "force a full resync of the standby",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["yes"],
     details: [
@@ -296,11 +296,11 @@ const commandTable = {
         "command copies every block and page instead. The VM keeps running, but is unprotected until the resync ends; " +
         "spec.checkpoint.resyncMiBPerSecond limits the rate.",
     ],
-    examples: [{ line: "resync web", says: "explain the consequences and ask for confirmation" }],
+    examples: [{ line: "resync web", summary: "explain the consequences and ask for confirmation" }],
   },
   verify: {
-    says: "compare the standby with the primary while the VM runs",
-    takes: "NAME",
+    summary: "compare the standby with the primary while the VM runs",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["wait", "timeout"],
     waits: { isDefault: true, until: "the result is available", timeoutMs: 24 * 60 * MINUTE_MS },
@@ -312,14 +312,14 @@ const commandTable = {
         "exit status is then 1. spec.checkpoint.verifyEvery repeats the comparison on a schedule.",
     ],
     examples: [
-      { line: "verify web", says: "compare, and wait for the result" },
-      { line: "verify web --no-wait", says: "return at once; `describe web` shows the result later" },
+      { line: "verify web", summary: "compare, and wait for the result" },
+      { line: "verify web --no-wait", summary: "return at once; `describe web` shows the result later" },
     ],
   },
   maintenance: {
-    says: "evacuate a node so that it can be powered off, and return it to service",
-    takes: "NODE begin|end|status",
-    arguments: { min: 2, max: 2, completes: "node", then: MAINTENANCE_STEPS },
+    summary: "evacuate a node so that it can be powered off, and return it to service",
+    usage: "NODE begin|end|status",
+    arguments: { min: 2, max: 2, completes: "node", last: MAINTENANCE_STEPS },
     flags: ["reason", "yes", "wait", "timeout", "output"],
     outputs: ["table", "json", "yaml"],
     waits: { isDefault: true, until: "the node can be powered off, or is back in service", timeoutMs: 30 * MINUTE_MS },
@@ -333,14 +333,14 @@ const commandTable = {
         "VM with a replica on the node is protected again. begin and end need permission to patch nodes.",
     ],
     examples: [
-      { line: 'maintenance node-a begin --reason "kernel update"', says: "wait until the node can be powered off" },
-      { line: "maintenance node-a status", says: "which VMs are on the node, and what each waits for" },
-      { line: "maintenance node-a end", says: "when the node is back" },
+      { line: 'maintenance node-a begin --reason "kernel update"', summary: "wait until the node can be powered off" },
+      { line: "maintenance node-a status", summary: "which VMs are on the node, and what each waits for" },
+      { line: "maintenance node-a end", summary: "when the node is back" },
     ],
   },
   recovery: {
-    says: "show recovery points, test them, and start VMs from them after the loss of a site",
-    takes: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
+    summary: "show recovery points, test them, and start VMs from them after the loss of a site",
+    usage: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
     arguments: { min: 1, max: 100, first: RECOVERY_VERBS, completes: "protectedVm" },
     flags: [
       ...(["all-namespaces", "since", "output", "no-headers"] as const),
@@ -377,18 +377,18 @@ const commandTable = {
       "credentials prints the manifest of a Secret with which the site named by --site authenticates to this vault.",
     ],
     examples: [
-      { line: "recovery points web", says: "list the recovery points of web" },
-      { line: "recovery report -A --since 90d -o csv", says: "the last three months, for a spreadsheet" },
-      { line: "recovery test web -n shop", says: "would the newest recovery point boot?" },
-      { line: 'recovery start shop/web --reason "hamburg burnt down"', says: "asks you to type the name first" },
-      { line: 'recovery move shop/web --reason "new switches"', says: "before planned work at the other site" },
-      { line: "recovery failback web -n shop", says: "when that site is back" },
-      { line: "recovery credentials --site hamburg > hamburg.yaml", says: "for kubectl apply at hamburg" },
+      { line: "recovery points web", summary: "list the recovery points of web" },
+      { line: "recovery report -A --since 90d -o csv", summary: "the last three months, for a spreadsheet" },
+      { line: "recovery test web -n shop", summary: "would the newest recovery point boot?" },
+      { line: 'recovery start shop/web --reason "hamburg burnt down"', summary: "asks you to type the name first" },
+      { line: 'recovery move shop/web --reason "new switches"', summary: "before planned work at the other site" },
+      { line: "recovery failback web -n shop", summary: "when that site is back" },
+      { line: "recovery credentials --site hamburg > hamburg.yaml", summary: "for kubectl apply at hamburg" },
     ],
   },
   import: {
-    says: "create a protected VM from disk images (qcow2, vmdk, raw), an OVA or an OVF",
-    takes: "FILE...",
+    summary: "create a protected VM from disk images (qcow2, vmdk, raw), an OVA or an OVF",
+    usage: "FILE...",
     arguments: { min: 1, max: 8, completes: "file" },
     flags: [
       ...(["name", "nodes", "memory", "cpus", "network", "firmware", "disk-bus", "nic-model", "template"] as const),
@@ -410,16 +410,16 @@ const commandTable = {
         "volume, it is used as it is, with everything that its VM wrote; --overwrite writes the image over it.",
     ],
     examples: [
-      { line: "import web.ova --nodes node-a,node-b --network lan", says: "a VM as its OVF describes it" },
+      { line: "import web.ova --nodes node-a,node-b --network lan", summary: "a VM as its OVF describes it" },
       {
         line: "import disk.qcow2 --name web --nodes node-a,node-b --memory 2Gi --dry-run",
-        says: "only inspect the image, and print what would be created",
+        summary: "only inspect the image, and print what would be created",
       },
     ],
   },
   export: {
-    says: "write a protected VM's disk to a file (raw, qcow2, vmdk) or all of them to an OVA",
-    takes: "NAME",
+    summary: "write a protected VM's disk to a file (raw, qcow2, vmdk) or all of them to an OVA",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["file", "format", "disk", "live", "image", "pull-secret", "yes"],
     details: [
@@ -430,22 +430,22 @@ const commandTable = {
       "You can interrupt an export at any time: repeat the command to resume it.",
     ],
     examples: [
-      { line: "export web -f web.qcow2", says: "the only disk of a VM that was shut down" },
-      { line: "export web --disk data --live -f data.raw", says: "one of several disks, while the VM runs" },
+      { line: "export web -f web.qcow2", summary: "the only disk of a VM that was shut down" },
+      { line: "export web --disk data --live -f data.raw", summary: "one of several disks, while the VM runs" },
     ],
   },
   events: {
-    says: "show the events of protected VMs",
-    takes: "[NAME...]",
+    summary: "show the events of protected VMs",
+    usage: "[NAME...]",
     arguments: someProtectedVms,
     flags: ["all-namespaces", "output", "no-headers", "watch"],
     outputs: ["table", "json", "yaml"],
     details: ["Events of the ProtectedVMs, of their VirtualMachineInstances and of their GuestPairs, oldest first."],
-    examples: [{ line: "events web -w", says: "past events, then each new one" }],
+    examples: [{ line: "events web -w", summary: "past events, then each new one" }],
   },
   faults: {
-    says: "show the faults of protected VMs, and clear isolated components",
-    takes: "[NAME...] | clear NAME [COMPONENT]",
+    summary: "show the faults of protected VMs, and clear isolated components",
+    usage: "[NAME...] | clear NAME [COMPONENT]",
     arguments: { min: 0, max: 100, completes: "fault" },
     flags: ["all-namespaces", "output", "no-headers", "yes", "wait", "timeout"],
     outputs: ["table", "wide", "json", "yaml"],
@@ -459,13 +459,13 @@ const commandTable = {
         "disk/system, or a NODE, or NODE/COMPONENT. Without it, all of the VM's faults are cleared.",
     ],
     examples: [
-      { line: "faults -A", says: "all protected VMs; -o wide shows the remedy beside each fault" },
-      { line: "faults clear web node-a/host", says: "after node-a got its new power supply" },
+      { line: "faults -A", summary: "all protected VMs; -o wide shows the remedy beside each fault" },
+      { line: "faults clear web node-a/host", summary: "after node-a got its new power supply" },
     ],
   },
   slow: {
-    says: "show the response times of VMs' services, and why they are slow",
-    takes: "[NAME]",
+    summary: "show the response times of VMs' services, and why they are slow",
+    usage: "[NAME]",
     arguments: anyProtectedVm,
     flags: ["all-namespaces", "output", "no-headers"],
     outputs: ["table", "json", "yaml"],
@@ -475,13 +475,13 @@ const commandTable = {
         "began, and what helps. For a VM without probes it shows the lines to add.",
     ],
     examples: [
-      { line: "slow -A", says: "is anything slow?" },
-      { line: "slow orders -n shop", says: "the latency breakdown of orders, and what to do" },
+      { line: "slow -A", summary: "is anything slow?" },
+      { line: "slow orders -n shop", summary: "the latency breakdown of orders, and what to do" },
     ],
   },
   advise: {
-    says: "recommend changes to a VM's CPUs, node or mode",
-    takes: "[NAME]",
+    summary: "recommend changes to a VM's CPUs, node or mode",
+    usage: "[NAME]",
     arguments: anyProtectedVm,
     flags: ["all-namespaces", "output"],
     outputs: ["table", "json", "yaml"],
@@ -489,11 +489,11 @@ const commandTable = {
       "Changes nothing. It needs at least 14 days of usage data from a VM with probes, and recommends one step at a time, with " +
         "the evidence and the impact on protection. Fewer CPUs are recommended only after two quiet month-ends.",
     ],
-    examples: [{ line: "advise orders -n shop", says: "the next step for orders" }],
+    examples: [{ line: "advise orders -n shop", summary: "the next step for orders" }],
   },
   incidents: {
-    says: "show the watchdog's incidents, and acknowledge them",
-    takes: "[ack INCIDENT]",
+    summary: "show the watchdog's incidents, and acknowledge them",
+    usage: "[ack INCIDENT]",
     arguments: { min: 0, max: 2 },
     flags: ["output", "for"],
     outputs: ["table", "json", "yaml"],
@@ -504,21 +504,21 @@ const commandTable = {
         "You can also use it before planned work.",
     ],
     examples: [
-      { line: "incidents", says: "what is open now" },
-      { line: "incidents ack node/node-a --for 2h", says: "silence it while you work on it" },
+      { line: "incidents", summary: "what is open now" },
+      { line: "incidents ack node/node-a --for 2h", summary: "silence it while you work on it" },
     ],
   },
   notify: {
-    says: "send an end-to-end test notification",
-    takes: "test",
+    summary: "send an end-to-end test notification",
+    usage: "test",
     arguments: { min: 1, max: 1, first: ["test"] },
     flags: [],
     details: ["The test alert is critical, so it takes the route of real critical alerts."],
-    examples: [{ line: "notify test", says: "check that notifications arrive" }],
+    examples: [{ line: "notify test", summary: "check that notifications arrive" }],
   },
   doctor: {
-    says: "check the cluster, the nodes and each protected VM, and suggest fixes",
-    takes: "[NAME...]",
+    summary: "check the cluster, the nodes and each protected VM, and suggest fixes",
+    usage: "[NAME...]",
     arguments: someProtectedVms,
     flags: ["all-namespaces", "output", "smoke-test", "nodes", "selector", "network", "timeout"],
     outputs: ["table", "wide", "json", "yaml"],
@@ -530,18 +530,18 @@ const commandTable = {
         "--selector and --network apply to this VM (default: any two nodes, the pod network), and --timeout to each step.",
     ],
     examples: [
-      { line: "doctor", says: "check everything; the exit status is 1 if a check fails" },
-      { line: "doctor --smoke-test --nodes node-a,node-b", says: "also test a real failover between these nodes" },
+      { line: "doctor", summary: "check everything; the exit status is 1 if a check fails" },
+      { line: "doctor --smoke-test --nodes node-a,node-b", summary: "also test a real failover between these nodes" },
       {
         line: "doctor -o json | jq '.findings[] | select(.level == \"failure\")'",
-        says: "failures only, for a script",
+        summary: "failures only, for a script",
       },
     ],
   },
   vnc: {
     alias: "screen",
-    says: "open a VM's VNC console in a viewer",
-    takes: "NAME",
+    summary: "open a VM's VNC console in a viewer",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["take-over", "proxy-only", "port", "viewer"],
     details: [
@@ -550,27 +550,27 @@ const commandTable = {
       "If another user has the VNC console open, the command names that user and exits; --take-over disconnects them.",
     ],
     examples: [
-      { line: "vnc web", says: "opens remote-viewer or vncviewer" },
+      { line: "vnc web", summary: "opens remote-viewer or vncviewer" },
       {
         line: "vnc web --proxy-only --port 5901",
-        says: "for a viewer of your own, which connects to 127.0.0.1::5901",
+        summary: "for a viewer of your own, which connects to 127.0.0.1::5901",
       },
     ],
   },
   serial: {
-    says: "connect this terminal to a VM's serial console",
-    takes: "NAME",
+    summary: "connect this terminal to a VM's serial console",
+    usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["take-over"],
     details: [
       "Press Ctrl+] to exit. The connection survives a failover or switchover. You need only permission to get " +
         "protectedvms/serial in the API group subresources.twinrun.dev.",
     ],
-    examples: [{ line: "serial web", says: "press Enter if the VM shows nothing" }],
+    examples: [{ line: "serial web", summary: "press Enter if the VM shows nothing" }],
   },
   console: {
-    says: "open the web console locally",
-    takes: "",
+    summary: "open the web console locally",
+    usage: "",
     arguments: none,
     flags: ["port", "browser"],
     details: [
@@ -578,17 +578,17 @@ const commandTable = {
         "Your credentials stay in this process. Only this host can connect. It runs until you press Ctrl+C.",
     ],
     examples: [
-      { line: "console", says: "open it in the browser" },
+      { line: "console", summary: "open it in the browser" },
       {
         line: "console --no-browser --port 8123",
-        says: "on a host that you reach with ssh -L 8123:127.0.0.1:8123",
+        summary: "on a host that you reach with ssh -L 8123:127.0.0.1:8123",
       },
     ],
   },
   "support-bundle": {
     alias: "logs",
-    says: "write a support bundle: objects, events, logs and node facts",
-    takes: "[NAME...]",
+    summary: "write a support bundle: objects, events, logs and node facts",
+    usage: "[NAME...]",
     arguments: someProtectedVms,
     flags: ["all-namespaces", "file", "since", "tail"],
     details: [
@@ -599,13 +599,13 @@ const commandTable = {
     examples: [
       {
         line: "support-bundle --since 2h -f twinrun.tar",
-        says: "a support bundle with the logs of the last two hours",
+        summary: "a support bundle with the logs of the last two hours",
       },
     ],
   },
   completion: {
-    says: "print the completion script of a shell",
-    takes: "bash|zsh|fish",
+    summary: "print the completion script of a shell",
+    usage: "bash|zsh|fish",
     arguments: { min: 1, max: 1 },
     flags: [],
     details: [
@@ -614,21 +614,21 @@ const commandTable = {
         "kubectl-twinrun directly.",
     ],
     examples: [
-      { line: "completion bash > /etc/bash_completion.d/kubectl-twinrun", says: "install completion for every user" },
+      { line: "completion bash > /etc/bash_completion.d/kubectl-twinrun", summary: "install completion for every user" },
     ],
   },
   version: {
-    says: "show the versions of this program, Twinrun, KubeVirt and Kubernetes",
-    takes: "",
+    summary: "show the versions of this program, Twinrun, KubeVirt and Kubernetes",
+    usage: "",
     arguments: none,
     flags: ["client", "output"],
     outputs: ["table", "json", "yaml"],
     details: [],
-    examples: [{ line: "version --client", says: "without contacting a cluster" }],
+    examples: [{ line: "version --client", summary: "without contacting a cluster" }],
   },
   help: {
-    says: "show this text, or the help of a command",
-    takes: "[COMMAND]",
+    summary: "show this text, or the help of a command",
+    usage: "[COMMAND]",
     arguments: { min: 0, max: 1 },
     flags: [],
     details: [],

@@ -9,10 +9,10 @@ const CLUSTER_FLAGS: readonly FlagName[] = ["kubeconfig", "context", "system-nam
 
 const quote = (word: string): string => (/^[-\w.,:=@/]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
-const writeWords = (words: readonly string[]): string => ["kubectl", "twinrun", ...words].map(quote).join(" ");
+const formatWords = (words: readonly string[]): string => ["kubectl", "twinrun", ...words].map(quote).join(" ");
 
 /** The command that the user gave, with `changes` in addition or in place of its own flags. */
-export function writeRepetition({ command, names, texts, numbers, switches }: Invocation, changes: FlagValues): string {
+export function formatRepeatedCommand({ command, names, texts, numbers, switches }: Invocation, changes: FlagValues): string {
   const flags = new Map<string, string | true>([
     ...texts,
     ...[...numbers].map(
@@ -22,11 +22,11 @@ export function writeRepetition({ command, names, texts, numbers, switches }: In
     ...Object.entries(changes),
   ]);
   const words = [...flags].flatMap(([name, value]) => (value === true ? [`--${name}`] : [`--${name}`, value]));
-  return writeWords([command, ...names, ...words]);
+  return formatWords([command, ...names, ...words]);
 }
 
 /** Formats another command that targets the same cluster as the user's. */
-export function writeRelatedCommand({ texts }: Invocation, words: readonly string[]): string {
+export function formatRelatedCommand({ texts }: Invocation, words: readonly string[]): string {
   const flags = [...texts].flatMap(([name, value]) => (CLUSTER_FLAGS.includes(name) ? [`--${name}`, value] : []));
-  return writeWords([...words, ...flags]);
+  return formatWords([...words, ...flags]);
 }

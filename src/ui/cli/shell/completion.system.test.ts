@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
 import { SHELLS } from "./command-table.ts";
-import { completeNames, planCompletion, writeCandidates, writeScript } from "./completion.ts";
+import { completeNames, planCompletion, formatCandidates, formatCompletionScript } from "./completion.ts";
 
 const words = (line: string): readonly string[] => line.split(" ");
 const suggest = (line: string): readonly string[] => {
@@ -41,8 +41,8 @@ describe("completion candidates", () => {
     { line: "maintenance no", what: "node", prefix: "no", flags: {} },
     { line: "protect web --nodes node-a,no", what: "node", prefix: "node-a,no", flags: {} },
     { line: "status --context=east -n ", what: "namespace", prefix: "", flags: { context: "east" } },
-  ])("names come from the cluster: $line", ({ line, what, prefix, flags }) => {
-    expect(planCompletion(words(line))).toEqual({ tag: "ask", what, prefix, flags });
+  ])("names come from the cluster: $line", ({ line, what: source, prefix, flags }) => {
+    expect(planCompletion(words(line))).toEqual({ tag: "ask", source, prefix, flags });
   });
 
   test.each([
@@ -50,7 +50,7 @@ describe("completion candidates", () => {
     { line: "faults clear w", given: ["clear"] },
     { line: "faults clear -n shop web node-a/", given: ["clear", "web"] },
   ])("fault completion depends on the preceding arguments: $line", ({ line, given }) => {
-    expect(planCompletion(words(line))).toMatchObject({ tag: "ask", what: "fault", given });
+    expect(planCompletion(words(line))).toMatchObject({ tag: "ask", source: "fault", given });
   });
 
   test("a list is completed after its last comma, without duplicates", () => {
@@ -58,13 +58,13 @@ describe("completion candidates", () => {
   });
 
   test("the last line is the shell directive", () => {
-    expect(writeCandidates([{ word: "a", says: "b" }, { word: "c" }])).toEqual(["a\tb", "c", ":4"]);
-    expect(writeCandidates("files")).toEqual([":0"]);
+    expect(formatCandidates([{ word: "a", description: "b" }, { word: "c" }])).toEqual(["a\tb", "c", ":4"]);
+    expect(formatCandidates("files")).toEqual([":0"]);
   });
 });
 
 test.each(SHELLS.filter((shell) => spawnSync(shell, ["--version"]).status === 0))("%s takes its script", (shell) => {
-  expect(spawnSync(shell, ["-n"], { input: writeScript(shell), encoding: "utf8" })).toMatchObject({
+  expect(spawnSync(shell, ["-n"], { input: formatCompletionScript(shell), encoding: "utf8" })).toMatchObject({
     status: 0,
     stderr: "",
   });

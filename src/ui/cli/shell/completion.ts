@@ -9,7 +9,7 @@ import {
   COMMAND_NAMES,
   COMMANDS,
   type CommandName,
-  type Completes,
+  type CompletionSource,
   FLAG_NAMES,
   type FlagName,
   FLAGS,
@@ -20,14 +20,14 @@ import {
 } from "./command-table.ts";
 import { describeFlag } from "./help.ts";
 
-export type Suggestion = { readonly word: string; readonly says?: string };
+export type Suggestion = { readonly word: string; readonly description?: string };
 
 /** Static candidates, or the lookup that yields them. */
 export type CompletionPlan =
   | { readonly tag: "words"; readonly candidates: readonly Suggestion[] }
   | {
       readonly tag: "ask";
-      readonly what: Exclude<Completes, "file">;
+      readonly source: Exclude<CompletionSource, "file">;
       readonly prefix: string;
       readonly flags: GivenFlags;
       /** The preceding arguments, if the current one depends on them. */
@@ -56,7 +56,7 @@ export function planCompletion(words: readonly string[]): CompletionPlan {
   return current.startsWith("-") ? planFlag(before, current) : planArgument(before, current, flags);
 }
 
-type Situation = { readonly flags: GivenFlags; readonly before: readonly string[] };
+type CompletionContext = { readonly flags: GivenFlags; readonly before: readonly string[] };
 
 const isFlagName = (name: string): name is FlagName => (FLAG_NAMES as readonly string[]).includes(name);
 const takesValue = (name: string): boolean => isFlagName(name) && FLAGS[name].value !== undefined;
@@ -65,36 +65,36 @@ const findFlag = (word = ""): string => /^--([a-z-]+)$/.exec(word)?.[1] ?? findS
 const findShort = (word: string): FlagName | undefined =>
   FLAG_NAMES.find((name) => word === `-${FLAGS[name].short ?? ""}`);
 
-function planValue(name: string, current: string, { flags, before }: Situation): CompletionPlan {
+function planValue(name: string, current: string, { flags, before }: CompletionContext): CompletionPlan {
   const command = findCommand(before);
   if (name === "output" && command !== undefined) {
     return choose(COMMANDS[command].outputs ?? [], current);
   }
-  return isFlagName(name) ? ask(FLAGS[name].completes, current, flags) : { tag: "words", candidates: [] };
+  return isFlagName(name) ? planLookup(FLAGS[name].completes, current, flags) : { tag: "words", candidates: [] };
 }
 
-function ask(what: Completes | undefined, current: string, flags: GivenFlags): CompletionPlan {
-  if (what === undefined) {
+function planLookup(source: CompletionSource | undefined, current: string, flags: GivenFlags): CompletionPlan {
+  if (source === undefined) {
     return { tag: "words", candidates: [] };
   }
-  return what === "file" ? { tag: "files" } : { tag: "ask", what, prefix: current, flags };
+  return source === "file" ? { tag: "files" } : { tag: "ask", source, prefix: current, flags };
 }
 
 function planFlag(before: readonly string[], current: string): CompletionPlan {
   const command = findCommand(before) ?? "help";
   const flags = [...new Set(listFlags(command))].map((name) => ({
     word: `--${name}`,
-    says: describeFlag(command, name),
+    description: describeFlag(command, name),
   }));
   const canSkipWait = COMMANDS[command].waits?.isDefault === true && COMMANDS[command].flags.includes("wait");
-  const noWait = canSkipWait ? [{ word: "--no-wait", says: "return at once" }] : [];
+  const noWait = canSkipWait ? [{ word: "--no-wait", description: "return at once" }] : [];
   return { tag: "words", candidates: [...flags, ...noWait].filter(({ word }) => word.startsWith(current)) };
 }
 
 function planArgument(before: readonly string[], current: string, flags: GivenFlags): CompletionPlan {
   const command = findCommand(before);
   if (command === undefined || command === "help") {
-    const candidates = COMMAND_NAMES.map((name) => ({ word: name, says: COMMANDS[name].says }));
+    const candidates = COMMAND_NAMES.map((name) => ({ word: name, description: COMMANDS[name].summary }));
     return { tag: "words", candidates: candidates.filter(({ word }) => word.startsWith(current)) };
   }
   if (command === "completion") {
@@ -106,14 +106,14 @@ function planArgument(before: readonly string[], current: string, flags: GivenFl
   if (words !== undefined) {
     return choose(words, current);
   }
-  const plan = given.length < max ? ask(completes, current, flags) : { tag: "words" as const, candidates: [] };
-  return plan.tag === "ask" && plan.what === "fault" ? { ...plan, given } : plan;
+  const plan = given.length < max ? planLookup(completes, current, flags) : { tag: "words" as const, candidates: [] };
+  return plan.tag === "ask" && plan.source === "fault" ? { ...plan, given } : plan;
 }
 
 /** Returns the fixed choices for the argument at this position, if it has any. */
 function findWords(command: CommandName, givenCount: number): readonly string[] | undefined {
-  const { max, first, then } = COMMANDS[command].arguments;
-  return (givenCount === 0 ? first : undefined) ?? (givenCount === max - 1 ? then : undefined);
+  const { max, first, last } = COMMANDS[command].arguments;
+  return (givenCount === 0 ? first : undefined) ?? (givenCount === max - 1 ? last : undefined);
 }
 
 const choose = (words: readonly string[], current: string): CompletionPlan => ({
@@ -154,11 +154,11 @@ export function completeNames(names: readonly string[], prefix: string): readonl
 }
 
 /** The last line is a directive for the shell: `:4` offers only these candidates, `:0` offers file names. */
-export function writeCandidates(candidates: readonly Suggestion[] | "files"): readonly string[] {
+export function formatCandidates(candidates: readonly Suggestion[] | "files"): readonly string[] {
   if (candidates === "files") {
     return [":0"];
   }
-  return [...candidates.map(({ word, says }) => (says === undefined ? word : `${word}\t${says}`)), ":4"];
+  return [...candidates.map(({ word, description }) => (description === undefined ? word : `${word}\t${description}`)), ":4"];
 }
 
 /** The hidden subcommand that prints candidates. */
@@ -205,4 +205,4 @@ complete -c kubectl-twinrun -f -a '(__kubectl_twinrun_complete)'
 `,
 };
 
-export const writeScript = (shell: Shell): string => SCRIPTS[shell];
+export const formatCompletionScript = (shell: Shell): string => SCRIPTS[shell];

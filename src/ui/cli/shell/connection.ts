@@ -4,7 +4,7 @@ import { delimiter, join } from "node:path";
 import { type AccessSource, openKubeconfigs } from "../../../platform/kube/access.ts";
 import { Cluster } from "../../../platform/kube/cluster.ts";
 import { listContextNames, readKubeconfigs } from "../../../platform/kube/kubeconfig.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 
 export type ClusterChoice = { readonly kubeconfig?: string | undefined; readonly context?: string | undefined };
 
@@ -38,7 +38,7 @@ export async function openContexts(
   const configs = await readKubeconfigs(paths);
   const names = listContextNames(configs);
   if (context !== undefined && !names.includes(context)) {
-    throw usageWrong(`there is no context ${context}; available: ${names.join(", ")}`);
+    throw usageError(`there is no context ${context}; available: ${names.join(", ")}`);
   }
   const own = configs.map(({ currentContext }) => currentContext).find((name) => name !== undefined);
   return {

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { parseCommandLine } from "./command-line.ts";
-import { isToWait, readTimeLimitMs } from "./follow.ts";
+import { shouldWait, readWaitTimeoutMs } from "./follow.ts";
 
 /** Scripts rely on these defaults, so they must not change between releases. */
 test.each([
@@ -14,9 +14,9 @@ test.each([
   { line: "verify web", waits: true, minutes: 1_440 },
 ])("[wait-flags] $line", ({ line, waits, minutes }) => {
   const parse = (...flags: readonly string[]) => ({ invocation: parseCommandLine([...line.split(" "), ...flags]) });
-  expect(isToWait(parse())).toBe(waits);
-  expect(isToWait(parse("--wait"))).toBe(true);
-  expect(isToWait(parse("--no-wait"))).toBe(false);
-  expect(readTimeLimitMs(parse())).toBe(minutes * 60_000);
-  expect(readTimeLimitMs(parse("--timeout", "90s"))).toBe(90_000);
+  expect(shouldWait(parse())).toBe(waits);
+  expect(shouldWait(parse("--wait"))).toBe(true);
+  expect(shouldWait(parse("--no-wait"))).toBe(false);
+  expect(readWaitTimeoutMs(parse())).toBe(minutes * 60_000);
+  expect(readWaitTimeoutMs(parse("--timeout", "90s"))).toBe(90_000);
 });

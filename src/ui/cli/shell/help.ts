@@ -1,13 +1,13 @@
 /** Help texts, generated from the command table. */
 import { EXIT_STATUSES } from "./cli-failure.ts";
 import { COMMAND_NAMES, COMMANDS, COMMON_FLAGS, type CommandName, type FlagName, FLAGS } from "./command-table.ts";
-import { writeAge } from "../../../lib/age.ts";
+import { formatAge } from "../../../lib/age.ts";
 import { formatDefinitions, formatFlagTerm, wrapWords } from "../../../lib/usage-text.ts";
 
 const DURATION_FORM = "DURATION: 500ms, 30s, 1m30s, 2h or 7d, for example; a number without a unit is seconds";
 
 /** Formats the top-level help. */
-export function writeHelp(): readonly string[] {
+export function formatCliHelp(): readonly string[] {
   const examples = (["status", "doctor", "protect", "switchover", "support-bundle"] as const).flatMap((name) => {
     const [example] = COMMANDS[name].examples;
     return example === undefined ? [] : [example];
@@ -18,7 +18,7 @@ export function writeHelp(): readonly string[] {
     "usage: kubectl twinrun COMMAND [ARGUMENT...] [FLAG...]",
     "",
     "commands:",
-    ...formatDefinitions(COMMAND_NAMES.map((name) => [name, COMMANDS[name].says])),
+    ...formatDefinitions(COMMAND_NAMES.map((name) => [name, COMMANDS[name].summary])),
     "",
     "global flags:",
     ...formatDefinitions(COMMON_FLAGS.map((name) => [formatFlagTerm(name, FLAGS[name]), FLAGS[name].help])),
@@ -26,7 +26,7 @@ export function writeHelp(): readonly string[] {
     DURATION_FORM,
     "",
     "examples:",
-    ...writeExamples(examples),
+    ...formatExamples(examples),
     "",
     "exit status:",
     ...formatDefinitions([
@@ -38,15 +38,15 @@ export function writeHelp(): readonly string[] {
   ];
 }
 
-export function writeCommandHelp(name: CommandName): readonly string[] {
-  const { alias, says, takes, details, flags, examples } = COMMANDS[name];
+export function formatCommandHelp(name: CommandName): readonly string[] {
+  const { alias, summary: message, usage, details, flags, examples } = COMMANDS[name];
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : ["", title, ...lines];
   return [
-    ...wrapWords(`${says.charAt(0).toUpperCase()}${says.slice(1)}.`),
+    ...wrapWords(`${message.charAt(0).toUpperCase()}${message.slice(1)}.`),
     ...details.flatMap((paragraph) => ["", ...wrapWords(paragraph)]),
     "",
-    `usage: kubectl twinrun ${[name, takes, "[FLAG...]"].filter((part) => part !== "").join(" ")}`,
+    `usage: kubectl twinrun ${[name, usage, "[FLAG...]"].filter((part) => part !== "").join(" ")}`,
     ...(alias === undefined ? [] : [`alias: ${alias}`]),
     ...section(
       "flags:",
@@ -58,7 +58,7 @@ export function writeCommandHelp(name: CommandName): readonly string[] {
     ),
     "",
     DURATION_FORM,
-    ...section("examples:", writeExamples(examples)),
+    ...section("examples:", formatExamples(examples)),
   ];
 }
 
@@ -72,11 +72,11 @@ export function describeFlag(name: CommandName, flag: FlagName): string {
     return `wait until ${waits.until} (default${waits.isDefault ? "; --no-wait" : ""}: return at once)`;
   }
   if (flag === "timeout" && waits !== undefined) {
-    return `how long to wait${waits.isDefault ? "" : " with --wait"} (default ${writeAge(waits.timeoutMs)})`;
+    return `how long to wait${waits.isDefault ? "" : " with --wait"} (default ${formatAge(waits.timeoutMs)})`;
   }
   return FLAGS[flag].help;
 }
 
-function writeExamples(examples: readonly { readonly line: string; readonly says: string }[]): readonly string[] {
-  return examples.flatMap(({ line, says }) => [`  # ${says}`, `  kubectl twinrun ${line}`]);
+function formatExamples(examples: readonly { readonly line: string; readonly summary: string }[]): readonly string[] {
+  return examples.flatMap(({ line, summary: message }) => [`  # ${message}`, `  kubectl twinrun ${line}`]);
 }

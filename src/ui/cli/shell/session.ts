@@ -1,16 +1,16 @@
 /** Command session: the parsed command line, the cluster, the terminal, and helpers to read from the cluster. */
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { ask, findObject, kinds, listObjects } from "../../../platform/kube/cluster-reading.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { tryLookup, findObject, kinds, listObjects } from "../../../platform/kube/cluster-reader.ts";
 import { type CallOptions, type Cluster } from "../../../platform/kube/cluster.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
-import { askPair, readVm } from "../../../cluster/informers/guest-reading.ts";
+import { tryReadPair, readVm } from "../../../cluster/informers/guest-reading.ts";
 import { type Invocation } from "./command-line.ts";
 import { type Terminal } from "./terminal.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
 
-export { ask, askPair, findObject, kinds, listObjects, readVm };
+export { tryLookup, tryReadPair, findObject, kinds, listObjects, readVm };
 
 export type Session = {
   readonly invocation: Invocation;
@@ -36,7 +36,7 @@ export async function readScope(session: Session): Promise<string | undefined> {
     return readNamespace(session);
   }
   if (texts.has("namespace") || names.length > 0) {
-    throw usageWrong(
+    throw usageError(
       `--all-namespaces cannot be combined with ${names.length > 0 ? "names" : "--namespace"}: omit one of them`,
     );
   }
@@ -44,20 +44,20 @@ export async function readScope(session: Session): Promise<string | undefined> {
 }
 
 /** The ProtectedVMs that were named, in that order, or all in the namespace, sorted by namespace and name. */
-export async function readVms(session: Session, namespace: string | undefined): Promise<readonly ShownVm[]> {
+export async function readVms(session: Session, namespace: string | undefined): Promise<readonly ProtectedVmView[]> {
   const { names } = session.invocation;
   if (names.length > 0) {
     return Promise.all(names.map((name) => readVm(session, namespace ?? "default", name)));
   }
-  return sortObjects(await listObjects<ShownVm>(session, kinds.protectedVm, { namespace }));
+  return sortObjects(await listObjects<ProtectedVmView>(session, kinds.protectedVm, { namespace }));
 }
 
 /** For commands that show a status: without an operator it is Unknown, and a warning says why. */
-export async function readVerifiedVms(session: Session, namespace: string | undefined): Promise<readonly ShownVm[]> {
+export async function readVerifiedVms(session: Session, namespace: string | undefined): Promise<readonly ProtectedVmView[]> {
   const vms = await readVms(session, namespace);
   const outage = await readOperatorOutage(session, vms);
   if (outage !== undefined) {
-    session.terminal.say(`Warning: ${outage.message}`);
+    session.terminal.log(`Warning: ${outage.message}`);
   }
   return vms.map((vm) => maskVm(vm, outage));
 }

@@ -5,24 +5,24 @@
  * On a terminal progress is one line that is overwritten; elsewhere each change is a line of its own.
  */
 import { createInterface } from "node:readline/promises";
-import { type Paint } from "../../../lib/colors.ts";
+import { type Palette } from "../../../lib/colors.ts";
 import { oneLine } from "../../../lib/table.ts";
 
 export type Terminal = {
-  readonly paint: Paint;
+  readonly paint: Palette;
   /** Colours for text on standard error. */
-  readonly saysPaint: Paint;
-  readonly canAsk: boolean;
+  readonly stderrPaint: Palette;
+  readonly isInteractive: boolean;
   print(lines: readonly string[]): void;
   /** Writes the content unchanged, for a file that is piped on. */
   write(content: string | Buffer): Promise<void>;
-  say(line: string): void;
+  log(line: string): void;
   /** Shows a progress line. Repeating the same text has no effect. */
   showProgress(line: string): void;
   /** Enters raw mode and passes on every key, including ^C. Returns a function that restores line mode. */
-  takeKeys(take: (keys: Buffer) => void): () => void;
+  captureKeys(onKeys: (keys: Buffer) => void): () => void;
   /** Resolves with the trimmed response, or undefined at the end of input. */
-  ask(question: string, signal: AbortSignal): Promise<string | undefined>;
+  prompt(text: string, signal: AbortSignal): Promise<string | undefined>;
 };
 
 export type Streams = {
@@ -31,7 +31,7 @@ export type Streams = {
   readonly errors: NodeJS.WriteStream;
 };
 
-export function openTerminal({ input, output, errors }: Streams, paints: readonly [Paint, Paint]): Terminal {
+export function openTerminal({ input, output, errors }: Streams, paints: readonly [Palette, Palette]): Terminal {
   const overwrites = errors.isTTY;
   let progress = "";
   const clearProgress = (): void => {
@@ -42,8 +42,8 @@ export function openTerminal({ input, output, errors }: Streams, paints: readonl
   };
   return {
     paint: paints[0],
-    saysPaint: paints[1],
-    canAsk: input.isTTY,
+    stderrPaint: paints[1],
+    isInteractive: input.isTTY,
     print: (lines) => {
       clearProgress();
       output.write(lines.map((line) => `${line}\n`).join(""));
@@ -58,27 +58,27 @@ export function openTerminal({ input, output, errors }: Streams, paints: readonl
           }
         });
       }),
-    say: (line) => {
+    log: (line) => {
       clearProgress();
       errors.write(`${line}\n`);
     },
     showProgress: (line) => {
-      const shown = overwrites ? oneLine(line).slice(0, Math.max(20, errors.columns - 1)) : oneLine(line);
-      if (shown !== progress) {
-        errors.write(overwrites ? `\r\u001b[K${shown}` : `${shown}\n`);
-        progress = shown;
+      const text = overwrites ? oneLine(line).slice(0, Math.max(20, errors.columns - 1)) : oneLine(line);
+      if (text !== progress) {
+        errors.write(overwrites ? `\r\u001b[K${text}` : `${text}\n`);
+        progress = text;
       }
     },
-    takeKeys: (take) => {
+    captureKeys: (onKeys) => {
       clearProgress();
-      return takeKeysOf(input, take);
+      return captureRawInput(input, onKeys);
     },
-    ask: async (question, signal) => {
+    prompt: async (text, signal) => {
       clearProgress();
       const lines = createInterface({ input, output: errors, terminal: false });
       try {
-        errors.write(`${question} `);
-        const answer = await Promise.race([
+        errors.write(`${text} `);
+        const response = await Promise.race([
           lines.question("", { signal }),
           new Promise<undefined>((resolve) => {
             lines.once("close", () => {
@@ -86,7 +86,7 @@ export function openTerminal({ input, output, errors }: Streams, paints: readonl
             });
           }),
         ]);
-        return answer?.trim();
+        return response?.trim();
       } finally {
         lines.close();
       }
@@ -94,16 +94,16 @@ export function openTerminal({ input, output, errors }: Streams, paints: readonl
   };
 }
 
-function takeKeysOf(input: NodeJS.ReadStream, take: (keys: Buffer) => void): () => void {
+function captureRawInput(input: NodeJS.ReadStream, onKeys: (keys: Buffer) => void): () => void {
   const setRaw = (isRaw: boolean): void => {
     if (input.isTTY) {
       input.setRawMode(isRaw);
     }
   };
   setRaw(true);
-  input.on("data", take);
+  input.on("data", onKeys);
   return () => {
-    input.off("data", take);
+    input.off("data", onKeys);
     input.pause();
     setRaw(false);
   };

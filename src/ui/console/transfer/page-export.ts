@@ -1,28 +1,28 @@
 /** `kubectl twinrun export` for a page, which stores the blocks and builds the file from them. */
 import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
 import { copyDisks, endPause, findExport } from "../../../transfer/steps/disk-reading.ts";
-import { askPause, describeOvaMachine } from "../../../transfer/steps/export-plan.ts";
+import { buildPauseConfirmation, describeOvaMachine } from "../../../transfer/steps/export-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { type PageSession } from "./page-import.ts";
-import { assertRights } from "./transfer-rights.ts";
+import { assertTransferPermissions } from "./transfer-permissions.ts";
 
 /** Throws a CliFailure or the API server's error. */
 export async function exportToPage(session: PageSession, request: ExportRequest): Promise<ExportResult> {
   const { page } = session;
   const found = await findExport(session, request, request.isOva);
   const { side, machine, disks } = found;
-  const tellPause = (isPaused: boolean): void => {
-    page.tell({ tag: "paused", isPaused });
+  const reportPause = (isPaused: boolean): void => {
+    page.send({ tag: "paused", isPaused });
   };
   if (request.wasPaused) {
     await endPause(session, side);
-    tellPause(false);
+    reportPause(false);
   }
   for (const namespace of new Set(disks.map((disk) => disk.namespace))) {
-    await assertRights(session, "read", namespace);
+    await assertTransferPermissions(session, "read", namespace);
   }
   if (side.isRunning) {
-    await assertRights(session, "pause", side.vmi.namespace);
+    await assertTransferPermissions(session, "pause", side.vmi.namespace);
   }
   const image = await readTransferImage(session, session.ownImage);
   const sizes = new Map<string, number>();
@@ -30,8 +30,8 @@ export async function exportToPage(session: PageSession, request: ExportRequest)
     await copyDisks(session, {
       ...found,
       image,
-      onPause: tellPause,
-      keep: (disk, bytes, copy) => {
+      onPause: reportPause,
+      sink: (disk, bytes, copy) => {
         sizes.set(disk, bytes);
         return copy(page.openDisk(disk, bytes));
       },
@@ -40,6 +40,6 @@ export async function exportToPage(session: PageSession, request: ExportRequest)
   return {
     disks: disks.map(({ disk }) => ({ disk, bytes: sizes.get(disk) ?? 0 })),
     machine: describeOvaMachine(request.name, machine),
-    ...(side.isRunning ? { question: askPause(request.name, side) } : {}),
+    ...(side.isRunning ? { question: buildPauseConfirmation(request.name, side) } : {}),
   };
 }

@@ -6,17 +6,17 @@ import { present } from "../../../lib/assert.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
 import { assertAcceptable, assertVolumeAcceptable } from "../../../transfer/steps/import-checks.ts";
 import {
-  parseImportWish,
+  parseImportSpec,
   parseTemplate,
   planImport,
-  planLoneVolume,
+  planStandaloneVolume,
   type PlannedVolume,
 } from "../../../transfer/steps/import-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { type TransferSession } from "../../../transfer/steps/transfer-session.ts";
 import { assertFillable, assertNew, fillVolumes } from "../../../transfer/steps/volume-filling.ts";
 import { type PageSocket } from "./page-socket.ts";
-import { assertPodAllowed, assertRights } from "./transfer-rights.ts";
+import { assertPodAllowed, assertTransferPermissions } from "./transfer-permissions.ts";
 
 const FIELD_MANAGER = "twinrun-console";
 
@@ -26,7 +26,7 @@ export type PageSession = TransferSession & {
   readonly ownImage: string | undefined;
 };
 
-type Accepted = {
+type ValidatedPlan = {
   readonly name: string;
   readonly volumes: readonly PlannedVolume[];
   readonly vm: KubeObject | undefined;
@@ -38,7 +38,7 @@ type Accepted = {
 export async function importFromPage(session: PageSession, request: ImportRequest): Promise<ImportResult> {
   const { cluster, call, page } = session;
   const { step, namespace, disks } = request;
-  await assertRights(session, "fill", namespace);
+  await assertTransferPermissions(session, "fill", namespace);
   const plan = request.isVolumeOnly ? planVolumeOnly : planMachine;
   const { name, volumes, vm, node, notes } = await plan(session, request);
   await assertFillable(session, volumes);
@@ -64,15 +64,15 @@ export async function importFromPage(session: PageSession, request: ImportReques
   return { name, notes, objects: [...volumes.map(({ object }) => object), ...(vm === undefined ? [] : [vm])] };
 }
 
-async function planMachine(session: PageSession, request: ImportRequest): Promise<Accepted> {
+async function planMachine(session: PageSession, request: ImportRequest): Promise<ValidatedPlan> {
   const { namespace, template: file, mode, disks } = request;
   const given = file === undefined ? {} : parseTemplate(file.content, file.name);
   const template = mode === undefined ? given : mergeJson(given, { spec: { mode } });
-  const wish = parseImportWish(session.invocation, { namespace, template, machine: completeMachine(request) });
-  const plan = planImport(wish, disks);
-  await assertAcceptable(session, wish, plan);
+  const options = parseImportSpec(session.invocation, { namespace, template, machine: completeMachine(request) });
+  const plan = planImport(options, disks);
+  await assertAcceptable(session, options, plan);
   await assertNew(session, plan.vm);
-  return { ...plan, name: wish.name, node: wish.nodes[0] };
+  return { ...plan, name: options.name, node: options.nodes[0] };
 }
 
 function completeMachine({ machine }: ImportRequest): OvfMachine | undefined {
@@ -83,8 +83,8 @@ function completeMachine({ machine }: ImportRequest): OvfMachine | undefined {
   return { ...machine, name, cores, memoryBytes, diskController, configuration, disks: [] };
 }
 
-async function planVolumeOnly(session: PageSession, { namespace, disks, texts }: ImportRequest): Promise<Accepted> {
-  const volume = planLoneVolume(session.invocation, { namespace, disks });
+async function planVolumeOnly(session: PageSession, { namespace, disks, texts }: ImportRequest): Promise<ValidatedPlan> {
+  const volume = planStandaloneVolume(session.invocation, { namespace, disks });
   await assertVolumeAcceptable(session, volume, texts.nodes);
   return { name: volume.claim, volumes: [volume], vm: undefined, node: texts.nodes, notes: [] };
 }

@@ -1,13 +1,13 @@
 /** Server side of the protocol in transfer-protocol.ts. It presents the page to the transfer code as a block store. */
 import { type WebSocket } from "ws";
-import { BEAT_MS } from "../../api/console-protocol.ts";
-import { type BlockQuestion, CONTENT_PART_BYTES, type TransferMessage } from "../../api/transfer-protocol.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { CONSOLE_HEARTBEAT_MS } from "../../api/console-protocol.ts";
+import { type TransferBlockRequest, CONTENT_PART_BYTES, type TransferMessage } from "../../api/transfer-protocol.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { VOLUME_BLOCK_BYTES, VOLUME_HASH_BYTES } from "../../../transfer/core/volume-frames.ts";
 import type { BlockStore } from "../../../transfer/steps/block-copy.ts";
 
-type Waiting = {
+type PendingRequest = {
   /** The expected length of the response. */
   readonly bytes: number;
   readonly resolve: (content: Buffer) => void;
@@ -15,37 +15,37 @@ type Waiting = {
 };
 
 /** A browser answers pings even for a page that hangs, and a guest may be paused meanwhile. */
-const ANSWER_MS_MAX = 120_000;
-const REQUEST_MS_MAX = 30_000;
+const RESPONSE_TIMEOUT_MS = 120_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 
 export class PageSocket {
   readonly #socket: WebSocket;
-  readonly #ending = new AbortController();
+  readonly #abort = new AbortController();
   readonly #request = Promise.withResolvers<unknown>();
-  readonly #waiting: Waiting[] = [];
+  readonly #pending: PendingRequest[] = [];
   #hasRequest = false;
   /** The partially received response. */
-  #answer: { readonly content: Buffer; bytes: number } | undefined;
-  #silence: NodeJS.Timeout | undefined;
+  #response: { readonly content: Buffer; bytes: number } | undefined;
+  #idleTimer: NodeJS.Timeout | undefined;
 
   constructor(socket: WebSocket) {
     this.#socket = socket;
-    const beat = setInterval(() => {
-      this.tell({ tag: "beat" });
-    }, BEAT_MS);
-    this.#silence = setTimeout(() => {
+    const heartbeat = setInterval(() => {
+      this.send({ tag: "beat" });
+    }, CONSOLE_HEARTBEAT_MS);
+    this.#idleTimer = setTimeout(() => {
       socket.terminate();
-    }, REQUEST_MS_MAX);
+    }, REQUEST_TIMEOUT_MS);
     socket.on("message", (data: Buffer, isBinary) => {
       try {
-        this.#take(data, isBinary);
+        this.#onMessage(data, isBinary);
       } catch (error) {
         this.#end(error);
       }
     });
     socket.once("close", () => {
-      clearInterval(beat);
-      this.#end(usageWrong("the page disconnected"));
+      clearInterval(heartbeat);
+      this.#end(usageError("the page disconnected"));
     });
   }
 
@@ -56,10 +56,10 @@ export class PageSocket {
 
   /** Aborted when the page disconnects or violates the protocol. The reason is a CliFailure. */
   get signal(): AbortSignal {
-    return this.#ending.signal;
+    return this.#abort.signal;
   }
 
-  tell(message: TransferMessage): void {
+  send(message: TransferMessage): void {
     this.#socket.send(JSON.stringify(message));
   }
 
@@ -68,83 +68,83 @@ export class PageSocket {
     return {
       bytes: diskBytes,
       isEmpty: false,
-      hash: async (offset, wanted) => {
-        const count = Math.min(wanted, Math.ceil((diskBytes - offset) / VOLUME_BLOCK_BYTES));
-        const all = await this.#ask({ tag: "hash", disk, diskBytes, offset, count }, count * VOLUME_HASH_BYTES);
+      hash: async (offset, maxCount) => {
+        const count = Math.min(maxCount, Math.ceil((diskBytes - offset) / VOLUME_BLOCK_BYTES));
+        const all = await this.#sendRequest({ tag: "hash", disk, diskBytes, offset, count }, count * VOLUME_HASH_BYTES);
         return Array.from({ length: count }, (_, index) =>
           all.subarray(index * VOLUME_HASH_BYTES, (index + 1) * VOLUME_HASH_BYTES),
         );
       },
-      read: (offset, bytes) => this.#ask({ tag: "read", disk, diskBytes, offset, bytes }, bytes),
+      read: (offset, bytes) => this.#sendRequest({ tag: "read", disk, diskBytes, offset, bytes }, bytes),
       write: async (offset, content) => {
         for (let at = 0; at < content.length; at += CONTENT_PART_BYTES) {
           this.#socket.send(content.subarray(at, at + CONTENT_PART_BYTES));
         }
-        await this.#ask({ tag: "write", disk, diskBytes, offset }, 0);
+        await this.#sendRequest({ tag: "write", disk, diskBytes, offset }, 0);
       },
       // A page acknowledges a write only when the block is stored.
       flush: () => Promise.resolve(),
     };
   }
 
-  #ask(question: BlockQuestion, bytes: number): Promise<Buffer> {
+  #sendRequest(request: TransferBlockRequest, bytes: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       this.signal.throwIfAborted();
-      if (this.#waiting.push({ bytes, resolve, reject }) === 1) {
-        this.#listen();
+      if (this.#pending.push({ bytes, resolve, reject }) === 1) {
+        this.#resetIdleTimer();
       }
-      this.tell(question);
+      this.send(request);
     });
   }
 
-  #listen(): void {
-    clearTimeout(this.#silence);
-    if (this.#waiting.length > 0) {
-      this.#silence = setTimeout(() => {
+  #resetIdleTimer(): void {
+    clearTimeout(this.#idleTimer);
+    if (this.#pending.length > 0) {
+      this.#idleTimer = setTimeout(() => {
         this.#socket.terminate();
-      }, ANSWER_MS_MAX);
+      }, RESPONSE_TIMEOUT_MS);
     }
   }
 
-  #take(data: Buffer, isBinary: boolean): void {
+  #onMessage(data: Buffer, isBinary: boolean): void {
     if (isBinary) {
-      this.#takeContent(data);
+      this.#onContent(data);
       return;
     }
     const message = parseJson(data);
     if (!this.#hasRequest) {
       this.#hasRequest = true;
-      this.#listen();
+      this.#resetIdleTimer();
       this.#request.resolve(message);
     } else if (readText(message, "tag") !== "beat") {
-      this.#takeAnswer();
+      this.#onResponse();
     }
   }
 
-  #takeContent(part: Buffer): void {
-    const answer = (this.#answer ??= { content: Buffer.allocUnsafe(this.#waiting[0]?.bytes ?? 0), bytes: 0 });
-    if (part.length === 0 || answer.bytes + part.length > answer.content.length) {
-      throw usageWrong("the page sent unrequested content; reload it");
+  #onContent(part: Buffer): void {
+    const response = (this.#response ??= { content: Buffer.allocUnsafe(this.#pending[0]?.bytes ?? 0), bytes: 0 });
+    if (part.length === 0 || response.bytes + part.length > response.content.length) {
+      throw usageError("the page sent unrequested content; reload it");
     }
-    answer.bytes += part.copy(answer.content, answer.bytes);
-    this.#listen();
+    response.bytes += part.copy(response.content, response.bytes);
+    this.#resetIdleTimer();
   }
 
-  #takeAnswer(): void {
-    const { content, bytes } = this.#answer ?? { content: Buffer.alloc(0), bytes: 0 };
-    if (this.#waiting[0]?.bytes !== bytes) {
-      throw usageWrong("the page's response does not match the request; reload it");
+  #onResponse(): void {
+    const { content, bytes } = this.#response ?? { content: Buffer.alloc(0), bytes: 0 };
+    if (this.#pending[0]?.bytes !== bytes) {
+      throw usageError("the page's response does not match the request; reload it");
     }
-    this.#answer = undefined;
-    this.#waiting.shift()?.resolve(content);
-    this.#listen();
+    this.#response = undefined;
+    this.#pending.shift()?.resolve(content);
+    this.#resetIdleTimer();
   }
 
   #end(reason: unknown): void {
-    clearTimeout(this.#silence);
-    this.#ending.abort(reason);
+    clearTimeout(this.#idleTimer);
+    this.#abort.abort(reason);
     this.#request.reject(reason);
-    for (const { reject } of this.#waiting.splice(0)) {
+    for (const { reject } of this.#pending.splice(0)) {
       reject(reason);
     }
   }
@@ -154,6 +154,6 @@ function parseJson(data: Buffer): unknown {
   try {
     return JSON.parse(data.toString());
   } catch {
-    throw usageWrong("a message must be JSON");
+    throw usageError("a message must be JSON");
   }
 }

@@ -7,10 +7,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { WebSocket } from "ws";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { PlayedVolumes } from "../../../../test/fixtures/ui/fake-volumes.ts";
+import { FakeVolumes } from "../../../../test/fixtures/ui/fake-volumes.ts";
 import { KEY_PROTOCOL_PREFIX } from "../../api/console-protocol.ts";
 import {
-  type BlockQuestion,
+  type TransferBlockRequest,
   CONTENT_PART_BYTES,
   TRANSFER_PATH,
   TRANSFER_PROTOCOL,
@@ -28,27 +28,27 @@ const DISK = randomBytes(2 * VOLUME_BLOCK_BYTES + 2 ** 20);
 const USERS = ["one", "two", "three"];
 
 let directory: string;
-let cluster: PlayedVolumes;
+let cluster: FakeVolumes;
 let server: ConsoleServer;
 let key: string;
 
 beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-transfer-"));
-  cluster = await PlayedVolumes.open(directory);
+  cluster = await FakeVolumes.open(directory);
   const accesses = new Map(USERS.map((user) => [user, cluster.accessOf(user)]));
-  const visitors = new LocalAuthenticator({ accesses, current: "one", systemNamespace: "twinrun" });
+  const authenticator = new LocalAuthenticator({ accesses, current: "one", systemNamespace: "twinrun" });
   const transfers = { systemNamespace: "twinrun", ownImage: "twinrun:own" };
   server = await ConsoleServer.open({
     host: "127.0.0.1",
     port: 0,
-    visitors,
+    authenticator,
     transfers,
     files: new Map(),
     log: silentLog,
   });
-  const body = JSON.stringify({ ticket: visitors.makeTicket(false) });
-  const answer = await fetch(`${server.address}/api/sign-in`, { method: "POST", headers: { "x-twinrun": "1" }, body });
-  ({ key } = (await answer.json()) as { readonly key: string });
+  const body = JSON.stringify({ ticket: authenticator.createTicket(false) });
+  const response = await fetch(`${server.address}/api/sign-in`, { method: "POST", headers: { "x-twinrun": "1" }, body });
+  ({ key } = (await response.json()) as { readonly key: string });
 });
 
 afterEach(async () => {
@@ -82,37 +82,37 @@ const exporting = (changes: object = {}): object => ({
   ...changes,
 });
 
-function answerFrom(disk: Buffer, question: BlockQuestion, content: Buffer): Buffer {
+function respondFrom(disk: Buffer, blockRequest: TransferBlockRequest, content: Buffer): Buffer {
   const blockAt = (index: number): Buffer =>
-    disk.subarray(question.offset + index * VOLUME_BLOCK_BYTES).subarray(0, VOLUME_BLOCK_BYTES);
-  if (question.tag === "hash") {
+    disk.subarray(blockRequest.offset + index * VOLUME_BLOCK_BYTES).subarray(0, VOLUME_BLOCK_BYTES);
+  if (blockRequest.tag === "hash") {
     return Buffer.concat(
-      Array.from({ length: question.count }, (_, index) => createHash("sha256").update(blockAt(index)).digest()),
+      Array.from({ length: blockRequest.count }, (_, index) => createHash("sha256").update(blockAt(index)).digest()),
     );
   }
-  content.copy(disk, question.offset);
-  return question.tag === "read" ? blockAt(0) : Buffer.alloc(0);
+  content.copy(disk, blockRequest.offset);
+  return blockRequest.tag === "read" ? blockAt(0) : Buffer.alloc(0);
 }
 
-type Playing = {
+type FakePageOptions = {
   readonly disk?: Buffer;
-  readonly answer?: typeof answerFrom;
+  readonly respond?: typeof respondFrom;
   readonly key?: string;
   readonly origin?: string;
 };
-type Played = {
+type FakePage = {
   readonly socket: WebSocket;
-  readonly heard: readonly TransferMessage[];
+  readonly received: readonly TransferMessage[];
   readonly last: Promise<unknown>;
 };
 
-function play(
+function startFakePage(
   request: object,
-  { disk = DISK, answer = answerFrom, origin = server.address, ...given }: Playing = {},
-): Played {
+  { disk = DISK, respond = respondFrom, origin = server.address, ...given }: FakePageOptions = {},
+): FakePage {
   const protocols = [TRANSFER_PROTOCOL, KEY_PROTOCOL_PREFIX + (given.key ?? key)];
   const socket = new WebSocket(server.address.replace("http", "ws") + TRANSFER_PATH, protocols, { origin });
-  const heard: TransferMessage[] = [];
+  const received: TransferMessage[] = [];
   const parts: Buffer[] = [];
   socket.on("open", () => socket.send(JSON.stringify(request)));
   socket.on("message", (data: Buffer, isBinary) => {
@@ -121,23 +121,23 @@ function play(
       return;
     }
     const message = JSON.parse(data.toString()) as TransferMessage;
-    heard.push(message);
+    received.push(message);
     if ("disk" in message) {
-      const content = answer(disk, message, Buffer.concat(parts.splice(0)));
+      const content = respond(disk, message, Buffer.concat(parts.splice(0)));
       for (let at = 0; at < content.length; at += CONTENT_PART_BYTES) {
         socket.send(content.subarray(at, at + CONTENT_PART_BYTES));
       }
       socket.send(JSON.stringify({ tag: "answer" }));
     }
   });
-  return { socket, heard, last: once(socket, "close").then(() => heard.at(-1), String) };
+  return { socket, received, last: once(socket, "close").then(() => received.at(-1), String) };
 }
 
 const listMade = (): readonly string[] =>
   ["persistentvolumeclaims", "pods", "protectedvms"].flatMap((plural) => cluster.listNames(plural));
 
-async function waitUntil(holds: () => boolean): Promise<void> {
-  while (!holds()) {
+async function waitUntil(condition: () => boolean): Promise<void> {
+  while (!condition()) {
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }
@@ -145,15 +145,15 @@ async function waitUntil(holds: () => boolean): Promise<void> {
 describe("import", () => {
   test("a check creates nothing, a copy fills the volume, and only the last step creates the VM, all as the user", async () => {
     const objects = [{ kind: "PersistentVolumeClaim" }, { kind: "ProtectedVM", spec: { mode: "HighAvailability" } }];
-    expect(await play(importing("check", { mode: "HighAvailability" })).last).toMatchObject({
+    expect(await startFakePage(importing("check", { mode: "HighAvailability" })).last).toMatchObject({
       tag: "done",
       result: { name: "web", objects },
     });
     expect(listMade()).toEqual([]);
-    expect(await play(importing("copy")).last).toMatchObject({ tag: "done" });
+    expect(await startFakePage(importing("copy")).last).toMatchObject({ tag: "done" });
     expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
     expect(listMade()).toEqual(["web-disk"]);
-    expect(await play(importing("protect")).last).toMatchObject({ tag: "done" });
+    expect(await startFakePage(importing("protect")).last).toMatchObject({ tag: "done" });
     expect({ made: listMade(), writes: cluster.countFrames("write") }).toEqual({
       made: ["web-disk", "web"],
       writes: 3,
@@ -163,21 +163,21 @@ describe("import", () => {
 
   test("a page that disconnects leaves no pod and no completion marker, and the next one sends only the rest", async () => {
     const held = cluster.holdAt((type) => type === "write" && cluster.countFrames("write") === 2);
-    const { socket } = play(importing("copy"));
+    const { socket } = startFakePage(importing("copy"));
     const release = await held;
     socket.terminate();
     await waitUntil(() => cluster.listNames("pods").length === 0);
     release();
     const claim = cluster.objects.get("persistentvolumeclaims/shop/web-disk");
     expect(readPath(claim, "metadata", "annotations")).toEqual({ "twinrun.dev/import-of": "0123456789abcdef" });
-    const again = play(importing("copy"));
+    const again = startFakePage(importing("copy"));
     await again.last;
-    expect(again.heard.filter(({ tag }) => tag === "read").length).toBeLessThanOrEqual(1);
+    expect(again.received.filter(({ tag }) => tag === "read").length).toBeLessThanOrEqual(1);
     expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
   });
 
   test("an ISO becomes a volume with the given name, and no VM", async () => {
-    expect(await play(importing("protect", { isVolumeOnly: true, texts: { name: "setup" } })).last).toMatchObject({
+    expect(await startFakePage(importing("protect", { isVolumeOnly: true, texts: { name: "setup" } })).last).toMatchObject({
       tag: "done",
     });
     expect(listMade()).toEqual(["setup"]);
@@ -218,11 +218,11 @@ describe("import", () => {
       denied: "get pods/exec",
       says: ["pods/exec", "shop"],
     },
-  ])("$what is refused before anything is created or read", async ({ request, denied = "", says }) => {
+  ])("$what is refused before anything is created or read", async ({ request, denied = "", says: message }) => {
     cluster.denied.add(denied);
-    const { last, heard } = play(request);
-    expect(await last).toMatchObject({ tag: "failed", isPassing: false, says: textWith(says) });
-    expect({ made: listMade(), heard: heard.filter(({ tag }) => tag !== "beat").length }).toEqual({
+    const { last, received } = startFakePage(request);
+    expect(await last).toMatchObject({ tag: "failed", isPassing: false, says: textWith(message) });
+    expect({ made: listMade(), heard: received.filter(({ tag }) => tag !== "beat").length }).toEqual({
       made: [],
       heard: 1,
     });
@@ -231,9 +231,9 @@ describe("import", () => {
   test.each([
     { what: "short", change: (right: Buffer) => right.subarray(32), says: [] },
     { what: "long", change: (right: Buffer) => Buffer.concat([right, right]), says: [] },
-  ])("a response that is too $what ends the import", async ({ change, says }) => {
-    const { last } = play(importing("copy"), { answer: (...asked) => change(answerFrom(...asked)) });
-    expect(await last).toMatchObject({ tag: "failed", says: textWith(says) });
+  ])("a response that is too $what ends the import", async ({ change, says: message }) => {
+    const { last } = startFakePage(importing("copy"), { respond: (...requested) => change(respondFrom(...requested)) });
+    expect(await last).toMatchObject({ tag: "failed", says: textWith(message) });
     expect(cluster.countFrames("write")).toBe(0);
   });
 });
@@ -248,10 +248,10 @@ describe("export", () => {
     const last = Buffer.from(DISK).fill(7, 100, 200);
     cluster.onPause = () => writeFileSync(cluster.pathOf("db-disk"), last);
     const disk = Buffer.alloc(DISK.length);
-    const played = play(exporting(), { disk });
-    expect(await played.last).toMatchObject({ tag: "done", result: { disks: [{ disk: "disk", bytes: DISK.length }] } });
+    const fakePage = startFakePage(exporting(), { disk });
+    expect(await fakePage.last).toMatchObject({ tag: "done", result: { disks: [{ disk: "disk", bytes: DISK.length }] } });
     expect(disk.equals(last)).toBe(true);
-    expect(played.heard.filter(({ tag }) => tag === "paused")).toMatchObject([{ isPaused: true }, { isPaused: false }]);
+    expect(fakePage.received.filter(({ tag }) => tag === "paused")).toMatchObject([{ isPaused: true }, { isPaused: false }]);
     expect({ isPaused: cluster.isPaused, pods: cluster.listNames("pods") }).toEqual({ isPaused: false, pods: [] });
   });
 
@@ -263,15 +263,15 @@ describe("export", () => {
       denied: "update virtualmachineinstances/unpause",
       says: [],
     },
-  ])("a running guest is not read $what", async ({ request, denied = "", says }) => {
+  ])("a running guest is not read $what", async ({ request, denied = "", says: message }) => {
     cluster.denied.add(denied);
-    expect(await play(request).last).toMatchObject({ tag: "failed", says: textWith(says) });
+    expect(await startFakePage(request).last).toMatchObject({ tag: "failed", says: textWith(message) });
     expect(cluster.frames).toEqual([]);
   });
 
   test("a guest resumes when the page disconnects during the pause", async () => {
     const held = cluster.holdAt(() => cluster.isPaused);
-    const { socket } = play(exporting(), { disk: Buffer.from(DISK) });
+    const { socket } = startFakePage(exporting(), { disk: Buffer.from(DISK) });
     await held;
     socket.terminate();
     await waitUntil(() => cluster.listNames("pods").length === 0);
@@ -280,7 +280,7 @@ describe("export", () => {
 
   test("a server that stops during the pause resumes the guest first", async () => {
     const held = cluster.holdAt(() => cluster.isPaused);
-    play(exporting(), { disk: Buffer.from(DISK) });
+    startFakePage(exporting(), { disk: Buffer.from(DISK) });
     await held;
     await server.close();
     expect({ isPaused: cluster.isPaused, pods: cluster.listNames("pods") }).toEqual({ isPaused: false, pods: [] });
@@ -290,21 +290,21 @@ describe("export", () => {
     "a page that reports an earlier pause gets the guest resumed, whether or not it is still paused: %s",
     async (isPaused) => {
       cluster.isPaused = isPaused;
-      expect(await play(exporting({ step: "check", wasPaused: true })).last).toMatchObject({ tag: "done" });
+      expect(await startFakePage(exporting({ step: "check", wasPaused: true })).last).toMatchObject({ tag: "done" });
       expect(cluster.isPaused).toBe(false);
     },
   );
 });
 
 test("a request without the key or from another origin is refused", async () => {
-  expect(await play(importing("copy"), { key: "guessed" }).last).toMatchObject({ tag: "failed", code: "Unauthorized" });
-  expect(await play(importing("copy"), { origin: "http://127.0.0.1:1" }).last).toMatch(/403/);
+  expect(await startFakePage(importing("copy"), { key: "guessed" }).last).toMatchObject({ tag: "failed", code: "Unauthorized" });
+  expect(await startFakePage(importing("copy"), { origin: "http://127.0.0.1:1" }).last).toMatch(/403/);
   expect([...cluster.users]).toEqual([]);
 });
 
 test("concurrent copies are limited to two per user and four per server; the next one waits for a free slot", async () => {
   void cluster.holdAt(() => true);
-  const begin = (user: string, name: string): Played => play(importing("copy", { cluster: user }, { name }));
+  const begin = (user: string, name: string): FakePage => startFakePage(importing("copy", { cluster: user }, { name }));
   const waitForPods = (count: number): Promise<void> => waitUntil(() => cluster.listNames("pods").length === count);
   const first = begin("one", "a");
   begin("one", "b");
@@ -319,7 +319,7 @@ test("concurrent copies are limited to two per user and four per server; the nex
   });
   first.socket.terminate();
   while (!cluster.listNames("persistentvolumeclaims").includes("f-disk")) {
-    const { last, heard } = begin("three", "f");
-    await Promise.race([last, waitUntil(() => heard.length > 0)]);
+    const { last, received } = begin("three", "f");
+    await Promise.race([last, waitUntil(() => received.length > 0)]);
   }
 });

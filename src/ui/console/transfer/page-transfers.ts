@@ -26,7 +26,7 @@ export type TransferSettings = {
 
 /** A copy holds three blocks on each of its two connections, and the server has 512 MiB. One user cannot take all slots. */
 const COPIES_MAX = 4;
-const COPIES_OF_A_USER_MAX = 2;
+const COPIES_PER_USER_MAX = 2;
 const CALL_TIMEOUT_MS = 30_000;
 const BUSY = "Busy";
 
@@ -48,10 +48,10 @@ export class PageTransfers {
     const running = this.#run(page, findAccess)
       .then(
         (result): TransferMessage => ({ tag: "done", result }),
-        (error: unknown) => this.#explain(page.signal.aborted ? page.signal.reason : error),
+        (error: unknown) => this.#toFailureMessage(page.signal.aborted ? page.signal.reason : error),
       )
       .then((last) => {
-        page.tell(last);
+        page.send(last);
         socket.close();
         this.#running.delete(running);
       });
@@ -64,34 +64,34 @@ export class PageTransfers {
   }
 
   async #run(page: PageSocket, findAccess: (cluster: string) => AccessSource): Promise<ImportResult | ExportResult> {
-    const asked = await page.request;
-    const access = findAccess(readText(asked, "cluster") ?? "");
-    const request = parseInput(transferRequest, asked, "the form");
+    const body = await page.request;
+    const access = findAccess(readText(body, "cluster") ?? "");
+    const request = parseInput(transferRequest, body, "the form");
     const cluster = new Cluster(access);
     const session = openPageSession(page, cluster, request, this.#settings);
-    let leave = (): void => undefined;
+    let releaseSlot = (): void => undefined;
     try {
       if (request.step !== "check") {
-        leave = this.#takePlace(`${request.cluster} ${await readUser(session)}`);
+        releaseSlot = this.#acquireSlot(`${request.cluster} ${await readUser(session)}`);
       }
       // Loaded lazily to save memory: most servers never run a transfer.
       return request.tag === "import"
         ? await (await import("./page-import.ts")).importFromPage(session, request)
         : await (await import("./page-export.ts")).exportToPage(session, request);
     } finally {
-      leave();
+      releaseSlot();
       cluster.close();
     }
   }
 
   /** Returns a function that releases the slot. */
-  #takePlace(user: string): () => void {
-    const isOwnFault = this.#copying.filter((each) => each === user).length >= COPIES_OF_A_USER_MAX;
-    if (isOwnFault || this.#copying.length >= COPIES_MAX) {
-      const says = isOwnFault
-        ? `you have ${COPIES_OF_A_USER_MAX} imports or exports in progress`
+  #acquireSlot(user: string): () => void {
+    const isAtUserLimit = this.#copying.filter((each) => each === user).length >= COPIES_PER_USER_MAX;
+    if (isAtUserLimit || this.#copying.length >= COPIES_MAX) {
+      const message = isAtUserLimit
+        ? `you have ${COPIES_PER_USER_MAX} imports or exports in progress`
         : `the console is running ${COPIES_MAX} imports and exports`;
-      throw new Failure({ code: BUSY }, `${says}, which is the limit; this one starts when another finishes`);
+      throw new Failure({ code: BUSY }, `${message}, which is the limit; this one starts when another finishes`);
     }
     this.#copying.push(user);
     return () => {
@@ -99,17 +99,17 @@ export class PageTransfers {
     };
   }
 
-  #explain(error: unknown): TransferMessage {
+  #toFailureMessage(error: unknown): TransferMessage {
     if (!(error instanceof Failure)) {
       this.#log.error({ error }, "an import or export failed");
       return { tag: "failed", code: "Failed", says: "internal error; see the console server's log", isPassing: false };
     }
     const { code } = (error as Failure<{ readonly code: string }>).detail;
-    const says = error instanceof KubeFailure && "says" in error.detail ? error.detail.says : error.message;
+    const message = error instanceof KubeFailure && "says" in error.detail ? error.detail.says : error.message;
     return {
       tag: "failed",
       code,
-      says,
+      says: message,
       isPassing: code === BUSY || hasKubeCode(error, "Unreachable", "TimedOut", "TooManyRequests"),
     };
   }
@@ -131,11 +131,11 @@ function openPageSession(
     call: { signal, timeoutMs: CALL_TIMEOUT_MS },
     invocation: listFlagsOf(request),
     terminal: {
-      say: (line) => {
-        page.tell({ tag: "said", line });
+      log: (line) => {
+        page.send({ tag: "said", line });
       },
       showProgress: (line, share) => {
-        page.tell({ tag: "progress", line, share });
+        page.send({ tag: "progress", line, share });
       },
     },
   };

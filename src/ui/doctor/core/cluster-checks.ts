@@ -1,14 +1,14 @@
 /** Doctor's cluster-wide checks: Kubernetes, KubeVirt and Twinrun's components. */
 import { GROUP } from "../../../api/custom-resource.ts";
 import { customResources } from "../../../api/custom-resources.ts";
-import { writeAge } from "../../../lib/age.ts";
+import { formatAge } from "../../../lib/age.ts";
 import { VERSION_LABEL } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type CertificateFact, type ClusterFacts } from "./facts.ts";
 import { componentOf, listFlagValues } from "../../../cluster/core/objects/workloads.ts";
-import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { checkKubeVirt } from "./kubevirt-checks.ts";
-import { checkNodes, isNotInstalled, listFitNodes } from "./node-checks.ts";
+import { checkNodes, isNotInstalled, listEligibleNodes } from "./node-checks.ts";
 import { isOlder } from "./versions.ts";
 import { checkWatchdog } from "./watchdog-checks.ts";
 
@@ -22,7 +22,7 @@ export function checkCluster(facts: ClusterFacts): FindingGroup {
     ...checkKubeVirt(facts),
     ...checkWorkloads(facts),
     ...checkWatchdog(facts),
-    checkFitNodes(facts),
+    checkEligibleNodes(facts),
     ...checkCertificates(facts),
     checkMacPool(facts),
     note(
@@ -45,7 +45,7 @@ function checkPrerequisites(facts: ClusterFacts): readonly Finding[] {
 
 function checkKubernetes({ kubernetesVersion }: ClusterFacts): Finding {
   if (kubernetesVersion.tag !== "known") {
-    return cannotTell("Kubernetes", kubernetesVersion, "the version of the API server");
+    return unknownFinding("Kubernetes", kubernetesVersion, "the version of the API server");
   }
   return isOlder(kubernetesVersion.value, 1, 32)
     ? failure(
@@ -58,7 +58,7 @@ function checkKubernetes({ kubernetesVersion }: ClusterFacts): Finding {
 
 function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
   if (resources.tag !== "known") {
-    return cannotTell("CustomResources", resources, "the list of CustomResourceDefinitions");
+    return unknownFinding("CustomResources", resources, "the list of CustomResourceDefinitions");
   }
   const missing = customResources
     .map(({ plural }) => `${plural}.${GROUP}`)
@@ -73,15 +73,15 @@ function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
       );
 }
 
-const PARTS = [
-  { component: "operator", replicasWanted: 2, without: "no new VMs can be protected; protected VMs stay protected" },
-  { component: "quorum", replicasWanted: 2, without: "no failover is possible" },
+const COMPONENTS = [
+  { component: "operator", minReplicas: 2, impact: "no new VMs can be protected; protected VMs stay protected" },
+  { component: "quorum", minReplicas: 2, impact: "no failover is possible" },
 ] as const;
 
 function checkWorkloads(facts: ClusterFacts): readonly Finding[] {
   const { workloads, systemNamespace } = facts;
   if (workloads.tag !== "known") {
-    return [cannotTell("Installation", workloads, `the workloads in namespace ${systemNamespace}`)];
+    return [unknownFinding("Installation", workloads, `the workloads in namespace ${systemNamespace}`)];
   }
   const ours = workloads.value.filter((each) => componentOf(each) !== undefined);
   if (ours.length === 0) {
@@ -89,15 +89,15 @@ function checkWorkloads(facts: ClusterFacts): readonly Finding[] {
     return [failure("Installation", `no component of Twinrun is in namespace ${systemNamespace}`, remedy)];
   }
   return [
-    ...PARTS.map((part) => checkPart(part, ours, systemNamespace)),
+    ...COMPONENTS.map((part) => checkComponent(part, ours, systemNamespace)),
     checkAgents(ours, systemNamespace),
     checkStore(ours),
     checkVersions(facts, ours),
   ];
 }
 
-function checkPart(
-  { component, replicasWanted, without }: (typeof PARTS)[number],
+function checkComponent(
+  { component, minReplicas, impact }: (typeof COMPONENTS)[number],
   workloads: readonly Workload[],
   namespace: string,
 ): Finding {
@@ -110,33 +110,33 @@ function checkPart(
   const ready = found.reduce((sum, { status }) => sum + (status?.readyReplicas ?? 0), 0);
   const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=${component}`;
   if (ready === 0) {
-    return failure(check, `no ${component} is ready: ${without}`, remedy);
+    return failure(check, `no ${component} is ready: ${impact}`, remedy);
   }
-  return ready < replicasWanted
+  return ready < minReplicas
     ? warning(
         check,
-        `one replica is ready: while it is rescheduled, ${without}`,
-        `set ${component}.replicas to ${replicasWanted} or more, and see: ${remedy}`,
+        `one replica is ready: while it is rescheduled, ${impact}`,
+        `set ${component}.replicas to ${minReplicas} or more, and see: ${remedy}`,
       )
     : ok(check, `${ready} replicas ready`);
 }
 
 function checkAgents(workloads: readonly Workload[], namespace: string): Finding {
   const found = workloads.filter((each) => componentOf(each) === "agent");
-  const wanted = found.reduce((sum, { status }) => sum + (status?.desiredNumberScheduled ?? 0), 0);
+  const desired = found.reduce((sum, { status }) => sum + (status?.desiredNumberScheduled ?? 0), 0);
   const ready = found.reduce((sum, { status }) => sum + (status?.numberReady ?? 0), 0);
   const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=agent -o wide`;
   if (ready === 0) {
     return failure("Agents", "no agent is ready on any node: nothing is protected", remedy);
   }
-  return ready < wanted
-    ? warning("Agents", `${ready} of ${wanted} nodes have an agent that is ready`, remedy)
+  return ready < desired
+    ? warning("Agents", `${ready} of ${desired} nodes have an agent that is ready`, remedy)
     : ok("Agents", `on ${ready} nodes`);
 }
 
 function checkStore(workloads: readonly Workload[]): Finding {
   const [store] = listFlagValues(workloads, "quorum", "store");
-  const [kind, ...places] = store?.split(":") ?? [];
+  const [kind, ...urlParts] = store?.split(":") ?? [];
   switch (kind) {
     case "lease":
       return warning(
@@ -145,7 +145,7 @@ function checkStore(workloads: readonly Workload[]): Finding {
         "set quorum.store to etcd in the chart's values, with members on three nodes or at a witness site",
       );
     case "etcd":
-      return checkEtcd(workloads, places.join(":").split(","));
+      return checkEtcd(workloads, urlParts.join(":").split(","));
     case undefined:
       return {
         level: "unknown",
@@ -166,22 +166,22 @@ const OWN_MEMBER = /TWINRUN_ETCD_[0-9]+_SERVICE_HOST/;
  */
 function checkEtcd(workloads: readonly Workload[], urls: readonly string[]): Finding {
   const members = workloads.filter((each) => componentOf(each) === "etcd" && each.kind === "StatefulSet");
-  const asked = urls.filter((url) => OWN_MEMBER.test(url)).length;
+  const configured = urls.filter((url) => OWN_MEMBER.test(url)).length;
   const installed = members.reduce((sum, { spec }) => sum + Math.max(1, spec?.replicas ?? 1), 0);
-  const wanted = Math.max(asked, installed);
-  if (wanted === 0) {
+  const desired = Math.max(configured, installed);
+  if (desired === 0) {
     return ok("QuorumStore", "an etcd of your own: a failover needs no API server");
   }
   const ready = members.reduce((sum, { status }) => sum + (status?.readyReplicas ?? 0), 0);
-  const says = `etcd, ${ready} of ${wanted} members ready`;
+  const message = `etcd, ${ready} of ${desired} members ready`;
   const namespace = workloads.find(({ metadata }) => metadata.namespace !== undefined)?.metadata.namespace ?? "";
   const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=etcd -o wide`;
-  if (ready * 2 <= wanted) {
-    return failure("QuorumStore", `${says}: no majority, so no failover is possible`, remedy);
+  if (ready * 2 <= desired) {
+    return failure("QuorumStore", `${message}: no majority, so no failover is possible`, remedy);
   }
-  return ready < wanted
-    ? warning("QuorumStore", `${says}: the loss of another may block failovers`, remedy)
-    : ok("QuorumStore", `${says}: a failover needs no API server`);
+  return ready < desired
+    ? warning("QuorumStore", `${message}: the loss of another may block failovers`, remedy)
+    : ok("QuorumStore", `${message}: a failover needs no API server`);
 }
 
 function checkVersions({ ownVersion }: ClusterFacts, workloads: readonly Workload[]): Finding {
@@ -202,53 +202,53 @@ function checkVersions({ ownVersion }: ClusterFacts, workloads: readonly Workloa
     : note("Versions", `this program is ${ownVersion}, the cluster components are ${version}`);
 }
 
-function checkFitNodes(facts: ClusterFacts): Finding {
+function checkEligibleNodes(facts: ClusterFacts): Finding {
   if (facts.nodes.tag !== "known") {
-    return cannotTell("FitNodes", facts.nodes, "the list of nodes");
+    return unknownFinding("FitNodes", facts.nodes, "the list of nodes");
   }
-  const fit = listFitNodes(facts);
-  if (fit.length < 2) {
+  const eligible = listEligibleNodes(facts);
+  if (eligible.length < 2) {
     return failure(
       "FitNodes",
-      `${fit.length} of ${facts.nodes.value.length} nodes can host a replica`,
-      checkNodes(facts).length > fit.length
+      `${eligible.length} of ${facts.nodes.value.length} nodes can host a replica`,
+      checkNodes(facts).length > eligible.length
         ? "see the findings of each node below"
         : "run KubeVirt on at least two nodes: kubectl get nodes -L kubevirt.io/schedulable",
     );
   }
-  return fit.length === 2
+  return eligible.length === 2
     ? note("FitNodes", "two nodes can host a replica; if one is lost, there is no spare node to restore protection")
-    : ok("FitNodes", `${fit.length} nodes can host a replica`);
+    : ok("FitNodes", `${eligible.length} nodes can host a replica`);
 }
 
 /** Twinrun renews at two thirds of a certificate's life; one that is well past that was not renewed. */
-const LATE_FRACTION = 0.8;
+const OVERDUE_FRACTION = 0.8;
 
 function checkCertificates({ certificates, nowMs }: ClusterFacts): readonly Finding[] {
   if (certificates.tag !== "known") {
-    return [cannotTell("Certificates", certificates, "the Secrets with Twinrun's certificates")];
+    return [unknownFinding("Certificates", certificates, "the Secrets with Twinrun's certificates")];
   }
   return certificates.value.map((certificate) => checkCertificate(certificate, nowMs));
 }
 
 function checkCertificate({ name, validFromMs, validUntilMs }: CertificateFact, nowMs: number): Finding {
-  const left = writeAge(Math.max(0, validUntilMs - nowMs));
+  const left = formatAge(Math.max(0, validUntilMs - nowMs));
   const remedy = "check the operator's log for certificate errors; with cert-manager, check the Certificate's status";
   if (nowMs >= validUntilMs) {
     return failure(
       "Certificates",
-      `${name} expired ${writeAge(nowMs - validUntilMs)} ago: engines and quorum refuse each other`,
+      `${name} expired ${formatAge(nowMs - validUntilMs)} ago: engines and quorum refuse each other`,
       remedy,
     );
   }
-  return nowMs > validFromMs + (validUntilMs - validFromMs) * LATE_FRACTION
+  return nowMs > validFromMs + (validUntilMs - validFromMs) * OVERDUE_FRACTION
     ? warning("Certificates", `${name} expires in ${left} and was not renewed`, remedy)
     : ok("Certificates", `${name} is valid for ${left}`);
 }
 
 function checkMacPool({ hasMacPool }: ClusterFacts): Finding {
   if (hasMacPool.tag !== "known") {
-    return cannotTell("MacPool", hasMacPool, "the list of admission webhooks");
+    return unknownFinding("MacPool", hasMacPool, "the list of admission webhooks");
   }
   if (!hasMacPool.value) {
     return ok("MacPool", "no kubemacpool in this cluster");

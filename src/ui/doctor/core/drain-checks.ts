@@ -1,4 +1,4 @@
-/** Warns of a drain that would wait forever after the VirtualMachine's protection ends (cluster/core/sides/given-back.ts). */
+/** Warns of a drain that would wait forever after the VirtualMachine's protection ends (cluster/core/sides/released-vmi.ts). */
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";

@@ -7,12 +7,12 @@ import { type Finding, warning } from "./findings.ts";
 /** With `useEmulation` KubeVirt emulates only on nodes without KVM, so the warning names that condition. */
 export function checkEmulation({ kubevirts }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
   const [kubevirt] = valueOr(kubevirts, []);
-  const { processors } = readHardware({ template: findGuestTemplate(guest) });
-  return kubevirt?.spec?.configuration?.developerConfiguration?.useEmulation === true && processors > 1
+  const { cpus } = readHardware({ template: findGuestTemplate(guest) });
+  return kubevirt?.spec?.configuration?.developerConfiguration?.useEmulation === true && cpus > 1
     ? [
         warning(
           "Emulation",
-          `KubeVirt emulates on nodes without KVM, and there QEMU can abort while a VM with ${processors} CPUs boots`,
+          `KubeVirt emulates on nodes without KVM, and there QEMU can abort while a VM with ${cpus} CPUs boots`,
           "give the VM one CPU; ignore this if its nodes have KVM",
         ),
       ]

@@ -7,13 +7,13 @@ import {
   type KubeVirt,
   type Node,
   type ServiceAccount,
-  type ShownPolicy,
-  type ShownVirtualMachine,
-  type ShownVmi,
+  type DrPolicyView,
+  type VirtualMachineView,
+  type VmiView,
 } from "../../../cluster/core/objects/object-views.ts";
 import { type Volume } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type ShownPod, type Workload } from "../../../cluster/core/objects/pod-views.ts";
-import { type ShownPair, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type PodView, type Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { type GuestPairView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 
 export type CertificateFact = {
   /** The Secret it is in, and the entry: `twinrun-ca/ca.crt`. */
@@ -34,10 +34,10 @@ export type ClusterFacts = {
   /** Deployments, StatefulSets and DaemonSets of the system namespace. */
   readonly workloads: Known<readonly Workload[]>;
   /** Pods of the system namespace. */
-  readonly pods: Known<readonly ShownPod[]>;
+  readonly pods: Known<readonly PodView[]>;
   readonly nodes: Known<readonly Node[]>;
   readonly storageClasses: Known<readonly ObjectHead[]>;
-  readonly drPolicies: Known<readonly ShownPolicy[]>;
+  readonly drPolicies: Known<readonly DrPolicyView[]>;
   readonly certificates: Known<readonly CertificateFact[]>;
   /** True if kubemacpool manages MAC addresses. */
   readonly hasMacPool: Known<boolean>;
@@ -56,7 +56,7 @@ export type MonitoringFacts = {
     readonly object: Known<ObjectHead>;
   }[];
   /** The pods of the probers in the guest's namespace. */
-  readonly probers: Known<readonly ShownPod[]>;
+  readonly probers: Known<readonly PodView[]>;
 };
 
 export type VmNamespaceFacts = {
@@ -67,15 +67,15 @@ export type VmNamespaceFacts = {
 };
 
 export type GuestFacts = {
-  readonly vm: ShownVm;
+  readonly vm: ProtectedVmView;
   readonly namespace?: VmNamespaceFacts;
   /** absent: the guest comes from a template, or there is no such VirtualMachine. */
-  readonly virtualMachine: Known<ShownVirtualMachine>;
+  readonly virtualMachine: Known<VirtualMachineView>;
   /** The VirtualMachineInstance of a VM that is not protected yet, or those of both sides. */
-  readonly vmis: Known<readonly ShownVmi[]>;
+  readonly vmis: Known<readonly VmiView[]>;
   /** The default service account of its namespace. */
   readonly account: Known<ServiceAccount>;
-  readonly pair: Known<ShownPair>;
+  readonly pair: Known<GuestPairView>;
   /** Names of the PersistentVolumeClaims and DataVolumes in its namespace. */
   readonly volumes: Known<ReadonlySet<string>>;
   /** The volumes of both replicas; `claim` is `NAMESPACE/NAME`. Claims that are not bound yet are left out. */
@@ -100,8 +100,8 @@ export const findGuestSpec = (guest: GuestFacts): Json | undefined => findGuestT
 const LABEL_PREFIXES = { machine: "machine-type.node.kubevirt.io/", model: "cpu-model.node.kubevirt.io/" } as const;
 
 /** Machine types or CPU models that a node's labels name. */
-export function listOffers({ metadata }: Node, what: keyof typeof LABEL_PREFIXES): readonly string[] {
-  const prefix = LABEL_PREFIXES[what];
+export function listNodeCapabilities({ metadata }: Node, kind: keyof typeof LABEL_PREFIXES): readonly string[] {
+  const prefix = LABEL_PREFIXES[kind];
   return Object.entries(metadata.labels ?? {}).flatMap(([label, value]) =>
     label.startsWith(prefix) && value === "true" ? [label.slice(prefix.length)] : [],
   );
@@ -111,8 +111,8 @@ export function listOffers({ metadata }: Node, what: keyof typeof LABEL_PREFIXES
 export const isVersioned = (machine: string): boolean => /[0-9]\.[0-9]/.test(machine);
 
 /** Machine types or CPU models that all of the nodes offer. */
-export function listCommonOffers(nodes: readonly Node[], what: keyof typeof LABEL_PREFIXES): readonly string[] {
+export function listCommonCapabilities(nodes: readonly Node[], kind: keyof typeof LABEL_PREFIXES): readonly string[] {
   const [first, ...others] = nodes;
-  const offers = first === undefined ? [] : listOffers(first, what);
-  return offers.filter((offer) => others.every((node) => listOffers(node, what).includes(offer)));
+  const capabilities = first === undefined ? [] : listNodeCapabilities(first, kind);
+  return capabilities.filter((capability) => others.every((node) => listNodeCapabilities(node, kind).includes(capability)));
 }

@@ -1,7 +1,7 @@
 /** The findings of doctor: one line for each check with its remedy, in groups, and how they are shown. */
 import { type Known } from "../../../lib/known.ts";
 import { oneLine } from "../../../lib/table.ts";
-import { type Paint } from "../../../lib/colors.ts";
+import { type Palette } from "../../../lib/colors.ts";
 
 /**
  * ok: passed. note: informational. warning: works, but is degraded. failure: protection or failover does not work until
@@ -41,13 +41,13 @@ export const failure = (check: string, message: string, remedy: string): Finding
 });
 
 /** Builds the finding for a fact that is absent or could not be read. */
-export function cannotTell(check: string, fact: Exclude<Known<unknown>, { tag: "known" }>, what: string): Finding {
+export function unknownFinding(check: string, fact: Exclude<Known<unknown>, { tag: "known" }>, subject: string): Finding {
   return fact.tag === "absent"
-    ? { level: "unknown", check, message: `there is no ${what}` }
+    ? { level: "unknown", check, message: `there is no ${subject}` }
     : {
         level: "unknown",
         check,
-        message: `${what}: ${fact.why}`,
+        message: `${subject}: ${fact.why}`,
         remedy: "retry as a user with permission to read it",
       };
 }
@@ -81,7 +81,7 @@ export function sortGroups(groups: readonly FindingGroup[]): readonly FindingGro
   return groups.toSorted((one, other) => worst(one) - worst(other));
 }
 
-const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: keyof Paint }>> = {
+const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: keyof Palette }>> = {
   ok: { word: "ok", paint: "good" },
   note: { word: "note", paint: "faint" },
   warning: { word: "WARN", paint: "doubtful" },
@@ -90,30 +90,30 @@ const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: key
 };
 
 /** Formats the groups and the totals. Passed checks are only counted, unless `showsAll` is set. */
-export function writeFindings(groups: readonly FindingGroup[], paint: Paint, showsAll: boolean): readonly string[] {
+export function formatFindings(groups: readonly FindingGroup[], paint: Palette, showsAll: boolean): readonly string[] {
   return [
-    ...groups.flatMap((group) => [...writeGroup(group, paint, group.showsAll ?? showsAll), ""]),
-    writeSum(countFindings(groups), paint),
+    ...groups.flatMap((group) => [...formatGroup(group, paint, group.showsAll ?? showsAll), ""]),
+    formatFindingTotals(countFindings(groups), paint),
   ];
 }
 
-function writeGroup({ subject, findings }: FindingGroup, paint: Paint, showsAll: boolean): readonly string[] {
-  const shown = showsAll ? findings : findings.filter(({ level }) => level !== "ok");
-  const okCount = findings.length - shown.length;
+function formatGroup({ subject, findings }: FindingGroup, paint: Palette, showsAll: boolean): readonly string[] {
+  const listed = showsAll ? findings : findings.filter(({ level }) => level !== "ok");
+  const okCount = findings.length - listed.length;
   const rest =
     okCount === 0 ? [] : [`  ${paint.good("ok".padEnd(5))} ${okCount} ${okCount === 1 ? "check" : "checks"}`];
-  return [paint.strong(subject), ...shown.flatMap((finding) => writeFinding(finding, paint)), ...rest];
+  return [paint.strong(subject), ...listed.flatMap((finding) => formatFinding(finding, paint)), ...rest];
 }
 
 /** The message, and below it what to do. */
-export function writeFinding({ level, check, message, remedy }: Finding, paint: Paint): readonly string[] {
+export function formatFinding({ level, check, message, remedy }: Finding, paint: Palette): readonly string[] {
   const { word, paint: colour } = MARKS[level];
   const lines = [`  ${paint[colour](word.padEnd(5))} ${check}: ${oneLine(message)}`];
   return remedy === undefined ? lines : [...lines, `        -> ${oneLine(remedy)}`];
 }
 
 /** Writes the totals of the findings, such as `12 ok, 1 to fix`. */
-export function writeSum(counts: Counts, paint: Paint): string {
+export function formatFindingTotals(counts: Counts, paint: Palette): string {
   const parts = [
     `${counts.ok} ok`,
     ...(counts.note > 0 ? [`${counts.note} to note`] : []),

@@ -30,14 +30,14 @@ test.each([
   { when: "it was made empty", source: http, pair: pairWith(["iso"]), says: ["iso"] },
   { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, says: [[]] },
   { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), says: [[]] },
-])("a CD on a volume, when $when", ({ source, pair, says }) => {
+])("a CD on a volume, when $when", ({ source, pair, says: message }) => {
   const instance = {
     domain: { devices: { autoattachPodInterface: false, disks: [{ name: "iso", cdrom: {} }] } },
     volumes: [{ name: "iso", dataVolume: { name: "web-iso" } }],
   };
   const dataVolumeTemplates = [{ metadata: { name: "web-iso" }, spec: { source } }];
   const virtualMachine = known({ metadata: {}, spec: { dataVolumeTemplates, template: { spec: instance } } });
-  expect(listWarnings("GuestSpec", { virtualMachine, pair })).toEqual(says.map((text) => textWith(text)));
+  expect(listWarnings("GuestSpec", { virtualMachine, pair })).toEqual(message.map((text) => textWith(text)));
 });
 
 test.each([
@@ -45,12 +45,12 @@ test.each([
   { own: null, ofCluster: "LiveMigrate", says: [[]] },
   { own: "LiveMigrateIfPossible", ofCluster: "LiveMigrate", says: [] },
   { own: null, ofCluster: undefined, says: [] },
-])("a later drain, with evictionStrategy $own and $ofCluster in the cluster", ({ own, ofCluster, says }) => {
+])("a later drain, with evictionStrategy $own and $ofCluster in the cluster", ({ own, ofCluster, says: message }) => {
   const encodeSpec = (evictionStrategy: string | null): Json => ({ template: { spec: { evictionStrategy } } });
   const annotations = { "twinrun.dev/original": JSON.stringify(encodeSpec(own)) };
   const virtualMachine = known({ metadata: { annotations }, spec: encodeSpec("External") });
   const kubevirts = known([{ metadata: {}, spec: { configuration: { evictionStrategy: ofCluster } } }]);
-  expect(listWarnings("Eviction", { virtualMachine }, { kubevirts })).toEqual(says.map((text) => textWith(text)));
+  expect(listWarnings("Eviction", { virtualMachine }, { kubevirts })).toEqual(message.map((text) => textWith(text)));
 });
 
 test.each([
@@ -60,11 +60,11 @@ test.each([
   { useEmulation: undefined, cpu: { cores: 4 }, says: [] },
 ])(
   "[doctor-emulation-abort] QEMU's abort in a boot, with useEmulation $useEmulation and $cpu",
-  ({ useEmulation, cpu, says }) => {
+  ({ useEmulation, cpu, says: message }) => {
     const virtualMachine = known({ metadata: {}, spec: { template: { spec: { domain: { cpu } } } } });
     const kubevirts = known([{ metadata: {}, spec: { configuration: { developerConfiguration: { useEmulation } } } }]);
     expect(listWarnings("Emulation", { virtualMachine }, { kubevirts })).toEqual(
-      says.map((text) => expect.stringContaining(text)),
+      message.map((text) => expect.stringContaining(text)),
     );
   },
 );

@@ -4,38 +4,38 @@
  */
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { findPresetObstacle, type GuestObstacle } from "../../../api/guest-obstacles.ts";
+import { findPresetBlocker, type GuestBlocker } from "../../../api/guest-blockers.ts";
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { listTemplateObstacles } from "../../../cluster/core/objects/template-obstacles.ts";
-import { sayHardwareFault } from "../../../cluster/core/faults/hardware-faults.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
+import { formatHardwareFault } from "../../../cluster/core/faults/hardware-faults.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { type ClusterFacts, findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
-import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import {
   type KubeCondition,
   type Node,
-  type ShownVirtualMachine,
-  type ShownVmi,
+  type VirtualMachineView,
+  type VmiView,
 } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { checkLaterDrain } from "./drain-checks.ts";
 import { checkEmulation } from "./emulation-checks.ts";
 import { checkLiveProtection } from "./live-checks.ts";
 import { checkMonitoring } from "./monitoring-checks.ts";
-import { findGitTool } from "../../../cluster/core/objects/owners.ts";
+import { findGitOpsTool } from "../../../cluster/core/objects/gitops-tools.ts";
 import { checkNamespace } from "./namespace-checks.ts";
 import { checkPullSecrets } from "./pull-secrets.ts";
-import { judgeReadOnlyDisks } from "./read-only-disks.ts";
-import { findVmCondition, isAdopted, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { checkPlacement, checkQuorumPlaces } from "./placement-checks.ts";
+import { evaluateReadOnlyDisks } from "./read-only-disks.ts";
+import { findVmCondition, isAdopted, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { checkPlacement, checkQuorumPlacement } from "./placement-checks.ts";
 import { checkTracking } from "./tracking-checks.ts";
 import { checkVolumeLocality } from "./volume-checks.ts";
 import { explainVmState, findVmState } from "../../core/vm-state.ts";
-import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../../api/network-obstacles.ts";
+import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../../api/network-blockers.ts";
 
-const keyOf = ({ namespace = "", name }: ShownVm["metadata"]): string => `${namespace}/${name}`;
+const keyOf = ({ namespace = "", name }: ProtectedVmView["metadata"]): string => `${namespace}/${name}`;
 
 export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGroup {
   const findings = [
@@ -53,7 +53,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkNetworks(guest),
     ...checkNamespace(cluster, guest),
     ...checkVmis(guest),
-    ...checkQuorumPlaces(cluster, guest.vm),
+    ...checkQuorumPlacement(cluster, guest.vm),
     ...checkPullSecrets(cluster, guest.vm.metadata.namespace ?? "", guest.account),
     ...checkMonitoring(guest.vm, guest.monitoring),
   ];
@@ -61,7 +61,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
 }
 
 /** A draft has no conditions, and so no state. */
-function checkState(vm: ShownVm): readonly Finding[] {
+function checkState(vm: ProtectedVmView): readonly Finding[] {
   const state = findVmState(vm);
   return findVmCondition(vm, "Ready") !== undefined && (state === "Down" || state === "Unknown")
     ? [
@@ -90,22 +90,22 @@ const CONDITION_RULES: readonly ConditionRule[] = [
 ];
 
 /** Repeats what the operator and the engines have found; their messages contain the remedy. */
-function checkConditions(vm: ShownVm): readonly Finding[] {
+function checkConditions(vm: ProtectedVmView): readonly Finding[] {
   return CONDITION_RULES.flatMap(({ type, bad, level }) => {
     const found = findVmCondition(vm, type);
     if (found === undefined) {
       return [];
     }
-    return [found.status === bad ? { level, check: type, message: writeCondition(found) } : wellFinding(found)];
+    return [found.status === bad ? { level, check: type, message: formatConditionText(found) } : conditionFinding(found)];
   });
 }
 
-function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
+function checkFaults({ metadata, status }: ProtectedVmView): readonly Finding[] {
   const { name, namespace = "default" } = metadata;
-  const ofHardware = (status?.hardwareFaults ?? []).map((fault) =>
-    (fault.predictsLoss ? failure : warning)("Hardware", sayHardwareFault(fault), fault.remedy),
+  const hardwareFindings = (status?.hardwareFaults ?? []).map((fault) =>
+    (fault.predictsLoss ? failure : warning)("Hardware", formatHardwareFault(fault), fault.remedy),
   );
-  const ofComponents = (status?.faults ?? []).flatMap(({ node, component, state, message, remedy }) => {
+  const componentFindings = (status?.faults ?? []).flatMap(({ node, component, state, message, remedy }) => {
     switch (state) {
       case "Isolated": {
         const clear = `${remedy}; then kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
@@ -117,38 +117,38 @@ function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
         return [];
     }
   });
-  return [...ofComponents, ...ofHardware];
+  return [...componentFindings, ...hardwareFindings];
 }
 
-export const writeCondition = ({ reason, message }: KubeCondition): string =>
+export const formatConditionText = ({ reason, message }: KubeCondition): string =>
   [reason, message].filter((part) => part !== undefined && part !== "").join(": ");
 
-const wellFinding = (found: KubeCondition): Finding =>
+const conditionFinding = (found: KubeCondition): Finding =>
   found.status === "Unknown"
-    ? { level: "unknown", check: found.type, message: writeCondition(found) }
-    : ok(found.type, writeCondition(found));
+    ? { level: "unknown", check: found.type, message: formatConditionText(found) }
+    : ok(found.type, formatConditionText(found));
 
 /** Agents write at least every ten seconds while metrics change, and at once when a state does. */
 const SILENT_AFTER_MS = 120_000;
 
 function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
   if (pair.tag !== "known") {
-    return pair.tag === "unknown" ? [cannotTell("Agents", pair, "its GuestPair")] : [];
+    return pair.tag === "unknown" ? [unknownFinding("Agents", pair, "its GuestPair")] : [];
   }
   return (pair.value.status?.sides ?? []).flatMap((side) => {
-    const { node, trouble, reportedAt, role, conditions, traffic } = side;
+    const { node, trouble: error, reportedAt, role, conditions, traffic } = side;
     const isSilent = nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
     // A healthy standby reports only changes, and its latency is Unknown because it has no output.
     const healthy = conditions.every(({ status, reason }) => status !== "False" && reason !== "NotReported");
     return [
-      ...(trouble === undefined
+      ...(error === undefined
         ? []
-        : [{ level: "warning", check: "Agents", message: `${node}: ${trouble}` } as const]),
+        : [{ level: "warning", check: "Agents", message: `${node}: ${error}` } as const]),
       ...(isSilent && !healthy
         ? [
             warning(
               "Agents",
-              `the agent of ${node} (${role}) reported last ${writeAgeOf(reportedAt, nowMs)} ago`,
+              `the agent of ${node} (${role}) reported last ${formatAgeOf(reportedAt, nowMs)} ago`,
               `kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=${node}`,
             ),
           ]
@@ -180,7 +180,7 @@ function checkVirtualMachine(guest: GuestFacts): readonly Finding[] {
   }
   const name = machineNameOf(vm) ?? "";
   if (virtualMachine.tag === "unknown") {
-    return [cannotTell("VirtualMachine", virtualMachine, `VirtualMachine ${name}`)];
+    return [unknownFinding("VirtualMachine", virtualMachine, `VirtualMachine ${name}`)];
   }
   if (virtualMachine.tag === "absent") {
     const remedy = `create it, or name another in spec.virtualMachineRef.name: kubectl get vm -n ${vm.metadata.namespace ?? ""}`;
@@ -199,20 +199,20 @@ function checkRunStrategy({ vm, virtualMachine }: GuestFacts): Finding | undefin
     ? failure(
         "RunStrategy",
         `the VM's runStrategy is ${strategy}: KubeVirt would start a second copy of a VM that failed`,
-        `kubectl patch vm ${nameVirtualMachine(vm)} --type=merge -p '{"spec":{"runStrategy":"Manual"}}'; check what reverts it`,
+        `kubectl patch vm ${formatVmArguments(vm)} --type=merge -p '{"spec":{"runStrategy":"Manual"}}'; check what reverts it`,
       )
     : note("RunStrategy", `${strategy} becomes Manual while the VM is protected, and is restored afterwards`);
 }
 
 /** Falls back to the deprecated field `running`. */
-const findRunStrategy = (spec: ShownVirtualMachine["spec"]): string =>
+const findRunStrategy = (spec: VirtualMachineView["spec"]): string =>
   spec?.runStrategy ?? (spec?.running === true ? "Always" : "Halted");
 
-const nameVirtualMachine = (vm: ShownVm): string => `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
+const formatVmArguments = (vm: ProtectedVmView): string => `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
 
 /** A GitOps tool would revert the fields that Twinrun sets. */
 function checkOwnership({ virtualMachine }: GuestFacts): Finding | undefined {
-  const tool = findGitTool(valueOr(virtualMachine, undefined)?.metadata);
+  const tool = findGitOpsTool(valueOr(virtualMachine, undefined)?.metadata);
   return tool === undefined
     ? ok("GitOps", "neither Argo CD nor Flux owns the VM")
     : warning(
@@ -229,19 +229,19 @@ function checkGuestSpec({ workloads }: ClusterFacts, guest: GuestFacts): readonl
   }
   // Only a guest that is not protected yet is refused for a preset.
   const own = guest.vm.status?.guest === undefined ? valueOr(guest.virtualMachine, undefined)?.spec : undefined;
-  const preset = findPresetObstacle(own ?? {});
+  const preset = findPresetBlocker(own ?? {});
   if (preset !== undefined) {
     return [failure("GuestSpec", `${preset.field} of the VM: ${preset.message}`, preset.remedy)];
   }
   const [hookMode] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
-  const obstacles = judgeReadOnlyDisks(guest, listTemplateObstacles(template, hookMode));
-  return obstacles.length === 0
+  const blockers = evaluateReadOnlyDisks(guest, listTemplateBlockers(template, hookMode));
+  return blockers.length === 0
     ? [ok("GuestSpec", "everything in it can be replicated")]
-    : obstacles.map((obstacle) => encodeObstacle(obstacle, isAdopted(guest.vm)));
+    : blockers.map((blocker) => encodeBlocker(blocker, isAdopted(guest.vm)));
 }
 
 /** `field` is in the VM, or in the ProtectedVM's own template. */
-function encodeObstacle({ severity, field, message, remedy }: GuestObstacle, adopted: boolean): Finding {
+function encodeBlocker({ severity, field, message, remedy }: GuestBlocker, adopted: boolean): Finding {
   const where = adopted ? `spec.template.${field} of the VM` : `spec.virtualMachineTemplate.spec.template.${field}`;
   return (severity === "refused" ? failure : warning)("GuestSpec", `${where}: ${message}`, remedy);
 }
@@ -258,13 +258,13 @@ function checkVolumes({ storageClasses }: ClusterFacts, guest: GuestFacts): read
 
 function checkClasses(
   classes: readonly { readonly metadata: Node["metadata"] }[],
-  { spec }: ShownVm,
+  { spec }: ProtectedVmView,
 ): readonly Finding[] {
   const names = classes.map(({ metadata }) => metadata.name);
   const hasDefault = classes.some(({ metadata }) => metadata.annotations?.[DEFAULT_CLASS] === "true");
   return (["first", "second"] as const).map((side) => {
-    const wanted = spec?.storage?.[side].storageClassName;
-    if (wanted === undefined) {
+    const desired = spec?.storage?.[side].storageClassName;
+    if (desired === undefined) {
       return hasDefault || side === "first"
         ? ok(
             "Storage",
@@ -276,11 +276,11 @@ function checkClasses(
             `set spec.storage.second.storageClassName, to one of: ${names.join(", ")}`,
           );
     }
-    return names.includes(wanted)
-      ? ok("Storage", `volumes of the ${side} replica use class ${wanted}`)
+    return names.includes(desired)
+      ? ok("Storage", `volumes of the ${side} replica use class ${desired}`)
       : failure(
           "Storage",
-          `spec.storage.${side}.storageClassName names ${wanted}, and there is no such class`,
+          `spec.storage.${side}.storageClassName names ${desired}, and there is no such class`,
           names.length === 0 ? "create a StorageClass" : `name one of: ${names.join(", ")}`,
         );
   });
@@ -296,10 +296,10 @@ function checkClaims(guest: GuestFacts): readonly Finding[] {
     return [];
   }
   const template = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
-  const made = new Set(
+  const templated = new Set(
     listOf(template?.dataVolumeTemplates).map(({ metadata }) => (metadata as Json | undefined)?.["name"]),
   );
-  const missing = listClaims(spec).filter((claim) => !made.has(claim) && !volumes.value.has(claim));
+  const missing = listClaims(spec).filter((claim) => !templated.has(claim) && !volumes.value.has(claim));
   return missing.length === 0
     ? [ok("Volumes", "all its volumes exist or will be created")]
     : [
@@ -326,32 +326,32 @@ export const listNetworkNames = (guest: GuestFacts): readonly string[] =>
 function checkNetworks(guest: GuestFacts): readonly Finding[] {
   const { vm, networks } = guest;
   const attachments = valueOr(networks, undefined);
-  const obstacles = listNetworkObstacles(findGuestSpec(guest) ?? {}, vm.metadata.namespace ?? "", (key) =>
+  const blockers = listNetworkBlockers(findGuestSpec(guest) ?? {}, vm.metadata.namespace ?? "", (key) =>
     attachments?.get(key),
   );
   // As in the operator: cluster/core/guest/guest-networks.ts.
   const isAccepted = vm.status?.term !== undefined || allowsNetworkLoss(vm);
   return [
-    ...checkAttachments(guest).filter(({ level }) => level !== "ok" || obstacles.length === 0),
-    ...obstacles.map((obstacle) => ({
-      ...encodeObstacle(isAccepted ? { ...obstacle, severity: "limited" } : obstacle, isAdopted(vm)),
+    ...checkAttachments(guest).filter(({ level }) => level !== "ok" || blockers.length === 0),
+    ...blockers.map((blocker) => ({
+      ...encodeBlocker(isAccepted ? { ...blocker, severity: "limited" } : blocker, isAdopted(vm)),
       check: "Networks",
     })),
   ];
 }
 
 function checkAttachments(guest: GuestFacts): readonly Finding[] {
-  const wanted = listNetworkNames(guest);
-  if (wanted.length === 0) {
+  const desired = listNetworkNames(guest);
+  if (desired.length === 0) {
     return [];
   }
   if (guest.networks.tag !== "known") {
-    return [cannotTell("Networks", guest.networks, "list of NetworkAttachmentDefinitions")];
+    return [unknownFinding("Networks", guest.networks, "list of NetworkAttachmentDefinitions")];
   }
-  const there = guest.networks.value;
-  const missing = wanted.filter((name) => !there.has(name));
+  const existing = guest.networks.value;
+  const missing = desired.filter((name) => !existing.has(name));
   return missing.length === 0
-    ? [ok("Networks", wanted.join(", "))]
+    ? [ok("Networks", desired.join(", "))]
     : [
         failure(
           "Networks",
@@ -369,7 +369,7 @@ function checkVmis({ vmis }: GuestFacts): readonly Finding[] {
   return [...sides.flatMap(checkFreePages), ...checkSharing(sides)];
 }
 
-function checkFreePages(vmi: ShownVmi): readonly Finding[] {
+function checkFreePages(vmi: VmiView): readonly Finding[] {
   return vmi.metadata.annotations?.[FREE_PAGE_ANNOTATION] === "true"
     ? []
     : [
@@ -382,7 +382,7 @@ function checkFreePages(vmi: ShownVmi): readonly Finding[] {
 }
 
 /** Each side must have its own copy: a volume under both sides would be written by both. */
-function checkSharing(sides: readonly ShownVmi[]): readonly Finding[] {
+function checkSharing(sides: readonly VmiView[]): readonly Finding[] {
   const claims = sides.map((side) =>
     listClaims(side.spec ?? {}).map((claim) => `${side.metadata.namespace ?? ""}/${claim}`),
   );

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { buildClusterFacts, calmKubeVirt } from "../../../../test/fixtures/ui/doctor-facts.ts";
+import { buildClusterFacts, healthyKubeVirt } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { known } from "../../../lib/known.ts";
 import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
 import { checkCluster } from "./cluster-checks.ts";
@@ -10,7 +10,7 @@ const gate: KubeVirtChange = { at: ["developerConfiguration", "featureGates"], m
 const configuration = { developerConfiguration: { featureGates: ["HotplugVolumes"] }, network: {} };
 
 function build(metadata: Partial<KubeVirt["metadata"]>): KubeVirt {
-  return { ...calmKubeVirt, metadata: { ...calmKubeVirt.metadata, ...metadata }, spec: { configuration } };
+  return { ...healthyKubeVirt, metadata: { ...healthyKubeVirt.metadata, ...metadata }, spec: { configuration } };
 }
 
 const owned = (kind: string): Partial<KubeVirt["metadata"]> => ({

@@ -4,13 +4,13 @@ import { valueOr } from "../../../lib/known.ts";
 import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { type ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
-import { cannotTell, failure, type Finding, ok, warning } from "./findings.ts";
+import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
 import { adviseChange, adviseGate } from "../../../cluster/core/objects/kubevirt-change.ts";
 import { isOlder } from "./versions.ts";
 
 export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: ClusterFacts): readonly Finding[] {
   if (kubevirts.tag === "unknown") {
-    return [cannotTell("KubeVirt", kubevirts, "KubeVirt's own resource")];
+    return [unknownFinding("KubeVirt", kubevirts, "KubeVirt's own resource")];
   }
   const [kubevirt] = kubevirts.tag === "known" ? kubevirts.value : [];
   if (kubevirt === undefined) {
@@ -73,8 +73,8 @@ function checkSidecarGate(kubevirt: KubeVirt): Finding {
 function checkPlugin(kubevirt: KubeVirt): Finding {
   const otherwise = "or set hook.mode to Sidecar or NetworkBinding in the chart's values";
   if (isOlder(versionOf(kubevirt), 1, 9)) {
-    const says = `hook.mode is Plugin, and KubeVirt ${versionOf(kubevirt)} has no plugins`;
-    return failure("HookAdmission", says, `upgrade KubeVirt to 1.9 or later; ${otherwise}`);
+    const message = `hook.mode is Plugin, and KubeVirt ${versionOf(kubevirt)} has no plugins`;
+    return failure("HookAdmission", message, `upgrade KubeVirt to 1.9 or later; ${otherwise}`);
   }
   return hasGate(kubevirt, "Plugins")
     ? ok("HookAdmission", "the feature gate Plugins is on")

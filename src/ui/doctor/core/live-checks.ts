@@ -1,15 +1,15 @@
 /** Doctor's checks of live protection: whether a running VirtualMachine can migrate, and the migration's progress. */
 import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
-import { writeAge } from "../../../lib/age.ts";
+import { formatAge } from "../../../lib/age.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { outlineInstance } from "../../../cluster/core/objects/instance-outline.ts";
 import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
-import { findLiveObstacle } from "../../../live-protection/core/plan/live-obstacles.ts";
+import { findLiveBlocker } from "../../../live-protection/core/plan/live-blockers.ts";
 import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
-import { findMaxPauseMs, writeMigration } from "../../core/live-progress.ts";
-import { type ShownVmi } from "../../../cluster/core/objects/object-views.ts";
-import { findMigration, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { findMaxPauseMs, formatMigrationProgress } from "../../core/live-progress.ts";
+import { type VmiView } from "../../../cluster/core/objects/object-views.ts";
+import { findMigration, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { type ClusterFacts, type GuestFacts } from "./facts.ts";
 import { failure, type Finding, note } from "./findings.ts";
 
@@ -21,7 +21,7 @@ const STUCK_AFTER_MS = 15_000;
 
 export function checkLiveProtection(cluster: ClusterFacts, guest: GuestFacts): readonly Finding[] {
   const { vm, vmis } = guest;
-  const migration = writeMigration(vm);
+  const migration = formatMigrationProgress(vm);
   if (migration !== undefined) {
     return [checkMigration(vm, migration, cluster.nowMs)];
   }
@@ -34,53 +34,53 @@ export function checkLiveProtection(cluster: ClusterFacts, guest: GuestFacts): r
     : [checkRunning(guest, running)];
 }
 
-function checkRunning(guest: GuestFacts, instance: ShownVmi): Finding {
+function checkRunning(guest: GuestFacts, instance: VmiView): Finding {
   if (isRestartAllowed(guest.vm)) {
     return note(RESTART_CHECK, "the VM is running and will be restarted once to enable replication");
   }
-  const obstacle = findObstacle(guest, instance) ?? findOtherNode(guest.vm, instance);
-  return obstacle === undefined
+  const blocker = findBlocker(guest, instance) ?? findOtherNode(guest.vm, instance);
+  return blocker === undefined
     ? note(
         RESTART_CHECK,
         "the VM runs and needs no restart: it is copied to the second node, pauses briefly, and resumes there",
       )
     : failure(
         RESTART_CHECK,
-        `the VM cannot be protected while it runs: ${obstacle}`,
+        `the VM cannot be protected while it runs: ${blocker}`,
         `let Twinrun restart it once: protect --allow-restart, "Restart it once" in the console, or annotation ${ALLOW_RESTART_ANNOTATION}=true`,
       );
 }
 
-function findObstacle(
+function findBlocker(
   { virtualMachine }: GuestFacts,
-  { apiVersion, kind, metadata, spec = {}, status = {} }: ShownVmi,
+  { apiVersion, kind, metadata, spec = {}, status = {} }: VmiView,
 ): string | undefined {
   if (virtualMachine.tag !== "known") {
     return undefined;
   }
   const machine = virtualMachine.value;
   const instance = { apiVersion, kind, metadata, outline: outlineInstance(spec, status) };
-  return findLiveObstacle(readGuestSource(machine.spec, machine), instance)?.message;
+  return findLiveBlocker(readGuestSource(machine.spec, machine), instance)?.message;
 }
 
 /** The node that runs the guest becomes one of its two sides. */
-function findOtherNode({ spec }: ShownVm, { status }: ShownVmi): string | undefined {
+function findOtherNode({ spec }: ProtectedVmView, { status }: VmiView): string | undefined {
   const [nodes, node] = [spec?.placement?.nodes, status?.nodeName];
   return node === undefined || nodes === undefined || nodes.includes(node)
     ? undefined
     : `it runs on ${node}, which is neither ${nodes.join(" nor ")}; name ${node} as one of its two nodes`;
 }
 
-function checkMigration(vm: ShownVm, says: string, nowMs: number): Finding {
+function checkMigration(vm: ProtectedVmView, message: string, nowMs: number): Finding {
   const { name, namespace = "default" } = vm.metadata;
   const { phase, since = "" } = findMigration(vm) ?? {};
   const lastsMs = nowMs - Date.parse(since);
   return phase === "Switch" && lastsMs > findMaxPauseMs(vm) + STUCK_AFTER_MS
     ? failure(
         "LiveProtection",
-        `for ${writeAge(lastsMs)} ${says}`,
+        `for ${formatAge(lastsMs)} ${message}`,
         "restore the quorum or the other node; if it is permanently lost, choose the node that resumes the VM: " +
           `kubectl twinrun failover ${name} -n ${namespace} --force-owner NODE --reason TEXT`,
       )
-    : note("LiveProtection", says);
+    : note("LiveProtection", message);
 }

@@ -2,12 +2,12 @@
 import { isTrue } from "../../../api/conditions.ts";
 import { type Known } from "../../../lib/known.ts";
 import { isProbed } from "../../core/service-summary.ts";
-import { type ShownPod } from "../../../cluster/core/objects/pod-views.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type PodView } from "../../../cluster/core/objects/pod-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { type MonitoringFacts } from "./facts.ts";
-import { cannotTell, type Finding, ok, warning } from "./findings.ts";
+import { unknownFinding, type Finding, ok, warning } from "./findings.ts";
 
-export function checkMonitoring(vm: ShownVm, facts: MonitoringFacts | undefined): readonly Finding[] {
+export function checkMonitoring(vm: ProtectedVmView, facts: MonitoringFacts | undefined): readonly Finding[] {
   if (facts === undefined) {
     return [];
   }
@@ -21,7 +21,7 @@ export function checkMonitoring(vm: ShownVm, facts: MonitoringFacts | undefined)
 
 function checkCredentials(namespace: string, name: string, entries: Known<readonly string[]>): Finding {
   if (entries.tag === "unknown") {
-    return cannotTell("ProbeCredentials", entries, `Secret ${name}`);
+    return unknownFinding("ProbeCredentials", entries, `Secret ${name}`);
   }
   if (entries.tag === "absent") {
     return warning(
@@ -37,7 +37,7 @@ function checkCredentials(namespace: string, name: string, entries: Known<readon
 
 function checkDependency(namespace: string, { kind, name, object }: MonitoringFacts["dependencies"][number]): Finding {
   if (object.tag === "unknown") {
-    return cannotTell("DependsOn", object, `${kind} ${name}`);
+    return unknownFinding("DependsOn", object, `${kind} ${name}`);
   }
   if (object.tag === "absent") {
     return warning(
@@ -56,13 +56,13 @@ function checkDependency(namespace: string, { kind, name, object }: MonitoringFa
 }
 
 /** Each node with a side of the guest has a prober. A guest that does not run needs none. */
-function checkProbers(vm: ShownVm, probers: Known<readonly ShownPod[]>): readonly Finding[] {
+function checkProbers(vm: ProtectedVmView, probers: Known<readonly PodView[]>): readonly Finding[] {
   const { metadata, spec, status = {} } = vm;
   if (!isProbed(vm) || status.primary === undefined || spec?.recoverFrom?.use === "Test") {
     return [];
   }
   if (probers.tag !== "known") {
-    return [cannotTell("Prober", probers, "list of pods")];
+    return [unknownFinding("Prober", probers, "list of pods")];
   }
   const { name, namespace = "default" } = metadata;
   const nodes = [status.primary, status.standby].flatMap((side) => side?.node ?? []);

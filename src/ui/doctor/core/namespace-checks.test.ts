@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { buildClusterFacts, buildGuestFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
-import { buildShownVm } from "../../../../test/fixtures/ui/vm-views.ts";
+import { buildVmView } from "../../../../test/fixtures/ui/vm-views.ts";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
@@ -29,7 +29,7 @@ function listProblems(facts: Partial<VmNamespaceFacts>, standbyIn?: string, hasM
   const primary = { node: "node-a", vmi: { namespace: "shop", name: "web-aaaaaa" } };
   const standby = { node: "node-b", vmi: { namespace: standbyIn ?? "", name: "web-bbbbbb" } };
   const vm = {
-    ...buildShownVm({ spec: { virtualMachineTemplate: { spec: { template: { spec } } } } }),
+    ...buildVmView({ spec: { virtualMachineTemplate: { spec: { template: { spec } } } } }),
     status: standbyIn === undefined ? { primary } : { primary, standby },
   };
   const namespace = {

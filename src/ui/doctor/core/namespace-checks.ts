@@ -1,5 +1,5 @@
 /** Doctor's checks of what two replicas need of the VM's namespace. */
-import { readSideMark, sideName } from "../../../api/guest-names.ts";
+import { parseSideSuffix, sideName } from "../../../api/guest-names.ts";
 import { claimNameOf } from "../../../cluster/core/guest/guest-source.ts";
 import { type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readMemorySize } from "../../../cluster/core/objects/guest-size.ts";
@@ -10,7 +10,7 @@ import { type Json, readObject, readObjects, readPath, readText } from "../../..
 import { valueOr } from "../../../lib/known.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { type ClusterFacts, findGuestSpec, type GuestFacts, type VmNamespaceFacts } from "./facts.ts";
-import { cannotTell, type Finding, ok, warning } from "./findings.ts";
+import { unknownFinding, type Finding, ok, warning } from "./findings.ts";
 
 const MAC_POOL_LABEL = "mutatevirtualmachines.kubemacpool.io";
 const POD_RESOURCES = ["requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
@@ -54,7 +54,7 @@ function checkMacAlert({ hasMacPool }: ClusterFacts, { object }: VmNamespaceFact
     return [];
   }
   if (object.tag !== "known") {
-    return [cannotTell("MacPool", object, "namespace of the VM")];
+    return [unknownFinding("MacPool", object, "namespace of the VM")];
   }
   const { name, labels } = object.value.metadata;
   return labels?.[MAC_POOL_LABEL] === "ignore"
@@ -84,7 +84,7 @@ const isUnscoped = (quota: ObjectHead): boolean =>
 
 function checkQuotas(guest: GuestFacts, facts: VmNamespaceFacts): readonly Finding[] {
   if (facts.quotas.tag === "unknown") {
-    return [cannotTell("Quota", facts.quotas, "the namespace's ResourceQuotas")];
+    return [unknownFinding("Quota", facts.quotas, "the namespace's ResourceQuotas")];
   }
   const demands = [...listPodDemands(guest), ...listVolumeDemands(guest, valueOr(facts.claims, []))];
   return valueOr(facts.quotas, [])
@@ -139,7 +139,7 @@ function listVolumeDemands(guest: GuestFacts, claims: readonly ObjectHead[]): re
   const { vm, virtualMachine, pair } = guest;
   const machine = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
   const sides = [...readObjects(valueOr(pair, undefined), "spec", "sides"), vm.status?.primary, vm.status?.standby];
-  const marks = sides.flatMap((side) => readSideMark(readText(side, "vmi", "name") ?? "") ?? []);
+  const marks = sides.flatMap((side) => parseSideSuffix(readText(side, "vmi", "name") ?? "") ?? []);
   return readObjects(findGuestSpec(guest), "volumes").flatMap((volume) => {
     const given = claimNameOf(volume);
     const names = [given, ...marks.map((mark) => sideName(readText(volume, "name") ?? "", mark))];

@@ -1,28 +1,28 @@
 /** Doctor's checks of nodes. */
 import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
 import { readLinkCapacity } from "../../../cluster/core/objects/link-capacity.ts";
-import { findNodeObstacle } from "../../../cluster/core/objects/node-fitness.ts";
-import { findNodeReport, findProbeObstacle } from "../../../cluster/core/objects/node-reports.ts";
+import { findNodeBlocker } from "../../../cluster/core/objects/node-eligibility.ts";
+import { findNodeReport, findProbeBlocker } from "../../../cluster/core/objects/node-reports.ts";
 import { present } from "../../../lib/assert.ts";
-import { type ClusterFacts, isVersioned, listOffers } from "./facts.ts";
+import { type ClusterFacts, isVersioned, listNodeCapabilities } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
 import { failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import { type Node } from "../../../cluster/core/objects/object-views.ts";
-import { type ShownPod } from "../../../cluster/core/objects/pod-views.ts";
+import { type PodView } from "../../../cluster/core/objects/pod-views.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { ATTACH_REMEDY, checkNodeReport } from "./probe-checks.ts";
 import { isOlder } from "./versions.ts";
 
-export type Unfitness = { readonly why: string; readonly remedy: string };
+export type NodeIneligibility = { readonly why: string; readonly remedy: string };
 
 /** Returns why a node cannot host a replica now, with the remedy. The operator uses the same rules. */
-export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness | undefined {
+export function findNodeIneligibility(node: Node, pods: readonly PodView[]): NodeIneligibility | undefined {
   const { name } = node.metadata;
   const agents = pods.filter((pod) => componentOf(pod) === "agent");
-  const obstacle = findNodeObstacle(node, agents);
-  switch (obstacle) {
+  const blocker = findNodeBlocker(node, agents);
+  switch (blocker) {
     case undefined:
-      return findProbeUnfitness(name, agents);
+      return findProbeIneligibility(name, agents);
     case "notReady":
       return { why: `${name} is not Ready`, remedy: `find out why: kubectl describe node ${name}` };
     case "maintained":
@@ -42,12 +42,12 @@ export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness 
   }
 }
 
-function findProbeUnfitness(node: string, agents: readonly ShownPod[]): Unfitness | undefined {
-  const obstacle = findProbeObstacle(node, agents);
-  return obstacle === undefined ? undefined : { why: `${node}: ${obstacle}`, remedy: ATTACH_REMEDY };
+function findProbeIneligibility(node: string, agents: readonly PodView[]): NodeIneligibility | undefined {
+  const blocker = findProbeBlocker(node, agents);
+  return blocker === undefined ? undefined : { why: `${node}: ${blocker}`, remedy: ATTACH_REMEDY };
 }
 
-function locateAgent(node: string, agents: readonly ShownPod[]): string {
+function locateAgent(node: string, agents: readonly PodView[]): string {
   const { metadata } = present(
     agents.find((pod) => isAgentOn(pod, node)),
     "the agent that is not ready",
@@ -55,10 +55,10 @@ function locateAgent(node: string, agents: readonly ShownPod[]): string {
   return `-n ${metadata.namespace ?? ""} ${metadata.name}`;
 }
 
-const isAgentOn = (pod: ShownPod, node: string): boolean => componentOf(pod) === "agent" && pod.spec?.nodeName === node;
+const isAgentOn = (pod: PodView, node: string): boolean => componentOf(pod) === "agent" && pod.spec?.nodeName === node;
 
-export function listFitNodes({ nodes, pods }: ClusterFacts): readonly Node[] {
-  return valueOr(nodes, []).filter((node) => findUnfitness(node, valueOr(pods, [])) === undefined);
+export function listEligibleNodes({ nodes, pods }: ClusterFacts): readonly Node[] {
+  return valueOr(nodes, []).filter((node) => findNodeIneligibility(node, valueOr(pods, [])) === undefined);
 }
 
 export const isNotInstalled = ({ workloads }: ClusterFacts): boolean =>
@@ -72,26 +72,26 @@ export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
       metadata.labels?.["kubevirt.io/schedulable"] !== undefined || pods.some((pod) => isAgentOn(pod, metadata.name)),
   );
   const [kubevirt] = valueOr(facts.kubevirts, []);
-  const namesMachines = !isOlder(kubevirt?.status?.observedKubeVirtVersion ?? "", 1, 6);
+  const hasMachineLabels = !isOlder(kubevirt?.status?.observedKubeVirtVersion ?? "", 1, 6);
   return concerned.map((node) => ({
     subject: `Node ${node.metadata.name}`,
-    findings: [...checkNode(node, pods, isNotInstalled(facts)), checkOffers(node, namesMachines)],
+    findings: [...checkNode(node, pods, isNotInstalled(facts)), checkCapabilities(node, hasMachineLabels)],
   }));
 }
 
-function checkNode(node: Node, pods: readonly ShownPod[], isBeforeInstallation: boolean): readonly Finding[] {
+function checkNode(node: Node, pods: readonly PodView[], isBeforeInstallation: boolean): readonly Finding[] {
   const links = [checkLinks(node), ...checkLinkCapacity(node)];
-  if (isBeforeInstallation && findNodeObstacle(node, []) === "agentMissing") {
+  if (isBeforeInstallation && findNodeBlocker(node, []) === "agentMissing") {
     return links;
   }
-  const unfitness = findUnfitness(node, pods);
-  const fitness =
-    unfitness === undefined
+  const ineligibility = findNodeIneligibility(node, pods);
+  const eligibility =
+    ineligibility === undefined
       ? ok("NodeFit", "Ready, schedulable, and its agent is Ready")
-      : warning("NodeFit", `cannot host a replica: ${unfitness.why}`, unfitness.remedy);
+      : warning("NodeFit", `cannot host a replica: ${ineligibility.why}`, ineligibility.remedy);
   const agents = pods.filter((pod) => isAgentOn(pod, node.metadata.name));
   const probed = agents.length === 0 ? [] : checkNodeReport(findNodeReport(node.metadata.name, agents));
-  return [fitness, ...probed, ...links];
+  return [eligibility, ...probed, ...links];
 }
 
 function checkLinks({ metadata, status }: Node): Finding {
@@ -134,10 +134,10 @@ function checkLinkCapacity(node: Node): readonly Finding[] {
 }
 
 /** KubeVirt labels nodes with machine types since 1.6. */
-function checkOffers(node: Node, namesMachines: boolean): Finding {
-  const machines = listOffers(node, "machine").filter(isVersioned);
-  const models = listOffers(node, "model");
-  return (machines.length > 0 || !namesMachines) && models.length > 0
+function checkCapabilities(node: Node, hasMachineLabels: boolean): Finding {
+  const machines = listNodeCapabilities(node, "machine").filter(isVersioned);
+  const models = listNodeCapabilities(node, "model");
+  return (machines.length > 0 || !hasMachineLabels) && models.length > 0
     ? ok("NodeLabels", `${machines.length} machine types, ${models.length} CPU models`)
     : warning(
         "NodeLabels",

@@ -1,27 +1,27 @@
 /** Doctor's placement checks: the guest's nodes are eligible and compatible, and the quorum has a replica elsewhere. */
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
-import { type ClusterFacts, isVersioned, listCommonOffers, listOffers } from "./facts.ts";
+import { type ClusterFacts, isVersioned, listCommonCapabilities, listNodeCapabilities } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
-import { cannotTell, failure, type Finding, ok, warning } from "./findings.ts";
+import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
 import { type Node } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
-import { findUnfitness } from "./node-checks.ts";
-import { listNodes, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { findNodeIneligibility } from "./node-checks.ts";
+import { listNodes, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 
-export function checkPlacement({ nodes, pods }: ClusterFacts, vm: ShownVm): readonly Finding[] {
+export function checkPlacement({ nodes, pods }: ClusterFacts, vm: ProtectedVmView): readonly Finding[] {
   const placement = vm.spec?.placement;
   if (placement === undefined || nodes.tag !== "known") {
     return placement === undefined
       ? []
-      : [cannotTell("Placement", nodes as Exclude<typeof nodes, { tag: "known" }>, "nodes")];
+      : [unknownFinding("Placement", nodes as Exclude<typeof nodes, { tag: "known" }>, "nodes")];
   }
-  const fit = (node: Node): boolean => findUnfitness(node, valueOr(pods, [])) === undefined;
+  const isEligible = (node: Node): boolean => findNodeIneligibility(node, valueOr(pods, [])) === undefined;
   if (placement.nodes !== undefined) {
     const found = placement.nodes.flatMap((name) => nodes.value.filter(({ metadata }) => metadata.name === name));
-    return [...checkNamedNodes(placement.nodes, nodes.value, valueOr(pods, [])), ...checkLikeness(found)];
+    return [...checkNamedNodes(placement.nodes, nodes.value, valueOr(pods, [])), ...checkCompatibility(found)];
   }
   const selector = placement.nodeSelector ?? {};
-  const matching = nodes.value.filter((node) => hasLabels(node, selector)).filter(fit);
+  const matching = nodes.value.filter((node) => hasLabels(node, selector)).filter(isEligible);
   const labels = Object.entries(selector).map(([key, value]) => `${key}=${value}`);
   return matching.length < 2
     ? [
@@ -36,14 +36,14 @@ export function checkPlacement({ nodes, pods }: ClusterFacts, vm: ShownVm): read
           "Placement",
           `${matching.length} eligible nodes: ${matching.map(({ metadata }) => metadata.name).join(", ")}`,
         ),
-        ...checkSomeLikeness(matching),
+        ...checkAnyCompatiblePair(matching),
       ];
 }
 
 function checkNamedNodes(
   names: readonly string[],
   nodes: readonly Node[],
-  pods: Parameters<typeof findUnfitness>[1],
+  pods: Parameters<typeof findNodeIneligibility>[1],
 ): readonly Finding[] {
   return names.map((name) => {
     const node = nodes.find(({ metadata }) => metadata.name === name);
@@ -51,27 +51,27 @@ function checkNamedNodes(
       const remedy = `name two of: ${nodes.map(({ metadata }) => metadata.name).join(", ")}`;
       return failure("Placement", `spec.placement.nodes names ${name}, and there is no such node`, remedy);
     }
-    const unfitness = findUnfitness(node, pods);
-    return unfitness === undefined
+    const ineligibility = findNodeIneligibility(node, pods);
+    return ineligibility === undefined
       ? ok("Placement", `${name} is eligible`)
-      : failure("Placement", unfitness.why, unfitness.remedy);
+      : failure("Placement", ineligibility.why, ineligibility.remedy);
   });
 }
 
 /**
  * Both sides need the same machine type and CPU model. Nodes without these labels, as under emulation, count as compatible.
  */
-function checkLikeness(nodes: readonly Node[]): readonly Finding[] {
+function checkCompatibility(nodes: readonly Node[]): readonly Finding[] {
   if (nodes.length < 2) {
     return [];
   }
   const names = nodes.map(({ metadata }) => metadata.name).join(" and ");
-  const machines = listCommonOffers(nodes, "machine").filter(isVersioned);
-  const models = listCommonOffers(nodes, "model");
-  const says = (what: "machine" | "model"): boolean => nodes.some((node) => listOffers(node, what).length > 0);
+  const machines = listCommonCapabilities(nodes, "machine").filter(isVersioned);
+  const models = listCommonCapabilities(nodes, "model");
+  const hasLabelsFor = (what: "machine" | "model"): boolean => nodes.some((node) => listNodeCapabilities(node, what).length > 0);
   const missing = [
-    ...(machines.length === 0 && says("machine") ? ["machine type"] : []),
-    ...(models.length === 0 && says("model") ? ["CPU model"] : []),
+    ...(machines.length === 0 && hasLabelsFor("machine") ? ["machine type"] : []),
+    ...(models.length === 0 && hasLabelsFor("model") ? ["CPU model"] : []),
   ];
   return missing.length === 0
     ? [ok("NodesAlike", `${names} have ${machines.length} machine types and ${models.length} CPU models in common`)]
@@ -84,23 +84,23 @@ function checkLikeness(nodes: readonly Node[]): readonly Finding[] {
       ];
 }
 
-function checkSomeLikeness(nodes: readonly Node[]): readonly Finding[] {
-  const alike = nodes.some((one, index) =>
-    nodes.slice(index + 1).some((other) => checkLikeness([one, other]).every(({ level }) => level === "ok")),
+function checkAnyCompatiblePair(nodes: readonly Node[]): readonly Finding[] {
+  const isCompatible = nodes.some((one, index) =>
+    nodes.slice(index + 1).some((other) => checkCompatibility([one, other]).every(({ level }) => level === "ok")),
   );
-  return alike ? [ok("NodesAlike", "two of them have a machine type and a CPU model in common")] : checkLikeness(nodes);
+  return isCompatible ? [ok("NodesAlike", "two of them have a machine type and a CPU model in common")] : checkCompatibility(nodes);
 }
 
 /** If all replicas of the quorum are on the two nodes of a guest, they are lost together with the guest. */
-export function checkQuorumPlaces({ pods }: ClusterFacts, vm: ShownVm): readonly Finding[] {
+export function checkQuorumPlacement({ pods }: ClusterFacts, vm: ProtectedVmView): readonly Finding[] {
   const nodes = listNodes(vm);
-  const places = valueOr(pods, [])
+  const quorumNodes = valueOr(pods, [])
     .filter((pod) => componentOf(pod) === "quorum")
     .flatMap(({ spec }) => spec?.nodeName ?? []);
-  if (places.length === 0 || nodes.length < 2) {
+  if (quorumNodes.length === 0 || nodes.length < 2) {
     return [];
   }
-  return places.every((place) => nodes.includes(place))
+  return quorumNodes.every((node) => nodes.includes(node))
     ? [
         warning(
           "QuorumPlaces",

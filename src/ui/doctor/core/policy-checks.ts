@@ -1,13 +1,13 @@
 /** Doctor's checks of each DRPolicy: its credentials, the vault's reachability and the RPO. */
-import { writeAge } from "../../../lib/age.ts";
-import { type KubeCondition, type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
+import { formatAge } from "../../../lib/age.ts";
+import { type KubeCondition, type DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
 import { type ClusterFacts } from "./facts.ts";
-import { cannotTell, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
+import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
 export function checkPolicies({ drPolicies, nowMs, systemNamespace }: ClusterFacts): readonly FindingGroup[] {
   if (drPolicies.tag === "unknown") {
-    return [{ subject: "DRPolicies", findings: [cannotTell("DRPolicies", drPolicies, "the list of DRPolicies")] }];
+    return [{ subject: "DRPolicies", findings: [unknownFinding("DRPolicies", drPolicies, "the list of DRPolicies")] }];
   }
   const policies = drPolicies.tag === "known" ? drPolicies.value : [];
   return policies.map((policy) => ({
@@ -20,13 +20,13 @@ export function checkPolicies({ drPolicies, nowMs, systemNamespace }: ClusterFac
   }));
 }
 
-const findCondition = ({ status }: ShownPolicy, type: string): KubeCondition | undefined =>
+const findCondition = ({ status }: DrPolicyView, type: string): KubeCondition | undefined =>
   status?.conditions?.find((condition) => condition.type === type);
 
-const say = ({ reason = "", message = "" }: KubeCondition): string => `${reason}: ${message}`;
+const formatCondition = ({ reason = "", message = "" }: KubeCondition): string => `${reason}: ${message}`;
 
 function checkCredentials(
-  policy: ShownPolicy,
+  policy: DrPolicyView,
   { nowMs, namespace }: { readonly nowMs: number; readonly namespace: string },
 ): Finding {
   const check = "Credentials";
@@ -38,20 +38,20 @@ function checkCredentials(
   const secret = `Secret ${namespace}/${policy.spec?.target?.credentialsSecretRef.name ?? ""}`;
   if (ready.status !== "True") {
     const stalled = findCondition(policy, "Stalled") ?? ready;
-    return failure(check, say(stalled), `put a certificate of this site, its key and its CA into ${secret}`);
+    return failure(check, formatCondition(stalled), `put a certificate of this site, its key and its CA into ${secret}`);
   }
-  return checkCertificateEnd(policy, secret, nowMs);
+  return checkCertificateExpiry(policy, secret, nowMs);
 }
 
-function checkCertificateEnd({ status }: ShownPolicy, secret: string, nowMs: number): Finding {
+function checkCertificateExpiry({ status }: DrPolicyView, secret: string, nowMs: number): Finding {
   const leftMs = Date.parse(status?.certificateEndsAt ?? "") - nowMs;
-  const left = writeAge(leftMs);
+  const left = formatAge(leftMs);
   return leftMs < CERTIFICATE_WARNING_MS
     ? warning("Credentials", `the certificate expires in ${left}`, `put a new one into ${secret}, with its key`)
     : ok("Credentials", `the certificate is valid for ${left}`);
 }
 
-function checkTarget(policy: ShownPolicy): Finding {
+function checkTarget(policy: DrPolicyView): Finding {
   const check = "TargetReachable";
   const found = findCondition(policy, check);
   if (found === undefined || found.status === "Unknown") {
@@ -63,7 +63,7 @@ function checkTarget(policy: ShownPolicy): Finding {
 }
 
 /** Only a warning, because a guest's initial copy takes time. */
-function checkPoints(policy: ShownPolicy): Finding {
+function checkPoints(policy: DrPolicyView): Finding {
   const check = "RecoveryPointsFresh";
   const found = findCondition(policy, check);
   if (found === undefined || found.status === "Unknown") {

@@ -1,6 +1,6 @@
 /** Doctor's checks of the node probe's results (api/node-report.ts). */
 import { type NodeReport } from "../../../api/node-report.ts";
-import { writeSize } from "../../../lib/size.ts";
+import { formatSize } from "../../../lib/size.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
 export const ATTACH_REMEDY =
@@ -20,7 +20,7 @@ export function checkNodeReport(report: NodeReport | undefined): readonly Findin
     checkFallbacks(report),
     swapBytes === 0
       ? ok("Swap", "none")
-      : note("Swap", `${writeSize(swapBytes)}; safe with every tracker but softDirty, which is not used here`),
+      : note("Swap", `${formatSize(swapBytes)}; safe with every tracker but softDirty, which is not used here`),
     hasSeccompFilter
       ? note("Seccomp", "containers get a seccomp filter by default, which does not affect the dirty log")
       : ok("Seccomp", "containers get no seccomp filter by default"),

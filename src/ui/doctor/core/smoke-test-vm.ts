@@ -2,8 +2,8 @@
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { encodeCard, POD_NETWORK } from "../../core/machine-hardware.ts";
-import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-obstacles.ts";
+import { encodeNic, POD_NETWORK } from "../../core/machine-hardware.ts";
+import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-blockers.ts";
 
 export type SmokeTestSettings = {
   readonly namespace: string;
@@ -18,9 +18,9 @@ export type SmokeTestSettings = {
 
 export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { readonly spec: Json } {
   const { namespace, name, hookImage, hookMode, network: networkName = POD_NETWORK } = settings;
-  const { card, network } = encodeCard("default", networkName, {});
+  const { nic, network } = encodeNic("default", networkName, {});
   // In this mode the hook gets into the pod only through a bridge interface.
-  const interfaces = [hookMode === "NetworkBinding" ? { name: "default", bridge: {} } : card];
+  const interfaces = [hookMode === "NetworkBinding" ? { name: "default", bridge: {} } : nic];
   // That is refused on the pod network, but this VM does not use its network.
   const isPodBridge = hookMode === "NetworkBinding" && networkName === POD_NETWORK;
   const consent = isPodBridge ? { annotations: { [ALLOW_NETWORK_LOSS_ANNOTATION]: "true" } } : {};

@@ -1,5 +1,5 @@
 /** Doctor's check of the dirty-page tracker that a replica's engine has chosen by trying each with its QEMU. */
-import { type ShownSide } from "../../../cluster/core/objects/vm-views.ts";
+import { type SideStatusView } from "../../../cluster/core/objects/vm-views.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
 const REMEDY =
@@ -7,7 +7,7 @@ const REMEDY =
   "when it is restarted or switched over twice";
 
 /** Agents of earlier releases report only `tracker`. */
-export function checkTracking({ node, tracker, tracking = { method: tracker } }: ShownSide): readonly Finding[] {
+export function checkTracking({ node, tracker, tracking = { method: tracker } }: SideStatusView): readonly Finding[] {
   const { method, passedOver = [] } = tracking;
   const reasons = passedOver.length === 0 ? "" : `; skipped: ${passedOver.join("; ")}`;
   switch (method) {

@@ -2,14 +2,14 @@
 import { type Volume } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
 import { type GuestFacts } from "./facts.ts";
-import { cannotTell, type Finding, ok, warning } from "./findings.ts";
+import { unknownFinding, type Finding, ok, warning } from "./findings.ts";
 
 const CHECK = "VolumeLocality";
 
 export function checkVolumeLocality({ boundVolumes = [] }: GuestFacts): readonly Finding[] {
   return boundVolumes.map(({ claim, volume }) => {
     if (volume.tag !== "known") {
-      return cannotTell(CHECK, volume, `PersistentVolume of ${claim}`);
+      return unknownFinding(CHECK, volume, `PersistentVolume of ${claim}`);
     }
     return hasNodeAffinity(volume.value)
       ? ok(CHECK, `the volume of ${claim} has a node affinity`)

@@ -18,8 +18,8 @@ test.each<[string, Known<IncidentReport> | undefined, Names | undefined]>([
   ["it stands still", report(ago(3_600), ago(3_600)), ["failure", "60m"]],
   ["its pod does not run", { tag: "absent" }, "failure"],
   ["it may not be asked", { tag: "unknown", why: "forbidden" }, ["note", "forbidden"]],
-])("doctor reports a watchdog that %s", (_when, watchdog, says) => {
+])("doctor reports a watchdog that %s", (_when, watchdog, message) => {
   const [finding] = checkWatchdog(buildClusterFacts({ watchdog }));
-  const said = finding === undefined ? undefined : `${finding.level} ${finding.message}`;
-  expect(said).toEqual(says === undefined ? undefined : textWith(says));
+  const output = finding === undefined ? undefined : `${finding.level} ${finding.message}`;
+  expect(output).toEqual(message === undefined ? undefined : textWith(message));
 });

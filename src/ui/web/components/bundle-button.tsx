@@ -11,7 +11,7 @@ import { call } from "../api-client.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { SelectField, TextField } from "./form-controls.tsx";
 
-const QUESTION = {
+const CONFIRMATION = {
   asks: "Save a support bundle with objects, events and logs?",
   explains: [
     "Secrets are never read. Passwords, tokens, keys, cloud-init data and the environment of containers are removed from everything else.",
@@ -35,9 +35,9 @@ export function BundleButton({ of }: { readonly of: MachineAddress | undefined }
   const [lines, setLines] = useState(String(BUNDLE_LINES_MAX));
   const [isCollecting, setCollecting] = useState(false);
   const save = async (closed: AbortSignal): Promise<void> => {
-    const trouble = validateCount(lines.trim(), 1, BUNDLE_LINES_MAX);
-    if (trouble !== undefined) {
-      throw new Error(`the number of lines ${trouble}`);
+    const error = validateCount(lines.trim(), 1, BUNDLE_LINES_MAX);
+    if (error !== undefined) {
+      throw new Error(`the number of lines ${error}`);
     }
     const tailLines = Number(lines);
     const sinceSeconds = seconds === "" ? undefined : Number(seconds);
@@ -49,10 +49,10 @@ export function BundleButton({ of }: { readonly of: MachineAddress | undefined }
     saveFile(`${name}.tar`, new Blob([...listTarParts(files, madeAtMs)] as BlobPart[], { type: "application/x-tar" }));
   };
   return (
-    <ConfirmButton label="Support bundle" verb="Save" question={QUESTION} onConfirm={save}>
-      <SelectField says="Logs" options={PERIODS} value={seconds} onChange={setSeconds} />
+    <ConfirmButton label="Support bundle" verb="Save" confirmation={CONFIRMATION} onConfirm={save}>
+      <SelectField label="Logs" options={PERIODS} value={seconds} onChange={setSeconds} />
       <TextField
-        says="Lines per container"
+        label="Lines per container"
         hint="The most recent lines are included."
         value={lines}
         onChange={setLines}

@@ -5,79 +5,79 @@ type ButtonProps = {
   readonly onPress?: () => void;
   /** Submits its form even when disabled, so the form must do its own check. */
   readonly isSubmit?: boolean;
-  readonly look?: "primary" | "secondary" | "danger" | "link";
+  readonly variant?: "primary" | "secondary" | "danger" | "link";
   /** The reason why the action is unavailable. The button stays visible, and shows it on hover, focus and press. */
-  readonly refused?: string | undefined;
+  readonly disabledReason?: string | undefined;
 };
 
-export function Button({ children, onPress, isSubmit = false, look = "secondary", refused }: ButtonProps): ReactNode {
+export function Button({ children, onPress, isSubmit = false, variant = "secondary", disabledReason }: ButtonProps): ReactNode {
   const id = useId();
   const button = useRef<HTMLButtonElement>(null);
-  const [isExplaining, setExplaining] = useState(false);
-  const isRefused = refused !== undefined;
+  const [isReasonVisible, setReasonVisible] = useState(false);
+  const isDisabled = disabledReason !== undefined;
   // Safari gives a button no focus when it is pressed, and the reason goes away with the focus.
-  const explain = (): void => {
+  const showReason = (): void => {
     button.current?.focus();
-    setExplaining(true);
+    setReasonVisible(true);
   };
   return (
     <>
       <button
         ref={button}
         type={isSubmit ? "submit" : "button"}
-        className={`pf-v6-c-button pf-m-${look}${isRefused ? " pf-m-aria-disabled" : ""}`}
-        aria-disabled={isRefused}
-        aria-describedby={isRefused ? id : undefined}
-        title={refused}
-        onClick={isRefused ? explain : onPress}
+        className={`pf-v6-c-button pf-m-${variant}${isDisabled ? " pf-m-aria-disabled" : ""}`}
+        aria-disabled={isDisabled}
+        aria-describedby={isDisabled ? id : undefined}
+        title={disabledReason}
+        onClick={isDisabled ? showReason : onPress}
         onFocus={() => {
-          setExplaining(true);
+          setReasonVisible(true);
         }}
         onBlur={() => {
-          setExplaining(false);
+          setReasonVisible(false);
         }}
         onKeyDown={({ key }) => {
-          setExplaining(key !== "Escape");
+          setReasonVisible(key !== "Escape");
         }}
       >
         <span className="pf-v6-c-button__text">{children}</span>
       </button>
-      {isRefused && <Reason id={id} says={refused} button={button} isShown={isExplaining} />}
+      {isDisabled && <Reason id={id} message={disabledReason} button={button} isVisible={isReasonVisible} />}
     </>
   );
 }
 
 type ReasonProps = {
   readonly id: string;
-  readonly says: string;
+  readonly message: string;
   readonly button: RefObject<HTMLElement | null>;
-  readonly isShown: boolean;
+  readonly isVisible: boolean;
 };
 
 /** A popover renders above menus and dialogs and causes no layout shift. */
-function Reason({ id, says, button, isShown }: ReasonProps): ReactNode {
+function Reason({ id, message, button, isVisible }: ReasonProps): ReactNode {
   const ref = useRef<HTMLSpanElement>(null);
   useLayoutEffect(() => {
     const [reason, anchor] = [ref.current, button.current];
-    if (!isShown || reason === null || anchor === null) {
+    if (!isVisible || reason === null || anchor === null) {
       return undefined;
     }
-    const follow = (): void => {
+    const reposition = (): void => {
       placeReason(reason, anchor.getBoundingClientRect());
     };
     const listening = new AbortController();
     reason.showPopover();
-    follow();
-    addEventListener("scroll", follow, { capture: true, signal: listening.signal });
-    addEventListener("resize", follow, { signal: listening.signal });
+    reposition();
+    addEventListener("scroll", reposition, { capture: true, signal: listening.signal });
+    addEventListener("resize", reposition, { signal: listening.signal });
     return () => {
       listening.abort();
       reason.hidePopover();
     };
-  }, [button, isShown, says]);
+  }, [button, isVisible, message]);
   return (
     <span ref={ref} id={id} className="tw-reason" popover="manual">
-      {says}
+      {message}
     </span>
   );
 }

@@ -3,7 +3,7 @@ import { type ReactNode } from "react";
 import { type Column } from "../../../lib/table.ts";
 
 type ColumnTableProps<Row> = {
-  readonly says: string;
+  readonly label: string;
   /** The first column names the row. */
   readonly columns: readonly Column<Row>[];
   readonly rows: readonly Row[];
@@ -11,19 +11,19 @@ type ColumnTableProps<Row> = {
   readonly renderName?: (row: Row) => ReactNode;
 };
 
-const writeHead = ({ head }: { readonly head: string }): string =>
+const formatHeader = ({ head }: { readonly head: string }): string =>
   head.charAt(0) + head.slice(1).toLowerCase().replace("-", " ");
 
-export function ColumnTable<Row>({ says, columns, rows, renderName }: ColumnTableProps<Row>): ReactNode {
+export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTableProps<Row>): ReactNode {
   const [first, ...others] = columns;
   return (
-    <div className="tw-columns" tabIndex={0} role="group" aria-label={says}>
+    <div className="tw-columns" tabIndex={0} role="group" aria-label={label}>
       <table className="tw-table">
         <thead>
           <tr>
             {columns.map((column) => (
               <th key={column.head} scope="col">
-                {writeHead(column)}
+                {formatHeader(column)}
               </th>
             ))}
           </tr>
@@ -35,7 +35,7 @@ export function ColumnTable<Row>({ says, columns, rows, renderName }: ColumnTabl
               {others.map((column) => (
                 <td
                   key={column.head}
-                  data-head={writeHead(column)}
+                  data-head={formatHeader(column)}
                   className={column.paint?.(row) === "bad" ? "tw-warning" : ""}
                 >
                   {column.cell(row).replace("<none>", "—")}

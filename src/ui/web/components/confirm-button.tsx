@@ -2,57 +2,57 @@
 import { type ReactNode, useState } from "react";
 import { Button } from "./button.tsx";
 import { ConfirmDialog } from "./confirm-dialog.tsx";
-import { type Question } from "../../../lib/confirmation.ts";
+import { type ConfirmationPrompt } from "../../../lib/confirmation.ts";
 
-type AskingButtonProps = {
+type ConfirmButtonProps = {
   readonly label: string;
-  readonly question: Question;
+  readonly confirmation: ConfirmationPrompt;
   /** The text of the dialog's button. Defaults to the label. */
   readonly verb?: string;
-  readonly look?: "primary" | "secondary" | "danger" | "link" | undefined;
+  readonly variant?: "primary" | "secondary" | "danger" | "link" | undefined;
   readonly isDangerous?: boolean;
-  readonly refused?: string | undefined;
+  readonly disabledReason?: string | undefined;
   /** Returns false to keep the dialog closed, so that a form can show its errors instead. */
-  readonly attempt?: () => boolean;
+  readonly validate?: () => boolean;
   /** May throw an error whose message is shown. The signal is aborted when the user closes the dialog. */
   readonly onConfirm: (closed: AbortSignal) => Promise<unknown>;
   /** Fields of the dialog. */
   readonly children?: ReactNode;
 };
 
-export function ConfirmButton(props: AskingButtonProps): ReactNode {
+export function ConfirmButton(props: ConfirmButtonProps): ReactNode {
   const {
     label,
-    question,
+    confirmation,
     verb = label,
-    look = "secondary",
+    variant = "secondary",
     isDangerous = false,
-    refused,
-    attempt,
+    disabledReason,
+    validate,
     onConfirm,
     children,
   } = props;
-  const [isAsking, setAsking] = useState(false);
+  const [isOpen, setOpen] = useState(false);
   return (
     <>
       <Button
-        look={look}
-        refused={refused}
+        variant={variant}
+        disabledReason={disabledReason}
         onPress={() => {
-          setAsking(attempt?.() ?? true);
+          setOpen(validate?.() ?? true);
         }}
       >
         {label}
       </Button>
-      {isAsking && (
+      {isOpen && (
         <ConfirmDialog
-          question={question}
+          confirmation={confirmation}
           verb={verb}
           isDangerous={isDangerous}
-          refused={refused}
+          disabledReason={disabledReason}
           onConfirm={onConfirm}
           onClose={() => {
-            setAsking(false);
+            setOpen(false);
           }}
         >
           {children}

@@ -7,15 +7,15 @@
  */
 import { type SyntheticEvent, type ReactNode, useEffect, useId, useRef, useState } from "react";
 import { Button } from "./button.tsx";
-import { type Question } from "../../../lib/confirmation.ts";
+import { type ConfirmationPrompt } from "../../../lib/confirmation.ts";
 
-type QuestionDialogProps = {
-  readonly question: Question;
+type ConfirmDialogProps = {
+  readonly confirmation: ConfirmationPrompt;
   /** The text of the confirm button. */
   readonly verb: string;
   readonly isDangerous: boolean;
   /** The reason why the action is no longer available. */
-  readonly refused?: string | undefined;
+  readonly disabledReason?: string | undefined;
   /** May throw an error whose message is shown. The signal is aborted when the user closes the dialog. */
   readonly onConfirm: (closed: AbortSignal) => Promise<unknown>;
   readonly onClose: () => void;
@@ -23,42 +23,42 @@ type QuestionDialogProps = {
   readonly children?: ReactNode;
 };
 
-const OVERTAKEN = "The state has changed, and this action is no longer available. Cancel and review the page.";
+const OUTDATED_MESSAGE = "The state has changed, and this action is no longer available. Cancel and review the page.";
 
 /** Returns the current props while they have the original prompt, and otherwise the last ones that did. */
-function useOwnProps(props: QuestionDialogProps): QuestionDialogProps {
-  const kept = useRef(props);
-  const { asks, word } = kept.current.question;
-  const own = props.question.asks === asks && props.question.word === word ? props : kept.current;
+function usePinnedProps(props: ConfirmDialogProps): ConfirmDialogProps {
+  const previous = useRef(props);
+  const { asks, word } = previous.current.confirmation;
+  const pinned = props.confirmation.asks === asks && props.confirmation.word === word ? props : previous.current;
   useEffect(() => {
-    kept.current = own;
+    previous.current = pinned;
   });
-  return own;
+  return pinned;
 }
 
-function findRefusal(
+function findDisabledReason(
   isSending: boolean,
-  obstacle: string | undefined,
+  blocker: string | undefined,
   word: string | undefined,
   typed: string,
 ): string | undefined {
   if (isSending) {
     return "In progress.";
   }
-  return obstacle ?? (word === undefined || typed === word ? undefined : `Type ${word} first.`);
+  return blocker ?? (word === undefined || typed === word ? undefined : `Type ${word} first.`);
 }
 
-export function ConfirmDialog(props: QuestionDialogProps): ReactNode {
-  const own = useOwnProps(props);
-  const { question, verb, isDangerous, onConfirm, children } = own;
+export function ConfirmDialog(props: ConfirmDialogProps): ReactNode {
+  const pinned = usePinnedProps(props);
+  const { confirmation, verb, isDangerous, onConfirm, children } = pinned;
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [typed, setTyped] = useState("");
-  const [trouble, setTrouble] = useState<string | undefined>();
+  const [problem, setProblem] = useState<string | undefined>();
   // A snapshot of the confirmation, displayed while its request is in flight.
-  const [confirmed, setConfirmed] = useState<Question | undefined>();
+  const [confirmed, setConfirmed] = useState<ConfirmationPrompt | undefined>();
   const [closing] = useState(() => new AbortController());
-  const { asks, explains, word } = confirmed ?? question;
+  const { asks, explains, word } = confirmed ?? confirmation;
   useEffect(() => {
     ref.current?.showModal();
   }, []);
@@ -66,18 +66,18 @@ export function ConfirmDialog(props: QuestionDialogProps): ReactNode {
   const close = (): void => {
     ref.current?.close();
   };
-  const obstacle = own === props ? props.refused : OVERTAKEN;
-  const refused = findRefusal(confirmed !== undefined, obstacle, word, typed);
-  const alert = confirmed === undefined ? (trouble ?? obstacle) : undefined;
+  const blocker = pinned === props ? props.disabledReason : OUTDATED_MESSAGE;
+  const disabledReason = findDisabledReason(confirmed !== undefined, blocker, word, typed);
+  const alert = confirmed === undefined ? (problem ?? blocker) : undefined;
   const confirm = (event: SyntheticEvent): void => {
     event.preventDefault();
-    if (refused !== undefined) {
+    if (disabledReason !== undefined) {
       return;
     }
-    setTrouble(undefined);
-    setConfirmed(question);
+    setProblem(undefined);
+    setConfirmed(confirmation);
     onConfirm(closing.signal).then(close, (error: unknown) => {
-      setTrouble((error as Error).message);
+      setProblem((error as Error).message);
       setConfirmed(undefined);
     });
   };
@@ -104,10 +104,10 @@ export function ConfirmDialog(props: QuestionDialogProps): ReactNode {
           </p>
         )}
         <div className="tw-dialog__do">
-          <Button look={isDangerous ? "danger" : "primary"} isSubmit refused={refused}>
+          <Button variant={isDangerous ? "danger" : "primary"} isSubmit disabledReason={disabledReason}>
             {verb}
           </Button>
-          <Button look="link" onPress={close}>
+          <Button variant="link" onPress={close}>
             Cancel
           </Button>
         </div>

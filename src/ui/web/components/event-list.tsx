@@ -8,8 +8,8 @@ import {
   type KubeEvent,
   sortEvents,
 } from "../../../cluster/core/objects/object-views.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { type Feed } from "../live-store.ts";
 import { PageLink, useConsole, useFeeds, useNow } from "../live.tsx";
 
@@ -19,15 +19,15 @@ type EventListProps = {
   readonly events: readonly KubeEvent[];
   /** The sources of the events. An empty list is reported as "none" only if all of them are live. */
   readonly feeds: readonly Feed<unknown>[];
-  readonly ofWhat?: string;
+  readonly scopeSuffix?: string;
 };
 
-export function EventList({ events, feeds, ofWhat = "" }: EventListProps): ReactNode {
+export function EventList({ events, feeds, scopeSuffix = "" }: EventListProps): ReactNode {
   const nowMs = useNow();
   if (events.length === 0) {
     const isKnown = feeds.every(({ phase }) => phase === "live");
-    const otherwise = feeds.some(({ phase }) => phase === "loading") ? "Loading" : "Events are unavailable.";
-    return <p>{isKnown ? `Kubernetes keeps events for an hour, and there are none${ofWhat}.` : otherwise}</p>;
+    const fallback = feeds.some(({ phase }) => phase === "loading") ? "Loading" : "Events are unavailable.";
+    return <p>{isKnown ? `Kubernetes keeps events for an hour, and there are none${scopeSuffix}.` : fallback}</p>;
   }
   return (
     <ol className="tw-log">
@@ -42,7 +42,7 @@ export function EventList({ events, feeds, ofWhat = "" }: EventListProps): React
 }
 
 /** One watch for each object of the VM, because a namespace has the events of all its pods as well. */
-export function MachineEvents({ vm }: { readonly vm: ShownVm }): ReactNode {
+export function MachineEvents({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const { cluster, clusters } = useConsole();
   const subjects = listEventSubjects([vm], clusters.systemNamespace);
   const feeds = useFeeds<KubeEvent>(
@@ -51,13 +51,13 @@ export function MachineEvents({ vm }: { readonly vm: ShownVm }): ReactNode {
   const events = subjects.flatMap(
     (subject, index) => feeds[index]?.objects.filter((each) => isEventOf(each, [subject])) ?? [],
   );
-  const closed = new Set(
+  const forbidden = new Set(
     subjects.filter((_each, index) => feeds[index]?.phase === "refused").map(({ namespace }) => namespace),
   );
   return (
     <>
-      <EventList events={events} feeds={feeds} ofWhat={` for ${vm.metadata.name}`} />
-      {closed.size > 0 && <p>You cannot see its events in {[...closed].join(", ")}.</p>}
+      <EventList events={events} feeds={feeds} scopeSuffix={` for ${vm.metadata.name}`} />
+      {forbidden.size > 0 && <p>You cannot see its events in {[...forbidden].join(", ")}.</p>}
     </>
   );
 }
@@ -67,7 +67,7 @@ function EventItem({ event, nowMs }: { readonly event: KubeEvent; readonly nowMs
   const count = countOccurrences(event);
   return (
     <li>
-      <time dateTime={findEventTime(event)}>{writeAgeOf(findEventTime(event), nowMs)} ago</time>
+      <time dateTime={findEventTime(event)}>{formatAgeOf(findEventTime(event), nowMs)} ago</time>
       <span>
         {type === "Warning" && <b className="tw-warning">Warning </b>}
         <Subject {...regarding} /> {toSentence(note === "" ? reason : note)}

@@ -2,25 +2,25 @@
 import { type ReactNode, useState } from "react";
 import { type FaultStatus } from "../../../api/fault.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { PageLink, useConsole } from "../live.tsx";
 import { clearFault } from "../machine-operations.ts";
 import { Button } from "./button.tsx";
 import { SelectField } from "./form-controls.tsx";
 import { OperationButton, type SentOperation } from "./operation-button.tsx";
 
-const WORDS: Readonly<Record<FaultStatus["state"], string>> = {
+const STATE_LABELS: Readonly<Record<FaultStatus["state"], string>> = {
   Isolated: "Isolated",
   OutOfService: "Out of service",
   InService: "Back in service",
 };
 const ORDER: readonly FaultStatus["state"][] = ["Isolated", "OutOfService", "InService"];
 /** A node failure is a fault for each of its VMs, so the list can be long. The most severe come first. */
-const ROWS_AT_FIRST = 100;
+const INITIAL_ROWS = 100;
 
 type FaultListProps = {
-  readonly vms: readonly ShownVm[];
+  readonly vms: readonly ProtectedVmView[];
   readonly nowMs: number;
   readonly onSent: (sent: SentOperation) => void;
   /** On a page of its own each fault names its VM. */
@@ -29,7 +29,7 @@ type FaultListProps = {
 
 export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps): ReactNode {
   const { cluster } = useConsole();
-  const [rowsMax, setRowsMax] = useState(ROWS_AT_FIRST);
+  const [rowsMax, setRowsMax] = useState(INITIAL_ROWS);
   const faults = vms
     .flatMap((vm) => (vm.status?.faults ?? []).map((fault) => ({ vm, fault })))
     .toSorted((one, other) => rank(one.fault) - rank(other.fault));
@@ -47,19 +47,19 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
         {faults.slice(0, rowsMax).map(({ vm, fault }) => {
           const { name, namespace = "" } = vm.metadata;
           const { node, component, state, count, lastAt, message, done, remedy } = fault;
-          const what = `${node}/${component}`;
+          const target = `${node}/${component}`;
           return (
-            <li key={`${namespace}/${name}/${what}/${fault.code}`} className={`tw-fault-item tw-fault-item--${state}`}>
+            <li key={`${namespace}/${name}/${target}/${fault.code}`} className={`tw-fault-item tw-fault-item--${state}`}>
               <p>
                 <b>
                   {component} of {node}
                 </b>{" "}
-                <span className="tw-fault-item__state">{WORDS[state]}</span>
+                <span className="tw-fault-item__state">{STATE_LABELS[state]}</span>
                 {isPage && <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>}
               </p>
               <p>
                 {toSentence(message)} Seen {count > 1 && `${count} times, last `}
-                {writeAgeOf(lastAt, nowMs)} ago. {toSentence(done)}
+                {formatAgeOf(lastAt, nowMs)} ago. {toSentence(done)}
               </p>
               {state !== "InService" && (
                 <p>
@@ -67,9 +67,9 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
                 </p>
               )}
               <OperationButton
-                operation={clearFault(cluster, vm, what, state === "Isolated" ? "Return to service" : "Clear")}
+                operation={clearFault(cluster, vm, target, state === "Isolated" ? "Return to service" : "Clear")}
                 vm={vm}
-                look={state === "Isolated" ? "secondary" : "link"}
+                variant={state === "Isolated" ? "secondary" : "link"}
                 onSent={onSent}
               />
             </li>
@@ -91,9 +91,9 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
 }
 
 /** Clears all faults of a VM, those of one node, or those of one component on every node. */
-function ClearSeveral({ vm, onSent }: { readonly vm: ShownVm } & Pick<FaultListProps, "onSent">): ReactNode {
+function ClearSeveral({ vm, onSent }: { readonly vm: ProtectedVmView } & Pick<FaultListProps, "onSent">): ReactNode {
   const { cluster } = useConsole();
-  const [given, setGiven] = useState("all");
+  const [selected, setSelected] = useState("all");
   const { faults = [] } = vm.status ?? {};
   const options = new Map([
     ["all", "All"],
@@ -102,8 +102,8 @@ function ClearSeveral({ vm, onSent }: { readonly vm: ShownVm } & Pick<FaultListP
   ]);
   return faults.length < 2 ? null : (
     <div className="tw-inline">
-      <SelectField says="Several faults" options={[...options]} value={given} onChange={setGiven} />
-      <OperationButton operation={clearFault(cluster, vm, given, "Clear them")} vm={vm} onSent={onSent} />
+      <SelectField label="Several faults" options={[...options]} value={selected} onChange={setSelected} />
+      <OperationButton operation={clearFault(cluster, vm, selected, "Clear them")} vm={vm} onSent={onSent} />
     </div>
   );
 }

@@ -4,7 +4,7 @@ import { type Finding, type Level, sortFindings } from "../../doctor/core/findin
 import { type Tone, toSentence } from "../../core/protection-summary.ts";
 import { StateMark } from "./state-mark.tsx";
 
-const LOOKS: Readonly<Record<Level, readonly [Tone, string]>> = {
+const LEVEL_STYLES: Readonly<Record<Level, readonly [Tone, string]>> = {
   failure: ["needsYou", "Failed"],
   warning: ["mending", "Warning"],
   unknown: ["off", "Unknown"],
@@ -18,8 +18,8 @@ export function FindingList({ findings }: { readonly findings: readonly Finding[
       {sortFindings(findings).map(({ level, check, message, remedy }, index) => (
         <li key={index}>
           <p className="tw-state">
-            <StateMark tone={LOOKS[level][0]} />
-            <b>{LOOKS[level][1]}</b>
+            <StateMark tone={LEVEL_STYLES[level][0]} />
+            <b>{LEVEL_STYLES[level][1]}</b>
           </p>
           <div>
             <p>

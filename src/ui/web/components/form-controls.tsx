@@ -4,61 +4,61 @@ import { flushSync } from "react-dom";
 import { type FieldErrors, hasFieldErrors } from "../../core/form-fields.ts";
 
 /** Some forms have dynamic fields, which have no initial value. */
-type Texts = Readonly<Record<string, string>>;
+type FormValues = Readonly<Record<string, string>>;
 
-type Bound = {
+type FieldBinding = {
   readonly value: string;
-  readonly trouble?: string | undefined;
+  readonly error?: string | undefined;
   readonly onChange: (value: string) => void;
 };
 
 export type Form<T> = {
   readonly values: T;
-  readonly isRight: boolean;
-  readonly bind: (name: keyof T & string) => Bound;
+  readonly isValid: boolean;
+  readonly bind: (name: keyof T & string) => FieldBinding;
   /** Returns whether all fields are valid. If not, shows the errors and focuses the first invalid field. */
-  readonly attempt: () => boolean;
+  readonly validate: () => boolean;
 };
 
 /** Fields whose final value is not trimmed. No field is trimmed during typing. */
 const UNTRIMMED = ["userData"];
 
-/** `propose` returns the defaults of untouched fields, which may depend on the values entered so far. */
-export function useForm<T extends Texts>(
-  propose: (given: Partial<T>) => T,
-  findTroubles: (values: T) => FieldErrors,
+/** `getDefaults` returns the defaults of untouched fields, which may depend on the values entered so far. */
+export function useForm<T extends FormValues>(
+  getDefaults: (entered: Partial<T>) => T,
+  findErrors: (values: T) => FieldErrors,
 ): Form<T> {
-  const [typed, setTyped] = useState<Texts>({});
+  const [typed, setTyped] = useState<FormValues>({});
   const [isAttempted, setAttempted] = useState(false);
   const trimmed = Object.entries(typed).map(([name, text]) => [name, UNTRIMMED.includes(name) ? text : text.trim()]);
-  const given = Object.fromEntries(trimmed) as Partial<T>;
-  const values = { ...propose(given), ...given };
-  const texts: Texts = values;
-  const troubles = findTroubles(values);
-  const isRight = !hasFieldErrors(troubles);
+  const entered = Object.fromEntries(trimmed) as Partial<T>;
+  const values = { ...getDefaults(entered), ...entered };
+  const texts: FormValues = values;
+  const errors = findErrors(values);
+  const isValid = !hasFieldErrors(errors);
   return {
     values,
-    isRight,
+    isValid,
     bind: (name) => ({
       value: typed[name] ?? texts[name] ?? "",
-      trouble: isAttempted ? troubles[name] : undefined,
+      error: isAttempted ? errors[name] : undefined,
       onChange: (value) => {
         setTyped((before) => ({ ...before, [name]: value }));
       },
     }),
-    attempt: () => {
+    validate: () => {
       flushSync(() => {
         setAttempted(true);
       });
-      const wrong = document.querySelector<HTMLElement>('[aria-invalid="true"]');
-      wrong?.closest("details")?.setAttribute("open", "");
-      wrong?.focus();
-      return isRight;
+      const invalid = document.querySelector<HTMLElement>('[aria-invalid="true"]');
+      invalid?.closest("details")?.setAttribute("open", "");
+      invalid?.focus();
+      return isValid;
     },
   };
 }
 
-type FieldProps = Bound & { readonly says: string; readonly hint?: string | undefined };
+type FieldProps = FieldBinding & { readonly label: string; readonly hint?: string | undefined };
 
 type ControlProps = {
   readonly id: string;
@@ -69,29 +69,29 @@ type ControlProps = {
 };
 
 function Field({
-  says,
+  label,
   hint,
   value,
-  trouble,
+  error,
   onChange,
   children,
 }: FieldProps & { readonly children: (control: ControlProps) => ReactNode }): ReactNode {
   const id = useId();
-  const note = trouble === undefined ? hint : `${says} ${trouble}.`;
+  const note = error === undefined ? hint : `${label} ${error}.`;
   return (
     <div className="tw-field">
-      <label htmlFor={id}>{says}</label>
+      <label htmlFor={id}>{label}</label>
       {children({
         id,
         value,
-        "aria-invalid": trouble !== undefined,
+        "aria-invalid": error !== undefined,
         "aria-describedby": note === undefined ? undefined : `${id}-note`,
         onChange: ({ target }) => {
           onChange(target.value);
         },
       })}
       {note !== undefined && (
-        <small id={`${id}-note`} className={trouble === undefined ? "" : "tw-warning"}>
+        <small id={`${id}-note`} className={error === undefined ? "" : "tw-warning"}>
           {note}
         </small>
       )}
@@ -139,9 +139,9 @@ export function SelectField({ options, ...field }: FieldProps & { readonly optio
       {(control) => (
         <select {...control}>
           {!pairs.some(([value]) => value === field.value) && <option value={field.value}>{field.value}</option>}
-          {pairs.map(([value, says]) => (
+          {pairs.map(([value, label]) => (
             <option key={value} value={value}>
-              {says}
+              {label}
             </option>
           ))}
         </select>
@@ -150,17 +150,17 @@ export function SelectField({ options, ...field }: FieldProps & { readonly optio
   );
 }
 
-type RadioFieldProps = Bound & {
-  readonly says: string;
+type RadioFieldProps = FieldBinding & {
+  readonly label: string;
   readonly options: readonly (readonly [value: string, title: string, description: string])[];
 };
 
-export function RadioField({ says, options, value, onChange }: RadioFieldProps): ReactNode {
+export function RadioField({ label, options, value, onChange }: RadioFieldProps): ReactNode {
   const name = useId();
   return (
     <fieldset>
-      <legend>{says}</legend>
-      {options.map(([each, word, means]) => (
+      <legend>{label}</legend>
+      {options.map(([each, title, description]) => (
         <label key={each} className="tw-choice">
           <input
             type="radio"
@@ -171,7 +171,7 @@ export function RadioField({ says, options, value, onChange }: RadioFieldProps):
             }}
           />
           <span>
-            <b>{word}</b> {means}
+            <b>{title}</b> {description}
           </span>
         </label>
       ))}
@@ -180,20 +180,20 @@ export function RadioField({ says, options, value, onChange }: RadioFieldProps):
 }
 
 /** The value is `yes` or empty. */
-export function TickField({ says, value, trouble, onChange }: FieldProps): ReactNode {
+export function CheckboxField({ label, value, error, onChange }: FieldProps): ReactNode {
   return (
     <label className="tw-choice">
       <input
         type="checkbox"
         checked={value !== ""}
-        aria-invalid={trouble !== undefined}
+        aria-invalid={error !== undefined}
         onChange={({ target }) => {
           onChange(target.checked ? "yes" : "");
         }}
       />
       <span>
-        {says}
-        {trouble !== undefined && <small className="tw-warning"> This {trouble}.</small>}
+        {label}
+        {error !== undefined && <small className="tw-warning"> This {error}.</small>}
       </span>
     </label>
   );

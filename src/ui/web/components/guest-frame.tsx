@@ -7,21 +7,21 @@ import { Button } from "./button.tsx";
 
 type GuestFrameProps = {
   /** Receives the element that hosts the VNC display or the terminal. */
-  readonly place: RefObject<HTMLDivElement | null>;
+  readonly container: RefObject<HTMLDivElement | null>;
   /** The reason why the keyboard cannot be captured now. */
-  readonly refused: string | undefined;
+  readonly disabledReason: string | undefined;
   /** Focuses the VNC display or the terminal. */
   readonly onEnter: () => void;
   readonly onBlur?: () => void;
 };
 
 /** Many layouts have "]" only with AltGr, so the key at its place on an American keyboard counts as well. */
-const isLeaveKey = ({ ctrlKey, altKey, key, code }: KeyboardEvent): boolean =>
+const isReleaseKey = ({ ctrlKey, altKey, key, code }: KeyboardEvent): boolean =>
   ctrlKey && !altKey && (key === "]" || code === "BracketRight");
 
-export function GuestFrame({ place, refused, onEnter, onBlur }: GuestFrameProps): ReactNode {
+export function GuestFrame({ container, disabledReason, onEnter, onBlur }: GuestFrameProps): ReactNode {
   const bar = useRef<HTMLDivElement>(null);
-  const leave = async (): Promise<void> => {
+  const release = async (): Promise<void> => {
     if (document.fullscreenElement !== null) {
       await document.exitFullscreen();
     }
@@ -30,7 +30,7 @@ export function GuestFrame({ place, refused, onEnter, onBlur }: GuestFrameProps)
   return (
     <>
       <div className="tw-guest-keys" ref={bar}>
-        <Button refused={refused} onPress={onEnter}>
+        <Button disabledReason={disabledReason} onPress={onEnter}>
           Use the keyboard
         </Button>
         <p>
@@ -39,14 +39,14 @@ export function GuestFrame({ place, refused, onEnter, onBlur }: GuestFrameProps)
       </div>
       <div
         className="tw-screen"
-        ref={place}
+        ref={container}
         tabIndex={-1}
         onBlur={onBlur}
         onKeyDownCapture={(event) => {
-          if (isLeaveKey(event)) {
+          if (isReleaseKey(event)) {
             event.preventDefault();
             event.stopPropagation();
-            void leave();
+            void release();
           }
         }}
       />

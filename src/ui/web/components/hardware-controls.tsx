@@ -3,7 +3,7 @@ import { type ReactNode } from "react";
 import { type ChangedMachine, type HardwareFields, proposeHardware } from "../../core/hardware-change.ts";
 import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
 import { useListing } from "../use-query.ts";
-import { type Form, TextField, TickField } from "./form-controls.tsx";
+import { type Form, TextField, CheckboxField } from "./form-controls.tsx";
 
 type HardwareControlsProps = {
   readonly form: Form<HardwareFields>;
@@ -12,10 +12,10 @@ type HardwareControlsProps = {
 };
 
 /** Lists the fields for new devices: those already touched, plus an empty one after the last filled one. */
-function listNewFields(values: HardwareFields, sort: string): readonly string[] {
-  const touched = Object.keys(values).filter((field) => field.startsWith(`${sort} `));
-  const count = touched.length + (values[`${sort} ${touched.length - 1}`] === "" ? 0 : 1);
-  return Array.from({ length: count }, (_none, index) => `${sort} ${index}`);
+function listNewFields(values: HardwareFields, prefix: string): readonly string[] {
+  const touched = Object.keys(values).filter((field) => field.startsWith(`${prefix} `));
+  const count = touched.length + (values[`${prefix} ${touched.length - 1}`] === "" ? 0 : 1);
+  return Array.from({ length: count }, (_none, index) => `${prefix} ${index}`);
 }
 
 export function HardwareControls({ form, machine, namespace }: HardwareControlsProps): ReactNode {
@@ -23,15 +23,15 @@ export function HardwareControls({ form, machine, namespace }: HardwareControlsP
   return (
     <>
       <div className="tw-form__pair">
-        <TextField says="CPUs" {...form.bind("processors")} />
-        <TextField says="Memory" hint="Such as 512Mi or 8Gi." {...form.bind("memory")} />
+        <TextField label="CPUs" {...form.bind("processors")} />
+        <TextField label="Memory" hint="Such as 512Mi or 8Gi." {...form.bind("memory")} />
       </div>
       <h2>Networks</h2>
       <div className="tw-form__pair">
-        {readHardware(machine.spec).cards.map(({ name }) => (
+        {readHardware(machine.spec).nics.map(({ name }) => (
           <TextField
             key={name}
-            says={`Network of NIC ${name}`}
+            label={`Network of NIC ${name}`}
             hint="Leave empty to remove the NIC."
             suggestions={networks}
             {...form.bind(`card ${name}`)}
@@ -40,7 +40,7 @@ export function HardwareControls({ form, machine, namespace }: HardwareControlsP
         {listNewFields(form.values, "newCard").map((field, index) => (
           <TextField
             key={field}
-            says={`Network of new NIC ${index + 1}`}
+            label={`Network of new NIC ${index + 1}`}
             hint="Optional."
             suggestions={networks}
             {...form.bind(field)}
@@ -59,8 +59,8 @@ export function DiskControls({ form, machine, namespace }: HardwareControlsProps
       <h2>Disks</h2>
       {readHardware(machine.spec).disks.map(({ name, isCdrom }) => (
         <div key={name} className="tw-form__pair tw-form__pair--disk">
-          {`size ${name}` in before && <TextField says={`Size of disk ${name}`} {...form.bind(`size ${name}`)} />}
-          <TickField says={`Detach ${isCdrom ? "CD" : "disk"} ${name}`} {...form.bind(`detach ${name}`)} />
+          {`size ${name}` in before && <TextField label={`Size of disk ${name}`} {...form.bind(`size ${name}`)} />}
+          <CheckboxField label={`Detach ${isCdrom ? "CD" : "disk"} ${name}`} {...form.bind(`detach ${name}`)} />
         </div>
       ))}
       {isAbsent ? (
@@ -70,7 +70,7 @@ export function DiskControls({ form, machine, namespace }: HardwareControlsProps
           {listNewFields(form.values, "newDisk").map((field, index) => (
             <TextField
               key={field}
-              says={`Size of new disk ${index + 1}`}
+              label={`Size of new disk ${index + 1}`}
               hint="Optional, such as 20Gi."
               {...form.bind(field)}
             />

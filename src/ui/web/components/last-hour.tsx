@@ -1,8 +1,8 @@
 /** Timeline of the last hour: one lane per node with its role and faults, below the VM's latency chart. */
 import { type KeyboardEvent, type PointerEvent, type ReactNode, type RefCallback, useCallback, useState } from "react";
-import { type Lane, type LanePart, layLanes, listTurns, measureProtected, type Span } from "../../core/lanes.ts";
+import { type Lane, type LaneState, buildLanes, listRoleHistory, measureProtected, type Span } from "../../core/lanes.ts";
 import { findLatencyAt, type LatencySample } from "../../core/latency-samples.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import { CURVE_HEIGHT, LatencyCurve, LatencyLegend, useLatencySamples } from "./latency-curve.tsx";
 import { findVmState } from "../../core/vm-state.ts";
@@ -14,29 +14,29 @@ const LANE_STEP = 32;
 const TOP = 12;
 const AXIS_HEIGHT = 22;
 const RIGHT = 12;
-const SAYS: Readonly<Record<LanePart, string>> = {
+const LANE_LABELS: Readonly<Record<LaneState, string>> = {
   runs: "primary",
   holds: "standby",
   copies: "standby, syncing",
   lost: "down",
 };
 
-type LastHourProps = { readonly vm: ShownVm; readonly nowMs: number; readonly isLive: boolean };
+type LastHourProps = { readonly vm: ProtectedVmView; readonly nowMs: number; readonly isLive: boolean };
 
 export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
   const samples = useLatencySamples(vm, isLive && findVmState(vm) !== "Unknown");
   const [ref, width] = useWidth();
   const [atMs, setAt] = useState<number | undefined>();
   const span = { fromMs: nowMs - HOUR_MS, toMs: nowMs };
-  const turns = listTurns(vm);
+  const history = listRoleHistory(vm);
   const faults = vm.status?.faults ?? [];
-  const lanes = layLanes({ turns, faults }, span);
-  const percent = measureProtected(turns, span);
+  const lanes = buildLanes({ entries: history, faults }, span);
+  const percent = measureProtected(history, span);
   const step = (event: KeyboardEvent): void => {
-    const by = { ArrowLeft: -MINUTE_MS, ArrowRight: MINUTE_MS }[event.key];
-    if (by !== undefined) {
+    const deltaMs = { ArrowLeft: -MINUTE_MS, ArrowRight: MINUTE_MS }[event.key];
+    if (deltaMs !== undefined) {
       event.preventDefault();
-      setAt(Math.min(span.toMs, Math.max(span.fromMs, (atMs ?? nowMs) + by)));
+      setAt(Math.min(span.toMs, Math.max(span.fromMs, (atMs ?? nowMs) + deltaMs)));
     } else if (event.key === "Escape") {
       setAt(undefined);
     }
@@ -48,7 +48,7 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
     <section className="tw-section" aria-labelledby="last-hour">
       <header className="tw-hour__head">
         <h2 id="last-hour">The last hour</h2>
-        <p aria-live="polite">{atMs === undefined ? sayShare(percent) : readMoment(lanes, samples, atMs)}</p>
+        <p aria-live="polite">{atMs === undefined ? formatProtectedPercent(percent) : formatMoment(lanes, samples, atMs)}</p>
       </header>
       <div
         ref={ref}
@@ -62,7 +62,7 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
         }}
       >
         {width > 0 && (
-          <Drawing vm={vm} lanes={lanes} samples={samples} span={span} width={width} atMs={atMs} onPoint={setAt} />
+          <TimelineChart vm={vm} lanes={lanes} samples={samples} span={span} width={width} atMs={atMs} onPoint={setAt} />
         )}
       </div>
       <Legend hasCurve={samples.length > 0} />
@@ -70,7 +70,7 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
   );
 }
 
-function sayShare(percent: number | undefined): string {
+function formatProtectedPercent(percent: number | undefined): string {
   if (percent === undefined) {
     return "";
   }
@@ -79,30 +79,30 @@ function sayShare(percent: number | undefined): string {
     : `Protected for ${Math.floor(percent)} % of the time.`;
 }
 
-function readMoment(lanes: readonly Lane[], samples: readonly LatencySample[], atMs: number): string {
-  const who = lanes.flatMap(({ node, stretches }) => {
-    const found = stretches.findLast(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs);
-    return found === undefined ? [] : [`${node} ${SAYS[found.part]}`];
+function formatMoment(lanes: readonly Lane[], samples: readonly LatencySample[], atMs: number): string {
+  const roles = lanes.flatMap(({ node, intervals }) => {
+    const found = intervals.findLast(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs);
+    return found === undefined ? [] : [`${node} ${LANE_LABELS[found.part]}`];
   });
   const sample = findLatencyAt(samples, atMs);
   const latency = sample && `; added latency ${round(sample.p50Ms)} ms, p99 ${round(sample.p99Ms)} ms`;
-  return `${writeClock(atMs)}: ${who.length === 0 ? "unknown" : who.join(", ")}${latency ?? ""}`;
+  return `${formatClockTime(atMs)}: ${roles.length === 0 ? "unknown" : roles.join(", ")}${latency ?? ""}`;
 }
 
-export const writeClock = (ms: number): string =>
+export const formatClockTime = (ms: number): string =>
   new Date(ms).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });
 
-type DrawingProps = {
+type TimelineChartProps = {
   readonly lanes: readonly Lane[];
   readonly samples: readonly LatencySample[];
-  readonly vm: ShownVm;
+  readonly vm: ProtectedVmView;
   readonly span: Span;
   readonly width: number;
   readonly atMs: number | undefined;
   readonly onPoint: (atMs: number | undefined) => void;
 };
 
-function Drawing({ vm, lanes, samples, span, width, atMs, onPoint }: DrawingProps): ReactNode {
+function TimelineChart({ vm, lanes, samples, span, width, atMs, onPoint }: TimelineChartProps): ReactNode {
   const { faults = [] } = vm.status ?? {};
   const isNarrow = width < 560;
   const left = isNarrow ? 72 : 110;
@@ -128,13 +128,13 @@ function Drawing({ vm, lanes, samples, span, width, atMs, onPoint }: DrawingProp
       {samples.length > 0 && (
         <LatencyCurve samples={samples} limitMs={vm.spec?.checkpoint?.maxAddedLatencyMs} span={span} x={x} />
       )}
-      {lanes.map(({ node, stretches }, index) => (
+      {lanes.map(({ node, intervals }, index) => (
         <g key={node} transform={`translate(0 ${top + index * LANE_STEP})`}>
           <text className="tw-axis tw-axis--node" x={left - 10} y={LANE_HEIGHT / 2 + 4} textAnchor="end">
             {node.length > 14 ? `${node.slice(0, 13)}…` : node}
           </text>
           <line className="tw-lane__ground" x1={left} x2={width - RIGHT} y1={LANE_HEIGHT / 2} y2={LANE_HEIGHT / 2} />
-          {stretches.map(({ part, fromMs, toMs }) => (
+          {intervals.map(({ part, fromMs, toMs }) => (
             <rect
               key={`${part} ${fromMs}`}
               className={`tw-lane tw-lane--${part}`}
@@ -183,7 +183,7 @@ function TimeAxis({ x, span, y, stepMs }: TimeAxisProps): ReactNode {
         .filter((ms) => x(span.toMs) - x(ms) > 46)
         .map((ms) => (
           <text key={ms} className="tw-axis" x={x(ms)} y={y} textAnchor="middle">
-            {writeClock(ms)}
+            {formatClockTime(ms)}
           </text>
         ))}
       <text className="tw-axis tw-axis--now" x={x(span.toMs)} y={y} textAnchor="end">
@@ -217,7 +217,7 @@ function Legend({ hasCurve }: { readonly hasCurve: boolean }): ReactNode {
           <svg width="26" height="12" aria-hidden="true">
             <rect className={`tw-lane tw-lane--${part}`} x="1" y="1" width="24" height="10" rx="2.5" />
           </svg>
-          {SAYS[part]}
+          {LANE_LABELS[part]}
         </li>
       ))}
       <li>

@@ -3,22 +3,22 @@ import { type ReactNode, useEffect, useState } from "react";
 import { type Span } from "../../core/lanes.ts";
 import {
   addLatencySample,
-  findCheckpointFigures,
+  findCheckpointMetrics,
   type LatencySample,
   listLatencyRuns,
 } from "../../core/latency-samples.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import "./latency-curve.css";
 
 export const CURVE_HEIGHT = 124;
 const TOP = 12;
-const GROUND = CURVE_HEIGHT - 12;
+const BASELINE = CURVE_HEIGHT - 12;
 
 /** Records a sample whenever the status has new metrics. The epoch distinguishes new samples with equal values. */
-export function useLatencySamples(vm: ShownVm, isLive: boolean): readonly LatencySample[] {
+export function useLatencySamples(vm: ProtectedVmView, isLive: boolean): readonly LatencySample[] {
   const [samples, setSamples] = useState<readonly LatencySample[]>([]);
-  const { epoch, addedLatency } = findCheckpointFigures(vm) ?? {};
+  const { epoch, addedLatency } = findCheckpointMetrics(vm) ?? {};
   const { p50Ms, p99Ms } = addedLatency ?? {};
   useEffect(() => {
     if (isLive && p50Ms !== undefined && p99Ms !== undefined) {
@@ -39,10 +39,10 @@ type LatencyCurveProps = {
 export function LatencyCurve({ samples, limitMs, span, x }: LatencyCurveProps): ReactNode {
   const runs = listLatencyRuns(samples, span);
   const topMs = Math.ceil(Math.max(1, limitMs ?? 0, ...runs.flat().map(({ p99Ms }) => p99Ms)));
-  const y = (ms: number): number => GROUND - (ms / topMs) * (GROUND - TOP);
+  const y = (ms: number): number => BASELINE - (ms / topMs) * (BASELINE - TOP);
   const [left, right] = [x(span.fromMs), x(span.toMs)];
   // The page's clock moves only every few seconds, so the newest sample may be ahead of it.
-  const writePoints = (run: readonly LatencySample[], field: "p50Ms" | "p99Ms"): string =>
+  const formatPoints = (run: readonly LatencySample[], field: "p50Ms" | "p99Ms"): string =>
     run.map((each) => `${Math.min(right, x(each.atMs)).toFixed(1)} ${y(each[field]).toFixed(1)}`).join("L");
   return (
     <g>
@@ -58,10 +58,10 @@ export function LatencyCurve({ samples, limitMs, span, x }: LatencyCurveProps): 
         <g key={run[0]?.atMs}>
           <path
             className="tw-curve__band"
-            d={`M${writePoints(run, "p99Ms")}L${writePoints(run.toReversed(), "p50Ms")}z`}
+            d={`M${formatPoints(run, "p99Ms")}L${formatPoints(run.toReversed(), "p50Ms")}z`}
           />
-          <path className="tw-curve__line" d={`M${writePoints(run, "p50Ms")}`} />
-          <path className="tw-curve__end" d={`M${writePoints(run.slice(-1), "p50Ms")}h0`} />
+          <path className="tw-curve__line" d={`M${formatPoints(run, "p50Ms")}`} />
+          <path className="tw-curve__end" d={`M${formatPoints(run.slice(-1), "p50Ms")}h0`} />
         </g>
       ))}
       {limitMs !== undefined && (

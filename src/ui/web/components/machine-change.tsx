@@ -2,29 +2,29 @@
 import { type ReactNode } from "react";
 import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
 import { GROUP } from "../../../api/custom-resource.ts";
-import { findGitTool } from "../../../cluster/core/objects/owners.ts";
+import { findGitOpsTool } from "../../../cluster/core/objects/gitops-tools.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
-import { beginChangeTask, type ChangeStage, encodeProtectionAgain, findChangeStage } from "../../core/change-steps.ts";
+import { createChangeTask, type ChangeStage, encodeReprotection, findChangeStage } from "../../core/change-steps.ts";
 import {
   type ChangedMachine,
-  findHardwareTroubles,
+  validateHardwareFields,
   type HardwareChange,
   planHardwareChange,
   proposeHardware,
 } from "../../core/hardware-change.ts";
 import { summarizeProtection, toSentence } from "../../core/protection-summary.ts";
-import { decideFarewell } from "../../core/confirmations.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { applyChange, endForChange, keepChangeTask, protectAgain } from "../change-operations.ts";
-import { useConsole, useMissingRight } from "../live.tsx";
+import { decideUnprotectStep } from "../../core/confirmations.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { applyChange, unprotectForChange, saveChangeTask, protectAgain } from "../change-operations.ts";
+import { useConsole, useMissingPermission } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { useListing } from "../use-query.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { useForm } from "./form-controls.tsx";
 import { DiskControls, HardwareControls } from "./hardware-controls.tsx";
-import { FoldedManifest } from "./manifest-box.tsx";
-import { NoticeBox } from "./notice-box.tsx";
+import { CollapsibleManifest } from "./manifest-box.tsx";
+import { AlertBox } from "./alert-box.tsx";
 import { StepList } from "./step-list.tsx";
 
 const STEPS = [
@@ -34,7 +34,7 @@ const STEPS = [
   ["Protect again", "With the previous settings. The standby receives a full copy."],
 ] as const;
 
-const DUE: Readonly<Record<ChangeStage, number>> = {
+const STEP_BY_STAGE: Readonly<Record<ChangeStage, number>> = {
   begun: 0,
   ending: 0,
   unprotected: 1,
@@ -50,17 +50,17 @@ function useChangedMachine(machine: ClusterObject): { readonly changed: ChangedM
 }
 
 /** Checks the permissions for all steps up front: a user without the last one would leave the VM unprotected. */
-function useMissingRights({ metadata: { namespace } }: ClusterObject): string | undefined {
+function useMissingPermissions({ metadata: { namespace } }: ClusterObject): string | undefined {
   return [
-    useMissingRight({ group: "kubevirt.io", resource: "virtualmachines", verb: "patch", namespace }),
-    useMissingRight({ group: GROUP, resource: "protectedvms", verb: "delete", namespace }),
-    useMissingRight({ group: GROUP, resource: "protectedvms", verb: "create", namespace }),
+    useMissingPermission({ group: "kubevirt.io", resource: "virtualmachines", verb: "patch", namespace }),
+    useMissingPermission({ group: GROUP, resource: "protectedvms", verb: "delete", namespace }),
+    useMissingPermission({ group: GROUP, resource: "protectedvms", verb: "create", namespace }),
   ].find((each) => each !== undefined);
 }
 
-const askToEnd = (name: string, { says }: HardwareChange) => ({
+const buildUnprotectConfirmation = (name: string, { summary }: HardwareChange) => ({
   asks: `End the protection of ${name}, to change it?`,
-  explains: [...says, "It is unprotected from now on, until you have restarted it and its standby is in sync."],
+  explains: [...summary, "It is unprotected from now on, until you have restarted it and its standby is in sync."],
 });
 
 export function MachineChangeForm({
@@ -68,24 +68,24 @@ export function MachineChangeForm({
   vm,
 }: {
   readonly machine: ClusterObject;
-  readonly vm: ShownVm;
+  readonly vm: ProtectedVmView;
 }): ReactNode {
   const { cluster } = useConsole();
   const { changed, isLoading } = useChangedMachine(machine);
   const form = useForm(
     () => proposeHardware(changed),
-    (values) => findHardwareTroubles(changed, values),
+    (values) => validateHardwareFields(changed, values),
   );
-  const missingRight = useMissingRights(machine);
+  const missingPermission = useMissingPermissions(machine);
   const change = planHardwareChange(changed, form.values);
-  const tool = findGitTool(vm.metadata) ?? findGitTool(machine.metadata);
+  const tool = findGitOpsTool(vm.metadata) ?? findGitOpsTool(machine.metadata);
   const controls = { form, machine: changed, namespace: machine.metadata.namespace ?? "" };
   return isLoading ? (
     <p>Loading</p>
   ) : (
     <div className="tw-form">
       {tool !== undefined && (
-        <NoticeBox
+        <AlertBox
           tone="warning"
           title={`${tool} manages this VM or its protection, and would revert these steps. Suspend it first, and put the change into Git as well.`}
         />
@@ -93,14 +93,14 @@ export function MachineChangeForm({
       <HardwareControls {...controls} />
       <DiskControls {...controls} />
       <h2>Steps</h2>
-      <StepList steps={STEPS} due={0}>
+      <StepList steps={STEPS} current={0}>
         <ConfirmButton
           label="End protection"
-          look="primary"
-          question={askToEnd(vm.metadata.name, change)}
-          refused={missingRight ?? (form.isRight && change.says.length === 0 ? "No changes yet." : undefined)}
-          attempt={form.attempt}
-          onConfirm={() => endForChange({ cluster, machine }, beginChangeTask(vm, form.values), change)}
+          variant="primary"
+          confirmation={buildUnprotectConfirmation(vm.metadata.name, change)}
+          disabledReason={missingPermission ?? (form.isValid && change.summary.length === 0 ? "No changes yet." : undefined)}
+          validate={form.validate}
+          onConfirm={() => unprotectForChange({ cluster, machine }, createChangeTask(vm, form.values), change)}
         />
       </StepList>
     </div>
@@ -111,7 +111,7 @@ type MachineChangeProps = {
   readonly machine: ClusterObject;
   readonly task: ChangeTask;
   /** The ProtectedVM that is being removed, or the new one. */
-  readonly vm: ShownVm | undefined;
+  readonly vm: ProtectedVmView | undefined;
   readonly onProtected: () => void;
 };
 
@@ -122,16 +122,16 @@ export function MachineChange(props: MachineChangeProps): ReactNode {
   return (
     <div className="tw-form">
       {(stage === "unprotected" || stage === "changed") && (
-        <NoticeBox tone="danger" title={`${name} is unprotected. If its node fails, it stops.`} />
+        <AlertBox tone="danger" title={`${name} is unprotected. If its node fails, it stops.`} />
       )}
-      {stage === "done" && <NoticeBox tone="success" title={`${name} is protected again.`} />}
-      <StepList steps={STEPS} due={DUE[stage]}>
-        <DueStep {...props} stage={stage} />
+      {stage === "done" && <AlertBox tone="success" title={`${name} is protected again.`} />}
+      <StepList steps={STEPS} current={STEP_BY_STAGE[stage]}>
+        <CurrentStep {...props} stage={stage} />
       </StepList>
-      <ForgetButton {...props} stage={stage} />
-      <FoldedManifest
-        says="YAML of the protection to restore"
-        objects={[asProtectedVm(encodeProtectionAgain(task, machine))]}
+      <DiscardButton {...props} stage={stage} />
+      <CollapsibleManifest
+        label="YAML of the protection to restore"
+        objects={[asProtectedVm(encodeReprotection(task, machine))]}
       />
     </div>
   );
@@ -139,33 +139,33 @@ export function MachineChange(props: MachineChangeProps): ReactNode {
 
 type StepProps = MachineChangeProps & { readonly stage: ChangeStage };
 
-function sayWaiting({ vm, stage }: StepProps): string {
+function formatWaiting({ vm, stage }: StepProps): string {
   if (vm === undefined) {
     return "The VirtualMachine is being released.";
   }
   const { sentence, remedy } = summarizeProtection(vm);
   return stage === "ending"
-    ? toSentence(decideFarewell(vm, vm).says)
+    ? toSentence(decideUnprotectStep(vm, vm).message)
     : `${sentence} ${remedy === undefined ? "" : toSentence(remedy)}`;
 }
 
-function DueStep(props: StepProps): ReactNode {
+function CurrentStep(props: StepProps): ReactNode {
   const { machine, task, stage, onProtected } = props;
   const { cluster } = useConsole();
-  const where = { cluster, machine };
+  const target = { cluster, machine };
   const { name } = machine.metadata;
   const { changed, isLoading } = useChangedMachine(machine);
-  const refused = useMissingRights(machine) ?? (isLoading ? "Loading volumes." : undefined);
+  const disabledReason = useMissingPermissions(machine) ?? (isLoading ? "Loading volumes." : undefined);
   const change = planHardwareChange(changed, task.fields);
   switch (stage) {
     case "begun":
       return (
         <ConfirmButton
           label="End protection"
-          look="primary"
-          refused={refused}
-          question={askToEnd(name, change)}
-          onConfirm={() => endForChange(where, task, change)}
+          variant="primary"
+          disabledReason={disabledReason}
+          confirmation={buildUnprotectConfirmation(name, change)}
+          onConfirm={() => unprotectForChange(target, task, change)}
         />
       );
     case "unprotected":
@@ -173,19 +173,19 @@ function DueStep(props: StepProps): ReactNode {
         <>
           <ConfirmButton
             label="Change it"
-            look="primary"
-            refused={refused}
-            question={{ asks: `Change ${name}?`, explains: change.says }}
-            onConfirm={() => applyChange(where, task, change)}
+            variant="primary"
+            disabledReason={disabledReason}
+            confirmation={{ asks: `Change ${name}?`, explains: change.summary }}
+            onConfirm={() => applyChange(target, task, change)}
           />
           <ConfirmButton
             label="Leave it as it is"
-            refused={refused}
-            question={{
+            disabledReason={disabledReason}
+            confirmation={{
               asks: `Leave the hardware of ${name} as it is?`,
               explains: ["It still needs a restart to be protected again."],
             }}
-            onConfirm={() => keepChangeTask(where, { ...task, isChanged: true })}
+            onConfirm={() => saveChangeTask(target, { ...task, isChanged: true })}
           />
         </>
       );
@@ -193,16 +193,16 @@ function DueStep(props: StepProps): ReactNode {
       return (
         <ConfirmButton
           label="Restart and protect"
-          look="primary"
+          variant="primary"
           isDangerous
-          refused={refused}
-          question={{
+          disabledReason={disabledReason}
+          confirmation={{
             asks: `Restart ${name} now?`,
             explains: ["It is shut down and boots again, under protection. Its clients lose their connections."],
           }}
           onConfirm={() => {
             onProtected();
-            return protectAgain(where, task);
+            return protectAgain(target, task);
           }}
         />
       );
@@ -210,14 +210,14 @@ function DueStep(props: StepProps): ReactNode {
     case "restarting":
     case "protecting":
     case "done":
-      return <p role="status">{sayWaiting(props)}</p>;
+      return <p role="status">{formatWaiting(props)}</p>;
   }
 }
 
 /** A button that discards a change that was abandoned, or whose VM was protected again in another way. */
-function ForgetButton({ machine, stage }: StepProps): ReactNode {
+function DiscardButton({ machine, stage }: StepProps): ReactNode {
   const { cluster } = useConsole();
-  const refused = useMissingRights(machine);
+  const disabledReason = useMissingPermissions(machine);
   const isUnprotected = stage === "ending" || stage === "unprotected" || stage === "changed";
   const explains = [
     isUnprotected
@@ -228,11 +228,11 @@ function ForgetButton({ machine, stage }: StepProps): ReactNode {
     findChangeTask(machine) !== undefined && (
       <ConfirmButton
         label="Discard this change"
-        look="link"
+        variant="link"
         isDangerous={isUnprotected}
-        refused={refused}
-        question={{ asks: `Discard the change to ${machine.metadata.name}?`, explains }}
-        onConfirm={() => keepChangeTask({ cluster, machine }, undefined)}
+        disabledReason={disabledReason}
+        confirmation={{ asks: `Discard the change to ${machine.metadata.name}?`, explains }}
+        onConfirm={() => saveChangeTask({ cluster, machine }, undefined)}
       />
     )
   );

@@ -3,39 +3,39 @@ import { type ReactNode } from "react";
 import {
   type DescribedField,
   listFailoverFields,
-  listFigureFields,
-  listHeadFields,
+  listMetricFields,
+  listOverviewFields,
   listPlacementFields,
   listReportFields,
 } from "../../core/described-fields.ts";
 import { listLiveFields } from "../../core/live-progress.ts";
-import { type ShownPair, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type GuestPairView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { listVerificationFields } from "../../core/verification-text.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { useFeedName, useNamedFeed } from "../live.tsx";
 import { FactList } from "./fact-list.tsx";
 import "./machine-details.css";
 
-export function MachineDetails({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
+export function MachineDetails({ vm, nowMs }: { readonly vm: ProtectedVmView; readonly nowMs: number }): ReactNode {
   const { guest, verification } = vm.status ?? {};
   return (
     <div className="tw-details">
-      <FactList facts={listHeadFields(vm, nowMs)} />
-      <Fields says="Placement" fields={listPlacementFields(vm)} />
-      <Fields says="Live protection" fields={listLiveFields(vm, nowMs)} />
-      <Fields says="Metrics" fields={listFigureFields(vm)} />
-      <Fields says="Verification" fields={listVerificationFields(verification, nowMs)} />
-      <Fields says="Last failover" fields={listFailoverFields(vm, nowMs)} />
+      <FactList facts={listOverviewFields(vm, nowMs)} />
+      <Fields label="Placement" fields={listPlacementFields(vm)} />
+      <Fields label="Live protection" fields={listLiveFields(vm, nowMs)} />
+      <Fields label="Metrics" fields={listMetricFields(vm)} />
+      <Fields label="Verification" fields={listVerificationFields(verification, nowMs)} />
+      <Fields label="Last failover" fields={listFailoverFields(vm, nowMs)} />
       {guest !== undefined && <Reports guest={guest} nowMs={nowMs} />}
     </div>
   );
 }
 
-function Fields({ says, fields }: { readonly says: string; readonly fields: readonly DescribedField[] }): ReactNode {
+function Fields({ label, fields }: { readonly label: string; readonly fields: readonly DescribedField[] }): ReactNode {
   return (
     fields.some(([, value]) => value !== undefined) && (
       <>
-        <h2>{says}</h2>
+        <h2>{label}</h2>
         <FactList facts={fields} />
       </>
     )
@@ -43,7 +43,7 @@ function Fields({ says, fields }: { readonly says: string; readonly fields: read
 }
 
 function Reports({ guest, nowMs }: { readonly guest: string; readonly nowMs: number }): ReactNode {
-  const { objects, phase, says } = useNamedFeed<ShownPair>({ ...useFeedName("GuestPair"), name: guest });
+  const { objects, phase, message: says } = useNamedFeed<GuestPairView>({ ...useFeedName("GuestPair"), name: guest });
   const sides = objects.find(({ metadata }) => metadata.name === guest)?.status?.sides ?? [];
   if (sides.length === 0 || phase === "refused") {
     return (
@@ -56,8 +56,8 @@ function Reports({ guest, nowMs }: { readonly guest: string; readonly nowMs: num
   return sides.map((side) => (
     <Fields
       key={side.node}
-      says={`Report of the agent on ${side.node}`}
-      fields={listReportFields(side, nowMs, plainPaint)}
+      label={`Report of the agent on ${side.node}`}
+      fields={listReportFields(side, nowMs, plainPalette)}
     />
   ));
 }

@@ -4,39 +4,39 @@ import { type Slowdown } from "../../../api/monitoring-status.ts";
 import { adviseVm, listAdviceFields } from "../../core/advice-text.ts";
 import { type DescribedField } from "../../core/described-fields.ts";
 import { FIRST_PROBE, isProbed, summarizeService } from "../../core/service-summary.ts";
-import { listProbeTroubles, listShownProbes, probeColumns, writeLatency } from "../../core/service-tables.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { listProbeProblems, listProbeViews, probeColumns, formatProbeLatency } from "../../core/service-tables.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import {
   findSwitchedGuest,
-  listShownShares,
+  listShareViews,
   listSlowdownFields,
-  sayPastSlowdown,
-  sayShared,
+  formatPastSlowdown,
+  formatBreakdownTitle,
 } from "../../core/slowdown-text.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { PageLink, useConsole } from "../live.tsx";
 import { switchOver } from "../machine-operations.ts";
 import { ColumnTable } from "./column-table.tsx";
-import { LazyFold } from "./lazy-fold.tsx";
+import { LazyDetails } from "./lazy-details.tsx";
 import { OperationButton, type SentOperation } from "./operation-button.tsx";
 import { StateMark } from "./state-mark.tsx";
 import { SummaryHead } from "./summary-head.tsx";
 import "./services.css";
 
-type Asking = { readonly vm: ShownVm; readonly onSent: (sent: SentOperation) => void };
-type ServicesProps = Asking & { readonly nowMs: number };
+type ActionProps = { readonly vm: ProtectedVmView; readonly onSent: (sent: SentOperation) => void };
+type ServicesProps = ActionProps & { readonly nowMs: number };
 
 export function MachineServices(props: ServicesProps): ReactNode {
   const { vm, nowMs } = props;
   if (!isProbed(vm)) {
     return (
-      <LazyFold says="Services: no probes" isSection>
+      <LazyDetails label="Services: no probes" isSection>
         <FirstProbe />
-      </LazyFold>
+      </LazyDetails>
     );
   }
   const summary = summarizeService(vm, nowMs);
-  const probes = listShownProbes(vm, nowMs);
+  const probes = listProbeViews(vm, nowMs);
   const { at, slowdown } = vm.status?.monitoring ?? {};
   return (
     <>
@@ -49,12 +49,12 @@ export function MachineServices(props: ServicesProps): ReactNode {
             {summary.state !== "Stale" && <Remedy {...props} remedy={slowdown.remedy} />}
           </>
         )}
-        <ColumnTable says="Probes" columns={probeColumns} rows={probes} />
-        {listProbeTroubles(probes, summary.sentence).map((says) => (
-          <p key={says}>{says}</p>
+        <ColumnTable label="Probes" columns={probeColumns} rows={probes} />
+        {listProbeProblems(probes, summary.sentence).map((message) => (
+          <p key={message}>{message}</p>
         ))}
         <p className="tw-aside">
-          {at !== undefined && `Measured ${writeAgeOf(at, nowMs)} ago. `}
+          {at !== undefined && `Measured ${formatAgeOf(at, nowMs)} ago. `}
           <PageLink to={{ tag: "services" }}>All services and their map</PageLink>
         </p>
         <PastSlowdown slowdown={slowdown} nowMs={nowMs} />
@@ -82,7 +82,7 @@ export function ServiceLine({ vm, nowMs }: Omit<ServicesProps, "onSent">): React
 export function FirstProbe(): ReactNode {
   return (
     <div className="tw-manifest">
-      <p>{FIRST_PROBE.says}</p>
+      <p>{FIRST_PROBE.message}</p>
       <pre className="tw-yaml" tabIndex={0} role="group" aria-label="YAML of a probe">
         {FIRST_PROBE.lines.join("\n")}
       </pre>
@@ -99,35 +99,35 @@ function PastSlowdown({
 }): ReactNode {
   return (
     slowdown?.until !== undefined && (
-      <LazyFold says={sayPastSlowdown(slowdown, nowMs)}>
+      <LazyDetails label={formatPastSlowdown(slowdown, nowMs)}>
         <p>{slowdown.says}</p>
         <Shares slowdown={slowdown} />
-      </LazyFold>
+      </LazyDetails>
     )
   );
 }
 
 /** The slowdown's breakdown by layer, as a bar and as an equivalent list. */
 function Shares({ slowdown }: { readonly slowdown: Slowdown }): ReactNode {
-  const shares = listShownShares(slowdown);
+  const shares = listShareViews(slowdown);
   return (
     <div className="tw-shares">
-      <h3>{sayShared(slowdown)}</h3>
+      <h3>{formatBreakdownTitle(slowdown)}</h3>
       <div className="tw-shares__bar" aria-hidden="true">
         {shares.map(
-          ({ says, part, role }) =>
-            part > 0 && (
-              <span key={says} className={`tw-share--${role}`} style={{ flexGrow: 100 * part }} title={says} />
+          ({ label, fraction, role }) =>
+            fraction > 0 && (
+              <span key={label} className={`tw-share--${role}`} style={{ flexGrow: 100 * fraction }} title={label} />
             ),
         )}
       </div>
       <ol>
-        {shares.map(({ says, subject, ms, role }) => (
-          <li key={says}>
+        {shares.map(({ label, subject, ms, role }) => (
+          <li key={label}>
             <i className={`tw-share--${role}`} />
-            <b>{writeLatency(ms)}</b>
+            <b>{formatProbeLatency(ms)}</b>
             <span>
-              {says}
+              {label}
               {subject !== "" && `: ${subject}`}
               {role === "cause" && <b> (cause)</b>}
             </span>
@@ -156,7 +156,7 @@ function Fields({ fields }: { readonly fields: readonly DescribedField[] }): Rea
   );
 }
 
-function Remedy({ remedy, vm, onSent }: Asking & Pick<Slowdown, "remedy">): ReactNode {
+function Remedy({ remedy, vm, onSent }: ActionProps & Pick<Slowdown, "remedy">): ReactNode {
   return (
     remedy !== undefined && (
       <div className="tw-remedy">
@@ -169,7 +169,7 @@ function Remedy({ remedy, vm, onSent }: Asking & Pick<Slowdown, "remedy">): Reac
 }
 
 /** Renders a switchover of this VM as a button, and a switchover of a dependency as a link to that VM. */
-function Command({ says, command, vm, onSent }: Asking & NonNullable<Slowdown["remedy"]>): ReactNode {
+function Command({ says, command, vm, onSent }: ActionProps & NonNullable<Slowdown["remedy"]>): ReactNode {
   const { cluster } = useConsole();
   if (command === undefined) {
     return null;
@@ -177,7 +177,7 @@ function Command({ says, command, vm, onSent }: Asking & NonNullable<Slowdown["r
   const { name, namespace = "" } = vm.metadata;
   const switched = findSwitchedGuest(command);
   // The remedy remains for a few seconds after its switchover, during which the button would switch back.
-  const leadsThere = says.includes(`to ${vm.status?.standby?.node ?? ""}`);
+  const targetsStandby = says.includes(`to ${vm.status?.standby?.node ?? ""}`);
   // The progress message is at the top of the page.
   const showProgress = (sent: SentOperation): void => {
     onSent(sent);
@@ -185,8 +185,8 @@ function Command({ says, command, vm, onSent }: Asking & NonNullable<Slowdown["r
   };
   return (
     <div className="tw-head__do tw-command">
-      {switched === name && leadsThere && (
-        <OperationButton operation={switchOver(cluster, vm)} vm={vm} look="primary" onSent={showProgress} />
+      {switched === name && targetsStandby && (
+        <OperationButton operation={switchOver(cluster, vm)} vm={vm} variant="primary" onSent={showProgress} />
       )}
       {switched !== name && switched !== undefined && (
         <PageLink to={{ tag: "machine", namespace, name: switched }}>Go to {switched}</PageLink>

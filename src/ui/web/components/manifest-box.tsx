@@ -4,10 +4,10 @@ import { stringify } from "yaml";
 import { Button } from "./button.tsx";
 
 export function ManifestBox({
-  says,
+  label,
   objects,
 }: {
-  readonly says: string;
+  readonly label: string;
   readonly objects: readonly object[];
 }): ReactNode {
   const [result, setResult] = useState("");
@@ -33,18 +33,18 @@ export function ManifestBox({
         </Button>
         <span role="status">{result}</span>
       </div>
-      <pre className="tw-yaml" tabIndex={0} role="group" aria-label={says}>
+      <pre className="tw-yaml" tabIndex={0} role="group" aria-label={label}>
         {text}
       </pre>
     </div>
   );
 }
 
-export function FoldedManifest({ says, objects }: Parameters<typeof ManifestBox>[0]): ReactNode {
+export function CollapsibleManifest({ label, objects }: Parameters<typeof ManifestBox>[0]): ReactNode {
   return (
     <details className="tw-fold">
-      <summary>{says}</summary>
-      <ManifestBox says={says} objects={objects} />
+      <summary>{label}</summary>
+      <ManifestBox label={label} objects={objects} />
     </details>
   );
 }

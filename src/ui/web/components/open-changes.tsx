@@ -5,7 +5,7 @@ import { type ReactNode } from "react";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findChangeTask } from "../../api/change-task.ts";
 import { PageLink, useFeed } from "../live.tsx";
-import { NoticeBox } from "./notice-box.tsx";
+import { AlertBox } from "./alert-box.tsx";
 
 export function OpenChanges(): ReactNode {
   const { objects } = useFeed<ObjectHead>("ChangingMachine");
@@ -14,13 +14,13 @@ export function OpenChanges(): ReactNode {
     const task = findChangeTask(machine);
     return (
       task !== undefined && (
-        <NoticeBox
+        <AlertBox
           key={`${namespace}/${name}`}
           tone="warning"
           title={`${namespace}/${name} is being changed, and has no protection until that is finished.`}
         >
           <PageLink to={{ tag: "change", namespace, name: task.protection.name }}>Continue changing {name}</PageLink>
-        </NoticeBox>
+        </AlertBox>
       )
     );
   });

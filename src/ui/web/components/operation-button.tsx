@@ -3,11 +3,11 @@ import { type ReactNode, useEffect, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
 import { countEvents, listNewEvents, type WaitStep } from "../../core/requests.ts";
 import { type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { useFeed, useMissingRight, useNow } from "../live.tsx";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { useFeed, useMissingPermission, useNow } from "../live.tsx";
 import { type Operation } from "../machine-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
-import { NoticeBox } from "./notice-box.tsx";
+import { AlertBox } from "./alert-box.tsx";
 
 export type SentOperation = {
   /** Distinguishes this operation from the previous one, so that the previous result is not displayed. */
@@ -20,32 +20,32 @@ export type SentOperation = {
 
 type OperationButtonProps = {
   readonly operation: Operation;
-  readonly vm: ShownVm;
-  readonly look?: "primary" | "secondary" | "danger" | "link";
+  readonly vm: ProtectedVmView;
+  readonly variant?: "primary" | "secondary" | "danger" | "link";
   readonly onSent: (sent: SentOperation) => void;
 };
 
-export function OperationButton({ operation, vm, look, onSent }: OperationButtonProps): ReactNode {
-  const missingRight = useMissingRight(operation.right);
+export function OperationButton({ operation, vm, variant, onSent }: OperationButtonProps): ReactNode {
+  const missingPermission = useMissingPermission(operation.permission);
   const { name, namespace = "default" } = vm.metadata;
   const events = useVmEvents(namespace, name);
-  const refused = missingRight ?? (operation.refused === undefined ? undefined : toSentence(operation.refused));
+  const disabledReason = missingPermission ?? (operation.disabledReason === undefined ? undefined : toSentence(operation.disabledReason));
   const send = async (): Promise<void> => {
     const eventsBefore = countEvents(events);
     await operation.send();
     onSent({ id: Date.now(), operation, namespace, name, eventsBefore });
   };
-  const { label, question, verb, isDangerous } = operation;
+  const { label, confirmation, verb, isDangerous } = operation;
   return (
     <ConfirmButton
       // A confirmation for one VM must not apply to a recreated VM of the same name.
       key={vm.metadata.uid}
       label={label}
-      question={question}
+      confirmation={confirmation}
       verb={verb}
       isDangerous={isDangerous}
-      look={look}
-      refused={refused}
+      variant={variant}
+      disabledReason={disabledReason}
       onConfirm={send}
     />
   );
@@ -64,24 +64,24 @@ export function OperationProgress({
   vm,
 }: {
   readonly sent: SentOperation;
-  readonly vm: ShownVm | undefined;
+  readonly vm: ProtectedVmView | undefined;
 }): ReactNode {
   const { operation, namespace, name, eventsBefore } = sent;
   const events = useVmEvents(namespace, name);
   const nowMs = useNow(1_000);
   const [sentAtMs] = useState(() => Date.now());
   const [goneAtMs, setGoneAt] = useState<number | undefined>();
-  const [end, setEnd] = useState<WaitStep | undefined>();
+  const [outcome, setOutcome] = useState<WaitStep | undefined>();
   const isWaiting = operation.isWaiting(vm);
   useEffect(() => {
     setGoneAt(isWaiting ? undefined : Date.now());
   }, [isWaiting]);
   const newEvents = isWaiting ? [] : listNewEvents(events, eventsBefore);
-  const step = end ?? operation.judge({ vm, newEvents, goneForMs: Math.max(0, nowMs - (goneAtMs ?? sentAtMs)) });
+  const step = outcome ?? operation.evaluate({ vm, newEvents, goneForMs: Math.max(0, nowMs - (goneAtMs ?? sentAtMs)) });
   useEffect(() => {
     if (step.tag !== "waiting") {
-      setEnd((before) => before ?? step);
+      setOutcome((before) => before ?? step);
     }
   }, [step]);
-  return <NoticeBox tone={TONES[step.tag]} title={toSentence(step.says)} />;
+  return <AlertBox tone={TONES[step.tag]} title={toSentence(step.message)} />;
 }

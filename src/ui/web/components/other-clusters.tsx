@@ -2,17 +2,17 @@
 import { memo, type ReactNode, useEffect, useRef, useState } from "react";
 import { listOtherClusters, type OtherCluster, summarizeCluster } from "../../core/other-clusters.ts";
 import { type Tone } from "../../core/protection-summary.ts";
-import { writeAge } from "../../../lib/age.ts";
+import { formatAge } from "../../../lib/age.ts";
 import { type Feed } from "../live-store.ts";
-import { PageLink, toShownMachine, useConsole, useVmFeed, useNow } from "../live.tsx";
-import { listOpenedClusters, noteOpenedCluster, type OpenedCluster } from "../opened-clusters.ts";
+import { PageLink, toMachineView, useConsole, useVmFeed, useNow } from "../live.tsx";
+import { listOpenedClusters, recordOpenedCluster, type OpenedCluster } from "../opened-clusters.ts";
 import { Button } from "./button.tsx";
-import { sayWhere } from "./page-head.tsx";
+import { formatNamespaceSuffix } from "./page-head.tsx";
 import { StateMark } from "./state-mark.tsx";
 import "./other-clusters.css";
 
 /** A kubeconfig may have dozens of contexts, which would push the VMs off the page. */
-const UNFOLDED_MAX = 3;
+const EXPANDED_MAX = 3;
 const NEEDS_SIGN_IN = "Sign-in required.";
 const WITHOUT_FEED = { watched: "Loading", unasked: "Not watched.", signedOut: NEEDS_SIGN_IN } as const;
 
@@ -30,9 +30,9 @@ function useHeadStart(): boolean {
   return isRunning;
 }
 
-/** `isBehind` is true while the current cluster's VMs are loading. */
-export const OtherClusters = memo(function OtherClusters({ isBehind }: { readonly isBehind: boolean }): ReactNode {
-  const isWaiting = useHeadStart() && isBehind;
+/** `isLoading` is true while the current cluster's VMs are loading. */
+export const OtherClusters = memo(function OtherClusters({ isLoading }: { readonly isLoading: boolean }): ReactNode {
+  const isWaiting = useHeadStart() && isLoading;
   const section = useRef<HTMLElement>(null);
   const { clusters, cluster } = useConsole();
   const [opened, setOpened] = useState(listOpenedClusters);
@@ -47,13 +47,13 @@ export const OtherClusters = memo(function OtherClusters({ isBehind }: { readonl
       {tag === "watched" && !isWaiting ? (
         <Watched {...findOpened(name)} />
       ) : (
-        <Row cluster={name} says={WITHOUT_FEED[tag]} />
+        <Row cluster={name} message={WITHOUT_FEED[tag]} />
       )}
       {tag === "unasked" && (
         <Button
-          look="link"
+          variant="link"
           onPress={() => {
-            noteOpenedCluster(findOpened(name));
+            recordOpenedCluster(findOpened(name));
             setOpened(listOpenedClusters());
             // This button goes away, and would take the focus with it.
             section.current?.focus();
@@ -65,14 +65,14 @@ export const OtherClusters = memo(function OtherClusters({ isBehind }: { readonl
     </li>
   );
   const rest = others.filter(({ tag }) => tag !== "watched");
-  const folded = rest.length > UNFOLDED_MAX ? rest : [];
+  const collapsed = rest.length > EXPANDED_MAX ? rest : [];
   return others.length === 0 ? null : (
     <section ref={section} tabIndex={-1} className="tw-clusters" aria-label="Other clusters">
-      <ul>{others.filter((each) => !folded.includes(each)).map(renderRow)}</ul>
-      {folded.length > 0 && (
+      <ul>{others.filter((each) => !collapsed.includes(each)).map(renderRow)}</ul>
+      {collapsed.length > 0 && (
         <details className="tw-fold">
-          <summary>{folded.length} other clusters are not watched</summary>
-          <ul>{folded.map(renderRow)}</ul>
+          <summary>{collapsed.length} other clusters are not watched</summary>
+          <ul>{collapsed.map(renderRow)}</ul>
         </details>
       )}
     </section>
@@ -82,16 +82,16 @@ export const OtherClusters = memo(function OtherClusters({ isBehind }: { readonl
 function Watched({ cluster, namespace }: OpenedCluster): ReactNode {
   const nowMs = useNow();
   const feed = useVmFeed({ cluster, kind: "ProtectedVM", namespace });
-  const { tone, says } = summarizeCluster(feed.objects.map(toShownMachine));
-  const sentence = `${says}${sayWhere(namespace)}.`;
+  const { tone, message } = summarizeCluster(feed.objects.map(toMachineView));
+  const sentence = `${message}${formatNamespaceSuffix(namespace)}.`;
   if (feed.phase === "live") {
-    return <Row cluster={cluster} tone={tone} says={sentence} />;
+    return <Row cluster={cluster} tone={tone} message={sentence} />;
   }
-  const before = feed.liveAtMs === 0 ? "" : ` ${writeAge(Math.max(0, nowMs - feed.liveAtMs))} ago: ${sentence}`;
-  return <Row cluster={cluster} says={sayUnseen(feed) + before} />;
+  const before = feed.liveAtMs === 0 ? "" : ` ${formatAge(Math.max(0, nowMs - feed.liveAtMs))} ago: ${sentence}`;
+  return <Row cluster={cluster} message={formatUnavailable(feed) + before} />;
 }
 
-function sayUnseen({ phase, code }: Feed<unknown>): string {
+function formatUnavailable({ phase, code }: Feed<unknown>): string {
   if (phase !== "refused") {
     return phase === "loading" ? "Loading" : "Not responding.";
   }
@@ -105,11 +105,11 @@ function sayUnseen({ phase, code }: Feed<unknown>): string {
 function Row({
   cluster,
   tone,
-  says,
+  message,
 }: {
   readonly cluster: string;
   readonly tone?: Tone;
-  readonly says: string;
+  readonly message: string;
 }): ReactNode {
   return (
     <p className={tone === undefined ? "tw-cluster tw-cluster--unseen" : "tw-cluster"}>
@@ -118,7 +118,7 @@ function Row({
         <PageLink to={{ tag: "machines" }} cluster={cluster}>
           {cluster}
         </PageLink>{" "}
-        {says}
+        {message}
       </span>
     </p>
   );

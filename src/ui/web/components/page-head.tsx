@@ -34,23 +34,23 @@ export function PageHead({ title, sentence, of, children }: PageHeadProps): Reac
 }
 
 /** The summary of a page whose VM was not found. */
-export const sayMissing = (phase: string): string =>
+export const formatMissingVm = (phase: string): string =>
   phase === "loading"
     ? "Loading"
     : phase === "live"
       ? "There is no protected VM with this name."
       : "No information is available.";
 
-export const NOBODY_CAN_SAY = "Current state unknown.";
+export const STATE_UNKNOWN_MESSAGE = "Current state unknown.";
 
 /**
  * The summary is derived from the feed's objects, so it is valid only while the feed is live: an empty list proves nothing.
  */
-export const sayIfLive = ({ phase }: Feed<unknown>, sentence: string): string =>
-  phase === "live" ? sentence : phase === "loading" ? "Loading" : NOBODY_CAN_SAY;
+export const summaryIfLive = ({ phase }: Feed<unknown>, sentence: string): string =>
+  phase === "live" ? sentence : phase === "loading" ? "Loading" : STATE_UNKNOWN_MESSAGE;
 
 /** Qualifies a sentence that would otherwise apply to the entire cluster. */
-export const sayWhere = (namespace: string | undefined): string =>
+export const formatNamespaceSuffix = (namespace: string | undefined): string =>
   namespace === undefined ? "" : ` in namespace ${namespace}`;
 
 /** The CSS class that greys out content if one of these feeds is stale. */

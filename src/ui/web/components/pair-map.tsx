@@ -4,14 +4,14 @@ import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
 import {
   findMigration,
   findSyncPercent,
-  findBetweenSides,
-  type ShownVm,
+  readReplicationSummary,
+  type ProtectedVmView,
   type SideLink,
 } from "../../../cluster/core/objects/vm-views.ts";
-import { type ShownMachine, type Tone } from "../../core/protection-summary.ts";
+import { type MachineView, type Tone } from "../../core/protection-summary.ts";
 import { round } from "../../../lib/round.ts";
 
-export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
+export function PairMap({ vm, summary: { tone } }: MachineView): ReactNode {
   if (tone === "unknown" || tone === "down" || tone === "off") {
     return <InactiveMap vm={vm} tone={tone} />;
   }
@@ -19,39 +19,39 @@ export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
   if (migration !== undefined) {
     return <MigrationMap name={vm.metadata.name} migration={migration} />;
   }
-  const isWhole = hasWholeCopy(vm, tone);
+  const isSynced = hasSyncedStandby(vm, tone);
   return (
-    <section className={`tw-pair${isWhole ? "" : " tw-pair--copying"}`} aria-label={`Replicas of ${vm.metadata.name}`}>
-      <PrimarySide vm={vm} isWhole={isWhole} />
-      <Between vm={vm} isWhole={isWhole} />
-      <StandbySide vm={vm} isWhole={isWhole} />
+    <section className={`tw-pair${isSynced ? "" : " tw-pair--copying"}`} aria-label={`Replicas of ${vm.metadata.name}`}>
+      <PrimarySide vm={vm} isSynced={isSynced} />
+      <ReplicationLinks vm={vm} isSynced={isSynced} />
+      <StandbySide vm={vm} isSynced={isSynced} />
     </section>
   );
 }
 
-const hasWholeCopy = (vm: ShownVm, tone: Tone): boolean =>
+const hasSyncedStandby = (vm: ProtectedVmView, tone: Tone): boolean =>
   vm.status?.standby !== undefined && (tone === "good" || vm.status.resync === undefined) && isInSync(vm);
 
 /** The status may still name a primary and a standby, but neither is known to be active. */
-function InactiveMap({ vm, tone }: { readonly vm: ShownVm; readonly tone: Tone }): ReactNode {
+function InactiveMap({ vm, tone }: { readonly vm: ProtectedVmView; readonly tone: Tone }): ReactNode {
   const { primary, standby } = vm.status ?? {};
   const isUnknown = tone === "unknown";
-  const fact = isUnknown ? "no current report" : "not running";
+  const detail = isUnknown ? "no current report" : "not running";
   return (
     <section
       className={tone === "down" ? "tw-pair" : "tw-pair tw-pair--inactive"}
       aria-label={`Replicas of ${vm.metadata.name}`}
     >
-      <EmptySide role="Primary" node={primary?.node} fact={fact} />
+      <EmptySide role="Primary" node={primary?.node} detail={detail} />
       <div className="tw-between">
         <p className="tw-between__none">{isUnknown ? "Replication unknown" : "Not replicating"}</p>
       </div>
-      <EmptySide role="Standby" node={standby?.node} fact={fact} />
+      <EmptySide role="Standby" node={standby?.node} detail={detail} />
     </section>
   );
 }
 
-const COPIED: Partial<Record<LiveProtectionStatus["phase"], string>> = {
+const PHASE_LABELS: Partial<Record<LiveProtectionStatus["phase"], string>> = {
   Disks: "copying disks",
   Memory: "copying memory",
   Switch: "switching nodes",
@@ -66,7 +66,7 @@ function MigrationMap({
   readonly migration: LiveProtectionStatus;
 }): ReactNode {
   const { phase, sourceNode = "—", targetNode = "—", percent } = migration;
-  const copied = COPIED[phase];
+  const phaseLabel = PHASE_LABELS[phase];
   return (
     <section className="tw-pair tw-pair--copying" aria-label={`Replicas of ${name}`}>
       <div className="tw-side tw-side--runs">
@@ -75,11 +75,11 @@ function MigrationMap({
         <p className="tw-side__fact">{phase === "Switch" ? "the VM is paused" : "the VM is running, unprotected"}</p>
       </div>
       <div className="tw-between">
-        {copied === undefined ? (
+        {phaseLabel === undefined ? (
           <p className="tw-between__none">Not copying yet</p>
         ) : (
           <>
-            <p>{copied}</p>
+            <p>{phaseLabel}</p>
             <ul className="tw-links">
               <LinkLine isBusy />
             </ul>
@@ -91,41 +91,41 @@ function MigrationMap({
   );
 }
 
-const isInSync = ({ status }: ShownVm): boolean =>
-  status?.conditions?.some(({ type, status: is }) => type === "InSync" && is === "True") === true;
+const isInSync = ({ status }: ProtectedVmView): boolean =>
+  status?.conditions?.some(({ type, status: value }) => type === "InSync" && value === "True") === true;
 
-type SideProps = { readonly vm: ShownVm; readonly isWhole: boolean };
+type SideProps = { readonly vm: ProtectedVmView; readonly isSynced: boolean };
 
-function PrimarySide({ vm, isWhole }: SideProps): ReactNode {
+function PrimarySide({ vm, isSynced }: SideProps): ReactNode {
   const { primary, checkpoint, guestState } = vm.status ?? {};
   if (primary === undefined) {
     return <NoPrimary vm={vm} />;
   }
   const pause = checkpoint === undefined ? "" : `pauses for ${round(checkpoint.pause.p50Ms)} ms at each checkpoint`;
-  const fact = isWhole ? pause : "running alone, so its output is not buffered";
+  const detail = isSynced ? pause : "running alone, so its output is not buffered";
   return (
     <div className="tw-side tw-side--runs">
       <p>Primary, runs {vm.metadata.name}</p>
       <p className="tw-side__node">{primary.node}</p>
-      <p className="tw-side__fact">{guestState === undefined ? fact : `the VM is ${guestState.toLowerCase()}`}</p>
+      <p className="tw-side__fact">{guestState === undefined ? detail : `the VM is ${guestState.toLowerCase()}`}</p>
     </div>
   );
 }
 
-function NoPrimary({ vm }: { readonly vm: ShownVm }): ReactNode {
+function NoPrimary({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const isRefused = vm.status?.liveProtection?.phase === "Refused";
-  const fact = isRefused ? "the VM could not be protected" : "no node reports running the VM";
-  return <EmptySide role="Primary" fact={fact} />;
+  const detail = isRefused ? "the VM could not be protected" : "no node reports running the VM";
+  return <EmptySide role="Primary" detail={detail} />;
 }
 
-function StandbySide({ vm, isWhole }: SideProps): ReactNode {
+function StandbySide({ vm, isSynced }: SideProps): ReactNode {
   const standby = vm.status?.standby;
   if (standby === undefined) {
-    return <EmptySide role="No standby" fact="failover is not possible" />;
+    return <EmptySide role="No standby" detail="failover is not possible" />;
   }
-  const { lagMs } = findBetweenSides(vm);
+  const { lagMs } = readReplicationSummary(vm);
   const percent = findSyncPercent(vm);
-  if (isWhole) {
+  if (isSynced) {
     return (
       <div className="tw-side tw-side--holds">
         <p>Standby, in sync</p>
@@ -154,19 +154,19 @@ function CopyingSide({ role, node, percent }: CopyingProps): ReactNode {
   );
 }
 
-type EmptyProps = { readonly role: string; readonly node?: string | undefined; readonly fact: string };
+type EmptyProps = { readonly role: string; readonly node?: string | undefined; readonly detail: string };
 
-function EmptySide({ role, node = "—", fact }: EmptyProps): ReactNode {
+function EmptySide({ role, node = "—", detail }: EmptyProps): ReactNode {
   return (
     <div className="tw-side tw-side--none">
       <p>{role}</p>
       <p className="tw-side__node">{node}</p>
-      <p className="tw-side__fact">{fact}</p>
+      <p className="tw-side__fact">{detail}</p>
     </div>
   );
 }
 
-function Between({ vm, isWhole }: SideProps): ReactNode {
+function ReplicationLinks({ vm, isSynced }: SideProps): ReactNode {
   const { primary, standby } = vm.status ?? {};
   if (primary === undefined || standby === undefined) {
     return (
@@ -175,11 +175,11 @@ function Between({ vm, isWhole }: SideProps): ReactNode {
       </div>
     );
   }
-  const { links, epoch } = findBetweenSides(vm);
+  const { links, epoch } = readReplicationSummary(vm);
   const checkpoint = epoch === undefined ? "checkpoints" : `checkpoint ${epoch.toLocaleString("en")}`;
   return (
     <div className="tw-between">
-      <p>{isWhole ? checkpoint : "copying memory and disks"}</p>
+      <p>{isSynced ? checkpoint : "copying memory and disks"}</p>
       <ul className="tw-links">
         {links.length === 0 && <LinkLine isBusy />}
         {links.map((link) => (

@@ -3,9 +3,9 @@
  */
 import { type ReactNode, useId } from "react";
 import { layOutMap, MAP_BOX, type MapLine, type MapPoint } from "../../core/map-layout.ts";
-import { type MapNode, nameMapNode, type ServiceMap } from "../../core/service-map.ts";
+import { type MapNode, formatMapNodeName, type ServiceMap } from "../../core/service-map.ts";
 import { TONES } from "../../core/protection-summary.ts";
-import { writeLatency } from "../../core/service-tables.ts";
+import { formatProbeLatency } from "../../core/service-tables.ts";
 import { PageLink } from "../live.tsx";
 import { StateMark } from "./state-mark.tsx";
 import "./services.css";
@@ -14,13 +14,13 @@ export function ServiceDrawing({ part }: { readonly part: ServiceMap }): ReactNo
   const id = useId();
   const [worst] = part.values();
   const drawing = layOutMap(part);
-  const says = `${worst?.namespace ?? ""}: ${part.size} ${part.size === 1 ? "service" : "services"} around ${worst?.name ?? ""}`;
+  const description = `${worst?.namespace ?? ""}: ${part.size} ${part.size === 1 ? "service" : "services"} around ${worst?.name ?? ""}`;
   if (drawing === undefined) {
-    return <p>{says} are too many to draw. The list below has them all.</p>;
+    return <p>{description} are too many to draw. The list below has them all.</p>;
   }
   const { width, height, boxes, lines } = drawing;
   return (
-    <div className="tw-map" role="group" aria-label={says} tabIndex={0}>
+    <div className="tw-map" role="group" aria-label={description} tabIndex={0}>
       <small>{worst?.namespace}</small>
       <div className="tw-map__sheet" style={{ width, height }}>
         <svg width={width} height={height} aria-hidden="true">
@@ -40,7 +40,7 @@ export function ServiceDrawing({ part }: { readonly part: ServiceMap }): ReactNo
             <path
               key={`${from.key} ${to.key}`}
               className={`tw-map__line tw-map--${to.summary.tone}`}
-              d={writeCurve(points)}
+              d={formatCurve(points)}
               markerEnd={`url(#${id}${to.summary.tone})`}
             />
           ))}
@@ -67,13 +67,13 @@ export function ServiceDrawing({ part }: { readonly part: ServiceMap }): ReactNo
 }
 
 /** Each segment starts and ends vertically, so that the arrow points straight at its box. */
-function writeCurve(points: readonly MapPoint[]): string {
-  const pieces = points.map(({ x, y }, index) => {
+function formatCurve(points: readonly MapPoint[]): string {
+  const segments = points.map(({ x, y }, index) => {
     const before = points[index - 1];
     const middle = ((before?.y ?? y) + y) / 2;
     return before === undefined ? `M${x} ${y}` : `C${before.x} ${middle} ${x} ${middle} ${x} ${y}`;
   });
-  return pieces.join("");
+  return segments.join("");
 }
 
 /** A screen reader gets the latency from the list of dependencies, where it appears with both names. */
@@ -84,7 +84,7 @@ function Latency({ line: { label, latencyMs, to } }: { readonly line: MapLine })
       style={{ left: label.x, top: label.y }}
       aria-hidden="true"
     >
-      {writeLatency(latencyMs)}
+      {formatProbeLatency(latencyMs)}
     </span>
   );
 }
@@ -93,7 +93,7 @@ function Latency({ line: { label, latencyMs, to } }: { readonly line: MapLine })
 function MapName({ node }: { readonly node: MapNode }): ReactNode {
   const { kind, namespace, name, summary } = node;
   return kind === "Service" || summary.state === "Missing" ? (
-    <b title={name}>{nameMapNode(node)}</b>
+    <b title={name}>{formatMapNodeName(node)}</b>
   ) : (
     <PageLink to={{ tag: "machine", namespace, name }} title={name}>
       {name}

@@ -5,25 +5,25 @@ import { StateMark } from "./state-mark.tsx";
 type StepListProps = {
   readonly steps: readonly (readonly [title: string, description: string])[];
   /** The index of the current step, or the number of steps when all are done. */
-  readonly due: number;
+  readonly current: number;
   /** The content below the current step. */
   readonly children?: ReactNode;
 };
 
-export function StepList({ steps, due, children }: StepListProps): ReactNode {
+export function StepList({ steps, current, children }: StepListProps): ReactNode {
   return (
     <ol className="tw-steps">
-      {steps.map(([word, means], index) => (
-        <li key={word} aria-current={index === due ? "step" : undefined}>
+      {steps.map(([title, description], index) => (
+        <li key={title} aria-current={index === current ? "step" : undefined}>
           <p className="tw-state">
-            <StateMark tone={index < due ? "good" : index === due ? "mending" : "off"} />
+            <StateMark tone={index < current ? "good" : index === current ? "mending" : "off"} />
             <b>
-              {index + 1}. {word}
+              {index + 1}. {title}
             </b>
-            {index < due && <span>done</span>}
+            {index < current && <span>done</span>}
           </p>
-          <p>{means}</p>
-          {index === due && <div className="tw-steps__do">{children}</div>}
+          <p>{description}</p>
+          {index === current && <div className="tw-steps__do">{children}</div>}
         </li>
       ))}
     </ol>

@@ -18,7 +18,7 @@ type StreamHeadProps = {
  * Reports the VM's new node if it moved while the page was open. A node that loses power can drop the connection
  * without a close frame that reports the move.
  */
-function useSeenMove(address: MachineAddress): string | undefined {
+function useObservedMove(address: MachineAddress): string | undefined {
   const { machine, feed } = useMachine(address);
   const node = feed.phase === "live" ? machine?.vm.status?.primary?.node : undefined;
   const [nodes, setNodes] = useState<readonly string[]>([]);
@@ -28,17 +28,17 @@ function useSeenMove(address: MachineAddress): string | undefined {
   return node !== undefined && nodes.length > 1 ? `the VM now runs on ${node}` : undefined;
 }
 
-function sayState({ says, isAgain, move }: StreamState, seenMove: string | undefined): string {
-  if (isAgain !== true) {
-    return says;
+function formatState({ message, isReconnected, move }: StreamState, observedMove: string | undefined): string {
+  if (isReconnected !== true) {
+    return message;
   }
-  const news = move ?? seenMove;
-  return news === undefined ? "Reconnected" : `${news}; reconnected`;
+  const update = move ?? observedMove;
+  return update === undefined ? "Reconnected" : `${update}; reconnected`;
 }
 
 /** The header of the VNC and serial console pages. */
 export function StreamHead({ title, namespace, name, state, onConnect, children }: StreamHeadProps): ReactNode {
-  const seenMove = useSeenMove({ namespace, name });
+  const observedMove = useObservedMove({ namespace, name });
   return (
     <>
       <nav aria-label="Breadcrumb" className="tw-crumbs">
@@ -49,13 +49,13 @@ export function StreamHead({ title, namespace, name, state, onConnect, children 
         <div>
           <h1>{title}</h1>
           <p className="tw-head__sentence" role="status">
-            {toSentence(sayState(state, seenMove))}
+            {toSentence(formatState(state, observedMove))}
           </p>
         </div>
         <div className="tw-head__do">
           {state.phase === "ended" && (
             <Button
-              look="primary"
+              variant="primary"
               onPress={() => {
                 onConnect(state.isTaken);
               }}

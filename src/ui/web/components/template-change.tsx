@@ -5,18 +5,18 @@
 import { type ReactNode, useState } from "react";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { isShutDown } from "../../core/guest-changes.ts";
-import { findHardwareTroubles, planHardwareChange, proposeHardware } from "../../core/hardware-change.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { PageLink, useConsole, useMissingRight } from "../live.tsx";
+import { validateHardwareFields, planHardwareChange, proposeHardware } from "../../core/hardware-change.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { PageLink, useConsole, useMissingPermission } from "../live.tsx";
 import { patchVm, startGuest } from "../machine-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { useForm } from "./form-controls.tsx";
 import { HardwareControls } from "./hardware-controls.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "./operation-button.tsx";
 import { StepList } from "./step-list.tsx";
-import { assertNetworksFollow } from "../change-operations.ts";
+import { assertNetworksCanFailOver } from "../change-operations.ts";
 import { mergeJson, readPath } from "../../../lib/json-merge.ts";
-import { allowsNetworkLoss } from "../../../api/network-obstacles.ts";
+import { allowsNetworkLoss } from "../../../api/network-blockers.ts";
 
 const STEPS = [
   ["Shut it down", "From the guest OS, when it suits you. It stays off."],
@@ -24,36 +24,36 @@ const STEPS = [
   ["Start", "It boots from its disks, and is protected again."],
 ] as const;
 
-function findDue(vm: ShownVm, isChanged: boolean): number {
+function findCurrentStep(vm: ProtectedVmView, isChanged: boolean): number {
   if (isChanged) {
     return vm.status?.primary === undefined ? 2 : STEPS.length;
   }
   return isShutDown(vm) ? 1 : 0;
 }
 
-export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
+export function TemplateChange({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const { cluster } = useConsole();
   const { name, namespace = "", uid, resourceVersion } = vm.metadata;
   const machine = { name, spec: vm.spec?.virtualMachineTemplate?.spec ?? {}, claims: [] };
   const form = useForm(
     () => proposeHardware(machine),
-    (values) => findHardwareTroubles(machine, values),
+    (values) => validateHardwareFields(machine, values),
   );
-  const missingRight = useMissingRight({ group: GROUP, resource: "protectedvms", verb: "patch", namespace });
+  const missingPermission = useMissingPermission({ group: GROUP, resource: "protectedvms", verb: "patch", namespace });
   const [isChanged, setChanged] = useState(false);
   const [sent, setSent] = useState<SentOperation | undefined>();
-  const { says, patch } = planHardwareChange(machine, form.values);
+  const { summary, patch } = planHardwareChange(machine, form.values);
   const steps = [
     <PageLink to={{ tag: "screen", namespace, name }}>Open its VNC console</PageLink>,
     <ConfirmButton
       label="Change it"
-      look="primary"
-      question={{ asks: `Change ${name}?`, explains: says }}
-      refused={missingRight ?? (form.isRight && says.length === 0 ? "No changes yet." : undefined)}
-      attempt={form.attempt}
+      variant="primary"
+      confirmation={{ asks: `Change ${name}?`, explains: summary }}
+      disabledReason={missingPermission ?? (form.isValid && summary.length === 0 ? "No changes yet." : undefined)}
+      validate={form.validate}
       onConfirm={async () => {
         if (readPath(patch, "template", "spec", "networks") !== undefined && !allowsNetworkLoss(vm)) {
-          await assertNetworksFollow({ cluster, namespace }, mergeJson(machine.spec, patch));
+          await assertNetworksCanFailOver({ cluster, namespace }, mergeJson(machine.spec, patch));
         }
         await patchVm(cluster, vm, {
           metadata: { uid, resourceVersion },
@@ -62,9 +62,9 @@ export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
         setChanged(true);
       }}
     />,
-    <OperationButton operation={startGuest(cluster, vm)} vm={vm} look="primary" onSent={setSent} />,
+    <OperationButton operation={startGuest(cluster, vm)} vm={vm} variant="primary" onSent={setSent} />,
   ];
-  const due = findDue(vm, isChanged);
+  const current = findCurrentStep(vm, isChanged);
   return (
     <div className="tw-form">
       {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={vm} />}
@@ -79,8 +79,8 @@ export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
         </>
       )}
       <h2>Steps</h2>
-      <StepList steps={STEPS} due={due}>
-        {steps[due]}
+      <StepList steps={STEPS} current={current}>
+        {steps[current]}
       </StepList>
     </div>
   );

@@ -2,13 +2,13 @@ import { type ReactNode } from "react";
 import { findChangeTask } from "../../api/change-task.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { type KubeEvent, type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
-import { findSyncPercent, findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { type Feed } from "../live-store.ts";
-import { goTo, PageLink, useAddress, useConsole, useFeed, useMachines } from "../live.tsx";
+import { navigate, PageLink, useLocation, useConsole, useFeed, useMachines } from "../live.tsx";
 import { EventList, MachineEvents } from "../components/event-list.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { OpenChanges } from "../components/open-changes.tsx";
-import { classOfFeeds, PageHead, sayIfLive, sayWhere } from "../components/page-head.tsx";
+import { classOfFeeds, PageHead, summaryIfLive, formatNamespaceSuffix } from "../components/page-head.tsx";
 
 export function ActivityPage(): ReactNode {
   const { namespace } = useConsole();
@@ -17,26 +17,26 @@ export function ActivityPage(): ReactNode {
   const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
   const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
   const count = running.length + changes.length;
-  const sentence = count === 0 ? `Nothing is in progress${sayWhere(namespace)}.` : `In progress: ${count}.`;
+  const sentence = count === 0 ? `Nothing is in progress${formatNamespaceSuffix(namespace)}.` : `In progress: ${count}.`;
   return (
     <div className={classOfFeeds(feed, events)}>
-      <PageHead title="Activity" sentence={sayIfLive(feed, sentence)} />
-      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <PageHead title="Activity" sentence={summaryIfLive(feed, sentence)} />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
       <OpenChanges />
       {running.length > 0 && (
         <ul className="tw-tasks">
           {running.map((vm) => (
-            <Task key={writeKey(vm.metadata)} vm={vm} />
+            <Task key={formatKey(vm.metadata)} vm={vm} />
           ))}
         </ul>
       )}
-      {events.phase !== feed.phase && <FeedNotice feed={events} kind="Event" />}
+      {events.phase !== feed.phase && <FeedAlert feed={events} kind="Event" />}
       <Events feed={events} vms={feed.objects} />
     </div>
   );
 }
 
-const writeKey = ({
+const formatKey = ({
   namespace = "",
   name = "",
 }: {
@@ -45,21 +45,21 @@ const writeKey = ({
 }): string => `${namespace}/${name}`;
 
 /** The one VM that has this name, or else the only one whose name contains the text. */
-function findMeant(vms: readonly ShownVm[], text: string): ShownVm | undefined {
-  const named = vms.filter(({ metadata }) => metadata.name === text || writeKey(metadata) === text);
-  const found = named.length > 0 ? named : vms.filter(({ metadata }) => writeKey(metadata).includes(text));
+function findMatch(vms: readonly ProtectedVmView[], text: string): ProtectedVmView | undefined {
+  const named = vms.filter(({ metadata }) => metadata.name === text || formatKey(metadata) === text);
+  const found = named.length > 0 ? named : vms.filter(({ metadata }) => formatKey(metadata).includes(text));
   return text !== "" && found.length === 1 ? found[0] : undefined;
 }
 
 /** The filter is stored in the URL, so that it can be shared. */
-function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: readonly ShownVm[] }): ReactNode {
-  const [path = "", query = ""] = useAddress().split("?");
+function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: readonly ProtectedVmView[] }): ReactNode {
+  const [path = "", query = ""] = useLocation().split("?");
   const typed = new URLSearchParams(query).get("text") ?? "";
   const text = typed.trim().toLowerCase();
-  const meant = findMeant(vms, text);
+  const match = findMatch(vms, text);
   return (
     <section className="tw-section" aria-labelledby="events">
-      <h2 id="events">{meant === undefined ? "Events" : `Events of ${writeKey(meant.metadata)}`}</h2>
+      <h2 id="events">{match === undefined ? "Events" : `Events of ${formatKey(match.metadata)}`}</h2>
       <search className="tw-inline">
         <input
           type="search"
@@ -68,25 +68,25 @@ function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: r
           placeholder="Find a name"
           value={typed}
           onChange={({ target: { value } }) => {
-            goTo(value === "" ? path : `${path}?${new URLSearchParams({ text: value })}`, true);
+            navigate(value === "" ? path : `${path}?${new URLSearchParams({ text: value })}`, true);
           }}
         />
         <p>Enter a VM&apos;s name to see the events of its VMIs and its GuestPair as well.</p>
       </search>
-      {meant === undefined ? (
+      {match === undefined ? (
         <EventList
-          events={feed.objects.filter(({ regarding = {} }) => writeKey(regarding).includes(text))}
+          events={feed.objects.filter(({ regarding = {} }) => formatKey(regarding).includes(text))}
           feeds={[feed]}
-          ofWhat={text === "" ? "" : " for that name"}
+          scopeSuffix={text === "" ? "" : " for that name"}
         />
       ) : (
-        <MachineEvents vm={meant} />
+        <MachineEvents vm={match} />
       )}
     </section>
   );
 }
 
-function Task({ vm }: { readonly vm: ShownVm }): ReactNode {
+function Task({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const { name, namespace = "" } = vm.metadata;
   const percent = findSyncPercent(vm);
   return (

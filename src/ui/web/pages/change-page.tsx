@@ -5,12 +5,12 @@ import { type ReactNode, useState } from "react";
 import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { type Feed } from "../live-store.ts";
 import { useFeed, useMachine } from "../live.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { MachineChange, MachineChangeForm } from "../components/machine-change.tsx";
-import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../components/page-head.tsx";
+import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { TemplateChange } from "../components/template-change.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -21,7 +21,7 @@ type Finished = { readonly task: ChangeTask; readonly machineName: string };
 function findChanged(
   { namespace, name }: MachineAddress,
   machines: readonly ClusterObject[],
-  vm: ShownVm | undefined,
+  vm: ProtectedVmView | undefined,
   finished: Finished | undefined,
 ) {
   const machineName = finished?.machineName ?? (vm && machineNameOf(vm));
@@ -34,10 +34,10 @@ function findChanged(
 }
 
 export function ChangePage(address: MachineAddress): ReactNode {
-  const { machine: shown, feed } = useMachine(address);
+  const { machine: view, feed } = useMachine(address);
   const all = useFeed<ClusterObject>("VirtualMachine");
   const [finished, setFinished] = useState<Finished | undefined>();
-  const vm = shown?.vm;
+  const vm = view?.vm;
   const { machineName, machine, task } = findChanged(address, all.objects, vm, finished);
   const renderBody = (): readonly [sentence: string, body?: ReactNode] => {
     if (feed.phase === "loading" || all.phase === "loading") {
@@ -52,21 +52,21 @@ export function ChangePage(address: MachineAddress): ReactNode {
         <MachineChange machine={machine} task={task} vm={vm} onProtected={finish} />,
       ];
     }
-    return vm === undefined ? [sayMissing(feed.phase)] : renderForm(vm, machine, all);
+    return vm === undefined ? [formatMissingVm(feed.phase)] : renderForm(vm, machine, all);
   };
   const [sentence, body] = renderBody();
   return (
     <div className={classOfFeeds(feed, all)}>
       <PageHead title={`Change ${address.name}`} sentence={sentence} of={address} />
-      <FeedNotice feed={feed} kind="ProtectedVM" />
-      {all.phase === "refused" && machineName !== undefined && <FeedNotice feed={all} kind="VirtualMachine" />}
+      <FeedAlert feed={feed} kind="ProtectedVM" />
+      {all.phase === "refused" && machineName !== undefined && <FeedAlert feed={all} kind="VirtualMachine" />}
       {body}
     </div>
   );
 }
 
 function renderForm(
-  vm: ShownVm,
+  vm: ProtectedVmView,
   machine: ClusterObject | undefined,
   all: Feed<unknown>,
 ): readonly [string, ReactNode?] {
@@ -81,5 +81,5 @@ function renderForm(
   const hasTemplate = vm.spec?.virtualMachineTemplate !== undefined && vm.spec.recoverFrom === undefined;
   return hasTemplate
     ? [sentence, <TemplateChange vm={vm} />]
-    : [sayIfLive(all, "It has no VirtualMachine that could be changed.")];
+    : [summaryIfLive(all, "It has no VirtualMachine that could be changed.")];
 }

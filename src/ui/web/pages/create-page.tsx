@@ -5,7 +5,7 @@ import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
 import {
   canBeTemplate,
   encodeNewMachine,
-  findMachineTroubles,
+  validateMachineFields,
   hasIsoVolume,
   type MachineFields,
 } from "../../core/new-machine.ts";
@@ -13,16 +13,16 @@ import { encodeProtection } from "../../core/new-protection.ts";
 import {
   encodeOptions,
   encodePlacement,
-  findProtectionTroubles,
+  validateProtectionFields,
   type ProtectionFields,
 } from "../../core/protection-fields.ts";
-import { type ShownVirtualMachine } from "../../../cluster/core/objects/object-views.ts";
+import { type VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
-import { PageLink, useConsole, useFeed, useMissingRight } from "../live.tsx";
+import { PageLink, useConsole, useFeed, useMissingPermission } from "../live.tsx";
 import { asProtectedVm, type NewObject } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
 import { type Form, LongTextField, RadioField, SelectField, TextField, useForm } from "../components/form-controls.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
+import { AlertBox } from "../components/alert-box.tsx";
 import { PageHead } from "../components/page-head.tsx";
 import { ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
 import { useListing } from "../use-query.ts";
@@ -35,7 +35,7 @@ const SOURCES = [
   ["template", "A template:", "a stopped VM whose disks are cloned."],
 ] as const;
 
-const PROPOSED = {
+const DEFAULTS = {
   name: "",
   source: "image",
   address: "",
@@ -52,25 +52,25 @@ const NO_CDI =
   "The volumes of a new VM are DataVolumes, which this cluster does not have: install CDI, or import a file.";
 
 function useCreationForm() {
-  const { namespace: shown } = useConsole();
+  const { namespace: currentNamespace } = useConsole();
   const choices = useProtectionChoices();
-  const machines = useFeed<ShownVirtualMachine>("VirtualMachine").objects;
+  const machines = useFeed<VirtualMachineView>("VirtualMachine").objects;
   const namespaces = [...new Set(machines.map(({ metadata }) => metadata.namespace ?? ""))].toSorted();
-  const listTemplates = (namespace: string): readonly ShownVirtualMachine[] =>
+  const listTemplates = (namespace: string): readonly VirtualMachineView[] =>
     machines.filter((each) => each.metadata.namespace === namespace && canBeTemplate(each));
   const findTemplate = ({
     namespace,
     template,
-  }: Pick<Fields, "namespace" | "template">): ShownVirtualMachine | undefined =>
+  }: Pick<Fields, "namespace" | "template">): VirtualMachineView | undefined =>
     listTemplates(namespace).find(({ metadata }) => metadata.name === template);
   const form = useForm<Fields>(
-    (given) => {
-      const { namespace = shown ?? namespaces[0] ?? "default", template = "" } = given;
-      const original = given.source === "template" ? findTemplate({ namespace, template })?.spec : undefined;
-      const { processors, memory } = original === undefined ? { processors: 2, memory: "2Gi" } : readHardware(original);
-      return { ...choices.propose(given), ...PROPOSED, namespace, template, processors: String(processors), memory };
+    (entered) => {
+      const { namespace = currentNamespace ?? namespaces[0] ?? "default", template = "" } = entered;
+      const original = entered.source === "template" ? findTemplate({ namespace, template })?.spec : undefined;
+      const { cpus, memory } = original === undefined ? { cpus: 2, memory: "2Gi" } : readHardware(original);
+      return { ...choices.getDefaults(entered), ...DEFAULTS, namespace, template, processors: String(cpus), memory };
     },
-    (values) => ({ ...findProtectionTroubles(values), ...findMachineTroubles(values, findTemplate(values)) }),
+    (values) => ({ ...validateProtectionFields(values), ...validateMachineFields(values, findTemplate(values)) }),
   );
   const templates = listTemplates(form.values.namespace).map(({ metadata }) => metadata.name);
   return { form, namespaces, templates: templates.toSorted(), template: findTemplate(form.values) };
@@ -81,8 +81,8 @@ export function CreatePage(): ReactNode {
   const { values } = form;
   const { namespace, name, mode } = values;
   const listed = validateName(namespace) === undefined ? namespace : "";
-  const lacksCdi = useListing("DataVolume", listed).isAbsent;
-  const missingRight = useMissingRight({
+  const isCdiMissing = useListing("DataVolume", listed).isAbsent;
+  const missingPermission = useMissingPermission({
     group: "kubevirt.io",
     resource: "virtualmachines",
     verb: "create",
@@ -106,7 +106,7 @@ export function CreatePage(): ReactNode {
     }),
   );
   // The VirtualMachine does not exist yet, so doctor gets its spec as a template.
-  const examined = {
+  const vmToCheck = {
     ...protection,
     spec: mergeJson(protection.spec, { virtualMachineRef: null, virtualMachineTemplate: { spec: machine.spec } }),
   };
@@ -117,20 +117,20 @@ export function CreatePage(): ReactNode {
           Import from files instead
         </PageLink>
       </PageHead>
-      {lacksCdi && <NoticeBox tone="danger" title={NO_CDI} />}
+      {isCdiMissing && <AlertBox tone="danger" title={NO_CDI} />}
       <DraftForm
-        attempt={form.attempt}
+        validate={form.validate}
         objects={[machine, protection]}
-        examined={examined}
+        vmToCheck={vmToCheck}
         verb={`Create and protect ${name}`}
-        refusal={lacksCdi ? NO_CDI : listed === "" ? undefined : missingRight}
-        then={{ tag: "machine", namespace, name }}
+        refusal={isCdiMissing ? NO_CDI : listed === "" ? undefined : missingPermission}
+        redirectTo={{ tag: "machine", namespace, name }}
       >
         <div className="tw-form__pair">
-          <TextField says="Name" {...form.bind("name")} />
-          <TextField says="Namespace" suggestions={namespaces} {...form.bind("namespace")} />
+          <TextField label="Name" {...form.bind("name")} />
+          <TextField label="Namespace" suggestions={namespaces} {...form.bind("namespace")} />
         </div>
-        <RadioField says="Create from" options={SOURCES} {...form.bind("source")} />
+        <RadioField label="Create from" options={SOURCES} {...form.bind("source")} />
         <SourceControls form={form} templates={templates} />
         <h2>Hardware</h2>
         <MachineControls form={form} namespace={listed} />
@@ -152,7 +152,7 @@ function SourceControls({
   if (source === "template") {
     return (
       <SelectField
-        says="Template"
+        label="Template"
         hint="A stopped, unprotected VM in this namespace."
         options={templates}
         {...form.bind("template")}
@@ -162,7 +162,7 @@ function SourceControls({
   return (
     <>
       <TextField
-        says={source === "iso" ? "ISO URL" : "Image URL"}
+        label={source === "iso" ? "ISO URL" : "Image URL"}
         hint="https://, or docker:// for a registry. The cluster fetches it from there."
         {...form.bind("address")}
       />
@@ -170,7 +170,7 @@ function SourceControls({
         <details className="tw-fold">
           <summary>Users and keys, for cloud-init</summary>
           <LongTextField
-            says="User data"
+            label="User data"
             hint="Starts with #cloud-config. Anyone who can read the VM can read it."
             {...form.bind("userData")}
           />
@@ -178,10 +178,10 @@ function SourceControls({
       )}
       {hasIsoVolume(form.values) && (
         <>
-          <TextField says="ISO volume size" {...form.bind("isoSize")} />
-          <NoticeBox tone="info" title="The second node fetches this CD, too.">
+          <TextField label="ISO volume size" {...form.bind("isoSize")} />
+          <AlertBox tone="info" title="The second node fetches this CD, too.">
             <p>If that node cannot reach the URL, its drive is empty, and Doctor reports that.</p>
-          </NoticeBox>
+          </AlertBox>
         </>
       )}
     </>
@@ -202,21 +202,21 @@ function MachineControls({ form, namespace }: { readonly form: Form<Fields>; rea
   const classes = useListing("StorageClass", undefined).names;
   return (
     <div className="tw-form__pair">
-      <TextField says="CPUs" {...form.bind("processors")} />
-      <TextField says="Memory" {...form.bind("memory")} />
+      <TextField label="CPUs" {...form.bind("processors")} />
+      <TextField label="Memory" {...form.bind("memory")} />
       <TextField
-        says="Storage class"
+        label="Storage class"
         hint="Leave empty for the cluster's default."
         suggestions={classes}
         {...form.bind("storageClass")}
       />
       {form.values.source !== "template" && (
         <>
-          <TextField says="Disk size" {...form.bind("diskSize")} />
-          <SelectField says="Firmware" options={FIRMWARES} {...form.bind("firmware")} />
-          <SelectField says="Disk bus and NIC" options={DEVICES} {...form.bind("devices")} />
+          <TextField label="Disk size" {...form.bind("diskSize")} />
+          <SelectField label="Firmware" options={FIRMWARES} {...form.bind("firmware")} />
+          <SelectField label="Disk bus and NIC" options={DEVICES} {...form.bind("devices")} />
           <TextField
-            says="Network"
+            label="Network"
             hint="On the pod network, Services follow a failover, but open connections end."
             suggestions={networks}
             {...form.bind("network")}

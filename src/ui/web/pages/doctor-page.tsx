@@ -1,66 +1,66 @@
 /** The findings of `kubectl twinrun doctor` for the cluster, with all of its VMs or one. */
 import { type ReactNode } from "react";
-import { countFindings, type FindingGroup, sortGroups, writeSum } from "../../doctor/core/findings.ts";
+import { countFindings, type FindingGroup, sortGroups, formatFindingTotals } from "../../doctor/core/findings.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import { writeAge } from "../../../lib/age.ts";
-import { plainPaint } from "../../../lib/colors.ts";
+import { formatAge } from "../../../lib/age.ts";
+import { plainPalette } from "../../../lib/colors.ts";
 import { useConsole, useNow } from "../live.tsx";
 import { BundleButton } from "../components/bundle-button.tsx";
 import { Button } from "../components/button.tsx";
 import { FindingList } from "../components/finding-list.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
+import { AlertBox } from "../components/alert-box.tsx";
 import { PageHead } from "../components/page-head.tsx";
 import { type MachineAddress } from "../route.ts";
 import { useQuery } from "../use-query.ts";
 
 /** Findings are a snapshot. After this time they are greyed out. */
-const OLD_MS = 300_000;
+const STALE_MS = 300_000;
 const GROUPS_MAX = 200;
 
 /** Returns 0 before the first response. */
-function useAge(answeredAtMs: number): number {
+function useAge(receivedAtMs: number): number {
   const nowMs = useNow();
-  return answeredAtMs === 0 ? 0 : Math.max(0, nowMs - answeredAtMs);
+  return receivedAtMs === 0 ? 0 : Math.max(0, nowMs - receivedAtMs);
 }
 
-function sayChecked(groups: readonly FindingGroup[] | undefined, ageMs: number, isAsking: boolean): string {
-  if (isAsking) {
+function formatSummary(groups: readonly FindingGroup[] | undefined, ageMs: number, isFetching: boolean): string {
+  if (isFetching) {
     return "Checking the cluster. This changes nothing.";
   }
   return groups === undefined
     ? "No results."
-    : `Checked ${writeAge(ageMs)} ago: ${writeSum(countFindings(groups), plainPaint)}.`;
+    : `Checked ${formatAge(ageMs)} ago: ${formatFindingTotals(countFindings(groups), plainPalette)}.`;
 }
 
 export function DoctorPage({ namespace, name }: Partial<MachineAddress>): ReactNode {
   const {
     cluster,
     clusters: { systemNamespace },
-    namespace: shown,
+    namespace: currentNamespace,
   } = useConsole();
-  const { value, answeredAtMs, trouble, isAsking, askAgain } = useQuery<{ readonly groups: readonly FindingGroup[] }>({
+  const { value, receivedAtMs, problem, isFetching, refetch } = useQuery<{ readonly groups: readonly FindingGroup[] }>({
     verb: "examine",
     cluster,
     systemNamespace,
-    namespace: namespace ?? shown,
+    namespace: namespace ?? currentNamespace,
     name,
   });
-  const ageMs = useAge(answeredAtMs);
+  const ageMs = useAge(receivedAtMs);
   const of = namespace === undefined || name === undefined ? undefined : { namespace, name };
   const groups = value?.groups;
   return (
-    <div className={ageMs > OLD_MS ? "tw-old" : ""}>
+    <div className={ageMs > STALE_MS ? "tw-old" : ""}>
       <PageHead
         title={of === undefined ? "Doctor" : `Check of ${of.name}`}
-        sentence={sayChecked(groups, ageMs, isAsking)}
+        sentence={formatSummary(groups, ageMs, isFetching)}
         of={of}
       >
-        <Button refused={isAsking ? "The check is in progress." : undefined} onPress={askAgain}>
+        <Button disabledReason={isFetching ? "The check is in progress." : undefined} onPress={refetch}>
           Check again
         </Button>
         <BundleButton of={of} />
       </PageHead>
-      {trouble !== "" && <NoticeBox tone="danger" title={`The cluster could not be checked. ${toSentence(trouble)}`} />}
+      {problem !== "" && <AlertBox tone="danger" title={`The cluster could not be checked. ${toSentence(problem)}`} />}
       <Groups groups={groups} />
     </div>
   );
@@ -72,15 +72,15 @@ function Groups({ groups = [] }: { readonly groups: readonly FindingGroup[] | un
       {sortGroups(groups)
         .slice(0, GROUPS_MAX)
         .map(({ subject, findings }) => {
-          const well = findings.filter(({ level }) => level === "ok");
+          const passed = findings.filter(({ level }) => level === "ok");
           return (
             <section key={subject} className="tw-section" aria-label={subject}>
               <h2>{subject}</h2>
               <FindingList findings={findings.filter(({ level }) => level !== "ok")} />
-              {well.length > 0 && (
+              {passed.length > 0 && (
                 <details className="tw-fold">
-                  <summary>{well.length} ok</summary>
-                  <FindingList findings={well} />
+                  <summary>{passed.length} ok</summary>
+                  <FindingList findings={passed} />
                 </details>
               )}
             </section>

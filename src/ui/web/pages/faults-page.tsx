@@ -1,9 +1,9 @@
 import { type ReactNode, useState } from "react";
 import { useConsole, useMachines, useNow, useTitle } from "../live.tsx";
 import { FaultList } from "../components/fault-list.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { OperationProgress, type SentOperation } from "../components/operation-button.tsx";
-import { classOfFeeds, sayIfLive, sayWhere } from "../components/page-head.tsx";
+import { classOfFeeds, summaryIfLive, formatNamespaceSuffix } from "../components/page-head.tsx";
 import { warnOfUnknown } from "../../core/vm-state.ts";
 
 export function FaultsPage(): ReactNode {
@@ -15,25 +15,25 @@ export function FaultsPage(): ReactNode {
   const vms = machines.map(({ vm }) => vm);
   const faults = vms.flatMap(({ status }) => status?.faults ?? []);
   const open = faults.filter(({ state }) => state !== "InService").length;
-  const asked = vms.find(({ metadata }) => metadata.name === sent?.name && metadata.namespace === sent.namespace);
+  const target = vms.find(({ metadata }) => metadata.name === sent?.name && metadata.namespace === sent.namespace);
   return (
     <div className={classOfFeeds(feed)}>
       <header className="tw-head">
         <div>
           <h1>Faults</h1>
           <p className="tw-head__sentence">
-            {sayIfLive(feed, warnOfUnknown(vms) ?? sayCount(faults.length, open, sayWhere(namespace)))}
+            {summaryIfLive(feed, warnOfUnknown(vms) ?? formatSummary(faults.length, open, formatNamespaceSuffix(namespace)))}
           </p>
         </div>
       </header>
-      <FeedNotice feed={feed} kind="ProtectedVM" />
-      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={asked} />}
+      <FeedAlert feed={feed} kind="ProtectedVM" />
+      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={target} />}
       <FaultList vms={vms} nowMs={nowMs} onSent={setSent} isPage />
     </div>
   );
 }
 
-function sayCount(all: number, open: number, where: string): string {
+function formatSummary(all: number, open: number, where: string): string {
   if (all === 0) {
     return `Nothing has failed${where}.`;
   }

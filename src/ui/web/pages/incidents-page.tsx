@@ -5,88 +5,88 @@ import { toSentence } from "../../core/protection-summary.ts";
 import {
   findStaleness,
   type IncidentReport,
-  type ShownIncident,
+  type IncidentView,
 } from "../../../monitoring/watchdog/core/incident-report.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { parseDuration } from "../../../lib/duration.ts";
 import { type Known } from "../../../lib/known.ts";
 import { useConsole, useNow } from "../live.tsx";
 import { ConfirmButton } from "../components/confirm-button.tsx";
 import { TextField } from "../components/form-controls.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
-import { NOBODY_CAN_SAY, PageHead } from "../components/page-head.tsx";
+import { AlertBox } from "../components/alert-box.tsx";
+import { STATE_UNKNOWN_MESSAGE, PageHead } from "../components/page-head.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { call } from "../api-client.ts";
 import { useQuery } from "../use-query.ts";
 
 /** Each query starts a process in the watchdog's pod. */
-const ASK_EVERY_MS = 60_000;
+const POLL_INTERVAL_MS = 60_000;
 
-const TEST_QUESTION = {
+const TEST_CONFIRMATION = {
   asks: "Send a test notification to the real recipients?",
   explains: ["The test alert is critical, so it takes the route of real critical alerts."],
 };
 
-type Tell = (request: CallRequest) => Promise<void>;
+type SendRequest = (request: CallRequest) => Promise<void>;
 
 export function IncidentsPage(): ReactNode {
   const {
     cluster,
     clusters: { systemNamespace },
   } = useConsole();
-  const { value, trouble, askAgain } = useQuery<Known<IncidentReport>>({
+  const { value, problem, refetch } = useQuery<Known<IncidentReport>>({
     verb: "incidents",
     cluster,
     systemNamespace,
   });
   const nowMs = useNow();
-  const [said, setSaid] = useState("");
+  const [message, setMessage] = useState("");
   useEffect(() => {
-    const timer = setInterval(askAgain, ASK_EVERY_MS);
+    const timer = setInterval(refetch, POLL_INTERVAL_MS);
     return () => {
       clearInterval(timer);
     };
-  }, [askAgain]);
-  const tell: Tell = async (request) => {
-    setSaid((await call<{ readonly says: string }>(request)).says);
+  }, [refetch]);
+  const sendRequest: SendRequest = async (request) => {
+    setMessage((await call<{ readonly says: string }>(request)).says);
   };
   return (
-    <div className={trouble === "" ? "" : "tw-old"}>
-      <PageHead title="Incidents" sentence={trouble === "" ? sayIncidents(value, nowMs) : NOBODY_CAN_SAY}>
+    <div className={problem === "" ? "" : "tw-old"}>
+      <PageHead title="Incidents" sentence={problem === "" ? formatSummary(value, nowMs) : STATE_UNKNOWN_MESSAGE}>
         {value?.tag === "known" && (
           <>
-            <AcknowledgeButton tell={tell} />
+            <AcknowledgeButton sendRequest={sendRequest} />
             <ConfirmButton
               label="Send a test notification"
-              question={TEST_QUESTION}
-              onConfirm={() => tell({ verb: "notify", cluster, systemNamespace })}
+              confirmation={TEST_CONFIRMATION}
+              onConfirm={() => sendRequest({ verb: "notify", cluster, systemNamespace })}
             />
           </>
         )}
       </PageHead>
-      {trouble !== "" && <NoticeBox tone="danger" title={toSentence(trouble)} />}
-      {said !== "" && <NoticeBox tone="success" title={toSentence(said)} />}
-      {value?.tag === "known" && <Incidents report={value.value} tell={tell} />}
+      {problem !== "" && <AlertBox tone="danger" title={toSentence(problem)} />}
+      {message !== "" && <AlertBox tone="success" title={toSentence(message)} />}
+      {value?.tag === "known" && <Incidents report={value.value} sendRequest={sendRequest} />}
     </div>
   );
 }
 
-function sayIncidents(answer: Known<IncidentReport> | undefined, nowMs: number): string {
-  if (answer?.tag !== "known") {
-    return answer === undefined
+function formatSummary(response: Known<IncidentReport> | undefined, nowMs: number): string {
+  if (response?.tag !== "known") {
+    return response === undefined
       ? "Loading"
-      : toSentence(answer.tag === "unknown" ? answer.why : "there is no watchdog");
+      : toSentence(response.tag === "unknown" ? response.why : "there is no watchdog");
   }
-  if (findStaleness(answer.value, nowMs) !== undefined) {
-    return NOBODY_CAN_SAY;
+  if (findStaleness(response.value, nowMs) !== undefined) {
+    return STATE_UNKNOWN_MESSAGE;
   }
-  const { open } = answer.value;
+  const { open } = response.value;
   return open.length === 0
     ? "No incident is open."
     : `${open.length} ${open.length === 1 ? "incident is" : "incidents are"} open.`;
 }
 
-function Incidents({ report, tell }: { readonly report: IncidentReport; readonly tell: Tell }): ReactNode {
+function Incidents({ report, sendRequest }: { readonly report: IncidentReport; readonly sendRequest: SendRequest }): ReactNode {
   const nowMs = useNow();
   const stale = findStaleness(report, nowMs);
   const open = report.open.toSorted(
@@ -94,10 +94,10 @@ function Incidents({ report, tell }: { readonly report: IncidentReport; readonly
   );
   return (
     <>
-      {stale !== undefined && <NoticeBox tone="danger" title={toSentence(stale)} />}
+      {stale !== undefined && <AlertBox tone="danger" title={toSentence(stale)} />}
       <ul>
         {open.map((each) => (
-          <OpenIncident key={`${each.incident} ${each.code}`} shown={each} nowMs={nowMs} tell={tell} />
+          <OpenIncident key={`${each.incident} ${each.code}`} view={each} nowMs={nowMs} sendRequest={sendRequest} />
         ))}
       </ul>
       {report.over.length > 0 && (
@@ -106,7 +106,7 @@ function Incidents({ report, tell }: { readonly report: IncidentReport; readonly
           <ol className="tw-log">
             {report.over.map(({ incident, code, endedAt, failed }) => (
               <li key={`${incident} ${code} ${endedAt ?? ""}`}>
-                <time dateTime={endedAt}>{writeAgeOf(endedAt, nowMs)} ago</time>
+                <time dateTime={endedAt}>{formatAgeOf(endedAt, nowMs)} ago</time>
                 <span>
                   <b>{incident}</b> {toSentence(failed)}
                 </span>
@@ -123,14 +123,14 @@ function Incidents({ report, tell }: { readonly report: IncidentReport; readonly
 const SILENCE_MS_MAX = 30 * 86_400_000;
 
 /** Without `incident` the user names one, which need not be open yet: before planned work, for example. */
-function AcknowledgeButton({ incident, tell }: { readonly incident?: string; readonly tell: Tell }): ReactNode {
+function AcknowledgeButton({ incident, sendRequest }: { readonly incident?: string; readonly sendRequest: SendRequest }): ReactNode {
   const {
     cluster,
     clusters: { systemNamespace },
   } = useConsole();
   const [typed, setTyped] = useState("");
   const [duration, setDuration] = useState("2h");
-  const question = {
+  const confirmation = {
     asks: `Acknowledge ${incident ?? "an incident before it is open"}?`,
     explains: ["All notifications for the incident are silenced for this duration, including reminders."],
   };
@@ -140,16 +140,16 @@ function AcknowledgeButton({ incident, tell }: { readonly incident?: string; rea
       throw new Error("the duration must be a value such as 30m, 2h or 3d, up to 30d");
     }
     const seconds = Math.round(ms / 1_000);
-    await tell({ verb: "acknowledge", cluster, systemNamespace, incident: incident ?? typed.trim(), seconds });
+    await sendRequest({ verb: "acknowledge", cluster, systemNamespace, incident: incident ?? typed.trim(), seconds });
   };
   const label = incident === undefined ? "Acknowledge in advance" : "Acknowledge";
   return (
-    <ConfirmButton label={label} verb="Acknowledge" question={question} onConfirm={send}>
+    <ConfirmButton label={label} verb="Acknowledge" confirmation={confirmation} onConfirm={send}>
       {incident === undefined && (
-        <TextField says="Incident" hint="Such as node/node-a." value={typed} onChange={setTyped} />
+        <TextField label="Incident" hint="Such as node/node-a." value={typed} onChange={setTyped} />
       )}
       <TextField
-        says="Silence for"
+        label="Silence for"
         hint="Such as 30m, 2h or 3d; 30d at most."
         value={duration}
         onChange={setDuration}
@@ -159,15 +159,15 @@ function AcknowledgeButton({ incident, tell }: { readonly incident?: string; rea
 }
 
 function OpenIncident({
-  shown,
+  view,
   nowMs,
-  tell,
+  sendRequest,
 }: {
-  readonly shown: ShownIncident;
+  readonly view: IncidentView;
   readonly nowMs: number;
-  readonly tell: Tell;
+  readonly sendRequest: SendRequest;
 }): ReactNode {
-  const { incident, severity, startedAt, users, failed, done, remedy } = shown;
+  const { incident, severity, startedAt, users, failed, done, remedy } = view;
   return (
     <li className="tw-node">
       <div>
@@ -175,14 +175,14 @@ function OpenIncident({
         <p className="tw-state">
           <StateMark tone={severity === "critical" ? "needsYou" : "mending"} />
           <b>{severity}</b>
-          <span>for {writeAgeOf(startedAt, nowMs)}</span>
+          <span>for {formatAgeOf(startedAt, nowMs)}</span>
         </p>
         <p>{[users, failed, done].map(toSentence).join(" ")}</p>
         <p>
           <b>What to do:</b> {toSentence(remedy)}
         </p>
       </div>
-      <AcknowledgeButton incident={incident} tell={tell} />
+      <AcknowledgeButton incident={incident} sendRequest={sendRequest} />
     </li>
   );
 }

@@ -1,24 +1,24 @@
 import { type ReactNode, useRef, useState } from "react";
-import { listTurns } from "../../core/lanes.ts";
-import { type ShownMachine, toSentence } from "../../core/protection-summary.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { writeAge, writeAgeOf } from "../../../lib/age.ts";
+import { listRoleHistory } from "../../core/lanes.ts";
+import { type MachineView, toSentence } from "../../core/protection-summary.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { formatAge, formatAgeOf } from "../../../lib/age.ts";
 import { isOutdated } from "../live-store.ts";
 import { PageLink, useMachine, useNow, useConsole, useTitle } from "../live.tsx";
-import { findFirstOperation, findLongerPause, listMoreOperations } from "../machine-operations.ts";
-import { ArrivalNotice } from "../components/arrival-notice.tsx";
+import { findPrimaryOperation, findLongerPause, listMoreOperations } from "../machine-operations.ts";
+import { MigrationAlert } from "../components/migration-alert.tsx";
 import { MachineEvents } from "../components/event-list.tsx";
 import { FactList } from "../components/fact-list.tsx";
 import { FaultList } from "../components/fault-list.tsx";
-import { FiguresAge, GuestFigures } from "../components/guest-figures.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { MetricsAge, GuestMetricTiles } from "../components/guest-metrics.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { LastHour } from "../components/last-hour.tsx";
-import { LazyFold } from "../components/lazy-fold.tsx";
+import { LazyDetails } from "../components/lazy-details.tsx";
 import { MachineDetails } from "../components/machine-details.tsx";
 import { MachineServices, ServiceLine } from "../components/machine-services.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../components/operation-button.tsx";
 import { PairMap } from "../components/pair-map.tsx";
-import { classOfFeeds, NOBODY_CAN_SAY, sayMissing } from "../components/page-head.tsx";
+import { classOfFeeds, STATE_UNKNOWN_MESSAGE, formatMissingVm } from "../components/page-head.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -27,36 +27,36 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
   const nowMs = useNow();
   const { machine, feed } = useMachine({ namespace, name });
   const [sent, setSent] = useState<SentOperation | undefined>();
-  const isOld = isOutdated(feed);
+  const isStale = isOutdated(feed);
   return (
     <div className={classOfFeeds(feed)}>
       <nav aria-label="Breadcrumb" className="tw-crumbs">
         <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink> <span aria-hidden="true">›</span> {namespace}
       </nav>
-      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
       {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={machine?.vm} />}
       {machine === undefined ? (
         <Missing name={name} phase={feed.phase} />
       ) : (
         <>
-          <Head machine={machine} nowMs={nowMs} liveAtMs={isOld ? feed.liveAtMs : undefined} onSent={setSent} />
+          <Head machine={machine} nowMs={nowMs} liveAtMs={isStale ? feed.liveAtMs : undefined} onSent={setSent} />
           {machine.vm.spec?.recoverFrom?.use !== "Test" && (
             <>
-              <ArrivalNotice vm={machine.vm} nowMs={nowMs} />
+              <MigrationAlert vm={machine.vm} nowMs={nowMs} />
               <PairMap {...machine} />
-              <CurrentFigures machine={machine} nowMs={nowMs} />
-              <LastHour vm={machine.vm} nowMs={isOld ? feed.liveAtMs : nowMs} isLive={!isOld} />
+              <CurrentMetrics machine={machine} nowMs={nowMs} />
+              <LastHour vm={machine.vm} nowMs={isStale ? feed.liveAtMs : nowMs} isLive={!isStale} />
               <MachineServices vm={machine.vm} nowMs={nowMs} onSent={setSent} />
             </>
           )}
           <FaultList vms={[machine.vm]} nowMs={nowMs} onSent={setSent} />
-          <WhatHappened vm={machine.vm} nowMs={nowMs} />
-          <LazyFold says="Details" isSection>
+          <History vm={machine.vm} nowMs={nowMs} />
+          <LazyDetails label="Details" isSection>
             <MachineDetails vm={machine.vm} nowMs={nowMs} />
-          </LazyFold>
-          <LazyFold says="Events" isSection>
+          </LazyDetails>
+          <LazyDetails label="Events" isSection>
             <MachineEvents vm={machine.vm} />
-          </LazyFold>
+          </LazyDetails>
           <Conditions vm={machine.vm} />
         </>
       )}
@@ -65,11 +65,11 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
 }
 
 /** The last metrics of a VM in an unknown state, such as its disks in sync, would read as current. */
-function CurrentFigures({ machine: { vm, summary }, nowMs }: Pick<HeadProps, "machine" | "nowMs">): ReactNode {
+function CurrentMetrics({ machine: { vm, summary }, nowMs }: Pick<HeadProps, "machine" | "nowMs">): ReactNode {
   return summary.tone === "unknown" ? null : (
     <>
-      <GuestFigures vm={vm} nowMs={nowMs} />
-      <FiguresAge vm={vm} nowMs={nowMs} />
+      <GuestMetricTiles vm={vm} nowMs={nowMs} />
+      <MetricsAge vm={vm} nowMs={nowMs} />
     </>
   );
 }
@@ -79,14 +79,14 @@ function Missing({ name, phase }: { readonly name: string; readonly phase: strin
     <header className="tw-head">
       <div>
         <h1>{name}</h1>
-        <p className="tw-head__sentence">{sayMissing(phase)}</p>
+        <p className="tw-head__sentence">{formatMissingVm(phase)}</p>
       </div>
     </header>
   );
 }
 
 type HeadProps = {
-  readonly machine: ShownMachine;
+  readonly machine: MachineView;
   readonly nowMs: number;
   /** When the VM was last seen, if the page is out of date. */
   readonly liveAtMs: number | undefined;
@@ -96,7 +96,7 @@ type HeadProps = {
 function Head({ machine: { vm, summary }, nowMs, liveAtMs, onSent }: HeadProps): ReactNode {
   const { tone, word, sentence, remedy, since } = summary;
   const { name } = vm.metadata;
-  const isOld = liveAtMs !== undefined;
+  const isStale = liveAtMs !== undefined;
   return (
     <>
       <header className="tw-head">
@@ -104,15 +104,15 @@ function Head({ machine: { vm, summary }, nowMs, liveAtMs, onSent }: HeadProps):
           <h1>{name}</h1>
           <p className="tw-state">
             <StateMark tone={tone} />
-            <b>{isOld ? `${word} ${writeAge(Math.max(0, nowMs - liveAtMs))} ago` : word}</b>
-            {!isOld && since !== undefined && <span> for {writeAgeOf(since, nowMs)}</span>}
+            <b>{isStale ? `${word} ${formatAge(Math.max(0, nowMs - liveAtMs))} ago` : word}</b>
+            {!isStale && since !== undefined && <span> for {formatAgeOf(since, nowMs)}</span>}
           </p>
-          <p className="tw-head__sentence">{isOld ? NOBODY_CAN_SAY : sentence}</p>
-          {!isOld && <ServiceLine vm={vm} nowMs={nowMs} />}
+          <p className="tw-head__sentence">{isStale ? STATE_UNKNOWN_MESSAGE : sentence}</p>
+          {!isStale && <ServiceLine vm={vm} nowMs={nowMs} />}
         </div>
         <MachineButtons vm={vm} onSent={onSent} />
       </header>
-      {remedy !== undefined && remedy !== "" && !isOld && (
+      {remedy !== undefined && remedy !== "" && !isStale && (
         <div className="tw-remedy">
           <b>What to do</b>
           <p>{toSentence(remedy)}</p>
@@ -131,11 +131,11 @@ const MORE_PAGES = [
   ["yaml", "Show YAML"],
 ] as const;
 
-function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent: HeadProps["onSent"] }): ReactNode {
+function MachineButtons({ vm, onSent }: { readonly vm: ProtectedVmView; readonly onSent: HeadProps["onSent"] }): ReactNode {
   const { cluster } = useConsole();
   const { name, namespace = "" } = vm.metadata;
   const more = useRef<HTMLDetailsElement>(null);
-  const first = findFirstOperation(cluster, vm);
+  const first = findPrimaryOperation(cluster, vm);
   const longerPause = findLongerPause(cluster, vm);
   const closeMore = (): void => {
     more.current?.removeAttribute("open");
@@ -159,9 +159,9 @@ function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent:
       >
         <summary className="pf-v6-c-button pf-m-secondary">More</summary>
         <div className="tw-more__list">
-          {MORE_PAGES.map(([tag, says]) => (
+          {MORE_PAGES.map(([tag, label]) => (
             <PageLink key={tag} to={{ tag, namespace, name }} className="pf-v6-c-button pf-m-link">
-              {says}
+              {label}
             </PageLink>
           ))}
           <hr />
@@ -170,7 +170,7 @@ function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent:
               key={operation.label}
               operation={operation}
               vm={vm}
-              look="link"
+              variant="link"
               onSent={(sent) => {
                 more.current?.querySelector("dialog")?.close();
                 closeMore();
@@ -185,7 +185,7 @@ function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent:
 }
 
 /** The VM's conditions, as `kubectl twinrun describe` lists them. */
-function Conditions({ vm }: { readonly vm: ShownVm }): ReactNode {
+function Conditions({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const { conditions = [] } = vm.status ?? {};
   return conditions.length === 0 ? null : (
     <details className="tw-fold tw-section">
@@ -197,18 +197,18 @@ function Conditions({ vm }: { readonly vm: ShownVm }): ReactNode {
   );
 }
 
-const SHOWN_MAX = 32;
+const HISTORY_MAX = 32;
 
-function WhatHappened({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
-  const turns = listTurns(vm).slice(0, SHOWN_MAX);
-  return turns.length === 0 ? null : (
+function History({ vm, nowMs }: { readonly vm: ProtectedVmView; readonly nowMs: number }): ReactNode {
+  const entries = listRoleHistory(vm).slice(0, HISTORY_MAX);
+  return entries.length === 0 ? null : (
     <section className="tw-section" aria-labelledby="happened">
       <h2 id="happened">History</h2>
       <ol className="tw-log">
-        {turns.map(({ at, says, by }) => (
+        {entries.map(({ at, says, by }) => (
           <li key={at + says}>
             <time dateTime={at} title={new Date(at).toLocaleString("en-GB")}>
-              {writeAgeOf(at, nowMs)} ago
+              {formatAgeOf(at, nowMs)} ago
             </time>
             <span>
               {toSentence(says)}

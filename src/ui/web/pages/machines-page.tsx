@@ -1,19 +1,19 @@
 import { memo, type ReactNode, useDeferredValue, useMemo, useState } from "react";
-import { type ShownObject } from "../../api/console-protocol.ts";
-import { type ShownMachine, sortMachines, summarizeMachines, type Tone, TONES } from "../../core/protection-summary.ts";
+import { type ConsoleObject } from "../../api/console-protocol.ts";
+import { type MachineView, sortMachines, summarizeMachines, type Tone, TONES } from "../../core/protection-summary.ts";
 import { findSyncPercent } from "../../../cluster/core/objects/vm-views.ts";
-import { writeAgeOf } from "../../../lib/age.ts";
+import { formatAgeOf } from "../../../lib/age.ts";
 import { round } from "../../../lib/round.ts";
-import { goTo, PageLink, useAddress, useFeed, useMachines, useNow, useTitle } from "../live.tsx";
+import { navigate, PageLink, useLocation, useFeed, useMachines, useNow, useTitle } from "../live.tsx";
 import { Button } from "../components/button.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { OpenChanges } from "../components/open-changes.tsx";
 import { OtherClusters } from "../components/other-clusters.tsx";
-import { classOfFeeds, sayIfLive } from "../components/page-head.tsx";
+import { classOfFeeds, summaryIfLive } from "../components/page-head.tsx";
 import { PairGlyph } from "../components/pair-glyph.tsx";
 
 /** Rendering all rows would make every update slow. The worst come first. */
-const ROWS_AT_FIRST = 50;
+const INITIAL_ROWS = 50;
 const STATES: Readonly<Record<Tone, string>> = {
   down: "Down",
   unknown: "Unknown",
@@ -27,14 +27,14 @@ type Filter = { readonly text: string; readonly state: string; readonly namespac
 
 /** The filter is stored in the URL, so that it can be shared. */
 function useFilter(): readonly [Filter, (change: Partial<Filter>) => void] {
-  const [path = "", query = ""] = useAddress().split("?");
-  const given = new URLSearchParams(query);
-  const read = (name: keyof Filter): string => given.get(name) ?? "";
+  const [path = "", query = ""] = useLocation().split("?");
+  const params = new URLSearchParams(query);
+  const read = (name: keyof Filter): string => params.get(name) ?? "";
   const filter = { text: read("text"), state: read("state"), namespace: read("namespace") };
   const change = (next: Partial<Filter>): void => {
     const parts = Object.entries({ ...filter, ...next }).filter(([, value]) => value !== "");
     const text = new URLSearchParams(parts).toString();
-    goTo(text === "" ? path : `${path}?${text}`, true);
+    navigate(text === "" ? path : `${path}?${text}`, true);
   };
   return [filter, change];
 }
@@ -43,17 +43,17 @@ export function MachinesPage(): ReactNode {
   useTitle("Virtual machines");
   const { machines, feed } = useMachines();
   const [filter, change] = useFilter();
-  const wanted = useDeferredValue(filter);
+  const deferred = useDeferredValue(filter);
   const sorted = useMemo(() => sortMachines(machines), [machines]);
-  const shown = useMemo(() => {
-    const text = wanted.text.toLowerCase();
+  const visible = useMemo(() => {
+    const text = deferred.text.toLowerCase();
     return sorted.filter(
       ({ vm: { metadata }, summary }) =>
         `${metadata.namespace ?? ""}/${metadata.name}`.includes(text) &&
-        (wanted.state === "" || summary.tone === wanted.state) &&
-        (wanted.namespace === "" || metadata.namespace === wanted.namespace),
+        (deferred.state === "" || summary.tone === deferred.state) &&
+        (deferred.namespace === "" || metadata.namespace === deferred.namespace),
     );
-  }, [sorted, wanted.text, wanted.state, wanted.namespace]);
+  }, [sorted, deferred.text, deferred.state, deferred.namespace]);
   const namespaces = useMemo(
     () => [...new Set(machines.map(({ vm }) => vm.metadata.namespace ?? ""))].toSorted(),
     [machines],
@@ -61,8 +61,8 @@ export function MachinesPage(): ReactNode {
   if (feed.phase === "live" && machines.length === 0) {
     return (
       <>
-        <OtherClusters isBehind={false} />
-        <NothingYet />
+        <OtherClusters isLoading={false} />
+        <EmptyState />
       </>
     );
   }
@@ -71,7 +71,7 @@ export function MachinesPage(): ReactNode {
       <header className="tw-head">
         <div>
           <h1>Virtual machines</h1>
-          <p className="tw-head__sentence">{sayIfLive(feed, summarizeMachines(machines))}</p>
+          <p className="tw-head__sentence">{summaryIfLive(feed, summarizeMachines(machines))}</p>
         </div>
         <div className="tw-head__do">
           <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
@@ -85,9 +85,9 @@ export function MachinesPage(): ReactNode {
           </PageLink>
         </div>
       </header>
-      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
       <OpenChanges />
-      <OtherClusters isBehind={feed.phase === "loading"} />
+      <OtherClusters isLoading={feed.phase === "loading"} />
       <search className="tw-filter">
         <input
           type="search"
@@ -99,16 +99,16 @@ export function MachinesPage(): ReactNode {
             change({ text: target.value });
           }}
         />
-        <Choice
-          says="State"
+        <FilterSelect
+          label="State"
           value={filter.state}
           options={TONES.map((tone) => [tone, STATES[tone]])}
           onChange={(state) => {
             change({ state });
           }}
         />
-        <Choice
-          says="Namespace"
+        <FilterSelect
+          label="Namespace"
           value={filter.namespace}
           options={namespaces.map((name) => [name, name])}
           onChange={(namespace) => {
@@ -116,28 +116,28 @@ export function MachinesPage(): ReactNode {
           }}
         />
       </search>
-      <MachineTable machines={shown} />
+      <MachineTable machines={visible} />
     </div>
   );
 }
 
-type ChoiceProps = {
-  readonly says: string;
+type FilterSelectProps = {
+  readonly label: string;
   readonly value: string;
   readonly options: readonly (readonly [string, string])[];
   readonly onChange: (value: string) => void;
 };
 
-function Choice({ says, value, options, onChange }: ChoiceProps): ReactNode {
+function FilterSelect({ label, value, options, onChange }: FilterSelectProps): ReactNode {
   return (
     <select
-      aria-label={says}
+      aria-label={label}
       value={value}
       onChange={({ target }) => {
         onChange(target.value);
       }}
     >
-      <option value="">{says}: all</option>
+      <option value="">{label}: all</option>
       {options.map(([name, label]) => (
         <option key={name} value={name}>
           {label}
@@ -147,9 +147,9 @@ function Choice({ says, value, options, onChange }: ChoiceProps): ReactNode {
   );
 }
 
-function MachineTable({ machines }: { readonly machines: readonly ShownMachine[] }): ReactNode {
+function MachineTable({ machines }: { readonly machines: readonly MachineView[] }): ReactNode {
   const nowMs = useNow(10_000);
-  const [rowsMax, setRowsMax] = useState(ROWS_AT_FIRST);
+  const [rowsMax, setRowsMax] = useState(INITIAL_ROWS);
   return (
     <>
       <table className="tw-table">
@@ -184,18 +184,18 @@ function MachineTable({ machines }: { readonly machines: readonly ShownMachine[]
   );
 }
 
-function writeProgress({ vm, summary: { tone, since } }: ShownMachine, nowMs: number): string {
+function formatProgress({ vm, summary: { tone, since } }: MachineView, nowMs: number): string {
   const percent = tone === "mending" ? findSyncPercent(vm) : undefined;
-  const age = since === undefined ? "" : `for ${writeAgeOf(since, nowMs)}`;
+  const age = since === undefined ? "" : `for ${formatAgeOf(since, nowMs)}`;
   return percent === undefined ? age : `${Math.floor(percent)} % copied`;
 }
 
-function writeLatency({ vm, summary: { tone } }: ShownMachine): string {
+function formatLatency({ vm, summary: { tone } }: MachineView): string {
   const latency = tone === "good" ? vm.status?.checkpoint?.addedLatency.p50Ms : undefined;
   return latency === undefined ? "—" : `${round(latency)} ms`;
 }
 
-type MachineRowProps = { readonly machine: ShownMachine; readonly nowMs: number };
+type MachineRowProps = { readonly machine: MachineView; readonly nowMs: number };
 
 const MachineRow = memo(function MachineRow({ machine: { vm, summary }, nowMs }: MachineRowProps): ReactNode {
   const { name, namespace = "" } = vm.metadata;
@@ -212,20 +212,20 @@ const MachineRow = memo(function MachineRow({ machine: { vm, summary }, nowMs }:
           <PairGlyph tone={tone} />
           <span>
             {word}
-            <small>{writeProgress({ vm, summary }, nowMs)}</small>
+            <small>{formatProgress({ vm, summary }, nowMs)}</small>
           </span>
         </div>
       </td>
       <td className="tw-table__wide">{primary?.node ?? "—"}</td>
       <td className="tw-table__wide">{standby?.node ?? "—"}</td>
-      <td className="tw-table__wide tw-table__number">{writeLatency({ vm, summary })}</td>
+      <td className="tw-table__wide tw-table__number">{formatLatency({ vm, summary })}</td>
       <td className="tw-table__wide">{vm.spec?.mode ?? "—"}</td>
     </tr>
   );
 });
 
-function NothingYet(): ReactNode {
-  const { objects } = useFeed<ShownObject>("VirtualMachine");
+function EmptyState(): ReactNode {
+  const { objects } = useFeed<ConsoleObject>("VirtualMachine");
   return (
     <div className="tw-empty">
       <OpenChanges />

@@ -1,36 +1,36 @@
 import { type ReactNode, useEffect, useRef, useState } from "react";
 import { summarizeAgent } from "../../core/agent-summary.ts";
 import {
-  decideBeginning,
+  decideMaintenanceStart,
   guestColumns,
-  judgeNode,
+  evaluatePowerOff,
   listGuestsOn,
   type MaintenanceFacts,
-  sayMaintenance,
+  formatMaintenance,
 } from "../../core/node-maintenance.ts";
 import {
-  listAilingParts,
+  listDegradedHardware,
   listFailedComponents,
   listLinksToPeers,
-  listNodeComplaints,
+  listNodeProblemConditions,
   listNodeHardware,
 } from "../../core/node-hardware.ts";
 import { type NodeSummary, summarizeNode } from "../../core/node-summary.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { type Node } from "../../../cluster/core/objects/object-views.ts";
-import { type ShownPod } from "../../../cluster/core/objects/pod-views.ts";
-import { type ShownPair, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type PodView } from "../../../cluster/core/objects/pod-views.ts";
+import { type GuestPairView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import { type Feed } from "../live-store.ts";
-import { PageLink, useFeed, useMachines, useMissingRight, useNow, useConsole, useTitle } from "../live.tsx";
-import { beginMaintenance, endMaintenance } from "../node-operations.ts";
+import { PageLink, useFeed, useMachines, useMissingPermission, useNow, useConsole, useTitle } from "../live.tsx";
+import { startNodeMaintenance, endNodeMaintenance } from "../node-operations.ts";
 import { ConfirmButton } from "../components/confirm-button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
 import { FactList } from "../components/fact-list.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { TextField } from "../components/form-controls.tsx";
-import { LazyFold } from "../components/lazy-fold.tsx";
-import { classOfFeeds, sayIfLive } from "../components/page-head.tsx";
+import { LazyDetails } from "../components/lazy-details.tsx";
+import { classOfFeeds, summaryIfLive } from "../components/page-head.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 
 export function NodesPage(): ReactNode {
@@ -45,11 +45,11 @@ export function NodesPage(): ReactNode {
       <header className="tw-head">
         <div>
           <h1>Nodes</h1>
-          <p className="tw-head__sentence">{sayIfLive(nodes, sayReady(summaries))}</p>
+          <p className="tw-head__sentence">{summaryIfLive(nodes, formatSummary(summaries))}</p>
         </div>
       </header>
-      <FeedNotice feed={nodes} kind="Node" />
-      {nodes.phase === "live" && <FeedNotice feed={feed} kind="ProtectedVM" />}
+      <FeedAlert feed={nodes} kind="Node" />
+      {nodes.phase === "live" && <FeedAlert feed={feed} kind="ProtectedVM" />}
       <ul className="tw-nodes">
         {summaries.map((summary) => (
           <NodeItem key={summary.node.metadata.name} summary={summary} nodes={nodes.objects} vms={feed} />
@@ -61,91 +61,91 @@ export function NodesPage(): ReactNode {
 
 const rank = ({ isReady, maintenance }: NodeSummary): number => (isReady ? (maintenance === undefined ? 2 : 1) : 0);
 
-function sayReady(summaries: readonly NodeSummary[]): string {
-  const away = summaries.filter(({ isReady }) => !isReady).map(({ node }) => node.metadata.name);
-  return away.length === 0 ? "All nodes are ready." : `Not ready: ${away.join(", ")}.`;
+function formatSummary(summaries: readonly NodeSummary[]): string {
+  const notReady = summaries.filter(({ isReady }) => !isReady).map(({ node }) => node.metadata.name);
+  return notReady.length === 0 ? "All nodes are ready." : `Not ready: ${notReady.join(", ")}.`;
 }
 
 type NodeItemProps = {
   readonly summary: NodeSummary;
   readonly nodes: readonly Node[];
-  readonly vms: Feed<ShownVm>;
+  readonly vms: Feed<ProtectedVmView>;
 };
 
 function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
   const nowMs = useNow();
-  const pairs = useFeed<ShownPair>("GuestPair");
+  const pairs = useFeed<GuestPairView>("GuestPair");
   const { node, isReady, maintenance } = summary;
   const { name } = node.metadata;
   const facts: MaintenanceFacts = { node, nodes, pairs: pairs.objects };
-  const unknown =
+  const unknownReason =
     pairs.phase === "live"
       ? undefined
       : "You cannot see GuestPairs, which are needed to check that maintenance is safe.";
-  const word = isReady ? "Ready" : "Not ready";
+  const stateLabel = isReady ? "Ready" : "Not ready";
   return (
     <li className="tw-node">
       <div>
         <h2>{name}</h2>
         <p className="tw-state">
           <StateMark tone={isReady ? (maintenance === undefined ? "good" : "mending") : "needsYou"} />
-          <b>{maintenance === undefined ? word : "In maintenance"}</b>
+          <b>{maintenance === undefined ? stateLabel : "In maintenance"}</b>
         </p>
         <Agent node={node} pairs={pairs} nowMs={nowMs} />
         <Guests summary={summary} feed={vms} />
         {maintenance !== undefined && (
           <p>
-            {toSentence(sayMaintenance(node, maintenance, nowMs))}
-            {unknown === undefined && ` ${toSentence(judgeNode(facts).says)}`}
+            {toSentence(formatMaintenance(node, maintenance, nowMs))}
+            {unknownReason === undefined && ` ${toSentence(evaluatePowerOff(facts).message)}`}
           </p>
         )}
       </div>
-      <MaintenanceButton facts={facts} unknown={unknown} isBegun={maintenance !== undefined} />
+      <MaintenanceButton facts={facts} unknownReason={unknownReason} isInMaintenance={maintenance !== undefined} />
       <NodeDetails node={node} vms={vms.objects} />
-      {maintenance !== undefined && <Leaving facts={facts} />}
+      {maintenance !== undefined && <DrainProgress facts={facts} />}
     </li>
   );
 }
 
-type AgentProps = { readonly node: Node; readonly pairs: Feed<ShownPair>; readonly nowMs: number };
+type AgentProps = { readonly node: Node; readonly pairs: Feed<GuestPairView>; readonly nowMs: number };
 
 function Agent({ node, pairs, nowMs }: AgentProps): ReactNode {
-  const { phase, objects } = useFeed<ShownPod>("AgentPod");
+  const { phase, objects } = useFeed<PodView>("AgentPod");
   const pods = phase === "live" ? objects : undefined;
-  const { isWrong, sentence } = summarizeAgent(node, { pods, pairs: pairs.objects, nowMs });
-  return phase === "loading" ? null : <p className={isWrong ? "tw-warning" : ""}>{sentence}</p>;
+  const { hasProblem, sentence } = summarizeAgent(node, { pods, pairs: pairs.objects, nowMs });
+  return phase === "loading" ? null : <p className={hasProblem ? "tw-warning" : ""}>{sentence}</p>;
 }
 
 /** The node's VMs. The impact of a node failure is stated only while their data is current. */
-function Guests({ summary, feed }: { readonly summary: NodeSummary; readonly feed: Feed<ShownVm> }): ReactNode {
+function Guests({ summary, feed }: { readonly summary: NodeSummary; readonly feed: Feed<ProtectedVmView> }): ReactNode {
   const { namespace } = useConsole();
   const { running, standingBy, sentence } = summary;
-  const ofLive = namespace === undefined ? sentence : `In namespace ${namespace} only: ${sentence}`;
+  const liveSummary = namespace === undefined ? sentence : `In namespace ${namespace} only: ${sentence}`;
   return (
     <>
-      <p>{feed.phase === "live" ? ofLive : "The impact of its failure is unknown."}</p>
-      <GuestLinks says="Runs" keys={running} />
-      <GuestLinks says="Standby of" keys={standingBy} />
+      <p>{feed.phase === "live" ? liveSummary : "The impact of its failure is unknown."}</p>
+      <GuestLinks label="Runs" keys={running} />
+      <GuestLinks label="Standby of" keys={standingBy} />
     </>
   );
 }
 
-const UNFOLDED_MAX = 8;
+const EXPANDED_MAX = 8;
 
 /** `keys` are NAMESPACE/NAME. */
-function GuestLinks({ says, keys }: { readonly says: string; readonly keys: readonly string[] }): ReactNode {
-  if (keys.length > UNFOLDED_MAX) {
+function GuestLinks({ label, keys }: { readonly label: string; readonly keys: readonly string[] }): ReactNode {
+  if (keys.length > EXPANDED_MAX) {
     return (
-      <LazyFold says={`${says} ${keys.length.toLocaleString("en")} VMs`}>
+      <LazyDetails label={`${label} ${keys.length.toLocaleString("en")} VMs`}>
         <p>
           <Links keys={keys} />
         </p>
-      </LazyFold>
+      </LazyDetails>
     );
   }
   return keys.length === 0 ? null : (
     <p>
-      {says} <Links keys={keys} />.
+      {label} <Links keys={keys} />.
     </p>
   );
 }
@@ -163,7 +163,7 @@ function Links({ keys }: { readonly keys: readonly string[] }): ReactNode {
 }
 
 /** The VMs with a replica on a node in maintenance, and what each is waiting for. */
-function Leaving({ facts }: { readonly facts: MaintenanceFacts }): ReactNode {
+function DrainProgress({ facts }: { readonly facts: MaintenanceFacts }): ReactNode {
   const guests = listGuestsOn(facts);
   return guests.length === 0 ? null : (
     <div className="tw-node__details">
@@ -172,60 +172,60 @@ function Leaving({ facts }: { readonly facts: MaintenanceFacts }): ReactNode {
         max={guests.length}
         aria-label="VMs that no longer need this node"
       />
-      <ColumnTable says={`VMs on ${facts.node.metadata.name}`} columns={guestColumns} rows={guests} />
+      <ColumnTable label={`VMs on ${facts.node.metadata.name}`} columns={guestColumns} rows={guests} />
     </div>
   );
 }
 
-type Explained = { readonly refusal: string | undefined; readonly explains: readonly string[] };
+type MaintenancePrompt = { readonly refusal: string | undefined; readonly explains: readonly string[] };
 
-const explainEnd = (name: string): Explained => ({
+const explainEnd = (name: string): MaintenancePrompt => ({
   refusal: undefined,
   explains: [`VMs may use ${name} again; those without a standby get one.`],
 });
 
-function explainStart(facts: MaintenanceFacts, unknown: string | undefined): Explained {
-  const beginning = decideBeginning(facts);
-  const refusal = beginning.tag === "refused" ? toSentence(beginning.says) : undefined;
-  return { refusal: unknown ?? refusal, explains: beginning.tag === "possible" ? beginning.explains : [] };
+function explainStart(facts: MaintenanceFacts, unknownReason: string | undefined): MaintenancePrompt {
+  const decision = decideMaintenanceStart(facts);
+  const refusal = decision.tag === "refused" ? toSentence(decision.message) : undefined;
+  return { refusal: unknownReason ?? refusal, explains: decision.tag === "possible" ? decision.explains : [] };
 }
 
 type MaintenanceButtonProps = {
   readonly facts: MaintenanceFacts;
   /** The reason why the console cannot determine whether maintenance may start. */
-  readonly unknown: string | undefined;
-  readonly isBegun: boolean;
+  readonly unknownReason: string | undefined;
+  readonly isInMaintenance: boolean;
 };
 
-function MaintenanceButton({ facts, unknown, isBegun }: MaintenanceButtonProps): ReactNode {
+function MaintenanceButton({ facts, unknownReason, isInMaintenance }: MaintenanceButtonProps): ReactNode {
   const { cluster } = useConsole();
   const [reason, setReason] = useState("");
-  const missingRight = useMissingRight({ group: "", resource: "nodes", verb: "patch" });
+  const missingPermission = useMissingPermission({ group: "", resource: "nodes", verb: "patch" });
   const latest = useRef(facts);
   useEffect(() => {
     latest.current = facts;
   });
   const { name } = facts.node.metadata;
-  const { refusal, explains } = isBegun ? explainEnd(name) : explainStart(facts, unknown);
-  const verb = isBegun ? "End" : "Start";
-  const question = { asks: `${verb} the maintenance of ${name}?`, explains };
+  const { refusal, explains } = isInMaintenance ? explainEnd(name) : explainStart(facts, unknownReason);
+  const verb = isInMaintenance ? "End" : "Start";
+  const confirmation = { asks: `${verb} the maintenance of ${name}?`, explains };
   const send = (): Promise<unknown> =>
-    isBegun ? endMaintenance(cluster, facts.node) : beginMaintenance(cluster, () => latest.current, reason.trim());
+    isInMaintenance ? endNodeMaintenance(cluster, facts.node) : startNodeMaintenance(cluster, () => latest.current, reason.trim());
   return (
-    <ConfirmButton label={`${verb} maintenance`} question={question} refused={missingRight ?? refusal} onConfirm={send}>
-      {!isBegun && (
-        <TextField says="Reason" hint="It is recorded, with your name." value={reason} onChange={setReason} />
+    <ConfirmButton label={`${verb} maintenance`} confirmation={confirmation} disabledReason={missingPermission ?? refusal} onConfirm={send}>
+      {!isInMaintenance && (
+        <TextField label="Reason" hint="It is recorded, with your name." value={reason} onChange={setReason} />
       )}
     </ConfirmButton>
   );
 }
 
 /** The node's problems, hardware and link states. */
-function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonly ShownVm[] }): ReactNode {
+function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonly ProtectedVmView[] }): ReactNode {
   const { name } = node.metadata;
-  const wrong = [
-    ...listNodeComplaints(node),
-    ...listAilingParts(name, vms),
+  const problems = [
+    ...listNodeProblemConditions(node),
+    ...listDegradedHardware(name, vms),
     ...listFailedComponents(name, vms).map(
       ({ component, state, message }) =>
         `${component} is ${state === "Isolated" ? "isolated" : "out of service"}: ${message}`,
@@ -237,9 +237,9 @@ function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonl
   );
   return (
     <div className="tw-node__details">
-      {wrong.map((says) => (
-        <p key={says} className="tw-warning">
-          {toSentence(says)}
+      {problems.map((problem) => (
+        <p key={problem} className="tw-warning">
+          {toSentence(problem)}
         </p>
       ))}
       <FactList facts={[...listNodeHardware(node), ...links]} />

@@ -3,17 +3,17 @@ import { type ReactNode, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
 import { listPointColumns } from "../../core/recovery-table.ts";
 import { hasPolicy, listRecoveryFields } from "../../core/recovery-text.ts";
-import { findReturnStatus, isReturnAsked, listReturnFields } from "../../core/return-request.ts";
-import { type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
-import { findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { findFailbackStatus, hasFailbackRequest, listFailbackFields } from "../../core/failback-request.ts";
+import { type DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { PageLink, useConsole, useFeed, useMachine, useNow } from "../live.tsx";
-import { callOffReturn, choosePolicy, sendBack } from "../machine-operations.ts";
+import { cancelFailbackOperation, choosePolicy, failbackOperation } from "../machine-operations.ts";
 import { ColumnTable } from "../components/column-table.tsx";
 import { FactList } from "../components/fact-list.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { SelectField } from "../components/form-controls.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../components/operation-button.tsx";
-import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../components/page-head.tsx";
+import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { StepList } from "../components/step-list.tsx";
 import { type MachineAddress } from "../route.ts";
 
@@ -25,16 +25,16 @@ export function PointsPage(address: MachineAddress): ReactNode {
     <div className={classOfFeeds(feed)}>
       <PageHead
         title={`Recovery points of ${address.name}`}
-        sentence={vm === undefined ? sayMissing(feed.phase) : sayIfLive(feed, sayPoints(vm))}
+        sentence={vm === undefined ? formatMissingVm(feed.phase) : summaryIfLive(feed, formatSummary(vm))}
         of={address}
       />
-      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
       {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={vm} />}
       {vm !== undefined && (
         <>
-          <PolicyChoice vm={vm} onSent={setSent} />
+          <PolicySelect vm={vm} onSent={setSent} />
           {vm.status?.recovery?.use === "Takeover" && (
-            <WayBack vm={vm} site={vm.status.recovery.site} onSent={setSent} />
+            <Failback vm={vm} site={vm.status.recovery.site} onSent={setSent} />
           )}
           {hasPolicy(vm) && <Points vm={vm} />}
         </>
@@ -43,39 +43,39 @@ export function PointsPage(address: MachineAddress): ReactNode {
   );
 }
 
-const sayPoints = (vm: ShownVm): string =>
+const formatSummary = (vm: ProtectedVmView): string =>
   hasPolicy(vm)
     ? toSentence(findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not reported yet")
     : `No recovery points are created: ${vm.metadata.name} would be lost with this site.`;
 
-const findPolicyName = ({ spec }: ShownVm): string | undefined => spec?.disasterRecovery?.policyRef.name;
+const findPolicyName = ({ spec }: ProtectedVmView): string | undefined => spec?.disasterRecovery?.policyRef.name;
 
-function PolicyChoice({
+function PolicySelect({
   vm,
   onSent,
 }: {
-  readonly vm: ShownVm;
+  readonly vm: ProtectedVmView;
   readonly onSent: (sent: SentOperation) => void;
 }): ReactNode {
   const { cluster } = useConsole();
-  const feed = useFeed<ShownPolicy>("DRPolicy");
+  const feed = useFeed<DrPolicyView>("DRPolicy");
   const names = feed.objects.map(({ metadata }) => metadata.name).toSorted();
-  const now = findPolicyName(vm);
-  const [given, setGiven] = useState<string | undefined>();
-  const chosen = given ?? now ?? names[0];
+  const current = findPolicyName(vm);
+  const [selected, setSelected] = useState<string | undefined>();
+  const chosen = selected ?? current ?? names[0];
   return (
     <>
-      {feed.phase === "refused" && <FeedNotice feed={feed} kind="DRPolicy" />}
+      {feed.phase === "refused" && <FeedAlert feed={feed} kind="DRPolicy" />}
       {feed.phase === "live" && chosen === undefined && (
         <p>This cluster has no DRPolicy. An administrator creates one for each vault.</p>
       )}
       {chosen !== undefined && (
         <div className="tw-inline">
-          <SelectField says="DRPolicy" options={names} value={chosen} onChange={setGiven} />
-          {chosen !== now && (
-            <OperationButton operation={choosePolicy(cluster, vm, chosen)} vm={vm} look="primary" onSent={onSent} />
+          <SelectField label="DRPolicy" options={names} value={chosen} onChange={setSelected} />
+          {chosen !== current && (
+            <OperationButton operation={choosePolicy(cluster, vm, chosen)} vm={vm} variant="primary" onSent={onSent} />
           )}
-          {now !== undefined && (
+          {current !== undefined && (
             <OperationButton operation={choosePolicy(cluster, vm, undefined)} vm={vm} onSent={onSent} />
           )}
         </div>
@@ -84,7 +84,7 @@ function PolicyChoice({
   );
 }
 
-function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
+function Points({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const nowMs = useNow();
   const { points = [] } = vm.status?.disasterRecovery ?? {};
   return (
@@ -93,7 +93,7 @@ function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
       <FactList facts={listRecoveryFields(vm, nowMs).filter(([name]) => name !== "Points")} />
       {points.length > 0 && (
         <>
-          <ColumnTable says="Recovery point table" columns={listPointColumns(nowMs)} rows={points} />
+          <ColumnTable label="Recovery point table" columns={listPointColumns(nowMs)} rows={points} />
           <p>The vault may have more points than these. A point is tested or started at the site of the vault.</p>
           <OtherSites vm={vm} />
         </>
@@ -103,7 +103,7 @@ function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
 }
 
 /** Links to the form of each other cluster of this console, filled in for this guest. */
-function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
+function OtherSites({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const { cluster, clusters } = useConsole();
   const guest = `${vm.metadata.namespace ?? ""}/${vm.metadata.name}`;
   const others = clusters.clusters.filter(({ name }) => name !== cluster);
@@ -121,7 +121,7 @@ function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
 }
 
 /** The index of the current step in each phase of a failback. */
-const DUE_STEPS = {
+const STEP_BY_PHASE = {
   CalledOff: 0,
   Overtaken: 0,
   Asked: 0,
@@ -132,26 +132,26 @@ const DUE_STEPS = {
   Returned: 4,
 } as const;
 
-type WayBackProps = { readonly vm: ShownVm; readonly site: string; readonly onSent: (sent: SentOperation) => void };
+type FailbackProps = { readonly vm: ProtectedVmView; readonly site: string; readonly onSent: (sent: SentOperation) => void };
 
-function WayBack({ vm, site, onSent }: WayBackProps): ReactNode {
+function Failback({ vm, site, onSent }: FailbackProps): ReactNode {
   const { cluster } = useConsole();
-  const known = findReturnStatus(vm);
-  const phase = known?.phase ?? "CalledOff";
+  const status = findFailbackStatus(vm);
+  const phase = status?.phase ?? "CalledOff";
   const steps = [
     ["Request it", `${site} must be up and still have the VM. Only the changes cross the WAN link.`],
     ["Send the changes", "This site's vault receives them. The VM keeps running here."],
     [`Bring the disks at ${site} up to date`, "The VM keeps running here."],
     ["Cut over", `The VM is paused here, the last changes are sent, and it boots at ${site}. No write is lost.`],
   ] as const;
-  const operation = isReturnAsked(vm) || phase !== "CalledOff" ? callOffReturn(cluster, vm) : sendBack(cluster, vm);
+  const operation = hasFailbackRequest(vm) || phase !== "CalledOff" ? cancelFailbackOperation(cluster, vm) : failbackOperation(cluster, vm);
   return (
     <section className="tw-section" aria-labelledby="return">
       <h2 id="return">Failback to {site}</h2>
-      <StepList steps={steps} due={DUE_STEPS[phase]}>
+      <StepList steps={steps} current={STEP_BY_PHASE[phase]}>
         <OperationButton operation={operation} vm={vm} onSent={onSent} />
       </StepList>
-      {known !== undefined && <FactList facts={listReturnFields(vm)} />}
+      {status !== undefined && <FactList facts={listFailbackFields(vm)} />}
     </section>
   );
 }

@@ -1,17 +1,17 @@
 /** Page that protects an existing VM, like `kubectl twinrun protect`. */
 import { type ReactNode } from "react";
-import { findPresetObstacle } from "../../../api/guest-obstacles.ts";
-import { listTemplateObstacles } from "../../../cluster/core/objects/template-obstacles.ts";
+import { findPresetBlocker } from "../../../api/guest-blockers.ts";
+import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { validateName, unlessEmpty } from "../../core/form-fields.ts";
-import { findPauseTrouble } from "../../core/live-progress.ts";
+import { validateMaxPause } from "../../core/live-progress.ts";
 import { encodeProtection } from "../../core/new-protection.ts";
 import {
   encodeOptions,
   encodePlacement,
-  findProtectionTroubles,
+  validateProtectionFields,
   type ProtectionFields,
 } from "../../core/protection-fields.ts";
 import { toSentence } from "../../core/protection-summary.ts";
@@ -19,24 +19,24 @@ import { readObject } from "../../../lib/json-merge.ts";
 import { PageLink, useFeed, useMachines } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
-import { type Form, SelectField, TextField, TickField, useForm } from "../components/form-controls.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
+import { type Form, SelectField, TextField, CheckboxField, useForm } from "../components/form-controls.tsx";
+import { AlertBox } from "../components/alert-box.tsx";
 import { PageHead } from "../components/page-head.tsx";
 import { ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
-import { listNetworkObstacles } from "../../../api/network-obstacles.ts";
+import { listNetworkBlockers } from "../../../api/network-blockers.ts";
 
 const keyOf = ({ metadata }: ClusterObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
 
 export function ProtectPage(): ReactNode {
   const virtualMachines = useFeed<ClusterObject>("VirtualMachine");
   const { machines, feed } = useMachines();
-  const taken = new Set(machines.map(({ vm }) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
-  const free = virtualMachines.objects
-    .filter((each) => !taken.has(keyOf(each)))
+  const protectedKeys = new Set(machines.map(({ vm }) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
+  const unprotected = virtualMachines.objects
+    .filter((each) => !protectedKeys.has(keyOf(each)))
     .toSorted((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1));
   const sentence =
-    virtualMachines.phase === "live" && free.length === 0
+    virtualMachines.phase === "live" && unprotected.length === 0
       ? "There are no unprotected VMs."
       : "It gets a standby on a second node, which takes over when the first node fails.";
   return (
@@ -46,8 +46,8 @@ export function ProtectPage(): ReactNode {
           Create a VM
         </PageLink>
       </PageHead>
-      <FeedNotice feed={virtualMachines} kind="VirtualMachine" />
-      {free.length > 0 && feed.phase !== "loading" && <ProtectForm free={free} />}
+      <FeedAlert feed={virtualMachines} kind="VirtualMachine" />
+      {unprotected.length > 0 && feed.phase !== "loading" && <ProtectForm unprotected={unprotected} />}
     </>
   );
 }
@@ -62,26 +62,26 @@ type Fields = ProtectionFields & {
 /** A VM that is restarted does not pause, so the entered value is ignored. */
 const findPause = ({ mayRestart, maxPauseMs }: Fields): string => (mayRestart === "" ? maxPauseMs : "");
 
-function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): ReactNode {
+function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterObject[] }): ReactNode {
   const choices = useProtectionChoices();
-  const keys = free.map(keyOf);
+  const keys = unprotected.map(keyOf);
   const form = useForm<Fields>(
-    (given) => {
-      const machine = given.machine ?? keys[0] ?? "";
-      return { ...choices.propose(given), machine, name: machine.split("/")[1] ?? "", mayRestart: "", maxPauseMs: "" };
+    (entered) => {
+      const machine = entered.machine ?? keys[0] ?? "";
+      return { ...choices.getDefaults(entered), machine, name: machine.split("/")[1] ?? "", mayRestart: "", maxPauseMs: "" };
     },
     (values) => ({
-      ...findProtectionTroubles(values),
+      ...validateProtectionFields(values),
       machine: keys.includes(values.machine) ? undefined : "must exist and be unprotected",
       name: validateName(values.name),
-      maxPauseMs: unlessEmpty(findPause(values), (text) => findPauseTrouble(Number(text))),
+      maxPauseMs: unlessEmpty(findPause(values), (text) => validateMaxPause(Number(text))),
     }),
   );
   const { values } = form;
   const [namespace = "", virtualMachine = ""] = values.machine.split("/");
   const { name, mode } = values;
   const pause = findPause(values);
-  const wanted = asProtectedVm(
+  const desired = asProtectedVm(
     encodeProtection({
       namespace,
       name,
@@ -92,22 +92,22 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
       more: { ...encodeOptions(values), ...(pause === "" ? {} : { liveProtection: { maxPauseMs: Number(pause) } }) },
     }),
   );
-  const refusals = free.filter((each) => keyOf(each) === values.machine).flatMap(listRefusals);
+  const refusals = unprotected.filter((each) => keyOf(each) === values.machine).flatMap(listRefusals);
   return (
     <DraftForm
-      attempt={form.attempt}
-      objects={[wanted]}
-      examined={wanted}
+      validate={form.validate}
+      objects={[desired]}
+      vmToCheck={desired}
       verb={`Protect ${virtualMachine}`}
       refusal={refusals.length === 0 ? undefined : "This VM cannot be protected as it is."}
-      then={{ tag: "machine", namespace, name }}
+      redirectTo={{ tag: "machine", namespace, name }}
     >
       <div className="tw-form__pair">
-        <SelectField says="Virtual machine" options={keys} {...form.bind("machine")} />
-        <TextField says="ProtectedVM name" {...form.bind("name")} />
+        <SelectField label="Virtual machine" options={keys} {...form.bind("machine")} />
+        <TextField label="ProtectedVM name" {...form.bind("name")} />
       </div>
-      {refusals.map((says) => (
-        <NoticeBox key={says} tone="danger" title={toSentence(says)} />
+      {refusals.map((message) => (
+        <AlertBox key={message} tone="danger" title={toSentence(message)} />
       ))}
       <ProtectionControls form={form} />
       <RunningControls form={form} />
@@ -118,13 +118,13 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
 function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
   return (
     <>
-      <TickField
-        says="Restart it once if it is running. Otherwise it is live-migrated to the second node and keeps its connections."
+      <CheckboxField
+        label="Restart it once if it is running. Otherwise it is live-migrated to the second node and keeps its connections."
         {...form.bind("mayRestart")}
       />
       {form.values.mayRestart === "" && (
         <TextField
-          says="Maximum migration pause"
+          label="Maximum migration pause"
           hint={`In milliseconds; ${MAX_PAUSE_MS_DEFAULT} if empty. A VM that dirties memory quickly needs more.`}
           {...form.bind("maxPauseMs")}
         />
@@ -135,9 +135,9 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
 
 /** Lists blockers right away, before the user fills in the rest of the form. Doctor reports mere limitations later. */
 function listRefusals({ spec = {} }: ClusterObject): readonly string[] {
-  const preset = findPresetObstacle(spec);
-  const ofPodNetwork = listNetworkObstacles(readObject(spec, "template", "spec"), "", () => undefined);
-  const refused = [...listTemplateObstacles(readObject(spec, "template"), undefined), ...ofPodNetwork].filter(
+  const preset = findPresetBlocker(spec);
+  const networkBlockers = listNetworkBlockers(readObject(spec, "template", "spec"), "", () => undefined);
+  const refused = [...listTemplateBlockers(readObject(spec, "template"), undefined), ...networkBlockers].filter(
     ({ severity }) => severity === "refused",
   );
   return [...(preset === undefined ? [] : [preset]), ...refused].map(({ message, remedy }) => `${message}: ${remedy}`);

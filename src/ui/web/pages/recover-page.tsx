@@ -3,21 +3,21 @@
  * and verb.
  */
 import { type ReactNode } from "react";
-import { askTakeover } from "../../core/new-recovery.ts";
+import { buildRecoveryConfirmation } from "../../core/new-recovery.ts";
 import {
   encodeRecoveryFields,
-  findRecoveryTroubles,
+  validateRecoveryFields,
   proposeRecovery,
   type RecoveryFields,
 } from "../../core/recovery-fields.ts";
-import { useAddress } from "../live.tsx";
+import { useLocation } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
 import { RadioField, TextField, useForm } from "../components/form-controls.tsx";
 import { PageHead } from "../components/page-head.tsx";
-import { PlaceControls, ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
+import { PlacementControls, ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
 
-const DEEDS = [
+const ACTIONS = [
   ["test", "Test it.", "It boots in an isolated network, while the original keeps running at its site."],
   ["start", "Start it.", "Its site is lost. It runs here from now on; writes after the recovery point are lost."],
   ["move", "Move it.", "It still runs at its site. No data is lost."],
@@ -26,45 +26,45 @@ const DEEDS = [
 const VERBS: Readonly<Record<string, string>> = { test: "Test", start: "Start", move: "Move" };
 
 export function RecoverPage(): ReactNode {
-  const query = new URLSearchParams(useAddress().split("?")[1]);
+  const query = new URLSearchParams(useLocation().split("?")[1]);
   const choices = useProtectionChoices();
-  const form = useForm<RecoveryFields>((given) => {
-    const asked = { guest: query.get("guest") ?? "", verb: query.get("verb") ?? "", ...given };
-    return { ...choices.propose(given), ...proposeRecovery(asked) };
-  }, findRecoveryTroubles);
+  const form = useForm<RecoveryFields>((entered) => {
+    const requested = { guest: query.get("guest") ?? "", verb: query.get("verb") ?? "", ...entered };
+    return { ...choices.getDefaults(entered), ...proposeRecovery(requested) };
+  }, validateRecoveryFields);
   const { verb, guest } = form.values;
-  const wanted = asProtectedVm(encodeRecoveryFields(form.values));
+  const desired = asProtectedVm(encodeRecoveryFields(form.values));
   const isTest = verb === "test";
   return (
     <>
       <PageHead title="Recover a VM" sentence="This cluster's vault stores recovery points of VMs from other sites." />
       <DraftForm
-        attempt={form.attempt}
-        objects={[wanted]}
+        validate={form.validate}
+        objects={[desired]}
         verb={`${VERBS[verb] ?? ""} ${guest}`}
-        question={isTest ? undefined : askTakeover(wanted)}
-        then={{ tag: "recovery" }}
+        confirmation={isTest ? undefined : buildRecoveryConfirmation(desired)}
+        redirectTo={{ tag: "recovery" }}
       >
         <TextField
-          says="Source VM"
+          label="Source VM"
           hint="NAMESPACE/NAME at its source site, such as shop/web."
           {...form.bind("guest")}
         />
-        <TextField says="UID" hint="Only if the vault has several VMs of that name." {...form.bind("uid")} />
-        <RadioField says="Action" options={DEEDS} {...form.bind("verb")} />
+        <TextField label="UID" hint="Only if the vault has several VMs of that name." {...form.bind("uid")} />
+        <RadioField label="Action" options={ACTIONS} {...form.bind("verb")} />
         {verb !== "move" && (
           <TextField
-            says="Recovery point"
+            label="Recovery point"
             hint="Latest, the number of a point, or a time such as 2026-01-31T08:30:00Z."
             {...form.bind("at")}
           />
         )}
-        {!isTest && <TextField says="Reason" hint="The vault records it, with your name." {...form.bind("reason")} />}
+        {!isTest && <TextField label="Reason" hint="The vault records it, with your name." {...form.bind("reason")} />}
         <div className="tw-form__pair">
-          <TextField says="Target namespace" {...form.bind("namespace")} />
-          <TextField says="Target name" {...form.bind("name")} />
+          <TextField label="Target namespace" {...form.bind("namespace")} />
+          <TextField label="Target name" {...form.bind("name")} />
         </div>
-        {isTest ? <PlaceControls form={form} /> : <ProtectionControls form={form} />}
+        {isTest ? <PlacementControls form={form} /> : <ProtectionControls form={form} />}
       </DraftForm>
     </>
   );

@@ -2,23 +2,23 @@
 import { type ReactNode, useState } from "react";
 import { sortWorstFirst, type Summarized, summarizePolicy } from "../../core/condition-summary.ts";
 import { encodeManifest } from "../../core/manifests.ts";
-import { summarizeArrival } from "../../core/new-recovery.ts";
-import { encodeLatenessRow, type LatenessRow, listReportColumns, summarizeVms } from "../../core/recovery-table.ts";
+import { summarizeRecoveryProgress } from "../../core/new-recovery.ts";
+import { encodeRpoReportRow, type RpoReportRow, listReportColumns, summarizeVms } from "../../core/recovery-table.ts";
 import { hasPolicy, hasFreshPoint } from "../../core/recovery-text.ts";
-import { type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
-import { writeAge } from "../../../lib/age.ts";
-import { writeCsv } from "../../../lib/csv.ts";
+import { type DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { formatAge } from "../../../lib/age.ts";
+import { formatCsv } from "../../../lib/csv.ts";
 import { PageLink, useConsole, useStatusFeed, useMachines, useNow } from "../live.tsx";
 import { endProtection } from "../machine-operations.ts";
 import { Button } from "../components/button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { SelectField } from "../components/form-controls.tsx";
-import { Figure } from "../components/guest-figures.tsx";
-import { FoldedManifest } from "../components/manifest-box.tsx";
+import { MetricTile } from "../components/guest-metrics.tsx";
+import { CollapsibleManifest } from "../components/manifest-box.tsx";
 import { OperationButton } from "../components/operation-button.tsx";
-import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
+import { classOfFeeds, PageHead, summaryIfLive } from "../components/page-head.tsx";
 import { SiteCredentials } from "../components/site-secret-button.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { SummaryHead } from "../components/summary-head.tsx";
@@ -27,20 +27,20 @@ import { warnOfUnknown } from "../../core/vm-state.ts";
 
 export function RecoveryPage(): ReactNode {
   const { machines, feed } = useMachines();
-  const policies = useStatusFeed<ShownPolicy>("DRPolicy");
+  const policies = useStatusFeed<DrPolicyView>("DRPolicy");
   const vms = machines.map(({ vm }) => vm);
   const sending = vms.filter(hasPolicy);
   return (
     <div className={classOfFeeds(feed, policies)}>
-      <PageHead title="Recovery" sentence={sayIfLive(feed, warnOfUnknown(sending) ?? saySending(sending))}>
+      <PageHead title="Recovery" sentence={summaryIfLive(feed, warnOfUnknown(sending) ?? formatSummary(sending))}>
         <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
           Recover a VM
         </PageLink>
         <SiteCredentials />
       </PageHead>
-      <FeedNotice feed={feed} kind="ProtectedVM" />
-      {policies.phase === "refused" && <FeedNotice feed={policies} kind="DRPolicy" />}
-      <Arrivals vms={vms.filter(({ spec }) => spec?.recoverFrom !== undefined)} />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
+      {policies.phase === "refused" && <FeedAlert feed={policies} kind="DRPolicy" />}
+      <RecoveredVms vms={vms.filter(({ spec }) => spec?.recoverFrom !== undefined)} />
       {sortWorstFirst(policies.objects, summarizePolicy).map((policy) => (
         <Policy key={policy.object.metadata.name} {...policy} />
       ))}
@@ -49,7 +49,7 @@ export function RecoveryPage(): ReactNode {
   );
 }
 
-function saySending(vms: readonly ShownVm[]): string {
+function formatSummary(vms: readonly ProtectedVmView[]): string {
   if (vms.length === 0) {
     return "No VM sends recovery points. A DRPolicy sends them to a vault at another site, where the VM can start if this site is lost.";
   }
@@ -59,13 +59,13 @@ function saySending(vms: readonly ShownVm[]): string {
     : `If this site were lost now, ${late} of the ${vms.length} VMs that send recovery points would miss their RPO.`;
 }
 
-function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
+function RecoveredVms({ vms }: { readonly vms: readonly ProtectedVmView[] }): ReactNode {
   const { cluster } = useConsole();
   return vms.length === 0 ? null : (
     <section className="tw-section" aria-labelledby="arrivals">
       <h2 id="arrivals">From other sites</h2>
       <ul>
-        {sortWorstFirst(vms, summarizeArrival).map(({ object: vm, summary }) => {
+        {sortWorstFirst(vms, summarizeRecoveryProgress).map(({ object: vm, summary }) => {
           const { name, namespace = "" } = vm.metadata;
           return (
             <li key={`${namespace}/${name}`} className="tw-node">
@@ -94,7 +94,7 @@ function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
   );
 }
 
-function Policy({ object, summary }: Summarized<ShownPolicy>): ReactNode {
+function Policy({ object, summary }: Summarized<DrPolicyView>): ReactNode {
   const { name } = object.metadata;
   const { guests, oldestPointSeconds, withinObjectivePercent } = object.status ?? {};
   const { target, recoveryPointObjectiveSeconds = 0 } = object.spec ?? {};
@@ -103,24 +103,24 @@ function Policy({ object, summary }: Summarized<ShownPolicy>): ReactNode {
       <SummaryHead name={`DRPolicy ${name}`} summary={summary} />
       <dl className="tw-figures">
         {guests !== undefined && (
-          <Figure
-            says="Within RPO"
+          <MetricTile
+            label="Within RPO"
             value={`${guests.fresh} of ${guests.count}`}
             note={`VMs, at ${target?.endpoint ?? "the vault"}`}
           />
         )}
         {oldestPointSeconds !== undefined && (
-          <Figure
-            says="Furthest behind"
-            value={writeAge(1_000 * oldestPointSeconds)}
-            note={`your RPO is ${writeAge(1_000 * recoveryPointObjectiveSeconds)}`}
+          <MetricTile
+            label="Furthest behind"
+            value={formatAge(1_000 * oldestPointSeconds)}
+            note={`your RPO is ${formatAge(1_000 * recoveryPointObjectiveSeconds)}`}
           />
         )}
         {withinObjectivePercent !== undefined && (
-          <Figure says="RPO compliance" value={String(withinObjectivePercent)} unit="%" note="of the last 30 days" />
+          <MetricTile label="RPO compliance" value={String(withinObjectivePercent)} unit="%" note="of the last 30 days" />
         )}
       </dl>
-      <FoldedManifest says={`YAML of ${name}`} objects={[encodeManifest(object)]} />
+      <CollapsibleManifest label={`YAML of ${name}`} objects={[encodeManifest(object)]} />
     </section>
   );
 }
@@ -136,15 +136,15 @@ const PERIODS = [
 /** The file has all rows. */
 const ROWS_MAX = 200;
 
-function saveReport(rows: readonly LatenessRow[]): void {
-  const text = `${writeCsv(rows.map(encodeLatenessRow)).join("\n")}\n`;
+function saveReport(rows: readonly RpoReportRow[]): void {
+  const text = `${formatCsv(rows.map(encodeRpoReportRow)).join("\n")}\n`;
   saveFile("recovery-report.csv", new Blob([text], { type: "text/csv" }));
 }
 
-function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
+function Report({ vms }: { readonly vms: readonly ProtectedVmView[] }): ReactNode {
   const nowMs = useNow();
   const [days, setDays] = useState("");
-  const key = (vm: ShownVm): string => `${String(hasFreshPoint(vm))} ${vm.metadata.name}`;
+  const key = (vm: ProtectedVmView): string => `${String(hasFreshPoint(vm))} ${vm.metadata.name}`;
   const sorted = vms.toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
   const rows = summarizeVms(sorted, { nowMs, sinceMs: days === "" ? undefined : Number(days) * DAY_MS });
   return (
@@ -155,7 +155,7 @@ function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
         monitored, or the VM was not running.
       </p>
       <div className="tw-inline">
-        <SelectField says="Period" options={PERIODS} value={days} onChange={setDays} />
+        <SelectField label="Period" options={PERIODS} value={days} onChange={setDays} />
         <Button
           onPress={() => {
             saveReport(rows);
@@ -165,7 +165,7 @@ function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
         </Button>
       </div>
       <ColumnTable
-        says="RPO table"
+        label="RPO table"
         columns={listReportColumns({ withNamespace: false, nowMs })}
         rows={rows.slice(0, ROWS_MAX)}
         renderName={({

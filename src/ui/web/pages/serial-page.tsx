@@ -9,18 +9,18 @@ import { GuestFrame } from "../components/guest-frame.tsx";
 import { StreamHead } from "../components/stream-head.tsx";
 import { type MachineAddress } from "../route.ts";
 
-stampStyles();
+addNonceToStyles();
 
 /**
  * The terminal creates style elements without a nonce, which the Content Security Policy would block. The nonce must be
  * set before the element is inserted: a blocked element never gets its rules.
  */
 /* eslint-disable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion -- all forms of createElement */
-function stampStyles(): void {
+function addNonceToStyles(): void {
   const nonce = document.querySelector<HTMLMetaElement>('meta[name="style-nonce"]')?.nonce ?? "";
-  const make = document.createElement.bind(document) as (tag: string, options?: ElementCreationOptions) => HTMLElement;
+  const createElement = document.createElement.bind(document) as (tag: string, options?: ElementCreationOptions) => HTMLElement;
   document.createElement = ((tag: string, options?: ElementCreationOptions): HTMLElement => {
-    const element = make(tag, options);
+    const element = createElement(tag, options);
     if (tag === "style") {
       element.nonce = nonce;
     }
@@ -32,22 +32,22 @@ function stampStyles(): void {
 
 export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
   useTitle(`Serial console of ${name}`);
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const terminal = useRef<Terminal | undefined>(undefined);
   useEffect(() => {
-    if (place.current === null) {
+    if (container.current === null) {
       return undefined;
     }
     const opened = new Terminal({ screenReaderMode: true, scrollback: 5_000 });
     const fit = new FitAddon();
     opened.loadAddon(fit);
-    opened.open(place.current);
+    opened.open(container.current);
     opened.textarea?.setAttribute("tabindex", "-1"); // Otherwise the terminal would trap a user who tabs through the page.
     terminal.current = opened;
     const observer = new ResizeObserver(() => {
       fit.fit();
     });
-    observer.observe(place.current);
+    observer.observe(container.current);
     return () => {
       observer.disconnect();
       opened.dispose();
@@ -79,8 +79,8 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
         onConnect={connect}
       />
       <GuestFrame
-        place={place}
-        refused={state.phase === "open" ? undefined : "The serial console is not connected."}
+        container={container}
+        disabledReason={state.phase === "open" ? undefined : "The serial console is not connected."}
         onEnter={() => terminal.current?.focus()}
       />
     </>

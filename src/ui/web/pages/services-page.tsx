@@ -2,20 +2,20 @@
 import { type ReactNode, useMemo, useState } from "react";
 import { splitMap } from "../../core/map-layout.ts";
 import { buildServiceMap, listMapRows, type ServiceMap } from "../../core/service-map.ts";
-import { rankServices, type ShownService, summarizeServices } from "../../core/service-summary.ts";
+import { rankServices, type ServiceView, summarizeServices } from "../../core/service-summary.ts";
 import { dependencyColumns, listServiceColumns } from "../../core/service-tables.ts";
 import { PageLink, useMachines, useNow } from "../live.tsx";
 import { Button } from "../components/button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
-import { LazyFold } from "../components/lazy-fold.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
+import { LazyDetails } from "../components/lazy-details.tsx";
 import { FirstProbe } from "../components/machine-services.tsx";
-import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
+import { classOfFeeds, PageHead, summaryIfLive } from "../components/page-head.tsx";
 import { ServiceDrawing } from "../components/service-drawing.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 
 /** Thousands of rows would make every update of a VM slow. The worst come first. */
-const SHOWN_MAX = { sentences: 8, drawings: 12, rows: 100 } as const;
+const VISIBLE_MAX = { sentences: 8, drawings: 12, rows: 100 } as const;
 
 export function ServicesPage(): ReactNode {
   const nowMs = useNow();
@@ -24,14 +24,14 @@ export function ServicesPage(): ReactNode {
   const services = useMemo(() => rankServices(feed.objects, nowMs), [feed.objects, nowMs]);
   const map = useMemo(() => buildServiceMap(feed.objects, { nowMs, isComplete: true }), [feed.objects, nowMs]);
   const parts = useMemo(() => splitMap(map), [map]);
-  const cut = <T,>(all: readonly T[], max: number): readonly T[] => (showsAll ? all : all.slice(0, max));
-  const troubled = services.filter(({ summary }) => summary.state !== "Met");
-  const isCut =
-    services.length > SHOWN_MAX.rows || parts.length > SHOWN_MAX.drawings || troubled.length > SHOWN_MAX.sentences;
+  const truncate = <T,>(all: readonly T[], max: number): readonly T[] => (showsAll ? all : all.slice(0, max));
+  const unhealthy = services.filter(({ summary }) => summary.state !== "Met");
+  const isTruncated =
+    services.length > VISIBLE_MAX.rows || parts.length > VISIBLE_MAX.drawings || unhealthy.length > VISIBLE_MAX.sentences;
   return (
     <div className={classOfFeeds(feed)}>
-      <PageHead title="Services" sentence={sayIfLive(feed, summarizeServices(services))}>
-        {isCut && !showsAll && (
+      <PageHead title="Services" sentence={summaryIfLive(feed, summarizeServices(services))}>
+        {isTruncated && !showsAll && (
           <Button
             onPress={() => {
               setShowsAll(true);
@@ -41,17 +41,17 @@ export function ServicesPage(): ReactNode {
           </Button>
         )}
       </PageHead>
-      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
       {feed.phase === "live" && services.length === 0 && <FirstProbe />}
-      <Sentences services={cut(troubled, SHOWN_MAX.sentences)} />
-      {map.size > 0 && <MapSection map={map} parts={cut(parts, SHOWN_MAX.drawings)} />}
+      <SummaryList services={truncate(unhealthy, VISIBLE_MAX.sentences)} />
+      {map.size > 0 && <MapSection map={map} parts={truncate(parts, VISIBLE_MAX.drawings)} />}
       {services.length > 0 && (
         <section className="tw-section" aria-labelledby="probed">
           <h2 id="probed">VMs with probes</h2>
           <ColumnTable
-            says="The worst probe of each VM"
+            label="The worst probe of each VM"
             columns={listServiceColumns(false)}
-            rows={cut(services, SHOWN_MAX.rows)}
+            rows={truncate(services, VISIBLE_MAX.rows)}
             renderName={(service) => (
               <>
                 <MachineLink {...service} />
@@ -65,12 +65,12 @@ export function ServicesPage(): ReactNode {
   );
 }
 
-function MachineLink({ vm: { metadata } }: ShownService): ReactNode {
+function MachineLink({ vm: { metadata } }: ServiceView): ReactNode {
   const { namespace = "", name } = metadata;
   return <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>;
 }
 
-function Sentences({ services }: { readonly services: readonly ShownService[] }): ReactNode {
+function SummaryList({ services }: { readonly services: readonly ServiceView[] }): ReactNode {
   return (
     <ul className="tw-slow">
       {services.map(({ vm, summary }) => (
@@ -97,9 +97,9 @@ function MapSection({ map, parts }: { readonly map: ServiceMap; readonly parts: 
           <ServiceDrawing key={[...part.keys()].sort()[0]} part={part} />
         ))}
       </div>
-      <LazyFold says="The map as a list">
+      <LazyDetails label="The map as a list">
         <Dependencies map={map} />
-      </LazyFold>
+      </LazyDetails>
     </section>
   );
 }
@@ -107,7 +107,7 @@ function MapSection({ map, parts }: { readonly map: ServiceMap; readonly parts: 
 function Dependencies({ map }: { readonly map: ServiceMap }): ReactNode {
   return (
     <ColumnTable
-      says="Dependencies"
+      label="Dependencies"
       columns={dependencyColumns}
       rows={listMapRows(map).filter(({ from }) => from !== undefined)}
     />

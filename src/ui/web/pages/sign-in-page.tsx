@@ -1,22 +1,22 @@
 import { type SyntheticEvent, type ReactNode, useState } from "react";
 import { type ConsoleClusters } from "../../api/console-protocol.ts";
-import { writePath } from "../route.ts";
+import { formatRoutePath } from "../route.ts";
 import { signIn } from "../api-client.ts";
 
 type SignInPageProps = {
   readonly clusters: ConsoleClusters;
   readonly cluster: string;
   /** The error of an earlier sign-in attempt. */
-  readonly trouble: string;
+  readonly problem: string;
   readonly onSignedIn: () => void;
 };
 
-export function SignInPage({ clusters, cluster, trouble, onSignedIn }: SignInPageProps): ReactNode {
+export function SignInPage({ clusters, cluster, problem, onSignedIn }: SignInPageProps): ReactNode {
   const provider = clusters.clusters.find(({ name }) => name === cluster)?.provider;
   return (
     <main className="tw-sign-in">
       <h1>Twinrun</h1>
-      <Trouble says={trouble} />
+      <ErrorMessage message={problem} />
       {clusters.signsInWith === "address" ? (
         <p>
           Open the address that <code>kubectl twinrun console</code> has printed.
@@ -24,7 +24,7 @@ export function SignInPage({ clusters, cluster, trouble, onSignedIn }: SignInPag
       ) : (
         <>
           {provider !== undefined && <ProviderButton cluster={cluster} provider={provider} />}
-          <TokenForm cluster={cluster} isSecond={provider !== undefined} onSignedIn={onSignedIn} />
+          <TokenForm cluster={cluster} isSecondary={provider !== undefined} onSignedIn={onSignedIn} />
           <OtherClusters names={clusters.clusters.map(({ name }) => name).filter((name) => name !== cluster)} />
         </>
       )}
@@ -32,34 +32,34 @@ export function SignInPage({ clusters, cluster, trouble, onSignedIn }: SignInPag
   );
 }
 
-function Trouble({ says }: { readonly says: string }): ReactNode {
-  return says === "" ? null : (
+function ErrorMessage({ message }: { readonly message: string }): ReactNode {
+  return message === "" ? null : (
     <p className="tw-dialog__trouble" role="alert">
-      {says}
+      {message}
     </p>
   );
 }
 
 function ProviderButton({ cluster, provider }: { readonly cluster: string; readonly provider: string }): ReactNode {
-  const [trouble, setTrouble] = useState("");
-  const begin = (): void => {
-    setTrouble("");
+  const [problem, setProblem] = useState("");
+  const startSignIn = (): void => {
+    setProblem("");
     signIn({ cluster, returnTo: location.pathname + location.search }).then(
       ({ address = "/" }) => {
         location.assign(address);
       },
       (error: unknown) => {
-        setTrouble((error as Error).message);
+        setProblem((error as Error).message);
       },
     );
   };
   return (
     <>
       <p>The console uses your own permissions in {cluster}.</p>
-      <button type="button" className="pf-v6-c-button pf-m-primary" onClick={begin}>
+      <button type="button" className="pf-v6-c-button pf-m-primary" onClick={startSignIn}>
         <span className="pf-v6-c-button__text">Sign in at {provider}</span>
       </button>
-      <Trouble says={trouble} />
+      <ErrorMessage message={problem} />
     </>
   );
 }
@@ -68,30 +68,30 @@ function ProviderButton({ cluster, provider }: { readonly cluster: string; reado
 function OtherClusters({ names }: { readonly names: readonly string[] }): ReactNode {
   return names.map((name) => (
     <p key={name}>
-      <a href={writePath({ cluster: name, place: { tag: "machines" } })}>Go to {name}</a>
+      <a href={formatRoutePath({ cluster: name, page: { tag: "machines" } })}>Go to {name}</a>
     </p>
   ));
 }
 
 type TokenFormProps = Pick<SignInPageProps, "cluster" | "onSignedIn"> & {
   /** The identity provider is the first choice. */
-  readonly isSecond: boolean;
+  readonly isSecondary: boolean;
 };
 
-function TokenForm({ cluster, isSecond, onSignedIn }: TokenFormProps): ReactNode {
+function TokenForm({ cluster, isSecondary, onSignedIn }: TokenFormProps): ReactNode {
   const [token, setToken] = useState("");
-  const [trouble, setTrouble] = useState("");
+  const [problem, setProblem] = useState("");
   const send = (event: SyntheticEvent): void => {
     event.preventDefault();
-    setTrouble("");
+    setProblem("");
     signIn({ cluster, token: token.trim() }).then(onSignedIn, (error: unknown) => {
-      setTrouble((error as Error).message);
+      setProblem((error as Error).message);
     });
   };
   return (
     <form onSubmit={send}>
       <p>
-        {isSecond ? "Or sign" : "Sign"} in to {cluster} with a token that its API server accepts. The console uses only
+        {isSecondary ? "Or sign" : "Sign"} in to {cluster} with a token that its API server accepts. The console uses only
         the permissions of that token.
       </p>
       <label className="tw-field">
@@ -106,8 +106,8 @@ function TokenForm({ cluster, isSecond, onSignedIn }: TokenFormProps): ReactNode
           }}
         />
       </label>
-      <Trouble says={trouble} />
-      <button type="submit" className={`pf-v6-c-button ${isSecond ? "pf-m-secondary" : "pf-m-primary"}`}>
+      <ErrorMessage message={problem} />
+      <button type="submit" className={`pf-v6-c-button ${isSecondary ? "pf-m-secondary" : "pf-m-primary"}`}>
         <span className="pf-v6-c-button__text">Sign in</span>
       </button>
       <p>

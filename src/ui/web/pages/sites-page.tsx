@@ -3,24 +3,24 @@ import { type ReactNode } from "react";
 import { sortWorstFirst, type Summarized, summarizeSites } from "../../core/condition-summary.ts";
 import { encodeManifest } from "../../core/manifests.ts";
 import { listQuorumUses, type QuorumUse } from "../../core/quorum-summary.ts";
-import { type ShownSites } from "../../../cluster/core/objects/object-views.ts";
+import { type SplitSitePairView } from "../../../cluster/core/objects/object-views.ts";
 import { round } from "../../../lib/round.ts";
 import { PageLink, useStatusFeed, useMachines } from "../live.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
-import { Figure } from "../components/guest-figures.tsx";
-import { FoldedManifest } from "../components/manifest-box.tsx";
-import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
+import { MetricTile } from "../components/guest-metrics.tsx";
+import { CollapsibleManifest } from "../components/manifest-box.tsx";
+import { classOfFeeds, PageHead, summaryIfLive } from "../components/page-head.tsx";
 import { LinkLine } from "../components/pair-map.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { SummaryHead } from "../components/summary-head.tsx";
 
 export function SitesPage(): ReactNode {
-  const feed = useStatusFeed<ShownSites>("SplitSitePair");
+  const feed = useStatusFeed<SplitSitePairView>("SplitSitePair");
   const pairs = sortWorstFirst(feed.objects, summarizeSites);
   return (
     <div className={classOfFeeds(feed)}>
-      <PageHead title="Sites and quorum" sentence={sayIfLive(feed, sayPairs(pairs))} />
-      <FeedNotice feed={feed} kind="SplitSitePair" />
+      <PageHead title="Sites and quorum" sentence={summaryIfLive(feed, formatSummary(pairs))} />
+      <FeedAlert feed={feed} kind="SplitSitePair" />
       {pairs.map((pair) => (
         <SitePair key={pair.object.metadata.name} {...pair} />
       ))}
@@ -29,15 +29,15 @@ export function SitesPage(): ReactNode {
   );
 }
 
-function sayPairs(pairs: readonly Summarized<ShownSites>[]): string {
+function formatSummary(pairs: readonly Summarized<SplitSitePairView>[]): string {
   if (pairs.length === 0) {
     return "No sites are defined. A SplitSitePair places a VM's two replicas in two buildings, so that it survives the loss of one.";
   }
-  const wrong = pairs.filter(({ summary }) => summary.tone !== "good").map(({ object }) => object.metadata.name);
-  return wrong.length === 0 ? "All sites are ready." : `Not healthy: ${wrong.join(", ")}.`;
+  const unhealthy = pairs.filter(({ summary }) => summary.tone !== "good").map(({ object }) => object.metadata.name);
+  return unhealthy.length === 0 ? "All sites are ready." : `Not healthy: ${unhealthy.join(", ")}.`;
 }
 
-function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
+function SitePair({ object, summary }: Summarized<SplitSitePairView>): ReactNode {
   const { name } = object.metadata;
   const { links = [], guestsCount = 0 } = object.status ?? {};
   const [first, second] = object.spec?.sites ?? [];
@@ -62,26 +62,26 @@ function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
       </div>
       <dl className="tw-figures">
         <RoundTrip pair={object} />
-        <Figure says="VMs" value={String(guestsCount)} note="with one replica in each site" />
+        <MetricTile label="VMs" value={String(guestsCount)} note="with one replica in each site" />
       </dl>
-      <FoldedManifest says={`YAML of ${name}`} objects={[encodeManifest(object)]} />
+      <CollapsibleManifest label={`YAML of ${name}`} objects={[encodeManifest(object)]} />
     </section>
   );
 }
 
-function RoundTrip({ pair: { spec, status } }: { readonly pair: ShownSites }): ReactNode {
+function RoundTrip({ pair: { spec, status } }: { readonly pair: SplitSitePairView }): ReactNode {
   const ms = status?.roundTripMs;
   const note = `your limit is ${spec?.maxRoundTripMs ?? "unknown"}`;
   return ms === undefined ? (
-    <Figure says="Round trip" value="Not measured" note={note} />
+    <MetricTile label="Round trip" value="Not measured" note={note} />
   ) : (
-    <Figure says="Round trip" value={round(ms)} unit="ms" note={note} />
+    <MetricTile label="Round trip" value={round(ms)} unit="ms" note={note} />
   );
 }
 
 type SiteProps = {
-  readonly pair: ShownSites;
-  readonly site: NonNullable<NonNullable<ShownSites["spec"]>["sites"]>[number] | undefined;
+  readonly pair: SplitSitePairView;
+  readonly site: NonNullable<NonNullable<SplitSitePairView["spec"]>["sites"]>[number] | undefined;
 };
 
 function Site({ pair, site }: SiteProps): ReactNode {
@@ -118,7 +118,7 @@ function Quorums(): ReactNode {
         It decides which replica may run a VM. Without it VMs keep running, but cannot fail over.
         {feed.phase === "live" && uses.length === 0 && " No running VM reports whether it can reach one."}
       </p>
-      {feed.phase === "refused" && <FeedNotice feed={feed} kind="ProtectedVM" />}
+      {feed.phase === "refused" && <FeedAlert feed={feed} kind="ProtectedVM" />}
       <ul className="tw-tasks">
         {uses.map((use) => (
           <Quorum key={use.addresses} {...use} />
@@ -128,26 +128,26 @@ function Quorums(): ReactNode {
   );
 }
 
-const SHOWN_MAX = 10;
+const VISIBLE_MAX = 10;
 
-function Quorum({ addresses, isAlternate, guestsCount, cutOff }: QuorumUse): ReactNode {
+function Quorum({ addresses, isAlternate, guestsCount, disconnected }: QuorumUse): ReactNode {
   return (
     <li>
       <p className="tw-state">
-        <StateMark tone={cutOff.length === 0 ? "good" : "needsYou"} />
+        <StateMark tone={disconnected.length === 0 ? "good" : "needsYou"} />
         <b>{addresses === "" ? "The quorum of the installation" : addresses}</b>
       </p>
       <p>
         {isAlternate && "The alternate quorum, active in place of the preferred one. "}
-        Reached by {guestsCount - cutOff.length} of the {guestsCount} VMs that use it.
-        {cutOff.length > 0 && " Failover is blocked for:"}
-        {cutOff.slice(0, SHOWN_MAX).map(({ metadata: { name, namespace = "" } }) => (
+        Reached by {guestsCount - disconnected.length} of the {guestsCount} VMs that use it.
+        {disconnected.length > 0 && " Failover is blocked for:"}
+        {disconnected.slice(0, VISIBLE_MAX).map(({ metadata: { name, namespace = "" } }) => (
           <span key={`${namespace}/${name}`}>
             {" "}
             <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
           </span>
         ))}
-        {cutOff.length > SHOWN_MAX && ` and ${cutOff.length - SHOWN_MAX} more`}
+        {disconnected.length > VISIBLE_MAX && ` and ${disconnected.length - VISIBLE_MAX} more`}
       </p>
     </li>
   );

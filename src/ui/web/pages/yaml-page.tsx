@@ -3,11 +3,11 @@ import { type ReactNode } from "react";
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { encodeManifest } from "../../core/manifests.ts";
-import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
+import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { useFeed, useMachine } from "../live.tsx";
-import { FeedNotice } from "../components/feed-notice.tsx";
+import { FeedAlert } from "../components/feed-alert.tsx";
 import { ManifestBox } from "../components/manifest-box.tsx";
-import { classOfFeeds, PageHead, sayMissing } from "../components/page-head.tsx";
+import { classOfFeeds, PageHead, formatMissingVm } from "../components/page-head.tsx";
 import { type MachineAddress } from "../route.ts";
 
 export function YamlPage(address: MachineAddress): ReactNode {
@@ -17,13 +17,13 @@ export function YamlPage(address: MachineAddress): ReactNode {
     <div className={classOfFeeds(feed)}>
       <PageHead
         title={title}
-        sentence={machine === undefined ? sayMissing(feed.phase) : "For kubectl apply, or for Git."}
+        sentence={machine === undefined ? formatMissingVm(feed.phase) : "For kubectl apply, or for Git."}
         of={address}
       />
-      <FeedNotice feed={feed} kind="ProtectedVM" />
+      <FeedAlert feed={feed} kind="ProtectedVM" />
       {machine !== undefined && (
         <>
-          <ManifestBox says={title} objects={[encodeManifest(machine.vm)]} />
+          <ManifestBox label={title} objects={[encodeManifest(machine.vm)]} />
           <OwnMachine vm={machine.vm} />
         </>
       )}
@@ -31,7 +31,7 @@ export function YamlPage(address: MachineAddress): ReactNode {
   );
 }
 
-function OwnMachine({ vm }: { readonly vm: ShownVm }): ReactNode {
+function OwnMachine({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const machine = useFeed<ClusterObject>("VirtualMachine").objects.find(
     ({ metadata }) => metadata.namespace === vm.metadata.namespace && metadata.name === machineNameOf(vm),
   );
@@ -43,7 +43,7 @@ function OwnMachine({ vm }: { readonly vm: ShownVm }): ReactNode {
           As it is without protection. A tool that applies it from Git has to leave spec.runStrategy and spec.template
           alone while it is protected.
         </p>
-        <ManifestBox says={`YAML of VirtualMachine ${machine.metadata.name}`} objects={[encodeManifest(machine)]} />
+        <ManifestBox label={`YAML of VirtualMachine ${machine.metadata.name}`} objects={[encodeManifest(machine)]} />
       </section>
     )
   );

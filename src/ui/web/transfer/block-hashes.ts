@@ -1,5 +1,5 @@
 /** Block hashes, used to find the blocks that differ between the page and a volume. */
-import { type BlockQuestion } from "../../api/transfer-protocol.ts";
+import { type TransferBlockRequest } from "../../api/transfer-protocol.ts";
 import { joinBytes } from "../../../lib/join-bytes.ts";
 import { VOLUME_BLOCK_BYTES } from "../../../transfer/core/volume-frames.ts";
 
@@ -16,8 +16,8 @@ export function hashZeros(bytes: number): Promise<Uint8Array> {
 }
 
 /** Builds the response to a hash request. `findHash` returns undefined for a block of zeros. */
-export async function answerHashes(
-  { offset, count, diskBytes }: BlockQuestion & { readonly tag: "hash" },
+export async function buildHashResponse(
+  { offset, count, diskBytes }: TransferBlockRequest & { readonly tag: "hash" },
   findHash: (at: number, bytes: number) => Promise<Uint8Array | undefined>,
 ): Promise<Uint8Array> {
   const hashes = Array.from({ length: count }, async (_, index) => {

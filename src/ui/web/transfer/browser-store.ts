@@ -3,9 +3,9 @@
  * deletes everything, and a record expires with its blocks after a week. The records are in the object store "notes".
  */
 import { TRANSFER_STORE } from "../../api/console-protocol.ts";
-import { type ImagePiece } from "../../../transfer/files/image-writing.ts";
+import { type ImageChunk } from "../../../transfer/files/image-writing.ts";
 
-export type TransferNote = {
+export type TransferRecord = {
   readonly id: string;
   readonly tag: "import" | "export";
   readonly cluster: string;
@@ -17,11 +17,11 @@ export type TransferNote = {
   readonly templateName?: string | undefined;
 };
 
-export type StoredBlock = ImagePiece & { readonly hash: Uint8Array };
+export type StoredBlock = ImageChunk & { readonly hash: Uint8Array };
 /** The record's id, the disk, and the block's offset. */
 type BlockKey = [string, string, number];
 
-const KEPT_MS = 7 * 24 * 60 * 60_000;
+const RETENTION_MS = 7 * 24 * 60 * 60_000;
 
 export class BrowserStore {
   readonly #database: IDBDatabase;
@@ -44,7 +44,7 @@ export class BrowserStore {
         resolve(opening.result);
       });
       opening.addEventListener("error", () => {
-        reject(explainStore(opening.error));
+        reject(toStorageError(opening.error));
       });
     });
     database.addEventListener("versionchange", () => {
@@ -57,35 +57,35 @@ export class BrowserStore {
     }
   }
 
-  async listNotes(): Promise<readonly TransferNote[]> {
-    const notes = (await this.#ask("notes", "readonly", (store) => store.getAll())) as readonly TransferNote[];
-    const isOld = ({ atMs }: TransferNote): boolean => Date.now() - atMs > KEPT_MS;
-    await Promise.all(notes.filter(isOld).map(({ id }) => this.discard(id)));
-    return notes.filter((note) => !isOld(note));
+  async listRecords(): Promise<readonly TransferRecord[]> {
+    const records = (await this.#transact("notes", "readonly", (store) => store.getAll())) as readonly TransferRecord[];
+    const isExpired = ({ atMs }: TransferRecord): boolean => Date.now() - atMs > RETENTION_MS;
+    await Promise.all(records.filter(isExpired).map(({ id }) => this.discard(id)));
+    return records.filter((record) => !isExpired(record));
   }
 
-  async putNote(note: TransferNote): Promise<void> {
-    await this.#ask("notes", "readwrite", (store) => store.put(note));
+  async putRecord(record: TransferRecord): Promise<void> {
+    await this.#transact("notes", "readwrite", (store) => store.put(record));
   }
 
   /** Removes a record and its blocks. Returns false, and removes nothing, while a tab works with them. */
   discard(id: string): Promise<boolean> {
     return navigator.locks.request(lockOf(id), { ifAvailable: true }, async (lock) => {
       if (lock !== null) {
-        await this.#ask("blocks", "readwrite", (store) => store.delete(IDBKeyRange.bound([id], [id, []])));
-        await this.#ask("notes", "readwrite", (store) => store.delete(id));
+        await this.#transact("blocks", "readwrite", (store) => store.delete(IDBKeyRange.bound([id], [id, []])));
+        await this.#transact("notes", "readwrite", (store) => store.delete(id));
       }
       return lock !== null;
     });
   }
 
   async findBlock(key: BlockKey): Promise<StoredBlock | undefined> {
-    return (await this.#ask("blocks", "readonly", (store) => store.get(key))) as StoredBlock | undefined;
+    return (await this.#transact("blocks", "readonly", (store) => store.get(key))) as StoredBlock | undefined;
   }
 
   /** Deletes the stored block if `block` is undefined. */
   async putBlock(key: BlockKey, block: StoredBlock | undefined): Promise<void> {
-    await this.#ask("blocks", "readwrite", (store) =>
+    await this.#transact("blocks", "readwrite", (store) =>
       block === undefined ? store.delete(key) : store.put(block, key),
     );
   }
@@ -93,23 +93,23 @@ export class BrowserStore {
   /** The blocks that begin before `end`, in ascending order. Their content stays on the browser's disk. */
   async listBlocks([id, disk, end]: BlockKey): Promise<readonly StoredBlock[]> {
     const range = IDBKeyRange.bound([id, disk, -1], [id, disk, end], false, true);
-    return (await this.#ask("blocks", "readonly", (store) => store.getAll(range))) as readonly StoredBlock[];
+    return (await this.#transact("blocks", "readonly", (store) => store.getAll(range))) as readonly StoredBlock[];
   }
 
   /** Resolves when the transaction is complete. */
-  #ask(
+  #transact(
     name: "notes" | "blocks",
     mode: IDBTransactionMode,
-    ask: (store: IDBObjectStore) => { readonly result: unknown },
+    operation: (store: IDBObjectStore) => { readonly result: unknown },
   ): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const transaction = this.#database.transaction(name, mode);
-      const request = ask(transaction.objectStore(name));
+      const request = operation(transaction.objectStore(name));
       transaction.addEventListener("complete", () => {
         resolve(request.result);
       });
       transaction.addEventListener("abort", () => {
-        reject(explainStore(transaction.error));
+        reject(toStorageError(transaction.error));
       });
     });
   }
@@ -118,7 +118,7 @@ export class BrowserStore {
 const lockOf = (id: string): string => `twinrun-transfer ${id}`;
 
 /** Runs `work` unless another tab works on the same transfer. */
-export function workAlone<Result>(id: string, work: () => Promise<Result>): Promise<Result> {
+export function withTransferLock<Result>(id: string, work: () => Promise<Result>): Promise<Result> {
   return navigator.locks.request(lockOf(id), { ifAvailable: true }, (lock) => {
     if (lock === null) {
       throw new Error("another tab of this browser is running the same transfer: stop it there, or let it finish");
@@ -127,12 +127,12 @@ export function workAlone<Result>(id: string, work: () => Promise<Result>): Prom
   });
 }
 
-function explainStore(cause: DOMException | null): Error {
-  const what =
+function toStorageError(cause: DOMException | null): Error {
+  const problem =
     cause?.name === "QuotaExceededError"
       ? "is out of storage space"
       : `cannot store it (${cause?.message ?? "no reason given"})`;
   const remedy =
     "free up disk space on this computer, use a window that is not private, or use `kubectl twinrun export`";
-  return new Error(`the browser ${what}: ${remedy}`, { cause });
+  return new Error(`the browser ${problem}: ${remedy}`, { cause });
 }

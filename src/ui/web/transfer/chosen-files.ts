@@ -1,7 +1,7 @@
 /** The files that the user selected, inspected in the same way as by the CLI. Only the browser opens them. */
 import { type FileSource, type FoundFile } from "../../../transfer/files/file-source.ts";
 import { ImageDisk } from "../../../transfer/files/image-disk.ts";
-import { explainFailure, type ImageSource, type Looking, searchImages } from "../../../transfer/files/image-search.ts";
+import { explainFailure, type ImageSource, type InspectOptions, searchImages } from "../../../transfer/files/image-search.ts";
 import { ImageFailure } from "../../../transfer/core/image-failure.ts";
 import { hasBytes, ISO_SIGNATURE } from "../../../transfer/core/raw-disk.ts";
 import { present } from "../../../lib/assert.ts";
@@ -14,13 +14,13 @@ export type ChosenImages = ImageSource & {
 };
 
 /** Inspects the files without reading all of their content. Throws a Failure that names the file. */
-export async function lookAtFiles(chosen: readonly File[], looking: Looking): Promise<ChosenImages> {
+export async function inspectChosenFiles(chosen: readonly File[], options: InspectOptions): Promise<ChosenImages> {
   const files = openChosen(chosen);
   const names = chosen.map(({ name }) => name);
   // An OVF names its disks and its manifest itself. Other files are disks, which a browser lists in no certain order.
   const descriptors = names.filter((name) => /[.]ovf$/i.test(name));
   const disks = names.toSorted(new Intl.Collator("en", { numeric: true }).compare);
-  const source = await searchImages(files, descriptors.length > 0 ? descriptors : disks, looking);
+  const source = await searchImages(files, descriptors.length > 0 ? descriptors : disks, options);
   for (const disk of source.disks) {
     await explainFailure(disk.name, () => ImageDisk.open(files, disk));
   }
@@ -44,7 +44,7 @@ function openChosen(chosen: readonly File[]): FileSource {
   const find = (path: string): File => present(byName.get(path), "a file that was chosen");
   return {
     find: (path) => Promise.resolve(describe(find(path))),
-    listBeside: ({ name }) => Promise.resolve(chosen.filter((file) => file.name !== name).map(describe)),
+    listSiblings: ({ name }) => Promise.resolve(chosen.filter((file) => file.name !== name).map(describe)),
     read: async (path, offset, bytes) => {
       try {
         return new Uint8Array(

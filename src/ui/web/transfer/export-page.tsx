@@ -1,34 +1,34 @@
 /** Page that exports a VM's disks to a local file. */
 import { type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
 import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
-import { writeBytes } from "../../../transfer/core/image-limits.ts";
+import { formatImageBytes } from "../../../transfer/core/image-limits.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { PageLink, useConsole, useTitle } from "../live.tsx";
 import { Button } from "../components/button.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
+import { AlertBox } from "../components/alert-box.tsx";
 import { ConfirmDialog } from "../components/confirm-dialog.tsx";
-import { type ExportJob, type ExportRun, type FileForm, prepareExport } from "./export-work.ts";
-import { toPageSentence, toPageWords } from "./page-words.ts";
+import { type ExportJob, type ExportRun, type ExportFileFormat, prepareExport } from "./export-work.ts";
+import { toPageSentence, toPageText } from "./page-messages.ts";
 import { RunSteps } from "./run-steps.tsx";
-import { type FieldValues, listGiven, PodFields, TransferRadios, TransferField } from "./transfer-fields.tsx";
-import { askForCheck } from "./transfer-socket.ts";
+import { type FieldValues, pickNonEmpty, PodFields, TransferRadios, TransferField } from "./transfer-fields.tsx";
+import { requestTransferCheck } from "./transfer-socket.ts";
 import { useRun } from "./transfer-run.ts";
-import { discardNote, UnfinishedList } from "./unfinished-list.tsx";
+import { discardTransferRecord, UnfinishedList } from "./unfinished-list.tsx";
 
-type Exported = { readonly namespace: string; readonly name: string };
+type ExportTarget = { readonly namespace: string; readonly name: string };
 
-const FORMS = [
+const FORMATS = [
   ["ova", "OVA", "The VM with all its disks, for vSphere, VirtualBox or another Twinrun."],
   ["qcow2", "qcow2", "One disk, for KubeVirt, Proxmox or OpenStack."],
   ["vmdk", "VMDK", "One disk, compressed, for VMware."],
   ["raw", "raw", "One disk byte by byte. The file is as large as the disk."],
 ] as const;
 
-export function ExportPage({ namespace, name }: Exported): ReactNode {
+export function ExportPage({ namespace, name }: ExportTarget): ReactNode {
   useTitle(`Export ${name}`);
   const { cluster } = useConsole();
   const [run, setRun] = useRun<ExportJob, Blob>(`export ${cluster} ${namespace} ${name}`);
-  const forget = (): void => {
+  const reset = (): void => {
     setRun(undefined);
   };
   return (
@@ -50,13 +50,13 @@ export function ExportPage({ namespace, name }: Exported): ReactNode {
       {run === undefined ? (
         <>
           <UnfinishedList tag="export" />
-          <ExportForm key={cluster} namespace={namespace} name={name} onBegin={setRun} />
+          <ExportForm key={cluster} namespace={namespace} name={name} onStart={setRun} />
         </>
       ) : (
         <>
-          <PauseNotice run={run} />
-          <RunSteps run={run} steps={["Copy the disks", "Build the file", "Save it"]} onBack={forget}>
-            {run.state.result !== undefined && <SaveStep job={run.wish} file={run.state.result} onEnd={forget} />}
+          <PauseAlert run={run} />
+          <RunSteps run={run} steps={["Copy the disks", "Build the file", "Save it"]} onBack={reset}>
+            {run.state.result !== undefined && <SaveStep job={run.job} file={run.state.result} onEnd={reset} />}
           </RunSteps>
         </>
       )}
@@ -64,27 +64,27 @@ export function ExportPage({ namespace, name }: Exported): ReactNode {
   );
 }
 
-function PauseNotice({ run: { state, wish } }: { readonly run: ExportRun }): ReactNode {
+function PauseAlert({ run: { state, job: wish } }: { readonly run: ExportRun }): ReactNode {
   const { name } = wish.request;
   if (!state.isPaused) {
     return null;
   }
   return state.phase === "running" ? (
-    <NoticeBox tone="warning" title={`${name} is paused while its disk is compared for the last time.`} />
+    <AlertBox tone="warning" title={`${name} is paused while its disk is compared for the last time.`} />
   ) : (
-    <NoticeBox tone="warning" title={`${name} was paused when the export was interrupted.`}>
+    <AlertBox tone="warning" title={`${name} was paused when the export was interrupted.`}>
       <p>The console resumes the VM. If that fails, resume the export to unpause it.</p>
-    </NoticeBox>
+    </AlertBox>
   );
 }
 
-type Offer = { readonly result?: ExportResult; readonly trouble?: string };
+type CheckState = { readonly result?: ExportResult; readonly problem?: string };
 
 function ExportForm({
   namespace,
   name,
-  onBegin,
-}: Exported & { readonly onBegin: (run: ExportRun) => void }): ReactNode {
+  onStart,
+}: ExportTarget & { readonly onStart: (run: ExportRun) => void }): ReactNode {
   const { cluster } = useConsole();
   const [values, setValues] = useState<FieldValues>({ format: "ova" });
   const form = {
@@ -94,63 +94,63 @@ function ExportForm({
     },
   };
   /** The fields for the check request. A new object triggers another check. */
-  const [asked, setAsked] = useState<ExportRequest["texts"]>({});
-  const [{ result, trouble }, setOffer] = useState<Offer>({});
-  const [isAsking, setAsking] = useState(false);
+  const [checkedFields, setCheckedFields] = useState<ExportRequest["texts"]>({});
+  const [{ result, problem }, setCheck] = useState<CheckState>({});
+  const [isConfirming, setConfirming] = useState(false);
   useEffect(() => {
-    const leaving = new AbortController();
-    setOffer({});
+    const abort = new AbortController();
+    setCheck({});
     const request = {
       tag: "export",
       step: "check",
       cluster,
       namespace,
       name,
-      texts: asked,
+      texts: checkedFields,
       isOva: true,
       isLive: true,
       wasPaused: false,
     } as const;
-    askForCheck<ExportResult>(request, leaving.signal).then(
-      (answer) => {
-        setOffer({ result: answer });
+    requestTransferCheck<ExportResult>(request, abort.signal).then(
+      (response) => {
+        setCheck({ result: response });
       },
       (error: unknown) => {
-        if (!leaving.signal.aborted) {
-          setOffer({ trouble: messageOf(error) });
+        if (!abort.signal.aborted) {
+          setCheck({ problem: messageOf(error) });
         }
       },
     );
     return () => {
-      leaving.abort();
+      abort.abort();
     };
-  }, [cluster, namespace, name, asked]);
+  }, [cluster, namespace, name, checkedFields]);
   const disks = result?.disks.map(({ disk }) => disk) ?? [];
-  const fileForm = values["format"] as FileForm;
-  const isOva = fileForm === "ova";
+  const fileFormat = values["format"] as ExportFileFormat;
+  const isOva = fileFormat === "ova";
   const needsDisk = !isOva && disks.length > 1;
-  const texts = listGiven(values, ["image", "pull-secret"]);
-  const begin = (isLive: boolean): void => {
+  const texts = pickNonEmpty(values, ["image", "pull-secret"]);
+  const start = (isLive: boolean): void => {
     const disk = needsDisk ? (values["disk"] ?? disks[0]) : undefined;
     const request = { tag: "export", step: "copy", cluster, namespace, name, isOva, isLive, wasPaused: false } as const;
-    const fileName = `${[name, disk].filter(Boolean).join("-")}.${fileForm}`;
-    onBegin(prepareExport({ ...request, texts: { ...texts, ...listGiven({ disk }, ["disk"]) } }, fileForm, fileName));
+    const fileName = `${[name, disk].filter(Boolean).join("-")}.${fileFormat}`;
+    onStart(prepareExport({ ...request, texts: { ...texts, ...pickNonEmpty({ disk }, ["disk"]) } }, fileFormat, fileName));
   };
   const submit = (event: SyntheticEvent): void => {
     event.preventDefault();
     if (result === undefined) {
-      setAsked(texts);
+      setCheckedFields(texts);
     } else if (result.question === undefined) {
-      begin(false);
+      start(false);
     } else {
-      setAsking(true);
+      setConfirming(true);
     }
   };
   return (
     <>
       <form className="tw-form" onSubmit={submit}>
-        <OfferNotice name={name} result={result} trouble={trouble} />
-        {result !== undefined && <TransferRadios form={form} name="format" legend="Format" options={FORMS} />}
+        <CheckAlert name={name} result={result} problem={problem} />
+        {result !== undefined && <TransferRadios form={form} name="format" legend="Format" options={FORMATS} />}
         {needsDisk && (
           <TransferField form={{ ...form, values: { disk: disks[0], ...values } }} name="disk" choices={disks} />
         )}
@@ -162,14 +162,14 @@ function ExportForm({
           <span className="pf-v6-c-button__text">{result === undefined ? "Check again" : `Export ${name}`}</span>
         </button>
       </form>
-      {isAsking && (
+      {isConfirming && (
         <PauseDialog
-          question={result?.question}
+          confirmation={result?.question}
           onConfirm={() => {
-            begin(true);
+            start(true);
           }}
           onClose={() => {
-            setAsking(false);
+            setConfirming(false);
           }}
         />
       )}
@@ -177,37 +177,37 @@ function ExportForm({
   );
 }
 
-type OfferNoticeProps = {
+type CheckAlertProps = {
   readonly name: string;
   readonly result: ExportResult | undefined;
-  readonly trouble: string | undefined;
+  readonly problem: string | undefined;
 };
 
-function OfferNotice({ name, result, trouble }: OfferNoticeProps): ReactNode {
-  if (trouble !== undefined) {
-    return <NoticeBox tone="danger" title={toPageSentence(trouble)} />;
+function CheckAlert({ name, result, problem }: CheckAlertProps): ReactNode {
+  if (problem !== undefined) {
+    return <AlertBox tone="danger" title={toPageSentence(problem)} />;
   }
   if (result === undefined) {
-    return <NoticeBox tone="info" title="Locating the VM's disks." />;
+    return <AlertBox tone="info" title="Locating the VM's disks." />;
   }
   return result.question === undefined ? null : (
-    <NoticeBox tone="warning" title={`${name} is running, so it is paused for the last part of the copy.`}>
+    <AlertBox tone="warning" title={`${name} is running, so it is paused for the last part of the copy.`}>
       <p>For a cleanly unmounted disk, shut down the guest OS first.</p>
-    </NoticeBox>
+    </AlertBox>
   );
 }
 
 type PauseDialogProps = {
-  readonly question: ExportResult["question"];
+  readonly confirmation: ExportResult["question"];
   readonly onConfirm: () => void;
   readonly onClose: () => void;
 };
 
-function PauseDialog({ question, onConfirm, onClose }: PauseDialogProps): ReactNode {
+function PauseDialog({ confirmation, onConfirm, onClose }: PauseDialogProps): ReactNode {
   return (
-    question && (
+    confirmation && (
       <ConfirmDialog
-        question={{ asks: toPageWords(question.asks), explains: question.explains.map(toPageWords) }}
+        confirmation={{ asks: toPageText(confirmation.asks), explains: confirmation.explains.map(toPageText) }}
         verb="Export"
         isDangerous={false}
         onClose={onClose}
@@ -226,27 +226,27 @@ type SaveStepProps = { readonly job: ExportJob; readonly file: Blob; readonly on
 function SaveStep({ job: { id, fileName }, file, onEnd }: SaveStepProps): ReactNode {
   const [address, setAddress] = useState<string | undefined>();
   useEffect(() => {
-    const made = URL.createObjectURL(file);
-    setAddress(made);
+    const url = URL.createObjectURL(file);
+    setAddress(url);
     return () => {
-      URL.revokeObjectURL(made);
+      URL.revokeObjectURL(url);
     };
   }, [file]);
   return (
     <>
       <p>
-        {fileName} is ready ({writeBytes(file.size)}). Once you have saved it, this browser keeps no copy.
+        {fileName} is ready ({formatImageBytes(file.size)}). Once you have saved it, this browser keeps no copy.
       </p>
       <div className="tw-head__do">
         <a
           className="pf-v6-c-button pf-m-primary"
           href={address}
           download={fileName}
-          onClick={() => void discardNote(id)}
+          onClick={() => void discardTransferRecord(id)}
         >
           Save {fileName}
         </a>
-        <Button look="link" onPress={onEnd}>
+        <Button variant="link" onPress={onEnd}>
           Back to the form
         </Button>
       </div>

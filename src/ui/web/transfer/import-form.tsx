@@ -4,71 +4,71 @@ import { stringify } from "yaml";
 import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
 import { type Node } from "../../../cluster/core/objects/object-views.ts";
-import { parseLooking } from "../../../transfer/files/image-search.ts";
+import { parseInspectOptions } from "../../../transfer/files/image-search.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { useConsole, useFeed } from "../live.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
-import { type ChosenImages, lookAtFiles } from "./chosen-files.ts";
+import { AlertBox } from "../components/alert-box.tsx";
+import { type ChosenImages, inspectChosenFiles } from "./chosen-files.ts";
 import { MainFields, MoreFields } from "./import-fields.tsx";
-import { type ImportDraft, type ImportTemplate, readTemplateFile, writeImportRequest } from "./import-request.ts";
+import { type ImportDraft, type ImportTemplate, readTemplateFile, buildImportRequest } from "./import-request.ts";
 import { findImportId, type ImportJob } from "./import-work.ts";
-import { toPageSentence } from "./page-words.ts";
-import { type FieldValues, FileField, listGiven } from "./transfer-fields.tsx";
-import { askForCheck } from "./transfer-socket.ts";
-import { readNotes } from "./unfinished-list.tsx";
+import { toPageSentence } from "./page-messages.ts";
+import { type FieldValues, FileField, pickNonEmpty } from "./transfer-fields.tsx";
+import { requestTransferCheck } from "./transfer-socket.ts";
+import { readTransferRecords } from "./unfinished-list.tsx";
 
-type Look = {
+type Inspection = {
   readonly images?: ChosenImages;
-  readonly remembered?: FieldValues | undefined;
-  readonly trouble?: string;
+  readonly savedFields?: FieldValues | undefined;
+  readonly problem?: string;
 };
 
 /** Inspects the files, and loads the form values of an earlier import of them. */
-function useLook(cluster: string, files: readonly File[], typed: FieldValues): Look {
-  const [look, setLook] = useState<Look>({});
+function useInspection(cluster: string, files: readonly File[], typed: FieldValues): Inspection {
+  const [inspection, setInspection] = useState<Inspection>({});
   const {
     format,
     "max-size": sizeMax,
     configuration,
-  } = listGiven({ ...look.remembered, ...typed }, ["format", "max-size", "configuration"]);
+  } = pickNonEmpty({ ...inspection.savedFields, ...typed }, ["format", "max-size", "configuration"]);
   useEffect(() => {
-    let isWanted = true;
-    const read = async (): Promise<Look> => {
+    let isCurrent = true;
+    const read = async (): Promise<Inspection> => {
       const flags = { format, "max-size": sizeMax, configuration };
-      const images = await lookAtFiles(files, parseLooking({ get: (flag) => flags[flag] }));
-      const note = (await readNotes()).find(({ id }) => id === findImportId(cluster, images));
-      return { images, remembered: note?.fields };
+      const images = await inspectChosenFiles(files, parseInspectOptions({ get: (flag) => flags[flag] }));
+      const record = (await readTransferRecords()).find(({ id }) => id === findImportId(cluster, images));
+      return { images, savedFields: record?.fields };
     };
     void (files.length === 0 ? Promise.resolve({}) : read())
-      .catch((error: unknown) => ({ trouble: messageOf(error) }))
+      .catch((error: unknown) => ({ problem: messageOf(error) }))
       .then((next) => {
-        if (isWanted) {
-          setLook(next);
+        if (isCurrent) {
+          setInspection(next);
         }
       });
     return () => {
-      isWanted = false;
+      isCurrent = false;
     };
   }, [cluster, files, format, sizeMax, configuration]);
-  return look;
+  return inspection;
 }
 
-type TemplateLook = { readonly template?: ImportTemplate; readonly trouble?: string };
+type TemplateState = { readonly template?: ImportTemplate; readonly problem?: string };
 
 /** Returns the default field values. A template has its own name and nodes. */
 function suggestValues(
-  { images }: Look,
-  { template }: TemplateLook,
+  { images }: Inspection,
+  { template }: TemplateState,
   namespace: string | undefined,
   nodes: readonly string[],
 ): FieldValues {
   const mode = readText(template?.content, "spec", "mode") ?? "FaultTolerant";
   const shared = { mode, namespace: namespace ?? "default", makes: images?.isIso === true ? "volume" : "machine" };
-  return template !== undefined || images === undefined ? shared : { ...shared, ...suggestPlace(images, nodes) };
+  return template !== undefined || images === undefined ? shared : { ...shared, ...suggestNameAndNodes(images, nodes) };
 }
 
-function suggestPlace({ machine, disks, isIso }: ChosenImages, [first, second]: readonly string[]): FieldValues {
+function suggestNameAndNodes({ machine, disks, isIso }: ChosenImages, [first, second]: readonly string[]): FieldValues {
   const name = machine === undefined ? suggestName(disks[0]?.name) : "";
   return isIso ? { name } : { name, first, second };
 }
@@ -81,24 +81,24 @@ const suggestName = (fileName = ""): string =>
     .slice(0, 40)
     .replaceAll(/^-|-$/g, "");
 
-/** `asked` identifies the form values that were checked. */
+/** `formKey` identifies the form values that were checked. */
 type Check = {
-  readonly asked: string;
+  readonly formKey: string;
   readonly request?: ImportRequest;
   readonly result?: ImportResult;
-  readonly trouble?: string;
+  readonly problem?: string;
 };
 
-async function checkImport(draft: ImportDraft): Promise<Omit<Check, "asked">> {
+async function checkImport(draft: ImportDraft): Promise<Omit<Check, "formKey">> {
   try {
-    const request = writeImportRequest(draft);
-    return { request, result: await askForCheck<ImportResult>(request, new AbortController().signal) };
+    const request = buildImportRequest(draft);
+    return { request, result: await requestTransferCheck<ImportResult>(request, new AbortController().signal) };
   } catch (error) {
-    return { trouble: messageOf(error) };
+    return { problem: messageOf(error) };
   }
 }
 
-export function ImportForm({ onBegin }: { readonly onBegin: (job: ImportJob) => void }): ReactNode {
+export function ImportForm({ onStart }: { readonly onStart: (job: ImportJob) => void }): ReactNode {
   const { cluster, namespace } = useConsole();
   const nodes = useFeed<Node>("Node")
     .objects.map((node) => summarizeNode(node, []))
@@ -107,20 +107,20 @@ export function ImportForm({ onBegin }: { readonly onBegin: (job: ImportJob) => 
     .toSorted();
   const [files, setFiles] = useState<readonly File[]>([]);
   const [typed, setTyped] = useState<FieldValues>({});
-  const [ofTemplate, setTemplate] = useState<TemplateLook>({});
-  const [lastCheck, setCheck] = useState<Check>({ asked: "" });
-  const look = useLook(cluster, files, typed);
-  const { images } = look;
-  const { template } = ofTemplate;
-  const values = { ...suggestValues(look, ofTemplate, namespace, nodes), ...look.remembered, ...typed };
+  const [templateState, setTemplate] = useState<TemplateState>({});
+  const [lastCheck, setCheck] = useState<Check>({ formKey: "" });
+  const inspection = useInspection(cluster, files, typed);
+  const { images } = inspection;
+  const { template } = templateState;
+  const values = { ...suggestValues(inspection, templateState, namespace, nodes), ...inspection.savedFields, ...typed };
   const form = {
     values,
     change: (name: string, value: string) => {
       setTyped({ ...typed, [name]: value });
     },
   };
-  const asked = JSON.stringify([values, template, images && findImportId(cluster, images)]);
-  const check = lastCheck.asked === asked ? lastCheck : undefined;
+  const formKey = JSON.stringify([values, template, images && findImportId(cluster, images)]);
+  const check = lastCheck.formKey === formKey ? lastCheck : undefined;
   const chooseFiles = (chosen: readonly File[]): void => {
     setFiles(chosen);
     // Other files may not be able to become a volume, and then the field is not shown.
@@ -128,22 +128,22 @@ export function ImportForm({ onBegin }: { readonly onBegin: (job: ImportJob) => 
   };
   const chooseTemplate = (file: File | undefined): void => {
     void (file === undefined ? Promise.resolve({}) : readTemplateFile(file).then((read) => ({ template: read })))
-      .catch((error: unknown) => ({ trouble: messageOf(error) }))
+      .catch((error: unknown) => ({ problem: messageOf(error) }))
       .then(setTemplate);
   };
   const submit = (event: SyntheticEvent): void => {
     event.preventDefault();
-    if (images === undefined || ofTemplate.trouble !== undefined) {
+    if (images === undefined || templateState.problem !== undefined) {
       return;
     }
     const draft = { cluster, values, images, template };
     if (check?.request !== undefined && check.result !== undefined) {
-      onBegin(describeJob(draft, check.request, check.result.name));
+      onStart(buildJob(draft, check.request, check.result.name));
       return;
     }
-    setCheck({ asked });
-    void checkImport(draft).then((answer) => {
-      setCheck((now) => (now.asked === asked ? { asked, ...answer } : now));
+    setCheck({ formKey });
+    void checkImport(draft).then((outcome) => {
+      setCheck((now) => (now.formKey === formKey ? { formKey, ...outcome } : now));
     });
   };
   return (
@@ -151,24 +151,24 @@ export function ImportForm({ onBegin }: { readonly onBegin: (job: ImportJob) => 
       <FileField
         label="Files"
         hint="An OVA, an OVF with its files, an ISO, or disks (qcow2, VMDK, raw) in the order of their names."
-        takesSeveral
+        isMultiple
         onChoose={chooseFiles}
       />
-      <Refusal says={look.trouble} />
+      <ErrorAlert message={inspection.problem} />
       {images !== undefined && <MainFields form={form} images={images} nodes={nodes} />}
       {files.length > 0 && <MoreFields form={form} onTemplate={chooseTemplate} />}
-      <Refusal says={ofTemplate.trouble} />
+      <ErrorAlert message={templateState.problem} />
       {images !== undefined && <CheckOutcome check={check} />}
     </form>
   );
 }
 
-function describeJob(
+function buildJob(
   { cluster, values, images, template }: ImportDraft,
   request: ImportRequest,
   name: string,
 ): ImportJob {
-  const says = `${images.ovfPackage?.path ?? images.disks.map((disk) => disk.name).join(", ")} as ${request.namespace}/${name}`;
+  const description = `${images.ovfPackage?.path ?? images.disks.map((disk) => disk.name).join(", ")} as ${request.namespace}/${name}`;
   // Overwriting must be requested each time.
   const fields = Object.fromEntries(
     Object.entries(values).flatMap(([field, value = ""]) => (field === "overwrite" ? [] : [[field, value]])),
@@ -176,11 +176,11 @@ function describeJob(
   return {
     request,
     images,
-    note: {
+    record: {
       id: findImportId(cluster, images),
       tag: "import",
       cluster,
-      says,
+      says: description,
       fields,
       templateName: template?.name,
       atMs: Date.now(),
@@ -188,19 +188,19 @@ function describeJob(
   };
 }
 
-function Refusal({ says }: { readonly says: string | undefined }): ReactNode {
-  return says === undefined ? null : <NoticeBox tone="danger" title={toPageSentence(says)} />;
+function ErrorAlert({ message }: { readonly message: string | undefined }): ReactNode {
+  return message === undefined ? null : <AlertBox tone="danger" title={toPageSentence(message)} />;
 }
 
 function CheckOutcome({ check }: { readonly check: Check | undefined }): ReactNode {
-  const { result, trouble } = check ?? {};
-  const isAsking = check !== undefined && result === undefined && trouble === undefined;
+  const { result, problem } = check ?? {};
+  const isChecking = check !== undefined && result === undefined && problem === undefined;
   return (
     <>
-      <Refusal says={trouble} />
-      {isAsking && <NoticeBox tone="info" title="Running a dry run in the cluster." />}
+      <ErrorAlert message={problem} />
+      {isChecking && <AlertBox tone="info" title="Running a dry run in the cluster." />}
       {result !== undefined && (
-        <NoticeBox tone="info" title="The dry run succeeded. Nothing has been created yet.">
+        <AlertBox tone="info" title="The dry run succeeded. Nothing has been created yet.">
           {result.notes.map((note) => (
             <p key={note}>{toPageSentence(note)}</p>
           ))}
@@ -210,7 +210,7 @@ function CheckOutcome({ check }: { readonly check: Check | undefined }): ReactNo
               {result.objects.map((object) => stringify(object)).join("---\n")}
             </pre>
           </details>
-        </NoticeBox>
+        </AlertBox>
       )}
       <button type="submit" className="pf-v6-c-button pf-m-primary">
         <span className="pf-v6-c-button__text">{result === undefined ? "Check" : `Import ${result.name}`}</span>

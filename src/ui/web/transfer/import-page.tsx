@@ -2,22 +2,22 @@
 import { type ReactNode, useEffect, useState } from "react";
 import { type ImportResult } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
-import { goTo, PageLink, useConsole, useTitle } from "../live.tsx";
+import { navigate, PageLink, useConsole, useTitle } from "../live.tsx";
 import { Button } from "../components/button.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
-import { writePath } from "../route.ts";
+import { AlertBox } from "../components/alert-box.tsx";
+import { formatRoutePath } from "../route.ts";
 import { ImportForm } from "./import-form.tsx";
 import { type ImportJob, prepareImport, protectImport } from "./import-work.ts";
-import { toPageSentence } from "./page-words.ts";
+import { toPageSentence } from "./page-messages.ts";
 import { RunSteps } from "./run-steps.tsx";
 import { useRun } from "./transfer-run.ts";
-import { discardNote, UnfinishedList } from "./unfinished-list.tsx";
+import { discardTransferRecord, UnfinishedList } from "./unfinished-list.tsx";
 
 export function ImportPage(): ReactNode {
   useTitle("Import a VM");
   const { cluster } = useConsole();
   const [run, setRun] = useRun<ImportJob, ImportResult>(`import ${cluster}`);
-  const forget = (): void => {
+  const reset = (): void => {
     setRun(undefined);
   };
   return (
@@ -31,7 +31,7 @@ export function ImportPage(): ReactNode {
           <p className="tw-head__sentence tw-transfer__line">
             {run === undefined
               ? "This browser reads the files and uploads their disks to the cluster. An interrupted import can be resumed."
-              : `${run.wish.note.says}.${run.isBusy ? " Keep this tab open; you can use other console pages in it." : ""}`}
+              : `${run.job.record.says}.${run.isBusy ? " Keep this tab open; you can use other console pages in it." : ""}`}
           </p>
         </div>
       </header>
@@ -40,17 +40,17 @@ export function ImportPage(): ReactNode {
       ) : (
         <RunSteps
           run={run}
-          steps={["Check the files", "Copy the disks", run.wish.request.isVolumeOnly ? "Use it" : "Protect it"]}
-          onBack={forget}
+          steps={["Check the files", "Copy the disks", run.job.request.isVolumeOnly ? "Use it" : "Protect it"]}
+          onBack={reset}
         >
-          {run.state.result !== undefined && <LastStep job={run.wish} result={run.state.result} onEnd={forget} />}
+          {run.state.result !== undefined && <LastStep job={run.job} result={run.state.result} onEnd={reset} />}
         </RunSteps>
       )}
       {/* The form stays mounted, so that going back to it preserves its files and fields. */}
       <div hidden={run !== undefined}>
         <ImportForm
           key={`${cluster} ${String(run?.state.phase === "done")}`}
-          onBegin={(job) => {
+          onStart={(job) => {
             setRun(prepareImport(job));
           }}
         />
@@ -63,23 +63,23 @@ type LastStepProps = { readonly job: ImportJob; readonly result: ImportResult; r
 
 function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
   const { cluster, namespace, isVolumeOnly } = job.request;
-  const { id } = job.note;
-  const [trouble, setTrouble] = useState("");
+  const { id } = job.record;
+  const [problem, setProblem] = useState("");
   const [isSending, setSending] = useState(false);
   useEffect(() => {
     if (isVolumeOnly) {
-      void discardNote(id);
+      void discardTransferRecord(id);
     }
   }, [isVolumeOnly, id]);
   const protect = async (): Promise<void> => {
     setSending(true);
     try {
       await protectImport(job);
-      await discardNote(id);
-      goTo(writePath({ cluster, place: { tag: "machine", namespace, name } }));
+      await discardTransferRecord(id);
+      navigate(formatRoutePath({ cluster, page: { tag: "machine", namespace, name } }));
       onEnd();
     } catch (error) {
-      setTrouble(messageOf(error));
+      setProblem(messageOf(error));
       setSending(false);
     }
   };
@@ -90,14 +90,14 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
           ? `The volume ${name} in namespace ${namespace} holds the image. A VM can attach it as a CD or as a disk.`
           : `The disks are imported. Protecting ${name} starts it, and creates its standby on the second node.`}
       </p>
-      {trouble !== "" && <NoticeBox tone="danger" title={toPageSentence(trouble)} />}
+      {problem !== "" && <AlertBox tone="danger" title={toPageSentence(problem)} />}
       <div className="tw-head__do">
         {!isVolumeOnly && (
-          <Button look="primary" refused={isSending ? "In progress." : undefined} onPress={() => void protect()}>
+          <Button variant="primary" disabledReason={isSending ? "In progress." : undefined} onPress={() => void protect()}>
             Protect {name}
           </Button>
         )}
-        <Button look={isVolumeOnly ? "secondary" : "link"} onPress={onEnd}>
+        <Button variant={isVolumeOnly ? "secondary" : "link"} onPress={onEnd}>
           {isVolumeOnly ? "Import something else" : "Not now"}
         </Button>
       </div>

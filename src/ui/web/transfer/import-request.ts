@@ -2,20 +2,20 @@
 import { type ImportRequest } from "../../api/transfer-protocol.ts";
 import { findTemplate } from "../../../transfer/files/template-file.ts";
 import { type OvfMachine } from "../../../transfer/core/ovf.ts";
-import { usageWrong } from "../../../lib/cli-failure.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 import { type ChosenImages } from "./chosen-files.ts";
-import { type FieldValues, listGiven } from "./transfer-fields.tsx";
+import { type FieldValues, pickNonEmpty } from "./transfer-fields.tsx";
 
 export type ImportTemplate = NonNullable<ImportRequest["template"]>;
 
 const TEMPLATE_BYTES_MAX = 256 * 1024;
-const OF_A_VOLUME = ["name", "storage-class", "size", "image", "pull-secret"] as const;
-const OF_A_MACHINE = [...OF_A_VOLUME, "memory", "network", "firmware", "disk-bus", "nic-model"] as const;
+const VOLUME_FIELDS = ["name", "storage-class", "size", "image", "pull-secret"] as const;
+const VM_FIELDS = [...VOLUME_FIELDS, "memory", "network", "firmware", "disk-bus", "nic-model"] as const;
 
 /** Throws UsageWrong. */
 export async function readTemplateFile(file: File): Promise<ImportTemplate> {
   if (file.size > TEMPLATE_BYTES_MAX) {
-    throw usageWrong(`--template must be the manifest of a ProtectedVM, and ${file.name} is longer than 256 KiB`);
+    throw usageError(`--template must be the manifest of a ProtectedVM, and ${file.name} is longer than 256 KiB`);
   }
   return { name: file.name, content: await findTemplate(new Uint8Array(await file.arrayBuffer()), file.name) };
 }
@@ -28,50 +28,50 @@ export type ImportDraft = {
 };
 
 /** Throws UsageWrong for errors that the server could not attribute to a field. */
-export function writeImportRequest({ cluster, values, images, template }: ImportDraft): ImportRequest {
+export function buildImportRequest({ cluster, values, images, template }: ImportDraft): ImportRequest {
   const {
     namespace = "",
     first,
     second,
     cpus,
     mode,
-  } = listGiven(values, ["namespace", "first", "second", "cpus", "mode"]);
+  } = pickNonEmpty(values, ["namespace", "first", "second", "cpus", "mode"]);
   const shared = {
     tag: "import",
     step: "check",
     cluster,
     namespace,
     isOverwriting: values["overwrite"] === "yes",
-    disks: images.disks.map(({ header, identity, place }) => ({
+    disks: images.disks.map(({ header, identity, location }) => ({
       virtualBytes: header.virtualBytes,
       identity,
-      isBlank: place === undefined,
+      isBlank: location === undefined,
     })),
   } as const;
   if (values["makes"] === "volume") {
-    return { ...shared, isVolumeOnly: true, texts: listGiven({ ...values, nodes: first }, [...OF_A_VOLUME, "nodes"]) };
+    return { ...shared, isVolumeOnly: true, texts: pickNonEmpty({ ...values, nodes: first }, [...VOLUME_FIELDS, "nodes"]) };
   }
   const nodes = [first, second].filter(Boolean).join(",");
-  const texts = listGiven({ ...values, nodes }, [...OF_A_MACHINE, "nodes"]);
+  const texts = pickNonEmpty({ ...values, nodes }, [...VM_FIELDS, "nodes"]);
   return {
     ...shared,
     isVolumeOnly: false,
     texts,
     mode,
     template,
-    cpus: parseProcessors(cpus),
-    machine: images.machine && leaveOutDisks(images.machine),
+    cpus: parseCpus(cpus),
+    machine: images.machine && omitDisks(images.machine),
   };
 }
 
-function parseProcessors(given: string | undefined): number | undefined {
+function parseCpus(given: string | undefined): number | undefined {
   if (given !== undefined && !/^[1-9]\d{0,3}$/.test(given)) {
-    throw usageWrong(`--cpus must be a whole number such as 2, not ${given}`);
+    throw usageError(`--cpus must be a whole number such as 2, not ${given}`);
   }
   return given === undefined ? undefined : Number(given);
 }
 
-function leaveOutDisks({
+function omitDisks({
   name,
   cores,
   memoryBytes,

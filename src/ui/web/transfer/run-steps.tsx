@@ -2,14 +2,14 @@
 import { type ReactNode, useEffect, useRef } from "react";
 import { type Tone } from "../../core/protection-summary.ts";
 import { Button } from "../components/button.tsx";
-import { NoticeBox } from "../components/notice-box.tsx";
+import { AlertBox } from "../components/alert-box.tsx";
 import { StateMark } from "../components/state-mark.tsx";
-import { toPageSentence, toPageWords } from "./page-words.ts";
+import { toPageSentence, toPageText } from "./page-messages.ts";
 import { type TransferState, type TransferRun } from "./transfer-run.ts";
 import "./transfer.css";
 
-type RunStepsProps<Wish, Result> = {
-  readonly run: TransferRun<Wish, Result>;
+type RunStepsProps<Job, Result> = {
+  readonly run: TransferRun<Job, Result>;
   /** The user performs the last step, once the run is done. */
   readonly steps: readonly string[];
   /** The content of the last step, once the run is done. */
@@ -17,7 +17,7 @@ type RunStepsProps<Wish, Result> = {
   readonly onBack: () => void;
 };
 
-const WORDS = {
+const PHASE_LABELS = {
   running: "in progress",
   waiting: "waiting",
   stopped: "stopped",
@@ -32,9 +32,9 @@ const TONES_OF_PHASES = {
   done: "mending",
 } as const;
 
-export function RunSteps<Wish, Result>({ run, steps, children, onBack }: RunStepsProps<Wish, Result>): ReactNode {
-  const { phase, step, said } = run.state;
-  const present = phase === "done" ? steps.length - 1 : step;
+export function RunSteps<Job, Result>({ run, steps, children, onBack }: RunStepsProps<Job, Result>): ReactNode {
+  const { phase, step, logLines } = run.state;
+  const current = phase === "done" ? steps.length - 1 : step;
   const list = useRef<HTMLOListElement>(null);
   // The button that had the focus is gone when the steps replace the form, and again when they are done.
   useEffect(() => {
@@ -44,35 +44,35 @@ export function RunSteps<Wish, Result>({ run, steps, children, onBack }: RunStep
     }
   }, [phase]);
   const describe = (index: number): readonly [Tone, string] => {
-    if (index === present) {
-      return [TONES_OF_PHASES[phase], WORDS[phase]];
+    if (index === current) {
+      return [TONES_OF_PHASES[phase], PHASE_LABELS[phase]];
     }
-    return index < present ? ["good", "done"] : ["off", "pending"];
+    return index < current ? ["good", "done"] : ["off", "pending"];
   };
   return (
     <div className="tw-transfer">
       <ol className="tw-transfer__steps" ref={list} tabIndex={-1} aria-label="Steps">
-        {steps.map((says, index) => (
-          <li key={says} aria-current={index === present ? "step" : undefined}>
-            <p className="tw-state" aria-live={index === present ? "polite" : undefined}>
+        {steps.map((label, index) => (
+          <li key={label} aria-current={index === current ? "step" : undefined}>
+            <p className="tw-state" aria-live={index === current ? "polite" : undefined}>
               <StateMark tone={describe(index)[0]} />
-              <b>{says}</b>
+              <b>{label}</b>
               <span>{describe(index)[1]}</span>
             </p>
-            {index === present && (
+            {index === current && (
               <div className="tw-transfer__present">
-                {phase === "done" ? children : <PresentStep run={run} says={says} onBack={onBack} />}
+                {phase === "done" ? children : <CurrentStep run={run} label={label} onBack={onBack} />}
               </div>
             )}
           </li>
         ))}
       </ol>
-      {said.length > 0 && (
+      {logLines.length > 0 && (
         <section className="tw-section" aria-labelledby="said">
           <h2 id="said">Log</h2>
           <ol className="tw-transfer__said">
-            {said.map((line, index) => (
-              <li key={index}>{toPageWords(line)}</li>
+            {logLines.map((line, index) => (
+              <li key={index}>{toPageText(line)}</li>
             ))}
           </ol>
         </section>
@@ -81,20 +81,20 @@ export function RunSteps<Wish, Result>({ run, steps, children, onBack }: RunStep
   );
 }
 
-type PresentStepProps<Wish, Result> = Pick<RunStepsProps<Wish, Result>, "run" | "onBack"> & { readonly says: string };
+type CurrentStepProps<Job, Result> = Pick<RunStepsProps<Job, Result>, "run" | "onBack"> & { readonly label: string };
 
-function PresentStep<Wish, Result>({ run, says, onBack }: PresentStepProps<Wish, Result>): ReactNode {
+function CurrentStep<Job, Result>({ run, label, onBack }: CurrentStepProps<Job, Result>): ReactNode {
   const { phase, line, share } = run.state;
   return (
     <>
       <div className={phase === "running" ? "" : "tw-old"}>
-        <progress value={share ?? 0} aria-label={says} />
+        <progress value={share ?? 0} aria-label={label} />
         <p className="tw-transfer__line">{line === "" && phase === "running" ? "Starting" : line}</p>
       </div>
-      <TroubleNotice state={run.state} />
+      <ProblemAlert state={run.state} />
       <div className="tw-head__do">
         <Button
-          look={run.isBusy ? "secondary" : "primary"}
+          variant={run.isBusy ? "secondary" : "primary"}
           onPress={() => {
             run[run.isBusy ? "stop" : "start"]();
           }}
@@ -102,7 +102,7 @@ function PresentStep<Wish, Result>({ run, says, onBack }: PresentStepProps<Wish,
           {run.isBusy ? "Stop" : "Resume"}
         </Button>
         {!run.isBusy && (
-          <Button look="link" onPress={onBack}>
+          <Button variant="link" onPress={onBack}>
             Back to the form
           </Button>
         )}
@@ -111,24 +111,24 @@ function PresentStep<Wish, Result>({ run, says, onBack }: PresentStepProps<Wish,
   );
 }
 
-function TroubleNotice({
-  state: { phase, trouble, mustSignIn },
+function ProblemAlert({
+  state: { phase, problem, mustSignIn },
 }: {
   readonly state: TransferState<unknown>;
 }): ReactNode {
   if (phase === "waiting") {
     return (
-      <NoticeBox tone="warning" title={toPageSentence(trouble)}>
+      <AlertBox tone="warning" title={toPageSentence(problem)}>
         <p>Progress is saved. This page retries automatically.</p>
-      </NoticeBox>
+      </AlertBox>
     );
   }
   if (phase === "failed") {
     return (
-      <NoticeBox tone="danger" title={toPageSentence(trouble)}>
+      <AlertBox tone="danger" title={toPageSentence(problem)}>
         <p>Progress is saved.{mustSignIn && " Sign in again in another tab, then resume here."}</p>
-      </NoticeBox>
+      </AlertBox>
     );
   }
-  return phase === "stopped" ? <NoticeBox tone="info" title="Stopped. Progress is saved." /> : null;
+  return phase === "stopped" ? <AlertBox tone="info" title="Stopped. Progress is saved." /> : null;
 }

@@ -1,26 +1,26 @@
 /** The fields of the forms for import and export. */
 import { type ReactNode, useId } from "react";
-import { FIELD_LABELS } from "./page-words.ts";
+import { FIELD_LABELS } from "./page-messages.ts";
 
 /** The form values, keyed by CLI flag. An empty field is an omitted flag. */
 export type FieldValues = Readonly<Record<string, string | undefined>>;
-export type FilledForm = { readonly values: FieldValues; readonly change: (name: string, value: string) => void };
+export type TransferFormState = { readonly values: FieldValues; readonly change: (name: string, value: string) => void };
 
 type TransferFieldProps = {
-  readonly form: FilledForm;
+  readonly form: TransferFormState;
   readonly name: string;
   /** The label of the field; by default the label that stands for its flag. */
   readonly label?: string;
   readonly hint?: string;
   /** Describes the default that applies if the field is empty. */
-  readonly otherwise?: string | undefined;
+  readonly placeholder?: string | undefined;
   /** The allowed values. */
   readonly choices?: readonly string[];
   /** Autocomplete values. */
-  readonly offers?: readonly string[];
+  readonly suggestions?: readonly string[];
 };
 
-export function TransferField({ form, name, label, hint, otherwise, choices, offers }: TransferFieldProps): ReactNode {
+export function TransferField({ form, name, label, hint, placeholder, choices, suggestions }: TransferFieldProps): ReactNode {
   const id = useId();
   const labels: FieldValues = FIELD_LABELS;
   const shared = {
@@ -37,24 +37,24 @@ export function TransferField({ form, name, label, hint, otherwise, choices, off
       {choices === undefined ? (
         <input
           {...shared}
-          placeholder={otherwise}
-          list={offers && `${id}-offers`}
+          placeholder={placeholder}
+          list={suggestions && `${id}-offers`}
           autoComplete="off"
           spellCheck={false}
           maxLength={1_024}
         />
       ) : (
         <select {...shared}>
-          {otherwise !== undefined && <option value="">{otherwise}</option>}
+          {placeholder !== undefined && <option value="">{placeholder}</option>}
           {choices.map((choice) => (
             <option key={choice}>{choice}</option>
           ))}
         </select>
       )}
-      {offers && (
+      {suggestions && (
         <datalist id={`${id}-offers`}>
-          {offers.map((offer) => (
-            <option key={offer} value={offer} />
+          {suggestions.map((suggestion) => (
+            <option key={suggestion} value={suggestion} />
           ))}
         </datalist>
       )}
@@ -64,7 +64,7 @@ export function TransferField({ form, name, label, hint, otherwise, choices, off
 }
 
 type TransferRadiosProps = {
-  readonly form: FilledForm;
+  readonly form: TransferFormState;
   readonly name: string;
   readonly legend: string;
   readonly options: readonly (readonly [value: string, label: string, description: string])[];
@@ -74,7 +74,7 @@ export function TransferRadios({ form, name, legend, options }: TransferRadiosPr
   return (
     <fieldset className="tw-transfer__radios">
       <legend>{legend}</legend>
-      {options.map(([value, says, means]) => (
+      {options.map(([value, label, description]) => (
         <label key={value} className="tw-choice">
           <input
             type="radio"
@@ -85,7 +85,7 @@ export function TransferRadios({ form, name, legend, options }: TransferRadiosPr
             }}
           />
           <span>
-            <b>{says}</b>. {means}
+            <b>{label}</b>. {description}
           </span>
         </label>
       ))}
@@ -96,11 +96,11 @@ export function TransferRadios({ form, name, legend, options }: TransferRadiosPr
 type FileFieldProps = {
   readonly label: string;
   readonly hint: string;
-  readonly takesSeveral?: boolean;
+  readonly isMultiple?: boolean;
   readonly onChoose: (files: readonly File[]) => void;
 };
 
-export function FileField({ label, hint, takesSeveral = false, onChoose }: FileFieldProps): ReactNode {
+export function FileField({ label, hint, isMultiple = false, onChoose }: FileFieldProps): ReactNode {
   const id = useId();
   return (
     <div className="tw-field tw-transfer__field">
@@ -108,7 +108,7 @@ export function FileField({ label, hint, takesSeveral = false, onChoose }: FileF
       <input
         id={id}
         type="file"
-        multiple={takesSeveral}
+        multiple={isMultiple}
         aria-describedby={`${id}-hint`}
         onChange={({ target }) => {
           onChoose([...(target.files ?? [])]);
@@ -120,17 +120,17 @@ export function FileField({ label, hint, takesSeveral = false, onChoose }: FileF
 }
 
 /** The fields for the pod that holds a volume while it is copied. */
-export function PodFields({ form }: { readonly form: FilledForm }): ReactNode {
+export function PodFields({ form }: { readonly form: TransferFormState }): ReactNode {
   return (
     <div className="tw-form__pair">
-      <TransferField form={form} name="image" otherwise="the operator's" hint="For the pod that opens the volume." />
+      <TransferField form={form} name="image" placeholder="the operator's" hint="For the pod that opens the volume." />
       <TransferField form={form} name="pull-secret" hint="If that pod's image is in a private registry." />
     </div>
   );
 }
 
 /** The fields of these names that are not empty. */
-export function listGiven<Name extends string>(
+export function pickNonEmpty<Name extends string>(
   values: FieldValues,
   names: readonly Name[],
 ): Partial<Record<Name, string>> {

@@ -1,9 +1,9 @@
 /** A running import or export. It belongs to the tab, so it continues while the user visits other pages. */
 import { useCallback, useSyncExternalStore } from "react";
-import { type TransferNews, type TransferRequest } from "../../api/transfer-protocol.ts";
+import { type TransferUpdate, type TransferRequest } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { ServerRefusal } from "../api-client.ts";
-import { askForTransfer, PassingTrouble, type TransferChannel } from "./transfer-socket.ts";
+import { requestTransfer, TransientTransferError, type TransferChannel } from "./transfer-socket.ts";
 
 export type TransferState<Result> = {
   /** `waiting`: an automatic retry is pending. */
@@ -13,37 +13,37 @@ export type TransferState<Result> = {
   readonly line: string;
   /** The step's progress from 0 to 1, if known. */
   readonly share: number | undefined;
-  readonly said: readonly string[];
-  readonly trouble: string;
+  readonly logLines: readonly string[];
+  readonly problem: string;
   readonly mustSignIn: boolean;
   /** The export has paused the guest, and its resume has not been confirmed. */
   readonly isPaused: boolean;
   readonly result: Result | undefined;
 };
 
-type Work<Wish, Result> = (run: TransferRun<Wish, Result>, signal: AbortSignal) => Promise<Result>;
+type Work<Job, Result> = (run: TransferRun<Job, Result>, signal: AbortSignal) => Promise<Result>;
 
-const SAID_MAX = 40;
-const PAUSE_MS_MAX = 30_000;
+const LOG_LINES_MAX = 40;
+const BACKOFF_MAX_MS = 30_000;
 
-export class TransferRun<Wish, Result> {
-  readonly wish: Wish;
+export class TransferRun<Job, Result> {
+  readonly job: Job;
   state: TransferState<Result> = {
     phase: "stopped",
     step: 0,
     line: "",
     share: undefined,
-    said: [],
-    trouble: "",
+    logLines: [],
+    problem: "",
     mustSignIn: false,
     isPaused: false,
     result: undefined,
   };
-  readonly #work: Work<Wish, Result>;
+  readonly #work: Work<Job, Result>;
   #stopping = new AbortController();
 
-  constructor(wish: Wish, work: Work<Wish, Result>) {
-    this.wish = wish;
+  constructor(job: Job, work: Work<Job, Result>) {
+    this.job = job;
     this.#work = work;
   }
 
@@ -58,14 +58,14 @@ export class TransferRun<Wish, Result> {
     }
     this.#stopping = new AbortController();
     const { signal } = this.#stopping;
-    this.change({ phase: "running", trouble: "", mustSignIn: false });
+    this.change({ phase: "running", problem: "", mustSignIn: false });
     this.#work(this, signal).then(
       (result) => {
         this.change({ phase: "done", result });
       },
       (error: unknown) => {
         const mustSignIn = error instanceof ServerRefusal && error.code === "Unauthorized";
-        this.change(signal.aborted ? { phase: "stopped" } : { phase: "failed", trouble: messageOf(error), mustSignIn });
+        this.change(signal.aborted ? { phase: "stopped" } : { phase: "failed", problem: messageOf(error), mustSignIn });
       },
     );
   }
@@ -76,50 +76,50 @@ export class TransferRun<Wish, Result> {
 
   change(next: Partial<TransferState<Result>>): void {
     this.state = { ...this.state, ...next };
-    tellListeners();
+    notifyListeners();
   }
 
-  say(line: string): void {
-    if (this.state.said.at(-1) !== line) {
-      this.change({ said: [...this.state.said, line].slice(-SAID_MAX) });
+  log(line: string): void {
+    if (this.state.logLines.at(-1) !== line) {
+      this.change({ logLines: [...this.state.logLines, line].slice(-LOG_LINES_MAX) });
     }
   }
 
   /** Runs the copy on the server, and retries after transient errors. */
-  async copy<Answer>(writeRequest: () => TransferRequest, answer: TransferChannel["answer"]): Promise<Answer> {
+  async copy<Outcome>(buildRequest: () => TransferRequest, respond: TransferChannel["respond"]): Promise<Outcome> {
     const { signal } = this.#stopping;
     let failures = 0;
-    const onNews = (news: TransferNews): void => {
-      failures = news.tag === "progress" ? 0 : failures;
-      this.#take(news);
+    const onUpdate = (update: TransferUpdate): void => {
+      failures = update.tag === "progress" ? 0 : failures;
+      this.#applyUpdate(update);
     };
     for (; ; failures += 1) {
       try {
-        return await askForTransfer<Answer>(writeRequest(), { signal, answer, onNews }, failures);
+        return await requestTransfer<Outcome>(buildRequest(), { signal, respond, onUpdate }, failures);
       } catch (error) {
-        if (!(error instanceof PassingTrouble)) {
+        if (!(error instanceof TransientTransferError)) {
           throw error;
         }
-        this.change({ phase: "waiting", trouble: error.message });
-        await pauseFor(Math.min(PAUSE_MS_MAX, 500 * 2 ** failures), signal);
+        this.change({ phase: "waiting", problem: error.message });
+        await sleep(Math.min(BACKOFF_MAX_MS, 500 * 2 ** failures), signal);
       }
     }
   }
 
-  #take(news: TransferNews): void {
-    this.change({ phase: "running", trouble: "" });
-    if (news.tag === "said") {
-      this.say(news.line);
-    } else if (news.tag === "progress") {
-      this.change({ line: news.line, share: news.share });
-    } else if (news.tag === "paused") {
-      this.change({ isPaused: news.isPaused });
+  #applyUpdate(update: TransferUpdate): void {
+    this.change({ phase: "running", problem: "" });
+    if (update.tag === "said") {
+      this.log(update.line);
+    } else if (update.tag === "progress") {
+      this.change({ line: update.line, share: update.share });
+    } else if (update.tag === "paused") {
+      this.change({ isPaused: update.isPaused });
     }
   }
 }
 
 /** Ends early when the signal is aborted. */
-function pauseFor(durationMs: number, signal: AbortSignal): Promise<void> {
+function sleep(durationMs: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       clearTimeout(timer);
@@ -134,7 +134,7 @@ function pauseFor(durationMs: number, signal: AbortSignal): Promise<void> {
 const runs = new Map<string, { readonly isBusy: boolean }>();
 const listeners = new Set<() => void>();
 
-function tellListeners(): void {
+function notifyListeners(): void {
   for (const listener of listeners) {
     listener();
   }
@@ -152,16 +152,16 @@ addEventListener("beforeunload", (event) => {
 });
 
 /** Returns this tab's run of that name, and a function that starts a new run or clears it. */
-export function useRun<Wish, Result>(
+export function useRun<Job, Result>(
   name: string,
-): readonly [TransferRun<Wish, Result> | undefined, (run: TransferRun<Wish, Result> | undefined) => void] {
-  const read = (): TransferRun<Wish, Result> | undefined => runs.get(name) as TransferRun<Wish, Result> | undefined;
+): readonly [TransferRun<Job, Result> | undefined, (run: TransferRun<Job, Result> | undefined) => void] {
+  const read = (): TransferRun<Job, Result> | undefined => runs.get(name) as TransferRun<Job, Result> | undefined;
   useSyncExternalStore(subscribe, () => read()?.state);
   const replace = useCallback(
-    (run: TransferRun<Wish, Result> | undefined): void => {
+    (run: TransferRun<Job, Result> | undefined): void => {
       if (run === undefined) {
         runs.delete(name);
-        tellListeners();
+        notifyListeners();
       } else {
         runs.set(name, run);
         run.start();

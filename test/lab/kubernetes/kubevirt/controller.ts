@@ -10,14 +10,14 @@ import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../../../src/platform/kube/reflector.ts";
 import { type Claim, type DataVolume } from "./data-volumes.ts";
-import { DataVolumeTurn } from "./data-volume-turn.ts";
+import { DataVolumeReconciler } from "./data-volume-reconciler.ts";
 import { type LauncherImage } from "./launcher-image.ts";
 import { type LauncherCommand } from "./launcher-link.ts";
-import { type LabNodeObject, NodeTurn } from "./node-turn.ts";
+import { type LabNodeObject, NodeReconciler } from "./node-reconciler.ts";
 import { type Vm } from "./vm-plan.ts";
-import { VmTurn } from "./vm-turn.ts";
+import { VmReconciler } from "./vm-reconciler.ts";
 import { type LauncherPod } from "./vmi-status.ts";
-import { VmiTurn } from "./vmi-turn.ts";
+import { VmiReconciler } from "./vmi-reconciler.ts";
 import { type Vmi } from "./vmi.ts";
 
 export type ControllerOptions = {
@@ -25,7 +25,7 @@ export type ControllerOptions = {
   readonly launcherImage: string;
   readonly images: Readonly<Record<string, string>>;
   readonly launcher: LauncherImage;
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
 };
 
 /** Watch caches shared by the reconcilers. */
@@ -46,38 +46,38 @@ const settleMs = 20;
 
 export class Controller {
   readonly #caches: Caches;
-  readonly #turns: readonly { take: () => Promise<void> }[];
-  readonly #vmiTurn: VmiTurn;
+  readonly #reconcilers: readonly { reconcile: () => Promise<void> }[];
+  readonly #vmiReconciler: VmiReconciler;
   readonly #options: ControllerOptions;
   readonly #stopping = new AbortController();
-  #isWanted = false;
-  #said = "";
+  #isRequested = false;
+  #lastError = "";
   #wake = (): void => undefined;
   #running: Promise<void> | undefined;
 
   constructor(options: ControllerOptions) {
     const { cluster } = options;
     this.#options = options;
-    const follow = <T extends KubeObject>(apiVersion: string, kind: string, labelSelector?: string): Reflector<T> =>
+    const watch = <T extends KubeObject>(apiVersion: string, kind: string, labelSelector?: string): Reflector<T> =>
       new Reflector<T>({ cluster, kind: kindOf(apiVersion, kind), scope: { labelSelector } });
     this.#caches = {
-      vmis: follow("kubevirt.io/v1", "VirtualMachineInstance"),
-      vms: follow("kubevirt.io/v1", "VirtualMachine"),
-      dataVolumes: follow("cdi.kubevirt.io/v1beta1", "DataVolume"),
-      pods: follow("v1", "Pod", "kubevirt.io=virt-launcher"),
-      claims: follow("v1", "PersistentVolumeClaim"),
-      nodes: follow("v1", "Node"),
+      vmis: watch("kubevirt.io/v1", "VirtualMachineInstance"),
+      vms: watch("kubevirt.io/v1", "VirtualMachine"),
+      dataVolumes: watch("cdi.kubevirt.io/v1beta1", "DataVolume"),
+      pods: watch("v1", "Pod", "kubevirt.io=virt-launcher"),
+      claims: watch("v1", "PersistentVolumeClaim"),
+      nodes: watch("v1", "Node"),
     };
     const request = (): void => {
       this.#request();
     };
     const hasSeccomp = options.launcher.profile === "strict";
-    this.#vmiTurn = new VmiTurn({ ...options, hasSeccomp, caches: this.#caches, onChange: request });
-    this.#turns = [
-      new NodeTurn(cluster, this.#caches, options.launcher),
-      new DataVolumeTurn(cluster, this.#caches),
-      new VmTurn(cluster, this.#caches),
-      this.#vmiTurn,
+    this.#vmiReconciler = new VmiReconciler({ ...options, hasSeccomp, caches: this.#caches, onChange: request });
+    this.#reconcilers = [
+      new NodeReconciler(cluster, this.#caches, options.launcher),
+      new DataVolumeReconciler(cluster, this.#caches),
+      new VmReconciler(cluster, this.#caches),
+      this.#vmiReconciler,
     ];
     for (const reflector of Object.values(this.#caches)) {
       reflector.onChange(request);
@@ -96,7 +96,7 @@ export class Controller {
     this.#stopping.abort();
     this.#request();
     await this.#running;
-    this.#vmiTurn.stop();
+    this.#vmiReconciler.stop();
     await Promise.all(Object.values(this.#caches).map((reflector) => reflector.stop()));
   }
 
@@ -109,35 +109,35 @@ export class Controller {
   }
 
   findPodOf(vmi: Vmi): LauncherPod | undefined {
-    return this.#vmiTurn.findPod(vmi);
+    return this.#vmiReconciler.findPod(vmi);
   }
 
   /** Forwards a subresource command to the VMI's launcher. */
   async send(vmi: Vmi, command: LauncherCommand): Promise<void> {
-    await this.#vmiTurn.send(vmi, command);
+    await this.#vmiReconciler.send(vmi, command);
   }
 
   #request(): void {
-    this.#isWanted = true;
+    this.#isRequested = true;
     this.#wake();
   }
 
   async #run(): Promise<void> {
     while (!this.#stopping.signal.aborted) {
-      this.#isWanted = false;
-      for (const turn of this.#turns) {
-        await turn.take().catch((cause: unknown) => {
-          this.#tell(cause);
+      this.#isRequested = false;
+      for (const reconciler of this.#reconcilers) {
+        await reconciler.reconcile().catch((cause: unknown) => {
+          this.#onError(cause);
         });
       }
-      await this.#waitUntilWanted();
+      await this.#waitForRequest();
       await sleep(settleMs);
     }
   }
 
-  #waitUntilWanted(): Promise<void> {
+  #waitForRequest(): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, this.#isWanted ? 0 : idleMs);
+      const timer = setTimeout(resolve, this.#isRequested ? 0 : idleMs);
       this.#wake = () => {
         clearTimeout(timer);
         resolve();
@@ -146,14 +146,14 @@ export class Controller {
   }
 
   /** Logs new errors other than races with another writer, and schedules a retry. */
-  #tell(cause: unknown): void {
+  #onError(cause: unknown): void {
     if (this.#stopping.signal.aborted) {
       return;
     }
     const line = `lab KubeVirt: ${cause instanceof Error ? cause.message : String(cause)}`;
-    if (!hasKubeCode(cause, "Conflict", "NotFound", "AlreadyExists") && line !== this.#said) {
-      this.#said = line;
-      this.#options.say(line);
+    if (!hasKubeCode(cause, "Conflict", "NotFound", "AlreadyExists") && line !== this.#lastError) {
+      this.#lastError = line;
+      this.#options.log(line);
     }
     setTimeout(() => {
       this.#request();

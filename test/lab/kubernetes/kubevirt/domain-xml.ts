@@ -46,7 +46,7 @@ export function encodeDomain(vmi: Vmi, formats: ImageFormats = new Map()): strin
       vmi.spec.terminationGracePeriodSeconds ?? 30
     }</deletionGracePeriodSeconds></graceperiod></kubevirt></metadata>`,
     element("features", {}, [element("acpi"), element("apic")]),
-    ...encodeProcessor(vmi),
+    ...encodeCpu(vmi),
     element("iothreads", {}, ["1"]),
   ];
   return element("domain", { type: "qemu", "xmlns:qemu": "http://libvirt.org/schemas/domain/qemu/1.0" }, content);
@@ -87,16 +87,16 @@ function encodeEfi(name: string, efi: object | undefined): string[] {
       ];
 }
 
-function encodeProcessor({ spec }: Vmi): string[] {
+function encodeCpu({ spec }: Vmi): string[] {
   const { model, sockets = 1, cores = 1, threads = 1, maxSockets } = spec.domain.cpu ?? {};
-  const [now, most] = [countVcpus(spec), Math.max(maxSockets ?? sockets, sockets) * cores * threads];
+  const [currentCount, maxCount] = [countVcpus(spec), Math.max(maxSockets ?? sockets, sockets) * cores * threads];
   const topology = element("topology", { sockets: Math.max(maxSockets ?? sockets, sockets), cores, threads });
-  const attributes = { placement: "static", current: most > now ? now : undefined };
+  const attributes = { placement: "static", current: maxCount > currentCount ? currentCount : undefined };
   return [
     isNamedModel(model)
       ? element("cpu", { mode: "custom" }, [element("model", {}, [escapeText(model)]), topology])
       : element("cpu", { mode: "maximum" }, [topology]),
-    element("vcpu", attributes, [String(most)]),
+    element("vcpu", attributes, [String(maxCount)]),
   ];
 }
 

@@ -11,35 +11,35 @@ import { selectedNode, volumePathOf } from "../storage.ts";
 import { type Claim, usableBytesOf } from "./data-volumes.ts";
 import { type LauncherProcess } from "./pod-processes.ts";
 import { type LauncherPod } from "./vmi-status.ts";
-import { type VmiTurnOptions } from "./vmi-turn.ts";
+import { type VmiReconcilerOptions } from "./vmi-reconciler.ts";
 import { claimNameOf, hotplugPathOf, isHotpluggable, parseQuantity, podPaths, type Vmi } from "./vmi.ts";
 
-type Place = { readonly pod: LauncherPod; readonly launcher: LauncherProcess };
+type LauncherTarget = { readonly pod: LauncherPod; readonly launcher: LauncherProcess };
 
 const qemuUser = 107;
 
 /** Rejects until every volume is on the node; the caller retries. */
 export async function attachHotplugVolumes(
-  { cluster, caches }: Pick<VmiTurnOptions, "cluster" | "caches">,
+  { cluster, caches }: Pick<VmiReconcilerOptions, "cluster" | "caches">,
   { metadata: { namespace }, spec }: Vmi,
-  place: Place,
+  target: LauncherTarget,
 ): Promise<void> {
   for (const volume of (spec.volumes ?? []).filter(isHotpluggable)) {
     const name = claimNameOf(volume) ?? "";
     const claim = caches.claims.get(`${namespace}/${name}`);
     if (claim?.status?.phase !== "Bound") {
-      const annotations = { [selectedNode]: place.pod.spec.nodeName };
+      const annotations = { [selectedNode]: target.pod.spec.nodeName };
       await cluster.patch(
         { kind: kindOf("v1", "PersistentVolumeClaim"), namespace, name },
         { metadata: { annotations } },
       );
       throw new Error(`the claim ${name} of the hotplug volume ${volume.name} is not bound yet`);
     }
-    linkDisk(volume.name, claim, place);
+    linkDisk(volume.name, claim, target);
   }
 }
 
-function linkDisk(volume: string, { metadata, spec }: Claim, { pod, launcher }: Place): void {
+function linkDisk(volume: string, { metadata, spec }: Claim, { pod, launcher }: LauncherTarget): void {
   // A link cannot cross mounts, so both paths are those of the node.
   const node = `/proc/${launcher.shimPid}/root`;
   const share = `${node}/var/lib/kubelet/pods/${pod.metadata.uid}/volumes/kubernetes.io~empty-dir/public`;
@@ -47,8 +47,8 @@ function linkDisk(volume: string, { metadata, spec }: Claim, { pod, launcher }: 
   const image = `${node}${volumePathOf(metadata.uid)}/disk.img`;
   if (!existsSync(image)) {
     writeFileSync(image, "");
-    const isOfCdi = metadata.labels?.["app.kubernetes.io/managed-by"] === "cdi-controller";
-    truncateSync(image, (isOfCdi ? usableBytesOf : parseQuantity)(spec.resources.requests.storage));
+    const isManagedByCdi = metadata.labels?.["app.kubernetes.io/managed-by"] === "cdi-controller";
+    truncateSync(image, (isManagedByCdi ? usableBytesOf : parseQuantity)(spec.resources.requests.storage));
     chownSync(image, qemuUser, qemuUser);
   }
   if (!existsSync(inPod)) {

@@ -18,24 +18,24 @@ export type Layer = { readonly name: string; readonly hash: string };
 
 const checkout = join(import.meta.dirname, "../../../..");
 
-export const imageFolder = (): string => join(cachePath(), "kubernetes/images");
+export const imageDirectory = (): string => join(cachePath(), "kubernetes/images");
 
-/** `make` gets an empty directory and leaves image.tar in it. */
+/** `build` gets an empty directory and leaves image.tar in it. */
 export async function provideArchive(
   name: string,
   parts: readonly string[],
-  make: (directory: string) => Promise<void>,
+  build: (directory: string) => Promise<void>,
 ): Promise<string> {
   const hash = createHash("sha256").update(parts.join("\0")).digest("hex").slice(0, 16);
-  const final = join(imageFolder(), `${name}-${hash}.tar`);
+  const final = join(imageDirectory(), `${name}-${hash}.tar`);
   if (!existsSync(final)) {
     const building = `${final}.${process.pid}`;
     await rm(building, { recursive: true, force: true });
     await mkdir(building, { recursive: true });
-    await make(building);
+    await build(building);
     await renameFirst(join(building, "image.tar"), final);
     await rm(building, { recursive: true });
-    await removeEarlier(name, final);
+    await removeOldArchives(name, final);
   }
   return final;
 }
@@ -50,14 +50,14 @@ export async function renameFirst(building: string, final: string): Promise<void
   });
 }
 
-const keptMs = 24 * 3_600_000;
+const retentionMs = 24 * 3_600_000;
 
 /** Removes archives older than a day; other checkouts may still use newer ones. */
-async function removeEarlier(name: string, final: string): Promise<void> {
+async function removeOldArchives(name: string, final: string): Promise<void> {
   const pattern = new RegExp(`^${name}-[0-9a-f]{16}[.]tar$`);
-  for (const other of (await readdir(imageFolder())).filter((each) => pattern.test(each))) {
-    const path = join(imageFolder(), other);
-    if (path !== final && (await stat(path)).mtimeMs < Date.now() - keptMs) {
+  for (const other of (await readdir(imageDirectory())).filter((each) => pattern.test(each))) {
+    const path = join(imageDirectory(), other);
+    if (path !== final && (await stat(path)).mtimeMs < Date.now() - retentionMs) {
       await rm(path, { force: true });
     }
   }
@@ -98,7 +98,7 @@ async function collectPackages(name: string, found: Set<string>): Promise<void> 
   }
 }
 
-export async function makeLayer(directory: string, root: string, name: string): Promise<Layer> {
+export async function createLayer(directory: string, root: string, name: string): Promise<Layer> {
   const path = join(directory, name);
   await run("tar", [
     ...["--create", "--file", path, "--format=pax", "--numeric-owner", "--owner=0", "--group=0", "--sort=name"],

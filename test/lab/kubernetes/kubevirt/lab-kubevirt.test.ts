@@ -13,7 +13,7 @@ import { kernelImageOf, kernelPaths, provideKernelImage, provideLauncherImage } 
 import { findLauncher } from "./pod-processes.ts";
 import { type Condition, podPaths, type Vmi } from "./vmi.ts";
 
-const patienceMs = 300_000;
+const timeoutMs = 300_000;
 /** The first run builds the launcher's file system. */
 const buildMsMax = 1_200_000;
 const node = "node-a";
@@ -103,7 +103,7 @@ describeLab("KubeVirt of the lab", () => {
       if (seen !== undefined) {
         return seen;
       }
-      expect(performance.now() - startedAtMs).toBeLessThan(patienceMs / 2);
+      expect(performance.now() - startedAtMs).toBeLessThan(timeoutMs / 2);
       await sleep(100);
     }
   }
@@ -115,21 +115,21 @@ describeLab("KubeVirt of the lab", () => {
     });
 
   /** Sends a line to the guest's echo service and returns the reply. */
-  function askGuest(address: string): Promise<string> {
+  function queryGuest(address: string): Promise<string> {
     const busybox = `${findDebianRoot() ?? ""}/bin/busybox`;
-    const ask = `(echo hello; sleep 0.5) | timeout 5 ${busybox} nc -w 2 ${address} 7200 2>/dev/null || true`;
-    const client = lab.spawn("c", ["sh", "-c", ask]);
-    let said = "";
-    client.stdout?.setEncoding("utf8").on("data", (text: string) => (said += text));
+    const request = `(echo hello; sleep 0.5) | timeout 5 ${busybox} nc -w 2 ${address} 7200 2>/dev/null || true`;
+    const client = lab.spawn("c", ["sh", "-c", request]);
+    let output = "";
+    client.stdout?.setEncoding("utf8").on("data", (text: string) => (output += text));
     return new Promise((resolve) =>
       client.on("close", () => {
-        resolve(said);
+        resolve(output);
       }),
     );
   }
 
   const waitForGuest = (address: string): Promise<true> =>
-    waitFor(async () => ((await askGuest(address)) === "hello\n" ? true : undefined));
+    waitFor(async () => ((await queryGuest(address)) === "hello\n" ? true : undefined));
 
   /** Finds a VMI's QEMU among the node's processes. */
   async function findQemu(name: string): Promise<{ pid: string; commandLine: string[] }> {
@@ -153,32 +153,32 @@ describeLab("KubeVirt of the lab", () => {
   }
 
   /** Sends commands to a VMI's second monitor and disconnects after the last response. */
-  async function tellMonitor(vmi: Vmi, commands: readonly string[]): Promise<string> {
+  async function sendMonitorCommands(vmi: Vmi, commands: readonly string[]): Promise<string> {
     const podUid = present(Object.keys(vmi.status?.activePods ?? {})[0], "a pod");
     const { pid } = present(findLauncher(podUid), "a launcher");
     const monitor = connect(`/proc/${pid}/root${podPaths.private}/twinrun.qmp`);
-    let said = "";
-    monitor.setEncoding("utf8").on("data", (text: string) => (said += text));
+    let output = "";
+    monitor.setEncoding("utf8").on("data", (text: string) => (output += text));
     for (const execute of ["qmp_capabilities", ...commands]) {
       monitor.write(JSON.stringify({ execute }));
     }
-    await waitFor(() => Promise.resolve(said.split('"return"').length > commands.length + 1 ? true : undefined));
+    await waitFor(() => Promise.resolve(output.split('"return"').length > commands.length + 1 ? true : undefined));
     monitor.destroy();
-    return said;
+    return output;
   }
 
   beforeAll(async () => {
-    const say = (line: string): void => {
+    const log = (line: string): void => {
       process.stderr.write(`${line}\n`);
     };
     const launcher = await provideLauncherImage();
-    const images = [launcher.archive, await provideKernelImage("busybox"), ...(await provideTwinrunImages(say))];
+    const images = [launcher.archive, await provideKernelImage("busybox"), ...(await provideTwinrunImages(log))];
     lab = await startLab({ nodes: [node], images });
     kubevirt = await startKubevirt({
       plane: lab.plane,
       launcher,
       address: lab.network.machineAddress,
-      say,
+      log,
     });
     const config = JSON.stringify({ cniVersion: "0.3.1", type: "bridge", bridge: lanBridge });
     await create("/apis/k8s.cni.cncf.io/v1/namespaces/default/network-attachment-definitions", {
@@ -192,7 +192,7 @@ describeLab("KubeVirt of the lab", () => {
   afterAll(async () => {
     await kubevirt?.stop();
     await lab.stop();
-  }, patienceMs);
+  }, timeoutMs);
 
   test(
     "starts a VMI whose guest clients can reach",
@@ -211,7 +211,7 @@ describeLab("KubeVirt of the lab", () => {
         spec: { nodeName: node },
       });
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -237,7 +237,7 @@ describeLab("KubeVirt of the lab", () => {
       const monitor = `/proc/${pid}/root/var/run/kubevirt-private/twinrun.qmp`;
       await lab.nodeExec(node, ["test", "-S", monitor]);
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -247,38 +247,38 @@ describeLab("KubeVirt of the lab", () => {
       const vmi = await waitForVmi("standby", (now) => hasCondition(now, "Paused"));
       expect(vmi.status?.phase).toBe("Running");
       expect((await findQemu("standby")).commandLine).toContain("-incoming");
-      expect(await tellMonitor(vmi, ["query-status"])).toContain("inmigrate");
+      expect(await sendMonitorCommands(vmi, ["query-status"])).toContain("inmigrate");
       await removeVmi("standby");
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
     "keeps a guest that started paused until the user unpauses it",
     async () => {
       const vmi = await waitForVmi("hooked", (now) => hasCondition(now, "Paused"));
-      await tellMonitor(vmi, ["cont", "stop"]);
+      await sendMonitorCommands(vmi, ["cont", "stop"]);
       await sleep(2_000);
-      expect(await tellMonitor(vmi, ["query-status"])).toContain('"running": false');
+      expect(await sendMonitorCommands(vmi, ["query-status"])).toContain('"running": false');
       const unpause = `/apis/subresources.kubevirt.io/v1/namespaces/default/virtualmachineinstances/hooked/unpause`;
       expect((await send("PUT", unpause, {})).status).toBeLessThan(300);
       await waitForVmi("hooked", (now) => hasCondition(now, "Ready") && !hasCondition(now, "Paused"));
       // The guest is unreachable: without an engine the shim holds back its packets.
-      expect(await askGuest("10.77.0.51")).toBe("");
+      expect(await queryGuest("10.77.0.51")).toBe("");
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
     "resumes an externally stopped guest once the user has unpaused it",
     async () => {
       const vmi = await waitForVmi("hooked", () => true);
-      await tellMonitor(vmi, ["stop"]);
+      await sendMonitorCommands(vmi, ["stop"]);
       await waitFor(async () =>
-        (await tellMonitor(vmi, ["query-status"])).includes('"running": true') ? true : undefined,
+        (await sendMonitorCommands(vmi, ["query-status"])).includes('"running": true') ? true : undefined,
       );
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -299,7 +299,7 @@ describeLab("KubeVirt of the lab", () => {
       });
       await waitForVmi("kept", (now) => now.status?.evacuationNodeName === node);
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -309,7 +309,7 @@ describeLab("KubeVirt of the lab", () => {
       await lab.nodeExec(node, ["kill", "-9", pid]);
       await waitForVmi("kept", (now) => now.status?.phase === "Failed");
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test(
@@ -329,23 +329,23 @@ describeLab("KubeVirt of the lab", () => {
         },
       });
       const subresource = "/apis/subresources.kubevirt.io/v1/namespaces/default/virtualmachines/machine";
-      const ask = async (verb: string): Promise<number> => (await send("PUT", `${subresource}/${verb}`, {})).status;
-      await waitFor(async () => ((await ask("start")) === 202 ? true : undefined));
+      const request = async (verb: string): Promise<number> => (await send("PUT", `${subresource}/${verb}`, {})).status;
+      await waitFor(async () => ((await request("start")) === 202 ? true : undefined));
       const first = await waitForVmi("machine", (now) => hasCondition(now, "Ready"));
-      expect(await ask("start")).toBe(409);
-      expect(await ask("restart")).toBe(202);
+      expect(await request("start")).toBe(409);
+      expect(await request("restart")).toBe(202);
       await waitForVmi("machine", (now) => now.metadata.uid !== first.metadata.uid && hasCondition(now, "Ready"));
       await waitForGuest("10.77.0.55");
-      expect(await ask("stop")).toBe(202);
+      expect(await request("stop")).toBe(202);
       await waitFor(async () => ((await send("GET", `${vmis}/machine`)).status === 404 ? true : undefined));
     },
-    patienceMs,
+    timeoutMs,
   );
 
   test("refuses what KubeVirt refuses", async () => {
     const change = { spec: { domain: { memory: { guest: "1Gi" } } } };
-    const answer = await send("PATCH", `${vmis}/hooked`, change, mergePatch);
-    expect(JSON.stringify(answer)).toContain("update of VMI object is restricted");
+    const response = await send("PATCH", `${vmis}/hooked`, change, mergePatch);
+    expect(JSON.stringify(response)).toContain("update of VMI object is restricted");
     const probed = aVmi("probed", "10.77.0.53", { startStrategy: "Paused", livenessProbe: {} });
     expect(await send("POST", vmis, probed)).toMatchObject({ status: 403 });
   });

@@ -33,25 +33,25 @@ export type KubevirtOptions = {
   readonly namespace?: string;
   /** Default: Sidecar. */
   readonly featureGates?: readonly string[];
-  readonly say?: (line: string) => void;
+  readonly log?: (line: string) => void;
 };
 
 /** Resolves when VMIs can be created. */
 export async function startKubevirt(options: KubevirtOptions): Promise<LabKubevirt> {
-  const { plane, launcher, address, namespace = "kubevirt", images = {}, say = () => undefined } = options;
-  const certificate = await plane.authority.issue({
+  const { plane, launcher, address, namespace = "kubevirt", images = {}, log = () => undefined } = options;
+  const certificate = await plane.ca.issue({
     name: `kubevirt-${randomUUID().slice(0, 8)}`,
     subject: `/O=system:masters/CN=${controllerUserIn(namespace)}`,
   });
   const cluster = Cluster.fromKubeconfig(plane.writeKubeconfig("kubevirt", certificate));
   await install(cluster, namespace, options.featureGates ?? ["Sidecar"]);
-  const controller = new Controller({ cluster, launcherImage: launcherImageName, images, launcher, say });
+  const controller = new Controller({ cluster, launcherImage: launcherImageName, images, launcher, log });
   await controller.start();
   if (address === undefined) {
     return new LabKubevirt(cluster, controller, undefined);
   }
   const hosts = [address, serverNameIn(namespace)];
-  const own = await plane.authority.issue({
+  const own = await plane.ca.issue({
     name: `virt-api-${randomUUID().slice(0, 8)}`,
     subject: "/CN=virt-api",
     hosts,

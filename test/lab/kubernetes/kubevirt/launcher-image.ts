@@ -22,8 +22,8 @@ import {
   copySources,
   hashFile,
   hashFiles,
-  imageFolder,
-  makeLayer,
+  imageDirectory,
+  createLayer,
   provideArchive,
   renameFirst,
   writeArchive,
@@ -49,7 +49,7 @@ export type LauncherImage = {
   readonly cpuModels: readonly string[];
 };
 
-type Say = (line: string) => void;
+type LogLine = (line: string) => void;
 
 export const launcherImageName = "docker.io/lab/virt-launcher:1";
 
@@ -64,10 +64,10 @@ const recipe = join(import.meta.dirname, "launcher/recipe.sh");
 const programPath = "usr/share/virt-launcher";
 
 export async function provideLauncherImage(
-  say: Say = () => undefined,
+  log: LogLine = () => undefined,
   profile: LauncherProfile = "strict",
 ): Promise<LauncherImage> {
-  const { path: base, hash: baseHash } = await provideBase(say);
+  const { path: base, hash: baseHash } = await provideBase(log);
   const files = await listProgramFiles();
   const efi = listEfiFiles();
   const hashes = [baseHash, ...(await hashFiles(files)), ...(await Promise.all([...efi.values()].map(hashFile)))];
@@ -82,7 +82,7 @@ export async function provideLauncherImage(
       await run("tar", ["--extract", "--file", join(base, "permissive.tar"), "--directory", program]);
     }
     await link(join(base, "base.tar"), join(directory, "base.tar"));
-    const layer = await makeLayer(directory, program, "program.tar");
+    const layer = await createLayer(directory, program, "program.tar");
     writeArchive(directory, launcherImageName, [{ name: "base.tar", hash: baseHash }, layer]);
   });
   return { profile, archive, machineTypes: await readMachineTypes(base), cpuModels: await readCpuModels(base) };
@@ -101,9 +101,9 @@ function listEfiFiles(): ReadonlyMap<string, string> {
 }
 
 /** The docker-archive of {@link kernelImageOf}. */
-export async function provideKernelImage(kind: GuestKind, say: Say = () => undefined): Promise<string> {
+export async function provideKernelImage(kind: GuestKind, log: LogLine = () => undefined): Promise<string> {
   const debian = requireDebian();
-  const { kernel, initrd } = await provideImage(kind, say);
+  const { kernel, initrd } = await provideImage(kind, log);
   // The directory of a guest image is named by the hash of its recipe.
   return provideArchive(`guest-${kind}`, [kernel, kernelImageOf(kind)], async (directory) => {
     const root = join(directory, "root");
@@ -113,7 +113,7 @@ export async function provideKernelImage(kind: GuestKind, say: Say = () => undef
     await cp(initrd, join(root, kernelPaths.initrdPath));
     await cp(join(debian, "bin/busybox"), join(root, "bin/busybox"));
     await run("chmod", ["-R", "a+rX", root]);
-    writeArchive(directory, kernelImageOf(kind), [await makeLayer(directory, root, "layer.tar")]);
+    writeArchive(directory, kernelImageOf(kind), [await createLayer(directory, root, "layer.tar")]);
   });
 }
 
@@ -130,7 +130,7 @@ export async function provideContainerDisk(kind: GuestKind): Promise<string> {
     await run("qemu-img", ["convert", "-f", "raw", "-O", "qcow2", raw, join(root, "disk/disk.img")]);
     await cp(join(requireDebian(), "bin/busybox"), join(root, "bin/busybox"));
     await run("chmod", ["-R", "a+rX", root]);
-    writeArchive(directory, containerDiskImage, [await makeLayer(directory, root, "layer.tar")]);
+    writeArchive(directory, containerDiskImage, [await createLayer(directory, root, "layer.tar")]);
   });
 }
 
@@ -146,30 +146,30 @@ function requireDebian(): string {
 }
 
 /** Returns the directory with base.tar and QEMU's capabilities, running recipe.sh if it is not cached. */
-export async function provideBase(say: Say): Promise<{ readonly path: string; readonly hash: string }> {
+export async function provideBase(log: LogLine): Promise<{ readonly path: string; readonly hash: string }> {
   const hash = createHash("sha256")
     .update(await readFile(recipe))
     .digest("hex")
     .slice(0, 16);
-  const final = join(imageFolder(), `virt-launcher-base-${hash}`);
+  const final = join(imageDirectory(), `virt-launcher-base-${hash}`);
   if (!existsSync(final)) {
     const building = `${final}.${process.pid}`;
-    say(`building the file system of virt-launcher (once; cached in ${final})`);
+    log(`building the file system of virt-launcher (once; cached in ${final})`);
     await rm(building, { recursive: true, force: true });
     await mkdir(building, { recursive: true });
-    await runRecipe(building, say);
+    await runRecipe(building, log);
     await writeFile(join(building, "base.sha256"), await hashFile(join(building, "base.tar")));
     await renameFirst(building, final);
   }
   return { path: final, hash: await readFile(join(final, "base.sha256"), "utf8") };
 }
 
-function runRecipe(target: string, say: Say): Promise<void> {
+function runRecipe(target: string, log: LogLine): Promise<void> {
   return new Promise((resolve, reject) => {
     const child = spawn("bash", [recipe, target], { stdio: ["ignore", "pipe", "pipe"] });
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding("utf8").on("data", (text: string) => {
-        text.split("\n").filter(Boolean).forEach(say);
+        text.split("\n").filter(Boolean).forEach(log);
       });
     }
     child.on("error", reject).on("close", (status) => {
@@ -222,8 +222,8 @@ async function readMachineTypes(base: string): Promise<string[]> {
 /** Lists the CPU models that emulation fully supports. */
 async function readCpuModels(base: string): Promise<string[]> {
   type Model = { name: string; "unavailable-features"?: string[]; deprecated?: boolean };
-  const answer = JSON.parse(await readFile(join(base, "cpu-models.json"), "utf8")) as { return: Model[] };
-  return answer.return
+  const response = JSON.parse(await readFile(join(base, "cpu-models.json"), "utf8")) as { return: Model[] };
+  return response.return
     .filter((model) => model["unavailable-features"]?.length === 0 && model.deprecated !== true)
     .map(({ name }) => name)
     .filter(
@@ -233,19 +233,19 @@ async function readCpuModels(base: string): Promise<string[]> {
     .sort();
 }
 
-async function main(wish: string | undefined): Promise<void> {
-  const say = (line: string): void => {
+async function main(target: string | undefined): Promise<void> {
+  const log = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
-  if (wish === "base") {
-    await provideBase(say);
+  if (target === "base") {
+    await provideBase(log);
     return;
   }
-  const image = await provideLauncherImage(say);
-  say(`${launcherImageName}: ${image.archive}`);
-  say(`${image.machineTypes.at(-1) ?? ""}, ${image.cpuModels.join(" ")}`);
+  const image = await provideLauncherImage(log);
+  log(`${launcherImageName}: ${image.archive}`);
+  log(`${image.machineTypes.at(-1) ?? ""}, ${image.cpuModels.join(" ")}`);
   for (const kind of ["busybox", "debian"] as const) {
-    say(`${kernelImageOf(kind)}: ${await provideKernelImage(kind, say)}`);
+    log(`${kernelImageOf(kind)}: ${await provideKernelImage(kind, log)}`);
   }
 }
 

@@ -33,7 +33,7 @@ const refusedRetryMs = 2_000;
 export class LauncherLink {
   readonly #options: LinkOptions;
   #report: DomainReport | undefined;
-  #trouble: string | undefined;
+  #error: string | undefined;
   #socketPath: string | undefined;
   #launcher: LauncherProcess | undefined;
   #isStopped = false;
@@ -43,7 +43,7 @@ export class LauncherLink {
 
   constructor(options: LinkOptions) {
     this.#options = options;
-    void this.#follow();
+    void this.#watch();
   }
 
   /** The last report, even if the launcher is gone. */
@@ -51,8 +51,8 @@ export class LauncherLink {
     return this.#report;
   }
 
-  get trouble(): string | undefined {
-    return this.#trouble;
+  get error(): string | undefined {
+    return this.#error;
   }
 
   stop(): void {
@@ -75,7 +75,7 @@ export class LauncherLink {
     await post(this.#socketPath, `/${command}`, "");
   }
 
-  async #follow(): Promise<void> {
+  async #watch(): Promise<void> {
     let missedCount = 0;
     while (!this.#isStopped && this.#report?.state !== "ended") {
       const launcher = findLauncher(this.#options.podUid);
@@ -85,7 +85,7 @@ export class LauncherLink {
       } else {
         missedCount = 0;
         await this.#serve(launcher).catch((cause: unknown) => {
-          this.#setTrouble(cause instanceof Error ? cause.message : String(cause));
+          this.#setError(cause instanceof Error ? cause.message : String(cause));
         });
         this.#socketPath = undefined;
         await sleep(retryMs);
@@ -110,11 +110,11 @@ export class LauncherLink {
       const end = (): void => {
         resolve();
       };
-      const sent = request({ socketPath, path: "/events" }, (answer) => {
+      const sent = request({ socketPath, path: "/events" }, (response) => {
         this.#socketPath = socketPath;
-        answer.on("error", end).on("close", end);
-        const lines = createInterface(answer).on("line", (line) => {
-          this.#take(JSON.parse(line) as DomainReport);
+        response.on("error", end).on("close", end);
+        const lines = createInterface(response).on("line", (line) => {
+          this.#onReport(JSON.parse(line) as DomainReport);
         });
         lines.on("error", end);
       });
@@ -122,12 +122,12 @@ export class LauncherLink {
     });
   }
 
-  #take(report: DomainReport): void {
+  #onReport(report: DomainReport): void {
     if (!this.#hasFoundQemu && ["running", "paused"].includes(report.state)) {
       // virt-handler needs the process to set its limits and CPU affinity.
       this.#hasFoundQemu = hasQemu(present(this.#launcher, "the launcher whose events are read"));
       if (!this.#hasFoundQemu) {
-        this.#setTrouble("no QEMU process found among the children of virt-launcher-monitor");
+        this.#setError("no QEMU process found among the children of virt-launcher-monitor");
         return;
       }
     }
@@ -145,10 +145,10 @@ export class LauncherLink {
       }
       await this.#syncOnce(vmi, this.#socketPath).then(
         () => {
-          this.#setTrouble(undefined);
+          this.#setError(undefined);
         },
         async (cause: unknown) => {
-          this.#setTrouble(cause instanceof Error ? cause.message : String(cause));
+          this.#setError(cause instanceof Error ? cause.message : String(cause));
           await sleep(refusedRetryMs);
           this.#mustSync = true;
         },
@@ -161,9 +161,9 @@ export class LauncherLink {
     await post(socketPath, "/sync", JSON.stringify(vmi));
   }
 
-  #setTrouble(trouble: string | undefined): void {
-    if (trouble !== this.#trouble) {
-      this.#trouble = trouble;
+  #setError(error: string | undefined): void {
+    if (error !== this.#error) {
+      this.#error = error;
       this.#options.onChange();
     }
   }
@@ -171,14 +171,14 @@ export class LauncherLink {
 
 function post(socketPath: string, path: string, body: string): Promise<void> {
   return new Promise((resolve, reject) => {
-    const sent = request({ socketPath, path, method: "POST" }, (answer) => {
-      let said = "";
-      answer.setEncoding("utf8").on("data", (part: string) => (said += part));
-      answer.on("error", reject).on("end", () => {
-        if (answer.statusCode === 200) {
+    const sent = request({ socketPath, path, method: "POST" }, (response) => {
+      let responseBody = "";
+      response.setEncoding("utf8").on("data", (part: string) => (responseBody += part));
+      response.on("error", reject).on("end", () => {
+        if (response.statusCode === 200) {
           resolve();
         } else {
-          reject(new Error(said));
+          reject(new Error(responseBody));
         }
       });
     });

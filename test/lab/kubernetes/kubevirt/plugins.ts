@@ -21,13 +21,13 @@ export async function readPluginSockets(cluster: Cluster, vmi: Vmi): Promise<rea
   }
   const { items } = await cluster.list(plugins);
   return items
-    .filter((plugin) => holds(readText(plugin, "spec", "condition"), vmi))
+    .filter((plugin) => matchesCondition(readText(plugin, "spec", "condition"), vmi))
     .flatMap((plugin) => readObjects(plugin, "spec", "domainHooks"))
     .flatMap((hook) => readText(hook, "sidecar", "socketPath") ?? []);
 }
 
 /** The lab has no CEL, and supports only the condition that tests for a label. */
-function holds(condition: string | undefined, { metadata }: Vmi): boolean {
+function matchesCondition(condition: string | undefined, { metadata }: Vmi): boolean {
   if (condition === undefined) {
     return true;
   }

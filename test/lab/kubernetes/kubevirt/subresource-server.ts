@@ -18,7 +18,7 @@ import { type Certificate } from "../certificates.ts";
 import { type Controller } from "./controller.ts";
 import { InstanceStreams } from "./instance-streams.ts";
 import { type StateChangeRequest, type Vm } from "./vm-plan.ts";
-import { isFinal, isPodOver } from "./vmi-status.ts";
+import { isFinal, isPodFinished } from "./vmi-status.ts";
 import { type Vmi } from "./vmi.ts";
 
 export type ServerOptions = {
@@ -34,7 +34,7 @@ const service = "virt-api";
 export const serverNameIn = (namespace: string): string => `${service}.${namespace}.svc`;
 const group = "subresources.kubevirt.io";
 
-type Answer = { readonly status: number; readonly body: object };
+type ApiReply = { readonly status: number; readonly body: object };
 
 export class SubresourceServer {
   readonly #options: ServerOptions;
@@ -45,7 +45,7 @@ export class SubresourceServer {
     this.#options = options;
     const { certPath, keyPath } = options.certificate;
     this.#server = createServer({ cert: readFileSync(certPath), key: readFileSync(keyPath) }, (request, response) => {
-      void this.#answer(request, response);
+      void this.#respond(request, response);
     });
     this.#streams = new InstanceStreams(options.controller);
     this.#server.on("upgrade", (request, socket, head) => void this.#streams.upgrade(request, socket, head));
@@ -81,18 +81,18 @@ export class SubresourceServer {
     }
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    let answer: Answer;
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    let respond: ApiReply;
     try {
-      answer = await this.#route(request);
+      respond = await this.#route(request);
     } catch (cause) {
       const message = cause instanceof Error ? cause.message : String(cause);
-      answer = hasKubeCode(cause, "NotFound") ? refuse(404, message) : refuse(500, message);
+      respond = hasKubeCode(cause, "NotFound") ? refuse(404, message) : refuse(500, message);
     }
-    response.writeHead(answer.status, { "content-type": "application/json" }).end(JSON.stringify(answer.body));
+    response.writeHead(respond.status, { "content-type": "application/json" }).end(JSON.stringify(respond.body));
   }
 
-  async #route(request: IncomingMessage): Promise<Answer> {
+  async #route(request: IncomingMessage): Promise<ApiReply> {
     const path = new URL(request.url ?? "", "https://lab").pathname;
     const body = await readBody(request);
     if (path === "/evictions") {
@@ -110,7 +110,7 @@ export class SubresourceServer {
     return this.#commandVm(namespace, name, verb);
   }
 
-  async #commandVmi(key: string, verb: string): Promise<Answer> {
+  async #commandVmi(key: string, verb: string): Promise<ApiReply> {
     if (verb !== "pause" && verb !== "unpause" && verb !== "reset") {
       return refuse(404, `the lab has no ${verb}`);
     }
@@ -126,7 +126,7 @@ export class SubresourceServer {
   }
 
   /** Queues a state change request for the VM controller. */
-  async #commandVm(namespace: string, name: string, verb: string): Promise<Answer> {
+  async #commandVm(namespace: string, name: string, verb: string): Promise<ApiReply> {
     const { cluster, controller } = this.#options;
     const ref = { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), namespace, name };
     const vm = await cluster.read<Vm & KubeObject>(ref);
@@ -157,7 +157,7 @@ export class SubresourceServer {
   async #reviewEviction({ request }: Review): Promise<object> {
     const pod = this.#options.controller.findPod(`${request.namespace}/${request.name}`);
     const name = pod?.metadata.annotations?.["kubevirt.io/domain"];
-    if (pod === undefined || isPodOver(pod) || name === undefined) {
+    if (pod === undefined || isPodFinished(pod) || name === undefined) {
       return review(request.uid, { allowed: true });
     }
     const vmi = this.#options.controller.findVmi(`${request.namespace}/${name}`);
@@ -180,21 +180,21 @@ export class SubresourceServer {
     nodeName: string | undefined,
   ): Promise<string> {
     const { namespace, name } = vmi.metadata;
-    const says = `Eviction triggered evacuation of VMI "${namespace}/${name}"`;
+    const message = `Eviction triggered evacuation of VMI "${namespace}/${name}"`;
     if ((vmi.status?.evacuationNodeName ?? "") !== "") {
-      return `Evacuation in progress: ${says}`;
+      return `Evacuation in progress: ${message}`;
     }
     if (vmi.status?.nodeName !== nodeName) {
       return "Eviction request for target Pod";
     }
-    const isDry = dryRun === true || object?.deleteOptions?.dryRun?.[0] === "All";
+    const isDryRun = dryRun === true || object?.deleteOptions?.dryRun?.[0] === "All";
     const ref = { kind: kindOf("kubevirt.io/v1", "VirtualMachineInstance"), namespace, name };
-    await this.#options.cluster.patch(ref, { status: { evacuationNodeName: nodeName } }, { dryRun: isDry });
-    return says;
+    await this.#options.cluster.patch(ref, { status: { evacuationNodeName: nodeName } }, { dryRun: isDryRun });
+    return message;
   }
 }
 
-const accepted: Answer = { status: 202, body: {} };
+const accepted: ApiReply = { status: 202, body: {} };
 
 /** Returns undefined if the VM's state does not allow the verb. */
 function planRequests(verb: string, vmi: Vmi | undefined): StateChangeRequest[] | undefined {
@@ -230,7 +230,7 @@ const review = (uid: string, response: object): object => ({
 const deny = ({ uid }: Review["request"], message: string): object =>
   review(uid, { allowed: false, status: { code: 429, message } });
 
-function refuse(code: number, message: string): Answer {
+function refuse(code: number, message: string): ApiReply {
   const reason = { 404: "NotFound", 409: "Conflict", 500: "InternalError" }[code] ?? "";
   return { status: code, body: { apiVersion: "v1", kind: "Status", status: "Failure", code, reason, message } };
 }

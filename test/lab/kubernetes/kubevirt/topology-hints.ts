@@ -14,7 +14,7 @@ const frequencyOf = ({ metadata }: Node): number => Number(metadata.labels?.[tsc
 export const hintOf = ({ status }: Vmi): number => status?.topologyHints?.tscFrequency ?? 0;
 
 /** A VMI that needs a TSC hint gets no pod until it has one. */
-export function lacksHint({ spec: { domain }, status }: Vmi): boolean {
+export function isHintMissing({ spec: { domain }, status }: Vmi): boolean {
   const reenlightenment = domain.features?.hyperv?.reenlightenment;
   const hasInvtsc = (domain.cpu?.features ?? []).some(
     ({ name, policy = "" }) => name === "invtsc" && ["require", "force"].includes(policy),
@@ -27,10 +27,10 @@ export function lacksHint({ spec: { domain }, status }: Vmi): boolean {
 
 /** Considers nodes that are schedulable or run a VMI; 0 if none has a frequency. */
 export function findLowestFrequency(nodes: readonly Node[], vmis: readonly Vmi[]): number {
-  const counts = ({ metadata: { name, labels } }: Node): boolean =>
+  const isEligible = ({ metadata: { name, labels } }: Node): boolean =>
     labels?.["kubevirt.io/schedulable"] === "true" || vmis.some(({ status }) => status?.nodeName === name);
   const frequencies = nodes
-    .filter(counts)
+    .filter(isEligible)
     .map(frequencyOf)
     .filter((frequency) => frequency > 0);
   return frequencies.length === 0 ? 0 : Math.min(...frequencies);

@@ -57,7 +57,7 @@ describe("a merge patch", () => {
     [{ a: { b: 1, c: 2 } }, { a: { b: 1 } }, { a: { c: null } }],
     [{ a: [1] }, { a: [1, 2] }, { a: [1, 2] }],
     [{}, { a: { b: {} } }, { a: { b: {} } }],
-  ])("from %j to %j", (present, wanted, patch) => {
-    expect(planMergePatch(present, wanted)).toEqual(patch);
+  ])("from %j to %j", (current, desired, patch) => {
+    expect(planMergePatch(current, desired)).toEqual(patch);
   });
 });

@@ -32,17 +32,17 @@ export function planVm(vm: Vm, vmi: Vmi | undefined): VmPlan {
   if (request !== undefined) {
     return planRequest(request, later, vmi);
   }
-  const isThere = vmi !== undefined;
-  const isOver = isThere && isFinal(vmi);
+  const exists = vmi !== undefined;
+  const isFinished = exists && isFinal(vmi);
   switch (strategyOf(vm)) {
     case "Always":
-      return plan(isOver ? "removeVmi" : isThere ? "none" : "createVmi");
+      return plan(isFinished ? "removeVmi" : exists ? "none" : "createVmi");
     case "RerunOnFailure":
-      return plan(isOver && vmi.status?.phase === "Failed" ? "removeVmi" : isThere ? "none" : "createVmi");
+      return plan(isFinished && vmi.status?.phase === "Failed" ? "removeVmi" : exists ? "none" : "createVmi");
     case "Once":
-      return plan(isThere ? "none" : "createVmi");
+      return plan(exists ? "none" : "createVmi");
     case "Halted":
-      return plan(isThere ? "removeVmi" : "none");
+      return plan(exists ? "removeVmi" : "none");
     case "Manual":
       return plan("none");
   }
@@ -69,7 +69,7 @@ export function strategyOf({ spec }: Vm): "Always" | "Halted" | "Manual" | "Reru
 export function planVmStatus(vm: Vm, vmi: Vmi | undefined, requests: readonly StateChangeRequest[]): object {
   const conditions = (vmi?.status?.conditions ?? []).filter(({ type }) => type === "Ready" || type === "Paused");
   const isReady = conditions.some(({ type, status }) => type === "Ready" && status === "True");
-  const notThere: Condition = {
+  const missingCondition: Condition = {
     type: "Ready",
     status: "False",
     reason: "VMINotExists",
@@ -85,7 +85,7 @@ export function planVmStatus(vm: Vm, vmi: Vmi | undefined, requests: readonly St
     observedGeneration: vm.metadata.generation,
     desiredGeneration: vm.metadata.generation,
     stateChangeRequests: requests.length === 0 ? undefined : requests,
-    conditions: conditions.length === 0 ? [notThere] : conditions,
+    conditions: conditions.length === 0 ? [missingCondition] : conditions,
   };
 }
 

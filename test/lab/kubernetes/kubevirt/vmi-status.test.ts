@@ -32,7 +32,7 @@ const observe = (vmi: Vmi, pod?: LauncherPod, report?: DomainReport): ObservedVm
   vmi,
   pod,
   report,
-  trouble: undefined,
+  error: undefined,
   claims: new Map(),
   now,
 });
@@ -60,9 +60,9 @@ describe("the phase", () => {
 test("an unchanged status is not rewritten after the API server has dropped nulls in lists", () => {
   const observed = observe(aVmi("Running"), aPod("Running"), running);
   const status = planVmiStatus(observed);
-  const kept = JSON.parse(JSON.stringify(status), (_, value: unknown) => value ?? undefined) as typeof status;
-  const again = planVmiStatus({ ...observed, vmi: { ...observed.vmi, status: kept } });
-  expect(planMergePatch({ status: kept }, { status: again })).toBeUndefined();
+  const stored = JSON.parse(JSON.stringify(status), (_, value: unknown) => value ?? undefined) as typeof status;
+  const again = planVmiStatus({ ...observed, vmi: { ...observed.vmi, status: stored } });
+  expect(planMergePatch({ status: stored }, { status: again })).toBeUndefined();
 });
 
 test("the address on a Multus network is known once the guest has run, and stays known while it is paused", () => {

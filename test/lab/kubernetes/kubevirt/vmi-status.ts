@@ -27,7 +27,7 @@ export type ObservedVmi = {
   /** The launcher's last report. */
   readonly report: DomainReport | undefined;
   /** Why the last sync failed. */
-  readonly trouble: string | undefined;
+  readonly error: string | undefined;
   /** Claims by volume name. */
   readonly claims: ReadonlyMap<string, ClaimInfo>;
   readonly now: string;
@@ -35,7 +35,7 @@ export type ObservedVmi = {
 
 export const isFinal = ({ status }: Vmi): boolean => status?.phase === "Succeeded" || status?.phase === "Failed";
 
-export const isPodOver = ({ status }: LauncherPod): boolean =>
+export const isPodFinished = ({ status }: LauncherPod): boolean =>
   status?.phase === "Succeeded" || status?.phase === "Failed";
 
 export const isComputeRunning = ({ status }: LauncherPod): boolean =>
@@ -57,7 +57,7 @@ export function decidePhase({ vmi, pod, report }: ObservedVmi): VmiPhase {
   if (report?.state === "ended") {
     return report.reason === "Shutdown" || report.reason === "Destroyed" ? "Succeeded" : "Failed";
   }
-  return isPodOver(pod)
+  return isPodFinished(pod)
     ? pod.status?.phase === "Succeeded"
       ? "Succeeded"
       : "Failed"
@@ -110,12 +110,12 @@ function listInterfaces(observed: ObservedVmi): object[] {
   const { networks = [], domain } = observed.vmi.spec;
   return (domain.devices.interfaces ?? []).map(({ name, macAddress, state }, index) => {
     const isPodNetwork = networks.find((network) => network.name === name)?.multus === undefined;
-    const ofAgent = isPodNetwork ? undefined : findAgentAddress(observed, index);
-    const ipAddress = isPodNetwork ? observed.pod?.status?.podIP : ofAgent;
+    const agentAddress = isPodNetwork ? undefined : findAgentAddress(observed, index);
+    const ipAddress = isPodNetwork ? observed.pod?.status?.podIP : agentAddress;
     const mac = macAddress ?? findMac(observed, name, index);
     return {
       name,
-      infoSource: ofAgent === undefined ? "domain" : "domain, guest-agent",
+      infoSource: agentAddress === undefined ? "domain" : "domain, guest-agent",
       linkState: state ?? "up",
       ...(mac === undefined ? {} : { mac }),
       ...(ipAddress === undefined ? {} : { ipAddress, ipAddresses: [ipAddress] }),
@@ -136,20 +136,20 @@ function findAgentAddress({ vmi, report }: ObservedVmi, index: number): string |
   return argument.exec(vmi.spec.domain.firmware?.kernelBoot?.kernelArgs ?? "")?.[1];
 }
 
-type Wanted = Pick<Condition, "type" | "status" | "reason" | "message">;
+type DesiredCondition = Pick<Condition, "type" | "status" | "reason" | "message">;
 
 function planConditions(observed: ObservedVmi, phase: VmiPhase): Condition[] {
-  const wanted = [
+  const desired = [
     decideReady(observed, phase),
     decideScheduled(observed),
     decidePaused(observed, phase),
     decideSynchronized(observed),
   ];
-  return wanted.flatMap((condition) => (condition === undefined ? [] : [keepTimes(observed, condition)]));
+  return desired.flatMap((condition) => (condition === undefined ? [] : [withTransitionTime(observed, condition)]));
 }
 
 /** The pod's own readiness, which waits for the guest to be unpaused (a readiness gate). */
-function decideReady({ pod }: ObservedVmi, phase: VmiPhase): Wanted {
+function decideReady({ pod }: ObservedVmi, phase: VmiPhase): DesiredCondition {
   if (phase !== "Running") {
     return {
       type: "Ready",
@@ -164,7 +164,7 @@ function decideReady({ pod }: ObservedVmi, phase: VmiPhase): Wanted {
     : { type: "Ready", status: "False", reason: ready?.reason ?? "PodNotReady", message: ready?.message ?? "" };
 }
 
-function decideScheduled({ pod }: ObservedVmi): Wanted | undefined {
+function decideScheduled({ pod }: ObservedVmi): DesiredCondition | undefined {
   const scheduled = pod?.status?.conditions?.find(({ type }) => type === "PodScheduled");
   return scheduled?.status === "False"
     ? { type: "PodScheduled", status: "False", reason: scheduled.reason ?? "", message: scheduled.message ?? "" }
@@ -178,22 +178,22 @@ const pauses: Readonly<Record<string, readonly [reason: string, message: string]
   "I/O error": ["PausedIOError", "VMI was paused, low-level IO error detected"],
 };
 
-function decidePaused({ report }: ObservedVmi, phase: VmiPhase): Wanted | undefined {
+function decidePaused({ report }: ObservedVmi, phase: VmiPhase): DesiredCondition | undefined {
   const [reason, message] = pauses[report?.reason ?? ""] ?? [];
   return phase === "Running" && report?.state === "paused" && reason !== undefined && message !== undefined
     ? { type: "Paused", status: "True", reason, message }
     : undefined;
 }
 
-function decideSynchronized({ trouble }: ObservedVmi): Wanted | undefined {
-  return trouble === undefined
+function decideSynchronized({ error }: ObservedVmi): DesiredCondition | undefined {
+  return error === undefined
     ? undefined
-    : { type: "Synchronized", status: "False", reason: "Synchronizing with the Domain failed.", message: trouble };
+    : { type: "Synchronized", status: "False", reason: "Synchronizing with the Domain failed.", message: error };
 }
 
 /** lastTransitionTime changes only with the status. */
-function keepTimes({ vmi, now }: ObservedVmi, wanted: Wanted): Condition {
-  const before = vmi.status?.conditions?.find(({ type }) => type === wanted.type);
-  const lastTransitionTime = before?.status === wanted.status ? (before.lastTransitionTime ?? now) : now;
-  return { lastTransitionTime, ...wanted };
+function withTransitionTime({ vmi, now }: ObservedVmi, desired: DesiredCondition): Condition {
+  const before = vmi.status?.conditions?.find(({ type }) => type === desired.type);
+  const lastTransitionTime = before?.status === desired.status ? (before.lastTransitionTime ?? now) : now;
+  return { lastTransitionTime, ...desired };
 }

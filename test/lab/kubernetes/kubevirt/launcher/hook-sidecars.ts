@@ -32,7 +32,7 @@ export class HookSidecars {
         throw new Error(`Timeout exceeded while waiting for ${count} sidecars, found ${found.size}`);
       }
       for (const path of listSocketPaths().filter((each) => !found.has(each))) {
-        const sidecar = await askSidecar(path);
+        const sidecar = await querySidecar(path);
         if (sidecar !== undefined) {
           found.set(path, sidecar);
         }
@@ -48,9 +48,9 @@ export class HookSidecars {
     for (const sidecar of this.#listSubscribers("OnDefineDomain")) {
       const request = { domainXML: Buffer.from(edited), vmi: Buffer.from(vmi) };
       const service = `${sidecar.version}.Callbacks`;
-      const { status, says, message } = await callHook(sidecar.socketPath, service, "OnDefineDomain", request);
+      const { status, says: details, message } = await callHook(sidecar.socketPath, service, "OnDefineDomain", request);
       if (status !== 0) {
-        throw new Error(`Failed to call OnDefineDomain of ${sidecar.name}: ${says} (status ${status})`);
+        throw new Error(`Failed to call OnDefineDomain of ${sidecar.name}: ${details} (status ${status})`);
       }
       edited = (message["domainXML"] as Buffer).toString();
     }
@@ -86,7 +86,7 @@ function listSocketPaths(): string[] {
     );
 }
 
-async function askSidecar(socketPath: string): Promise<Sidecar | undefined> {
+async function querySidecar(socketPath: string): Promise<Sidecar | undefined> {
   const { status, message } = await callHook(socketPath, "info.Info", "Info");
   if (status !== 0) {
     return undefined;

@@ -40,50 +40,50 @@ export async function startLibvirt(): Promise<ChildProcess> {
  */
 class Virsh {
   readonly #child: ChildProcessWithoutNullStreams;
-  #said = "";
+  #output = "";
   #count = 0;
   /** Serializes commands. */
   #last: Promise<unknown> = Promise.resolve();
-  #onSaid: (() => void) | undefined;
+  #onOutput: (() => void) | undefined;
 
   constructor() {
     this.#child = spawn("sh", ["-c", `exec virsh --quiet --connect '${uri}' 2>&1`], { stdio: "pipe" });
     this.#child.stdout.setEncoding("utf8").on("data", (part: string) => {
-      this.#said += part;
-      this.#onSaid?.();
+      this.#output += part;
+      this.#onOutput?.();
     });
     this.#child.stdin.on("error", () => undefined); // The exit is reported to the caller.
-    this.#child.once("close", () => this.#onSaid?.());
+    this.#child.once("close", () => this.#onOutput?.());
   }
 
-  get hasEnded(): boolean {
+  get hasExited(): boolean {
     return this.#child.exitCode !== null || this.#child.signalCode !== null;
   }
 
   run(args: readonly string[]): Promise<string> {
-    const answer = this.#last.then(() => this.#ask(args.map((word) => `'${word}'`).join(" ")));
-    this.#last = answer.catch(() => undefined);
-    return answer;
+    const result = this.#last.then(() => this.#execute(args.map((arg) => `'${arg}'`).join(" ")));
+    this.#last = result.catch(() => undefined);
+    return result;
   }
 
   /** Without a terminal virsh echoes prompts and commands, and `echo` prints no newline. */
-  async #ask(command: string): Promise<string> {
+  async #execute(command: string): Promise<string> {
     this.#count += 1;
     const mark = `end-${this.#count}`;
     const end = `virsh # echo ${mark}\n${mark}`;
-    this.#said = "";
+    this.#output = "";
     this.#child.stdin.write(`${command}\necho ${mark}\n`);
-    while (!this.#said.includes(end)) {
-      if (this.hasEnded) {
-        throw new Error(`virsh ended: ${this.#said}`);
+    while (!this.#output.includes(end)) {
+      if (this.hasExited) {
+        throw new Error(`virsh ended: ${this.#output}`);
       }
-      await new Promise<void>((resolve) => (this.#onSaid = resolve));
+      await new Promise<void>((resolve) => (this.#onOutput = resolve));
     }
-    const said = this.#said.slice(this.#said.indexOf(command) + command.length, this.#said.indexOf(end)).trim();
-    if (/^error: /m.test(said)) {
-      throw new Error(`virsh ${command}: ${said}`);
+    const output = this.#output.slice(this.#output.indexOf(command) + command.length, this.#output.indexOf(end)).trim();
+    if (/^error: /m.test(output)) {
+      throw new Error(`virsh ${command}: ${output}`);
     }
-    return said;
+    return output;
   }
 }
 
@@ -91,7 +91,7 @@ let virsh: Virsh | undefined;
 
 /** Runs a virsh command and returns its output. Rejects with the output on failure. */
 export function runVirsh(...args: string[]): Promise<string> {
-  if (virsh === undefined || virsh.hasEnded) {
+  if (virsh === undefined || virsh.hasExited) {
     virsh = new Virsh();
   }
   return virsh.run(args);

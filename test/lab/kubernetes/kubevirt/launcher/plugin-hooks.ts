@@ -16,9 +16,9 @@ export async function mutateDomain(socketPaths: readonly string[], xml: string, 
       }
       await sleep(500);
     }
-    const { status, says, message } = await callPlugin(socketPath, edited, vmi);
+    const { status, says: details, message } = await callPlugin(socketPath, edited, vmi);
     if (status !== 0) {
-      throw new Error(`MutateDomain RPC to ${socketPath} failed with status ${status}: ${says}`);
+      throw new Error(`MutateDomain RPC to ${socketPath} failed with status ${status}: ${details}`);
     }
     edited = String(message["domain"]);
   }

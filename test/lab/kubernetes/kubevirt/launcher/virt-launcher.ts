@@ -39,20 +39,20 @@ const flags = parseArgs({
   },
 }).values;
 
-const say = (msg: string, more: object = {}): void => {
-  process.stdout.write(`${JSON.stringify({ component: "virt-launcher", msg, ...more })}\n`);
+const log = (msg: string, fields: object = {}): void => {
+  process.stdout.write(`${JSON.stringify({ component: "virt-launcher", msg, ...fields })}\n`);
 };
 
 const domain = `${flags.namespace}_${flags.name}`;
 const defaultGraceSeconds = 30;
-const shutdownAgainMs = 2_000;
+const shutdownRetryMs = 2_000;
 
 class Launcher {
   readonly #hooks: HookSidecars;
   readonly #listeners = new Set<ServerResponse>();
   #report: DomainReport = { state: "none", reason: "" };
   /** Paused on purpose: a sync leaves it alone. */
-  #isKeptPaused = false;
+  #isPauseRequested = false;
   #isStarted = false;
   #choices: DomainChoices | undefined;
   /** The disks that the domain has, by their names. */
@@ -69,14 +69,14 @@ class Launcher {
 
   listen(): void {
     const server = createServer((request, response) => {
-      void this.#answer(request, response);
+      void this.#respond(request, response);
     });
     mkdirSync(`${podPaths.share}/sockets`, { recursive: true });
     rmSync(podPaths.launcherSocket, { force: true });
     server.listen(podPaths.launcherSocket);
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     if (request.url === "/events") {
       this.#listeners.add(response.on("close", () => this.#listeners.delete(response)));
       response.write(`${JSON.stringify(this.#report)}\n`);
@@ -90,7 +90,7 @@ class Launcher {
       response.end("{}");
     } catch (cause) {
       const message = cause instanceof Error ? cause.message : String(cause);
-      say("command failed", { command: request.url, message });
+      log("command failed", { command: request.url, message });
       response.writeHead(500).end(message);
     }
   }
@@ -101,11 +101,11 @@ class Launcher {
         await this.#sync(body);
         return;
       case "/pause":
-        this.#isKeptPaused = true;
+        this.#isPauseRequested = true;
         await runVirsh("suspend", domain);
         return;
       case "/unpause":
-        this.#isKeptPaused = false;
+        this.#isPauseRequested = false;
         await runVirsh("resume", domain);
         return;
       case "/shutdown":
@@ -129,8 +129,8 @@ class Launcher {
     }
     await this.#plugDisks(JSON.parse(body) as Vmi);
     const now = await readDomainState(domain);
-    if (now?.state === "paused" && !this.#isKeptPaused) {
-      say("resuming a paused domain", now);
+    if (now?.state === "paused" && !this.#isPauseRequested) {
+      log("resuming a paused domain", now);
       await runVirsh("resume", domain);
     }
   }
@@ -141,7 +141,7 @@ class Launcher {
       writeFileSync(path, xml);
       await runVirsh("attach-device", domain, path, "--live", "--config");
       this.#disks.add(name);
-      say("disk plugged in", { name });
+      log("disk plugged in", { name });
     }
   }
 
@@ -151,7 +151,7 @@ class Launcher {
     mkdirSync(`${podPaths.private}/${vmi.metadata.uid}`, { recursive: true });
     const formats = writeVolumeFiles(vmi);
     if (vmi.metadata.annotations?.[migrationTargetAnnotation] === "true") {
-      say("waiting for a migration");
+      log("waiting for a migration");
       return;
     }
     let xml = await this.#hooks.onDefineDomain(encodeDomain(vmi, formats), body);
@@ -161,22 +161,22 @@ class Launcher {
     const path = `${podPaths.private}/${domainNameOf(vmi)}.xml`;
     writeFileSync(path, await mutateDomain(flags["plugin-socket"], xml, body));
     const isPaused = vmi.spec.startStrategy === "Paused";
-    this.#isKeptPaused = isPaused;
+    this.#isPauseRequested = isPaused;
     await runVirsh("define", path);
     this.#choices = parseChoices(await runVirsh("dumpxml", domain));
     this.#disks = new Set(encodeDisks(vmi).keys());
     await runVirsh("start", domain, ...(isPaused ? ["--paused"] : []));
     this.#isStarted = true;
-    say("domain started", { domain, isPaused });
+    log("domain started", { domain, isPaused });
     this.#readState();
   }
 
   /** Receives a libvirt lifecycle event. */
   observe(event: string): void {
-    say("lifecycle event", { event });
+    log("lifecycle event", { event });
     const [kind = "", ...detail] = event.split(" ");
     if (kind === "Stopped" && this.#isStarted) {
-      void this.#end(detail.join(" "));
+      void this.#exit(detail.join(" "));
     } else if (kind !== "Defined" && kind !== "Undefined") {
       this.#readState();
     }
@@ -209,10 +209,10 @@ class Launcher {
   }
 
   /** Notifies listeners and sidecars that QEMU has exited, and ends the pod. */
-  async #end(detail: string): Promise<never> {
+  async #exit(detail: string): Promise<never> {
     this.#publish({ state: "ended", reason: detail });
     await this.#hooks.shutdown().catch((cause: unknown) => {
-      say("sidecar Shutdown failed", { message: String(cause) });
+      log("sidecar Shutdown failed", { message: String(cause) });
     });
     await sleep(200); // The controller reads the last line.
     return process.exit(detail === "Shutdown" || detail === "Destroyed" ? 0 : 1);
@@ -221,15 +221,15 @@ class Launcher {
   /** Requests a guest shutdown and destroys the domain after the grace period, like virt-handler's helperVmShutdown. */
   async shutdown(): Promise<void> {
     if (!this.#isStarted) {
-      await this.#end("Destroyed");
+      await this.#exit("Destroyed");
     }
     const endsAtMs = performance.now() + this.#graceMs;
     while (performance.now() < endsAtMs) {
       // Repeat, because libvirt refuses while the guest is paused. This process exits with QEMU.
       await runVirsh("shutdown", domain).catch((cause: unknown) => {
-        say("shutdown request failed", { message: String(cause) });
+        log("shutdown request failed", { message: String(cause) });
       });
-      await sleep(Math.max(0, Math.min(shutdownAgainMs, endsAtMs - performance.now())));
+      await sleep(Math.max(0, Math.min(shutdownRetryMs, endsAtMs - performance.now())));
     }
     await runVirsh("destroy", domain);
   }
@@ -255,11 +255,11 @@ try {
   });
   launcher.listen();
   process.on("SIGTERM", () => {
-    say("received SIGTERM");
+    log("received SIGTERM");
     void launcher.shutdown();
   });
-  say("waiting for a VMI", { domain });
+  log("waiting for a VMI", { domain });
 } catch (cause) {
-  say("cannot start", { message: String(cause) });
+  log("cannot start", { message: String(cause) });
   process.exit(1);
 }

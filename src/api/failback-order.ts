@@ -1,0 +1,10 @@
+/** Identifies the recovery order of a failback. Separate from the schemas, because the courier must not load zod. */
+
+/** The policy name in a GuestPair during and after a failback. */
+export const FAILBACK_POLICY = "twinrun-return";
+
+/** A DRPolicy may have that name, too. */
+export const isFailbackOrder = (order: {
+  readonly policy: string;
+  readonly guest: { readonly uid: string };
+}): boolean => order.policy === FAILBACK_POLICY && order.guest.uid.startsWith("return-");

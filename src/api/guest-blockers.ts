@@ -1,0 +1,350 @@
+/**
+ * Protection blockers: settings in a VMI spec that prevent or limit protection, each with its field and fix.
+ *
+ * This is an early check, before anything is created. The authoritative checks are those of the hook, on the libvirt
+ * domain, and of the engine, on the running QEMU (cluster/hook/domain-blockers.ts, platform/qemu/machine.ts).
+ */
+
+import { readText } from "../lib/json-merge.ts";
+import { applyKubevirtDefaults } from "./kubevirt-defaults.ts";
+import { isWrittenDisk } from "./written-disk.ts";
+
+/** Unvalidated JSON from the API server; fields are checked when they are read. */
+type Json = Readonly<Record<string, unknown>>;
+
+export type GuestBlocker = {
+  readonly code:
+    | "DeviceWritesMemoryFromOutside"
+    | "DeviceIsOfTheHost"
+    | "DeviceStateIsElsewhere"
+    | "DiskIsShared"
+    | "HookHasNoWayIn"
+    | "SidecarKeyUnknown"
+    | "LivenessProbe"
+    | "MemoryEncrypted"
+    | "ObjectIsOfTheNamespace"
+    | "OutputCannotBeHeld"
+    | "BridgeOnPodNetwork"
+    | "NetworkIsOvn"
+    | "AddressIsFromIpam"
+    /** The guest can be protected, but its clients may wait while a new standby starts. */
+    | "StandbyAttractsTraffic"
+    /** The guest can be protected, but connections to this address end when it moves. */
+    | "AddressBelongsToPod"
+    /** The guest can be protected, but this disk is gone when both sides have ended. */
+    | "DiskLivesInPod"
+    /** The guest can be protected, but this disk is empty on its second side. */
+    | "DiskIsNotCopied"
+    /** The guest can be protected, but this disk cannot be unplugged meanwhile. */
+    | "DiskIsPluggedIn"
+    /** The guest can be protected, but a reboot does not end its instance. */
+    | "RebootStaysInPlace"
+    /** The guest can be protected, but this combination is untested. */
+    | "FirmwareVariablesElsewhere";
+  /** The guest is refused, or only less well protected than its owner may think. */
+  readonly severity: "refused" | "limited";
+  /** The path below the VirtualMachineInstance, such as `spec.domain.devices.gpus`. */
+  readonly field: string;
+  readonly message: string;
+  readonly remedy: string;
+};
+
+/** Lists blockers in field order; empty if the guest can be fully protected. */
+export function listGuestBlockers(given: Json): readonly GuestBlocker[] {
+  const spec = applyKubevirtDefaults(given);
+  const domain = objectAt(spec, "domain");
+  return [
+    ...listMachineBlockers(domain),
+    ...listDeviceBlockers(objectAt(domain, "devices")),
+    ...listInterfaceBlockers(spec, listAt(given, "networks").length === 0),
+    ...listDiskBlockers(spec),
+    ...listNamespaceBlockers(spec),
+    ...(spec["livenessProbe"] === undefined ? [] : [livenessProbe]),
+  ];
+}
+
+/** A setting that is defined outside the VirtualMachine. `field` is relative to the VirtualMachine. */
+export type PresetBlocker = Pick<GuestBlocker, "field" | "message" | "remedy">;
+
+/** KubeVirt applies instance types and preferences only to the VMI that it creates itself, so the sides would differ. */
+export function findPresetBlocker(virtualMachineSpec: Json): PresetBlocker | undefined {
+  if (isSet(virtualMachineSpec["instancetype"])) {
+    return {
+      field: "spec.instancetype",
+      message: `its CPUs and memory are defined in ${formatPreset("instance type", virtualMachineSpec["instancetype"])}`,
+      remedy: "write them into the VirtualMachine itself",
+    };
+  }
+  return isSet(virtualMachineSpec["preference"])
+    ? {
+        field: "spec.preference",
+        message: `some of its settings are defined in ${formatPreset("preference", virtualMachineSpec["preference"])}`,
+        remedy: "write them into the VirtualMachine itself, without spec.preference",
+      }
+    : undefined;
+}
+
+/** The name is missing where KubeVirt finds it out from a volume. */
+const formatPreset = (what: string, preset: unknown): string => `${what} ${readText(preset, "name") ?? "of a volume"}`;
+
+/** `enabled: false` counts as unset, as in `tpm`. */
+const isSet = (value: unknown): boolean =>
+  value !== undefined &&
+  value !== null &&
+  value !== false &&
+  !(Array.isArray(value) && value.length === 0) &&
+  (value as Json)["enabled"] !== false;
+
+function objectAt(parent: Json, field: string): Json {
+  const value = parent[field];
+  return typeof value === "object" && value !== null && !Array.isArray(value) ? (value as Json) : {};
+}
+
+function listAt(parent: Json, field: string): readonly Json[] {
+  const value = parent[field];
+  return Array.isArray(value)
+    ? value.filter((item): item is Json => typeof item === "object" && item !== null && !Array.isArray(item))
+    : [];
+}
+
+const nameOf = (item: Json): string => (typeof item["name"] === "string" ? item["name"] : "without a name");
+
+export const livenessProbe: GuestBlocker = {
+  code: "LivenessProbe",
+  severity: "refused",
+  field: "spec.livenessProbe",
+  message: "both replicas start paused, and KubeVirt refuses that together with a liveness probe",
+  remedy: "remove livenessProbe; a readinessProbe may stay",
+};
+
+function listMachineBlockers(domain: Json): readonly GuestBlocker[] {
+  const blockers: GuestBlocker[] = [];
+  if (isSet(domain["launchSecurity"])) {
+    blockers.push({
+      code: "MemoryEncrypted",
+      severity: "refused",
+      field: "spec.domain.launchSecurity",
+      message: "the memory is encrypted (SEV, SNP or TDX) and cannot be copied",
+      remedy: "remove launchSecurity",
+    });
+  }
+  if (domain["rebootPolicy"] === "Terminate") {
+    blockers.push({
+      code: "RebootStaysInPlace",
+      severity: "limited",
+      field: "spec.domain.rebootPolicy",
+      message: "while the VM is protected, it reboots within its VMI, as with the policy Reboot",
+      remedy: "remove rebootPolicy; changes to the VM's spec take effect when its VMIs are recreated",
+    });
+  }
+  const efi = objectAt(objectAt(objectAt(domain, "firmware"), "bootloader"), "efi");
+  if (efi["persistent"] === true) {
+    blockers.push({
+      code: "FirmwareVariablesElsewhere",
+      severity: "limited",
+      field: "spec.domain.firmware.bootloader.efi.persistent",
+      message: "the firmware's variables are on a separate volume, which the other replica does not have",
+      remedy: "remove persistent; the variables then last as long as the VM runs, on either replica",
+    });
+  }
+  return blockers;
+}
+
+type DeviceRule = Pick<GuestBlocker, "code" | "message" | "remedy"> & { readonly field: string };
+const passedThrough = {
+  code: "DeviceIsOfTheHost",
+  message: "a passed-through device cannot follow to another host",
+} as const;
+
+export const DEVICE_RULES: readonly DeviceRule[] = [
+  {
+    field: "filesystems",
+    code: "DeviceWritesMemoryFromOutside",
+    message: "virtiofs writes into guest memory where QEMU does not see it",
+    remedy: "remove filesystems; use a disk, or a file server over the network",
+  },
+  { field: "gpus", ...passedThrough, remedy: "remove gpus" },
+  { field: "hostDevices", ...passedThrough, remedy: "remove hostDevices" },
+  {
+    field: "clientPassthrough",
+    code: "DeviceIsOfTheHost",
+    message: "a client's USB device cannot move to another host",
+    remedy: "remove clientPassthrough",
+  },
+  {
+    field: "tpm",
+    code: "DeviceStateIsElsewhere",
+    message: "the state of a TPM is kept by a process outside of QEMU and is not copied",
+    remedy: "remove tpm",
+  },
+  {
+    field: "autoattachVSOCK",
+    code: "DeviceWritesMemoryFromOutside",
+    message: "the kernel serves vsock, and its writes to guest memory cannot be tracked",
+    remedy: "remove autoattachVSOCK",
+  },
+];
+
+function listDeviceBlockers(devices: Json): readonly GuestBlocker[] {
+  return DEVICE_RULES.filter(({ field }) => isSet(devices[field])).map(({ field, ...rule }) => ({
+    ...rule,
+    severity: "refused",
+    field: `spec.domain.devices.${field}`,
+  }));
+}
+
+/** `isImplicit`: the VM names no network, and has the interface of kubevirt-defaults.ts. */
+function listInterfaceBlockers(spec: Json, isImplicit: boolean): readonly GuestBlocker[] {
+  const networks = new Map(listAt(spec, "networks").map((network) => [nameOf(network), network]));
+  const interfaces = listAt(objectAt(objectAt(spec, "domain"), "devices"), "interfaces");
+  return interfaces.flatMap((each, index) => {
+    const field = `spec.domain.devices.interfaces[${index}]`;
+    const refusal = findBindingRefusal(each);
+    if (refusal !== undefined) {
+      return [
+        { ...refusal, severity: "refused" as const, field, message: `interface ${nameOf(each)}: ${refusal.message}` },
+      ];
+    }
+    const subject = isImplicit
+      ? "the VM names no interface, and gets one with masquerade"
+      : `interface ${nameOf(each)} is`;
+    return isOnPodNetwork(networks.get(nameOf(each))) && !isBridged(each) ? [onPodNetwork(subject, field)] : [];
+  });
+}
+
+/** A network that is not multus is the pod's. */
+const isOnPodNetwork = (network: Json | undefined): boolean => network !== undefined && network["multus"] === undefined;
+
+const onPodNetwork = (subject: string, field: string): GuestBlocker => ({
+  code: "AddressBelongsToPod",
+  severity: "limited",
+  field,
+  message: `${subject} on the pod network: Services follow the VM when it moves, but open connections end`,
+  remedy: "to keep them, use a bridge binding on a layer-2 network (multus) that both nodes reach",
+});
+
+/** The names under which Twinrun, Harvester and OpenShift register KubeVirt's managedTap. */
+const TAP_BINDINGS = ["twinrun", "managedtap", "l2bridge"];
+
+/** Whether the interface is a tap that is bridged to its network. An interface that names no binding is one. */
+export const isBridged = (device: Json): boolean =>
+  !isSet(device["masquerade"]) && findBindingRefusal(device) === undefined;
+
+const useBridge = "use a bridge binding on a multus network";
+
+/** Only packets that leave by a tap can be held. */
+function findBindingRefusal(each: Json): Pick<GuestBlocker, "code" | "message" | "remedy"> | undefined {
+  const plugin = objectAt(each, "binding")["name"];
+  if (isSet(each["sriov"])) {
+    return { code: "DeviceIsOfTheHost", message: "an SR-IOV device cannot follow to another host", remedy: useBridge };
+  }
+  const passt = ["passt", "passtBinding", "slirp", "macvtap"].find((field) => isSet(each[field]));
+  if (passt !== undefined) {
+    return {
+      code: "OutputCannotBeHeld",
+      remedy: useBridge,
+      message: `${passt} does not use a tap device, and only output through a tap can be buffered`,
+    };
+  }
+  if (typeof plugin === "string" && !TAP_BINDINGS.includes(plugin)) {
+    return {
+      code: "OutputCannotBeHeld",
+      remedy: useBridge,
+      message: `the binding ${plugin} is unknown; only output through a tap can be buffered`,
+    };
+  }
+  return undefined;
+}
+
+/** Images that KubeVirt makes in the pod when it starts. */
+const POD_IMAGES = ["containerDisk", "emptyDisk"];
+
+const ephemeralDisk = (kind: string): Pick<GuestBlocker, "code" | "severity" | "message" | "remedy"> => ({
+  code: "DiskLivesInPod",
+  severity: "limited",
+  message: `is a ${kind}: its data is stored in the pods of the two replicas, and is lost when both have terminated`,
+  remedy: "put persistent data on a volume (persistentVolumeClaim or dataVolume)",
+});
+
+const notCopied: Omit<GuestBlocker, "field"> = {
+  code: "DiskIsNotCopied",
+  severity: "limited",
+  message: "is read-only and on a volume, so it is not copied: on the second replica the VM reads zeros from it",
+  // A disk that became writable under protection could be copied from the side where it is empty, over the original.
+  remedy: "attach it as a containerDisk, or remove it when the VM no longer needs it",
+};
+
+function listDiskBlockers(spec: Json): readonly GuestBlocker[] {
+  const volumes = new Map(listAt(spec, "volumes").map((volume) => [nameOf(volume), volume]));
+  const disks = listAt(objectAt(objectAt(spec, "domain"), "devices"), "disks");
+  return disks.flatMap((disk, index) => {
+    const field = `spec.domain.devices.disks[${index}]`;
+    const name = nameOf(disk);
+    const refuse = (code: GuestBlocker["code"], message: string, remedy: string): GuestBlocker[] => [
+      { code, severity: "refused", field, message: `disk ${name} ${message}`, remedy },
+    ];
+    if (disk["lun"] !== undefined) {
+      return refuse("DeviceIsOfTheHost", "is a SCSI device of the host (lun)", "attach the volume as disk");
+    }
+    if (disk["shareable"] === true) {
+      return refuse("DiskIsShared", "is shared with other VMs", "give this VM its own disk");
+    }
+    const found = findVolumeBlocker(volumes.get(name) ?? {}, isWrittenDisk(disk));
+    return found === undefined ? [] : [{ ...found, field, message: `disk ${name} ${found.message}` }];
+  });
+}
+
+/** Finds what is wrong with a disk because of its volume. */
+function findVolumeBlocker(volume: Json, isWritten: boolean): Omit<GuestBlocker, "field"> | undefined {
+  const onVolume = "put it on a volume (PVC) of each replica";
+  if (volume["hostDisk"] !== undefined) {
+    return {
+      code: "DeviceIsOfTheHost",
+      severity: "refused",
+      remedy: onVolume,
+      message: "is a file of one node (hostDisk)",
+    };
+  }
+  const claim = { ...objectAt(volume, "persistentVolumeClaim"), ...objectAt(volume, "dataVolume") };
+  if (claim["hotpluggable"] === true && isWritten) {
+    return {
+      code: "DiskIsPluggedIn",
+      severity: "limited",
+      message:
+        "is hotpluggable; while the VM is protected both replicas have it as an ordinary disk, which cannot be unplugged",
+      remedy: "remove hotpluggable, or unplug it before protecting the VM",
+    };
+  }
+  if (!isWritten) {
+    return Object.keys(claim).length === 0 ? undefined : notCopied;
+  }
+  const pod = POD_IMAGES.find((kind) => volume[kind] !== undefined);
+  return pod === undefined ? undefined : ephemeralDisk(pod);
+}
+
+/** Volumes and fields that name objects of which the operator makes no identical copy for the second replica. */
+const NAMESPACED_REFERENCES: readonly { readonly list: string; readonly kind?: string; readonly what: string }[] = [
+  { list: "volumes", kind: "ephemeral", what: "a PersistentVolumeClaim (ephemeral)" },
+  { list: "volumes", kind: "memoryDump", what: "a PersistentVolumeClaim (memoryDump)" },
+  { list: "volumes", kind: "serviceAccount", what: "a ServiceAccount" },
+  { list: "utilityVolumes", what: "a PersistentVolumeClaim" },
+  { list: "resourceClaims", what: "a ResourceClaim" },
+];
+
+function listNamespaceBlockers(spec: Json): readonly GuestBlocker[] {
+  return NAMESPACED_REFERENCES.flatMap(({ list, kind, what }) =>
+    listAt(spec, list).flatMap((item, index): GuestBlocker[] =>
+      kind !== undefined && item[kind] === undefined
+        ? []
+        : [
+            {
+              code: "ObjectIsOfTheNamespace",
+              severity: "refused",
+              field: `spec.${list}[${index}]`,
+              message: `${nameOf(item)} names ${what}, which Twinrun does not replicate`,
+              remedy: `remove it from ${list}`,
+            },
+          ],
+    ),
+  );
+}

@@ -1,0 +1,138 @@
+/**
+ * Network blockers: networks that cannot follow a VM to its other replica. Unlike those of guest-blockers.ts, they
+ * block only new protection: replication itself works, so an already protected VM gets a warning.
+ */
+import { isJson, type Json, readObjects, readPath, readText } from "../lib/json-merge.ts";
+import { type GuestBlocker, isBridged } from "./guest-blockers.ts";
+import { type ObjectMeta } from "./object-meta.ts";
+
+/** Finds a NetworkAttachmentDefinition by `NAMESPACE/NAME`. One that is not found is not validated. */
+export type FindAttachment = (key: string) => object | undefined;
+
+/** On a ProtectedVM, with the value `true`: its owner accepts that a network does not follow the VM. */
+export const ALLOW_NETWORK_LOSS_ANNOTATION = "twinrun.dev/allow-network-loss";
+
+type Protection = {
+  readonly metadata: Pick<ObjectMeta, "annotations">;
+  readonly spec?: { readonly recoverFrom?: unknown } | undefined;
+};
+
+/** Whether even a new protection only gets a warning. After a disaster, a recovered VM has to start on whatever network it has. */
+export const allowsNetworkLoss = ({ metadata, spec }: Protection): boolean =>
+  metadata.annotations?.[ALLOW_NETWORK_LOSS_ANNOTATION] === "true" || spec?.recoverFrom !== undefined;
+
+type Problem = Omit<GuestBlocker, "field">;
+
+/** The `NAMESPACE/NAME` of each NetworkAttachmentDefinition that a VMI's spec names. */
+export const listAttachmentKeys = (spec: Json, namespace: string): readonly string[] =>
+  readObjects(spec, "networks").flatMap((network) => findKey(network, namespace) ?? []);
+
+function findKey(network: Json, namespace: string): string | undefined {
+  const name = readText(network, "multus", "networkName");
+  return name === undefined || name.includes("/") ? name : `${namespace}/${name}`;
+}
+
+/** `spec` is that of a VMI in `namespace`. */
+export function listNetworkBlockers(
+  spec: Json,
+  namespace: string,
+  findAttachment: FindAttachment,
+): readonly GuestBlocker[] {
+  return readObjects(spec, "domain", "devices", "interfaces").flatMap((device, index) => {
+    const name = readText(device, "name") ?? "";
+    const network = readObjects(spec, "networks").find((each) => each["name"] === name);
+    if (network === undefined || !isBridged(device)) {
+      return [];
+    }
+    const key = findKey(network, namespace);
+    const isPodNetwork = key === undefined || readPath(network, "multus", "default") === true;
+    const problem = isPodNetwork ? validatePodNetwork(device) : validateAttachment(key, findAttachment(key));
+    const field = `spec.domain.devices.interfaces[${index}]`;
+    return problem === undefined ? [] : [{ ...problem, field, message: `interface ${name} ${problem.message}` }];
+  });
+}
+
+function validatePodNetwork(device: Json): Problem {
+  return readText(device, "binding", "name") === "l2bridge"
+    ? onOvn("a user-defined network (binding l2bridge)")
+    : {
+        code: "BridgeOnPodNetwork",
+        severity: "refused",
+        message:
+          "is bridged to the pod network: after a failover the VM keeps the lost pod's address and is unreachable",
+        remedy: "give it `masquerade: {}` in place of its binding, on a network with `pod: {}`, and restart the VM",
+      };
+}
+
+const onOvn = (network: string): Problem => ({
+  code: "NetworkIsOvn",
+  severity: "refused",
+  message: `is on ${network}: OVN ties a MAC address to one port, so traffic does not follow the VM`,
+  remedy: "use a NetworkAttachmentDefinition of type bridge or ovs",
+});
+
+const OVN_TYPES = ["ovn-k8s-cni-overlay", "kube-ovn"];
+const BRIDGE_TYPES = ["bridge", "cnv-bridge"];
+const WITHOUT_IPAM =
+  "use a NetworkAttachmentDefinition without ipam, and set the address in the VM or by a DHCP server of that network";
+
+function validateAttachment(key: string, attachment: object | undefined): Problem | undefined {
+  if (attachment === undefined) {
+    return undefined;
+  }
+  const plugins = parsePlugins(readText(attachment, "spec", "config") ?? "");
+  const types = plugins.flatMap((plugin) => readText(plugin, "type") ?? []);
+  const ovn = types.find((type) => OVN_TYPES.includes(type));
+  if (ovn !== undefined) {
+    return onOvn(`${key} (type ${ovn})`);
+  }
+  const withIpam = plugins.find((plugin) => (readText(plugin, "ipam", "type") ?? "") !== "");
+  if (withIpam !== undefined) {
+    return validateIpam(key, withIpam);
+  }
+  return types.some((type) => BRIDGE_TYPES.includes(type))
+    ? undefined
+    : unfiltered(`${key} (type ${types[0] ?? "unknown"})`, "use a NetworkAttachmentDefinition of type bridge");
+}
+
+function validateIpam(key: string, plugin: Json): Problem {
+  const type = readText(plugin, "ipam", "type") ?? "";
+  const hasAddress =
+    readObjects(plugin, "ipam", "addresses").length > 0 || readPath(plugin, "args", "cni", "ips") !== undefined;
+  if (type === "static" && hasAddress) {
+    // Both pods get the same address, so it follows the VM.
+    return unfiltered(`${key} (ipam static)`, WITHOUT_IPAM);
+  }
+  const effect =
+    type === "static"
+      ? "needs an address, which KubeVirt does not request, so no pod starts"
+      : "leases the VM's address to one pod, and gives it away after a failover";
+  return {
+    code: "AddressIsFromIpam",
+    severity: "refused",
+    message: `is on ${key}, whose ipam (${type}) ${effect}`,
+    remedy: WITHOUT_IPAM,
+  };
+}
+
+/** The agent's filter (agent/standby-filter.ts) covers only Linux bridges, and pods without an IPv4 address there. */
+const unfiltered = (network: string, remedy: string): Problem => ({
+  code: "StandbyAttractsTraffic",
+  severity: "limited",
+  message: `is on ${network}, where the pod of a new standby can attract the VM's traffic for up to 5 s`,
+  remedy,
+});
+
+/** A CNI configuration is one plugin or a list. It is empty if Multus reads it from a file on the node. */
+function parsePlugins(config: string): readonly Json[] {
+  try {
+    const parsed: unknown = JSON.parse(config);
+    return isJson(parsed) ? [parsed, ...readObjects(parsed, "plugins")] : [];
+  } catch {
+    return [];
+  }
+}
+
+/** `spec` is that of a VMI. */
+export const hasPodNetwork = (spec: Json | undefined): boolean =>
+  readObjects(spec, "networks").some(({ pod }) => pod !== undefined);

@@ -1,0 +1,88 @@
+/**
+ * Node constraints that existing volumes put on a guest's first side: the node affinity of a bound claim's volume, or
+ * the scheduler's selected node for a pending claim.
+ *
+ * https://kubernetes.io/docs/concepts/storage/persistent-volumes/#node-affinity
+ */
+import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
+import { type Claim, type ClusterNode } from "../objects/cluster-objects.ts";
+import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
+import { type Observed } from "../guest/plan-types.ts";
+
+/** The scheduler writes this annotation on a claim whose volume is provisioned on the node of its first pod. */
+export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";
+
+/** Lists the pre-existing claims that the guest starts from. They are in the guest's namespace. */
+export function listOriginalClaims(
+  observed: Observed,
+  source: GuestSource,
+  volumes = listClaimVolumes(source),
+): readonly Claim[] {
+  const { namespace = "" } = observed.protectedVm.metadata;
+  return volumes
+    .map(claimNameOf)
+    .filter((name) => source.virtualMachine !== undefined || !isFromTemplate(source, name))
+    .flatMap((name = "") => observed.findClaim({ namespace, name }) ?? []);
+}
+
+const isFromTemplate = ({ dataVolumeTemplates }: GuestSource, name: string | undefined): boolean =>
+  dataVolumeTemplates.some((template) => readText(template, "metadata", "name") === name);
+
+/** The node on which a claim was last used, or is about to be used; undefined if unknown. */
+export function findLastNode(claims: readonly Claim[]): string | undefined {
+  return claims.map(readSelectedNode).find((node) => node !== undefined);
+}
+
+const readSelectedNode = ({ metadata }: Claim): string | undefined => metadata.annotations?.[SELECTED_NODE_ANNOTATION];
+
+/** Describes a claim that is known to be inaccessible from this node, if any. */
+export function findUnreachable(observed: Observed, claims: readonly Claim[], node: ClusterNode): string | undefined {
+  const claim = claims.find((each) => !isReachable(observed, each, node));
+  if (claim === undefined) {
+    return undefined;
+  }
+  const selected = readSelectedNode(claim);
+  const where = selected === undefined || selected === node.metadata.name ? "elsewhere" : `on ${selected}`;
+  return `volume ${claim.metadata.namespace ?? ""}/${claim.metadata.name} is ${where}`;
+}
+
+function isReachable(observed: Observed, claim: Claim, node: ClusterNode): boolean {
+  const volumeName = readText(claim.spec, "volumeName");
+  if (volumeName === undefined) {
+    const selected = readSelectedNode(claim);
+    return selected === undefined || selected === node.metadata.name;
+  }
+  const terms = readObjects(observed.findVolume(volumeName)?.spec, "nodeAffinity", "required", "nodeSelectorTerms");
+  return terms.length === 0 || terms.some((term) => matchesTerm(node, term));
+}
+
+function matchesTerm({ metadata }: ClusterNode, term: Json): boolean {
+  const labels = readObjects(term, "matchExpressions").map((each) => ({ each, value: metadata.labels?.[keyOf(each)] }));
+  const fields = readObjects(term, "matchFields").map((each) => ({ each, value: metadata.name }));
+  const all = [...labels, ...fields];
+  // An empty selector term matches no node.
+  return all.length > 0 && all.every(({ each, value }) => meets(value, each));
+}
+
+const keyOf = (requirement: Json): string => readText(requirement, "key") ?? "";
+
+type Test = (value: string | undefined, values: readonly string[]) => boolean;
+
+const OPERATORS: Readonly<Record<string, Test>> = {
+  In: (value, values) => value !== undefined && values.includes(value),
+  NotIn: (value, values) => value === undefined || !values.includes(value),
+  Exists: (value) => value !== undefined,
+  DoesNotExist: (value) => value === undefined,
+  Gt: (value, [bound]) => value !== undefined && Number(value) > Number(bound),
+  Lt: (value, [bound]) => value !== undefined && Number(value) < Number(bound),
+};
+
+function meets(value: string | undefined, requirement: Json): boolean {
+  const values = requirement["values"];
+  const test = OPERATORS[readText(requirement, "operator") ?? ""];
+  return test?.(value, Array.isArray(values) ? values.map(String) : []) ?? true;
+}
+
+/** The remedy if none of the allowed nodes can use the claims. */
+export const MOVE_REMEDY =
+  "add a node that can access it to spec.placement, or copy the volume to one of the VM's nodes";

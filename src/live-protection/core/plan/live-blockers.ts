@@ -1,0 +1,85 @@
+/** Preflight checks for migrating a guest out of its unprotected VMI. A restart avoids all of these blockers. */
+import { isTrue } from "../../../api/conditions.ts";
+import { listGuestBlockers } from "../../../api/guest-blockers.ts";
+import { isWrittenDisk } from "../../../api/written-disk.ts";
+import { readObjects, readText } from "../../../lib/json-merge.ts";
+import { type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { listFetchedDisks } from "../../../cluster/core/objects/fetched-disks.ts";
+import { type InstanceOutline, readPluggableParts } from "../../../cluster/core/objects/instance-outline.ts";
+import { type LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
+import { type GuestSource, listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
+import { findFormerGuest } from "../../../cluster/core/sides/released-vmi.ts";
+
+/** Returns the first blocker in the guest's spec or its VMI, if any. */
+export function findLiveBlocker(source: GuestSource, instance: Vmi): LiveProtectionBlocker | undefined {
+  const { outline } = instance;
+  // A QEMU that the hook has configured aborts at the end of a migration; see SourceQemu.findBlockers.
+  if (outline === undefined || findFormerGuest(instance) !== undefined) {
+    return differs("it was started under an earlier protection, and still has the hook of that one");
+  }
+  return findSpecBlocker(source) ?? findDifference(source, outline) ?? findInstanceBlocker(outline);
+}
+
+function findSpecBlocker(source: GuestSource): LiveProtectionBlocker | undefined {
+  const onPod = listGuestBlockers(source.spec).find(({ code }) => code === "AddressBelongsToPod");
+  if (onPod !== undefined) {
+    return { reason: "PodNetwork", message: onPod.message };
+  }
+  const disk = findUncopiedDisk(source);
+  const message = `disk ${disk ?? ""} is read-only and on a volume, so it is not copied, and the VM would read zeros from it`;
+  return disk === undefined ? undefined : { reason: "DiskNotCopied", message };
+}
+
+function findUncopiedDisk(source: GuestSource): string | undefined {
+  const onClaims = listClaimVolumes(source).map((volume) => readText(volume, "name"));
+  const fetched = listFetchedDisks(source);
+  return readObjects(source.spec, "domain", "devices", "disks")
+    .filter((disk) => !isWrittenDisk(disk))
+    .map((disk) => readText(disk, "name") ?? "")
+    .find((name) => onClaims.includes(name) && !fetched.has(name));
+}
+
+const SIZES = ["sockets", "threadsPerSocket", "memoryBytes"] as const;
+
+const differs = (message: string): LiveProtectionBlocker => ({ reason: "InstanceDiffers", message });
+
+/** The other side is made from the template, so the guest would lose or gain whatever differs. */
+function findDifference({ spec, virtualMachine }: GuestSource, outline: InstanceOutline): LiveProtectionBlocker | undefined {
+  const desired = readPluggableParts(spec);
+  const device =
+    formatMismatch("volume", outline.volumes, desired.volumes) ??
+    formatMismatch("interface", outline.interfaces, desired.interfaces);
+  if (device !== undefined) {
+    return differs(device);
+  }
+  if (outline.isResized || SIZES.some((size) => outline[size] !== desired[size])) {
+    return differs("its CPUs or its memory were changed since it was started");
+  }
+  return isTrue(virtualMachine?.status?.conditions, "RestartRequired")
+    ? differs("its VirtualMachine was changed since it was started (condition RestartRequired); revert the change")
+    : undefined;
+}
+
+function formatMismatch(what: string, running: readonly string[], desired: readonly string[]): string | undefined {
+  const extra = running.find((name) => !desired.includes(name));
+  if (extra !== undefined) {
+    return `it runs with ${what} ${extra}, which is not in its VirtualMachine; add it there, or unplug it`;
+  }
+  const missing = desired.find((name) => !running.includes(name));
+  return missing === undefined
+    ? undefined
+    : `it runs without ${what} ${missing} of its VirtualMachine; plug it in, or remove it there`;
+}
+
+function findInstanceBlocker({ cpuModel, isMigrating, isPaused }: InstanceOutline): LiveProtectionBlocker | undefined {
+  if (cpuModel === "host-passthrough") {
+    return {
+      reason: "NoTargetNode",
+      message: "it uses the CPU of its node (host-passthrough), which no other node can provide",
+    };
+  }
+  if (isMigrating) {
+    return { reason: "MigrationBlocked", message: "KubeVirt is migrating it; wait until that has ended" };
+  }
+  return isPaused ? { reason: "GuestPaused", message: "it is paused; resume it (virtctl unpause)" } : undefined;
+}

@@ -1,0 +1,152 @@
+/**
+ * Tracks unmirrored disk writes in QEMU dirty bitmaps, one per disk. They occur between a failover and the first
+ * mirror, and between an engine's crash and the next engine's mirrors.
+ *
+ * The bitmaps are named `twinrun-unseen-N`. To read them, QEMU runs an NBD server for a few milliseconds, with one
+ * read-only export per disk. QEMU rejects the alternative, a backup job, while a mirror runs.
+ *
+ * Contract:
+ * - `note` starts recording, or continues it. It may be called before a state is loaded, because bitmaps survive the load.
+ * - `take` requires running mirrors. It reports the writes since the previous engine's first `note`, and starts over.
+ *   It returns false if they are unknown.
+ * - `renew` is called periodically while the mirrors run, and drops the writes from before the previous call.
+ *
+ * A disk whose size differs from QEMU's view has no bitmap, because QEMU would abort at the first write beyond its end.
+ * Tested with QEMU 7.2 and 10.0.
+ */
+import { removeEntry } from "../linux/pinned-files.ts";
+import { readBitmap } from "./nbd-bitmap.ts";
+import { type QmpClient } from "./qmp-client.ts";
+import { ignoreRejection } from "./qmp-failure.ts";
+
+export type BitmapDisk = {
+  /** Its node in QEMU. */
+  readonly node: string;
+  readonly bytes: number;
+};
+export type UnmirroredWrite = { readonly disk: number; readonly offset: number; readonly bytes: number };
+
+const PREFIX = "twinrun-unseen-";
+const GRANULARITY_BYTES = 64 * 1024;
+
+export class UnmirroredWrites {
+  readonly #qmp: QmpClient;
+  /** The path of the socket of QEMU's NBD server, as this process sees it and as QEMU sees it. */
+  readonly #socket: { readonly own: string; readonly inQemu: string };
+  readonly #disks: readonly BitmapDisk[];
+
+  constructor(qmp: QmpClient, socket: { readonly own: string; readonly inQemu: string }, disks: readonly BitmapDisk[]) {
+    this.#qmp = qmp;
+    this.#socket = socket;
+    this.#disks = disks;
+  }
+
+  async note(): Promise<void> {
+    const found = await this.#list();
+    if (found.some(({ names, sizeMatches }) => !sizeMatches || names.length === 0)) {
+      await this.#add(found);
+    }
+  }
+
+  async take(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
+    await this.#stopStaleServer();
+    const found = await this.#list();
+    const left = await this.#add(found);
+    const isKnown = found.every(({ names, sizeMatches, isComplete }) => sizeMatches && names.length > 0 && isComplete);
+    if (isKnown) {
+      (await this.#read(found.map(({ names }) => names[0] ?? ""))).forEach(onFound);
+    }
+    // The old bitmaps go only after the caller knows their writes, because this process may end at any moment.
+    await this.#remove(left, 0);
+    return isKnown;
+  }
+
+  async renew(): Promise<void> {
+    await this.#remove(await this.#add(await this.#list()), 1);
+  }
+
+  /** Removes all bitmaps, which leaves QEMU as it was. */
+  async end(): Promise<void> {
+    await this.#stopStaleServer();
+    await this.#remove(await this.#list(), 0);
+  }
+
+  /** An engine that died while reading has left the server running, and QEMU refuses to remove a bitmap that is exported. */
+  async #stopStaleServer(): Promise<void> {
+    const exports = await this.#qmp.execute("query-block-exports", {});
+    if (exports.every(({ id }) => id.startsWith(PREFIX))) {
+      // QEMU cannot be asked whether a server without exports runs; it refuses to stop one that does not.
+      await this.#qmp.execute("nbd-server-stop", {}).catch(ignoreRejection);
+    }
+  }
+
+  /** Lists the bitmaps of each disk, the oldest first, and whether the disk may have one. */
+  async #list(): Promise<readonly DiskBitmaps[]> {
+    const nodes = await this.#qmp.execute("query-named-block-nodes", { flat: true });
+    return this.#disks.map(({ node, bytes }) => {
+      const own = nodes.find((each) => each["node-name"] === node);
+      const bitmaps = (own?.["dirty-bitmaps"] ?? []).filter(({ name = "" }) => name.startsWith(PREFIX));
+      const names = bitmaps.map(({ name = "" }) => name).sort((one, other) => numberOf(one) - numberOf(other));
+      // A bitmap that does not record was left by an engine that died while reading it.
+      const isComplete = bitmaps.every(({ recording }) => recording);
+      return { node, names, sizeMatches: own?.image["virtual-size"] === bytes, isComplete };
+    });
+  }
+
+  /**
+   * Adds a bitmap to each disk, all with the same number. A disk that changed its size loses its bitmaps instead.
+   * Returns the other disks of `found`.
+   */
+  async #add(found: readonly DiskBitmaps[]): Promise<readonly DiskBitmaps[]> {
+    const number = Math.max(0, ...found.flatMap(({ names }) => names.map(numberOf))) + 1;
+    for (const { node, names, sizeMatches, isComplete } of found) {
+      if (sizeMatches) {
+        const name = `${PREFIX}${number}`;
+        await this.#qmp.execute("block-dirty-bitmap-add", { node, name, granularity: GRANULARITY_BYTES });
+      } else {
+        await this.#remove([{ node, names, sizeMatches, isComplete }], 0);
+      }
+    }
+    return found.filter(({ sizeMatches }) => sizeMatches);
+  }
+
+  /** Removes the bitmaps in `found`, except for the newest `left` of each disk. */
+  async #remove(found: readonly DiskBitmaps[], left: number): Promise<void> {
+    for (const { node, names } of found) {
+      for (const name of names.slice(0, names.length - left)) {
+        await this.#qmp.execute("block-dirty-bitmap-remove", { node, name });
+      }
+    }
+  }
+
+  async #read(names: readonly string[]): Promise<readonly UnmirroredWrite[]> {
+    removeEntry(this.#socket.own);
+    const address = { type: "unix", data: { path: this.#socket.inQemu } } as const;
+    await this.#qmp.execute("nbd-server-start", { addr: address, "max-connections": 1 });
+    try {
+      const runs: UnmirroredWrite[] = [];
+      for (const [disk, { node, bytes }] of this.#disks.entries()) {
+        const name = names[disk] ?? "";
+        const id = `${PREFIX}${disk}`;
+        await this.#qmp.execute("block-dirty-bitmap-disable", { node, name });
+        const exported = { type: "nbd", id, "node-name": node, name: id, writable: false, bitmaps: [name] } as const;
+        await this.#qmp.execute("block-export-add", exported);
+        const written = await readBitmap(this.#socket.own, { name: id, context: `qemu:dirty-bitmap:${name}`, bytes });
+        runs.push(...written.map(({ offset, bytes: length }) => ({ disk, offset, bytes: length })));
+      }
+      return runs;
+    } finally {
+      await this.#qmp.execute("nbd-server-stop", {});
+      removeEntry(this.#socket.own);
+    }
+  }
+}
+
+type DiskBitmaps = {
+  readonly node: string;
+  readonly names: readonly string[];
+  readonly sizeMatches: boolean;
+  readonly isComplete: boolean;
+};
+
+const numberOf = (name: string): number => Number(name.slice(PREFIX.length));

@@ -1,0 +1,16 @@
+/**
+ * Sites and operators learn that a point is damaged as a failed test with a fixed prefix. Earlier releases reject unknown fields, but
+ * already skip a point whose test has failed.
+ */
+import { type PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
+
+const PREFIX = "damaged: ";
+
+export const encodeDamageMarker = (at: string, problem: string): NonNullable<PointSummary["test"]> => ({
+  at,
+  passed: false,
+  message: PREFIX + problem,
+});
+
+export const isDamageMarker = (test: PointSummary["test"]): boolean =>
+  test?.passed === false && test.message.startsWith(PREFIX);

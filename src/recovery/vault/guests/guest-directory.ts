@@ -1,0 +1,82 @@
+/** Directory of a guest in a vault: creates it at the first contact, and loads it when the vault starts. */
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { GuestHistory } from "./guest-history.ts";
+import { type GuestRecord, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
+import { memoryStoreOf } from "./memory-store.ts";
+import { GuestStore } from "../store/guest-store.ts";
+import { type StoredPoint } from "../store/stored-point.ts";
+import { type Hello } from "./point-sink.ts";
+import { relocateRuns } from "./guest-runs.ts";
+
+export type VaultGuestDirectory = {
+  readonly record: GuestRecord;
+  readonly points: readonly StoredPoint[];
+  readonly memoryPoints: readonly StoredPoint[];
+  readonly history: GuestHistory;
+};
+
+export const NO_SENDER = "";
+
+export async function loadGuestDirectory(directory: string): Promise<VaultGuestDirectory> {
+  const stored = await readGuestRecord(directory);
+  const record = await relocateRuns(directory, stored);
+  if (record !== stored) {
+    await writeGuestRecord(directory, record);
+  }
+  // A vault that was killed before it created the guest's first store has left a record and no points.
+  const points = await GuestStore.readPoints(storeOf(directory)).catch(ignoreMissing);
+  const memoryPoints = await GuestStore.readPoints(memoryStoreOf(directory)).catch(ignoreMissing);
+  return {
+    record,
+    points,
+    memoryPoints,
+    history: await GuestHistory.load(directory),
+  };
+}
+
+export async function createGuestDirectory(
+  directory: string,
+  site: string,
+  hello: Hello,
+  identity: Pick<GuestRecord, "operatorUid" | "sequence">,
+): Promise<VaultGuestDirectory> {
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  const now = new Date().toISOString();
+  const record: GuestRecord = {
+    version: 1,
+    site,
+    ...recordFieldsOf(hello),
+    ...identity,
+    sender: NO_SENDER,
+    generation: 0,
+    firstHeardAt: now,
+    heardAt: now,
+    machines: [],
+    usedBytes: 0,
+    start: null,
+  };
+  await writeGuestRecord(directory, record);
+  const history = await GuestHistory.load(directory);
+  return { record, points: [], memoryPoints: [], history };
+}
+
+/** The directory of a guest's store. */
+export const storeOf = (directory: string): string => join(directory, "store");
+
+type HelloFields = Pick<GuestRecord, "guest" | "disks" | "objectiveSeconds" | "testEveryDays" | "sourceAheadMs">;
+
+export const recordFieldsOf = ({ guest, disks, objectiveSeconds, testEveryDays, nowMs }: Hello): HelloFields => ({
+  guest,
+  disks,
+  objectiveSeconds,
+  testEveryDays,
+  sourceAheadMs: nowMs - Date.now(),
+});
+
+function ignoreMissing(error: unknown): readonly StoredPoint[] {
+  if ((error as NodeJS.ErrnoException).code === "ENOENT") {
+    return [];
+  }
+  throw error;
+}

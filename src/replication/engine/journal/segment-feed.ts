@@ -1,0 +1,270 @@
+/**
+ * Segment feed of one courier connection. Each segment has a log of its writes, and marks for the granules to copy from
+ * the disks (replication/core/journal/source-port.ts, where a segment is called `segment`).
+ *
+ * If a segment's log fails, everything written in it has to be copied. Changed blocks are tracked separately
+ * (changed-blocks.ts), so nothing is lost with the connection.
+ */
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { encodeDiskWrite, encodeDiskZero } from "../../core/frames.ts";
+import {
+  type FreezeResult,
+  type FromSource,
+  type LoggedDisk,
+  type MarksFile,
+  type SourceMemory,
+  type GroupCutResult,
+} from "../../core/journal/source-port.ts";
+import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { type GranuleMap } from "./granule-map.ts";
+import { type WriteInterval, type ChangedBlocks } from "./changed-blocks.ts";
+import { type SegmentLog, type WriteLog } from "./write-log.ts";
+
+export type SegmentFeedOptions = {
+  readonly disks: readonly LoggedDisk[];
+  readonly changedBlocks: ChangedBlocks;
+  readonly log: WriteLog;
+  /** For the files with marks, which are not on the disk of the logs; see {@link removeMarks}. */
+  readonly runDirectory: string;
+  readonly term: number;
+  /** Resolves when all writes that this side has received are on its disks. */
+  readonly settle: () => Promise<void>;
+  readonly send: (message: FromSource) => void;
+  readonly end: (why: string) => void;
+};
+
+/** The instant of a cut. */
+export type Cut = {
+  readonly atMs: number;
+  /** The epoch that ended at the cut; 0 if none did. */
+  readonly epoch: number;
+  /** See {@link WriteInterval.afterEpoch}. */
+  readonly afterEpoch: number;
+  /** Whether the guest was frozen at the cut; undefined if that was not requested. */
+  readonly freeze: Promise<FreezeResult | undefined>;
+  /** Whether other guests were cut at the same instant; undefined if that was not requested. */
+  readonly together: Promise<GroupCutResult | undefined>;
+  /** See {@link SourceSegment}. */
+  readonly lastOf?: string | undefined;
+  /** The guest's memory at the cut. */
+  readonly memory?: Promise<SourceMemory | undefined> | undefined;
+};
+
+/**
+ * Limit of unconfirmed segments. A courier that copies for hours cuts many before the vault stores one; it has read the
+ * older ones by then, and their logs take up space.
+ */
+const SEGMENTS_MAX = 3;
+/** The rest of the space is for the next log, which grows while this one is sent. */
+const LOG_FILLING_SHARE = 1 / 3;
+/** A point that needs a copy is neither frozen nor cut with its group, so deferred granules are copied only this often. */
+const DEFERRED_EVERY_SEGMENTS = 64;
+/** Name prefix of the marks' directories in the run directory; {@link removeMarks} removes those left behind. */
+const MARKS_PREFIX = "recovery-marks-";
+
+export function removeMarks(runDirectory: string): void {
+  for (const name of readdirSync(runDirectory).filter((each) => each.startsWith(MARKS_PREFIX))) {
+    rmSync(join(runDirectory, name), { recursive: true, force: true });
+  }
+}
+
+type Segment = Cut & {
+  readonly number: number;
+  readonly written: GranuleMap;
+  readonly copied: GranuleMap;
+  readonly writes: SegmentLog;
+  /** The interval that began at the cut. */
+  readonly next: WriteInterval;
+  isComplete: boolean;
+};
+
+export class SegmentFeed {
+  readonly #options: SegmentFeedOptions;
+  /** Removed when the courier disconnects. */
+  readonly marksDirectory: string;
+  /** Segments that the vault has not confirmed yet. */
+  readonly #segments: Segment[] = [];
+  #number = 1;
+  /** Granules that the courier has to copy from the disks for the current segment. */
+  #copied: GranuleMap;
+  /** Granules that could not be compared with the vault, because the VM was writing to them. */
+  #deferred: GranuleMap;
+  /** The last segment with marks, until a later one is committed. The courier may be reading the disks meanwhile. */
+  #copySegment = Infinity;
+  #interval: WriteInterval;
+  #writes: SegmentLog;
+  #sendQueue: Promise<void> = Promise.resolve();
+  #isClosed = false;
+  /** The number of the first segment that ends in the pair's present session. */
+  #firstOfSession = 1;
+  /** The courier waits for the end of a segment. */
+  isCutRequested = false;
+  /** The vault's newest point with memory (null: none) if the next segment is to have memory too; otherwise undefined. */
+  memorySince: string | null | undefined;
+
+  constructor(options: SegmentFeedOptions, newestPoint: string | null, afterEpoch: number) {
+    const { changedBlocks, log, disks, term, send } = options;
+    this.#options = options;
+    this.marksDirectory = mkdtempSync(join(options.runDirectory, MARKS_PREFIX));
+    const isKnown = newestPoint !== null && changedBlocks.points.includes(newestPoint);
+    this.#copied = changedBlocks.sum();
+    this.#deferred = this.#copied.createEmpty();
+    if (!isKnown) {
+      this.#copied.markAll();
+    }
+    this.#interval = changedBlocks.begin(afterEpoch);
+    this.#writes = log.begin();
+    send({ tag: "begun", isKnown, disks, term });
+  }
+
+  /** Must be called before the write is acknowledged to the guest. */
+  writeDisk(epoch: number, disk: number, offset: number, data: Uint8Array): void {
+    if (!this.#writes.isBroken) {
+      this.#writes.write(encodeDiskWrite(epoch, disk, offset, data));
+    }
+  }
+
+  zeroDisk(epoch: number, disk: number, offset: number, bytes: number): void {
+    if (!this.#writes.isBroken) {
+      this.#writes.write(encodeDiskZero(epoch, disk, offset, bytes));
+    }
+  }
+
+  /** Ends the current segment and begins the next one. */
+  cut(cut: Cut): void {
+    const { changedBlocks, log } = this.#options;
+    this.isCutRequested = false;
+    const { written } = this.#interval;
+    const [number, copied, writes] = [this.#number, this.#copied, this.#writes];
+    this.#number += 1;
+    this.#copied = copied.createEmpty();
+    if (number % DEFERRED_EVERY_SEGMENTS === 0) {
+      [this.#copied, this.#deferred] = [this.#deferred, this.#copied];
+    }
+    this.#interval = changedBlocks.begin(cut.afterEpoch);
+    this.#writes = log.begin();
+    const segment = { ...cut, number, written, copied, writes, next: this.#interval, isComplete: false };
+    this.#segments.push(segment);
+    this.#discard(this.#segments.splice(0, Math.max(0, this.#segments.length - SEGMENTS_MAX)));
+    this.#sendQueue = this.#sendQueue
+      .then(() => this.#sendCut(segment))
+      .catch((error: unknown) => {
+        this.#options.end(error instanceof Error ? error.message : String(error));
+      });
+  }
+
+  async #sendCut(segment: Segment): Promise<void> {
+    const { number, atMs, epoch, copied, written, writes, lastOf } = segment;
+    const memory = await segment.memory;
+    const log = await writes.end();
+    if (log === undefined) {
+      copied.union(written);
+    }
+    segment.isComplete = copied.isEmpty;
+    this.#copySegment = copied.isEmpty ? this.#copySegment : number;
+    if (number >= this.#copySegment) {
+      // A standby logs a write before it applies it. A copy that is sent after this log must not read older data.
+      await this.#options.settle();
+    }
+    const marks = copied.isEmpty ? null : await this.#writeMarks(number, copied);
+    const [freeze, together] = await Promise.all([segment.freeze, segment.together]);
+    if (!this.#isClosed) {
+      const description = { number, atMs, epoch, log: log ?? null, marks, freeze, together, lastOf, memory };
+      this.#options.send({ tag: "cut", piece: description });
+    }
+  }
+
+  async #writeMarks(number: number, marks: GranuleMap): Promise<MarksFile> {
+    const path = this.#marksPath(number);
+    if (!this.#isClosed) {
+      await writeFile(path, marks.encode(), { mode: 0o600 });
+    }
+    return { path, granuleCounts: marks.granuleCounts };
+  }
+
+  #marksPath(number: number): string {
+    return join(this.marksDirectory, String(number));
+  }
+
+  /**
+   * Records that the vault has stored a segment as a point. Returns the epoch of this session that ended with the
+   * segment, 0 if none did, or undefined if the segment cannot be a point.
+   */
+  commit(number: number, point: string): number | undefined {
+    const segment = this.#segments.find((each) => each.number === number);
+    if (segment?.isComplete !== true) {
+      return undefined;
+    }
+    this.#options.changedBlocks.commit(segment.next, point);
+    this.#copySegment = number > this.#copySegment ? Infinity : this.#copySegment;
+    this.#discard(this.#segments.splice(0, this.#segments.indexOf(segment) + 1));
+    return number < this.#firstOfSession ? 0 : segment.epoch;
+  }
+
+  /** The vault is about to get a segment as a point. Returns its epoch like {@link commit}. */
+  offer(number: number, point: string): number {
+    const segment = this.#segments.find((each) => each.number === number);
+    if (segment?.isComplete !== true) {
+      return 0;
+    }
+    this.#options.changedBlocks.offer(segment.next, point);
+    return number < this.#firstOfSession ? 0 : segment.epoch;
+  }
+
+  /** Frees the space of a log that was sent during a copy. */
+  removeLog(number: number): void {
+    this.#segments.find((each) => each.number === number)?.writes.remove();
+  }
+
+  /** Has the courier copy a granule, with the current segment or with a later one. */
+  requestCopy(disk: number, granule: number, when: "now" | "later"): void {
+    (when === "now" ? this.#copied : this.#deferred).mark(disk, granule * GRANULE_BYTES, 1);
+  }
+
+  get isLogFilling(): boolean {
+    return this.#writes.bytes > this.#options.log.bytesMax * LOG_FILLING_SHARE;
+  }
+
+  /**
+   * Call on a new session, which may restart the epoch count. The other side would mistake an earlier segment's epoch
+   * for one of this session, and drop marks for writes that the vault does not have.
+   */
+  forgetEpochs(): void {
+    this.#firstOfSession = this.#number;
+  }
+
+  /** The size of the current segment. */
+  get backlog(): { readonly logBytes: number; readonly markedBytes: number } {
+    const broken = this.#writes.isBroken ? this.#interval.written.markedBytes : 0;
+    return { logBytes: this.#writes.bytes, markedBytes: this.#copied.markedBytes + broken };
+  }
+
+  /** Bytes that the courier has not yet delivered to the vault. */
+  get leftBytes(): number {
+    const { logBytes, markedBytes } = this.backlog;
+    return this.#segments.reduce(
+      (sum, { writes, copied }) => sum + writes.bytes + copied.markedBytes,
+      logBytes + markedBytes,
+    );
+  }
+
+  get isLogBroken(): boolean {
+    return this.#writes.isBroken;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#writes.remove();
+    this.#discard(this.#segments);
+    rmSync(this.marksDirectory, { recursive: true, force: true });
+  }
+
+  #discard(segments: readonly Segment[]): void {
+    for (const { number, writes } of segments) {
+      writes.remove();
+      rmSync(this.#marksPath(number), { force: true });
+    }
+  }
+}

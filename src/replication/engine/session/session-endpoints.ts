@@ -1,0 +1,217 @@
+/**
+ * Session endpoints on real hosts: replication.ts copies the guest that runs here and sends its epochs, reception.ts
+ * writes into the QEMU that waits here.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type CheckpointLimits } from "../../core/assignment.ts";
+import { type Frame } from "../../core/frames.ts";
+import { type StandbyPosition, type MachineLayout, type SyncBasis } from "../../core/messages.ts";
+import { type FreezeMessage } from "../../core/journal/freeze.ts";
+import { type Side } from "../../core/side-state.ts";
+import { type Log } from "../../../platform/telemetry/log.ts";
+import { DiskReadFailure } from "../disks/primary-disks.ts";
+import { type DiskHealth } from "../guest/disk-health.ts";
+import { type Guest } from "../guest/guest.ts";
+import { type AttachedGuest } from "../guest/attached-guest.ts";
+import { type PrimaryStall } from "../guest/primary-stall.ts";
+import { type Problems } from "../guest/problems.ts";
+import { linkOf, canStandbyTakeOver } from "../guest/side-predicates.ts";
+import { type WaitingQemu } from "../journal/memory-feed.ts";
+import { qemuIdOf } from "../journal/source-disks.ts";
+import { type RecoverySource } from "../journal/recovery-source.ts";
+import { type CheckpointMeter } from "./checkpoint-stats.ts";
+import { type Links } from "./links.ts";
+import { Reception } from "./reception.ts";
+import { Replication } from "./replication.ts";
+import {
+  type PrimaryEvents,
+  type SessionEndpoints,
+  type Sessions,
+  type SessionStart,
+  type StandbyEvents,
+} from "./sessions.ts";
+
+export type HostSessionEndpointsOptions = {
+  readonly log: Log;
+  readonly attached: AttachedGuest;
+  readonly links: Links;
+  readonly disks: DiskHealth;
+  readonly problems: Problems;
+  readonly stats: CheckpointMeter;
+  readonly recovery: RecoverySource;
+  readonly side: () => Side;
+  readonly contract: () => CheckpointLimits;
+  readonly linkShare: () => number | undefined;
+  readonly stall: Pick<PrimaryStall, "shouldFailOver">;
+  /** Called when the guest is lost and the standby can take over. */
+  readonly onGuestFailed: (why: string) => void;
+  /** Called when a problem must be reported immediately. */
+  readonly onProblem: () => void;
+  readonly verifyDevices: (guest: Guest) => Promise<boolean>;
+};
+
+export class HostSessionEndpoints implements SessionEndpoints<Replication, Reception> {
+  readonly #options: HostSessionEndpointsOptions;
+  /** The disks in the primary's latest hello. */
+  #peerDisks: MachineLayout["disks"] = [];
+
+  constructor(options: HostSessionEndpointsOptions) {
+    this.#options = options;
+  }
+
+  recordHello(layout: MachineLayout): void {
+    this.#peerDisks = layout.disks;
+  }
+
+  preparePrimary({ session, link }: SessionStart, events: PrimaryEvents): (() => Replication) | undefined {
+    const { attached, links, stats, log, contract, linkShare, verifyDevices } = this.#options;
+    const { guest, primaryDisks: disks, missingPages } = attached;
+    const connection = links.connection(link);
+    if (guest === undefined || disks === undefined || missingPages === undefined || connection === undefined) {
+      return undefined;
+    }
+    return () =>
+      new Replication({
+        session,
+        guest,
+        disks,
+        connection,
+        missingPages,
+        stats,
+        log,
+        contract: contract(),
+        linkShare: linkShare(),
+        events: {
+          ...events,
+          onFailed: (why, isBlocked) => {
+            void this.#onGuestFailed(why, isBlocked, events);
+          },
+          verifyDevices: () => verifyDevices(guest),
+        },
+      });
+  }
+
+  async #onGuestFailed(why: string, isBlocked: boolean, { onBroken }: PrimaryEvents): Promise<void> {
+    const { side, problems, stall, onGuestFailed } = this.#options;
+    if (isBlocked ? await stall.shouldFailOver() : canStandbyTakeOver(side())) {
+      onGuestFailed(why);
+    } else {
+      problems.set("sync", why);
+      onBroken();
+    }
+  }
+
+  waitUntilReady(): Promise<void> {
+    return this.#options.attached.waitUntilReady();
+  }
+
+  /** Backs off after a disk read error, because the next session would start immediately. */
+  async onCopyFailed(error: unknown): Promise<void> {
+    const { disks, onProblem } = this.#options;
+    if (error instanceof DiskReadFailure) {
+      disks.recordFault(error.detail.disk, { message: error.message, isFull: false });
+      onProblem();
+      await sleep(disks.backoffMs);
+    }
+  }
+
+  resume(end: Replication, link: string, from: number): void {
+    const connection = this.#options.links.connection(link);
+    if (connection !== undefined) {
+      end.resume(connection, from);
+    }
+  }
+
+  closeLink(link: string): void {
+    this.#options.links.closeLink(link);
+  }
+
+  saveHolding(holding: StandbyPosition): Promise<void> {
+    return this.#options.attached.saveHolding(holding);
+  }
+
+  openStandby({ session, link }: SessionStart, ram: SyncBasis, events: StandbyEvents): Reception | undefined {
+    const { attached, links, contract, side, recovery } = this.#options;
+    const connection = links.connection(link);
+    const { guest } = attached;
+    if (guest === undefined || connection === undefined) {
+      return undefined;
+    }
+    const disks = attached.listInPeersOrder(this.#peerDisks);
+    const failure = disks.find((disk) => disk.failure !== undefined)?.failure;
+    if (failure !== undefined) {
+      events.onFailed(failure.message);
+      return undefined;
+    }
+    recovery.openDisks({
+      // The local disk may be larger than the guest's.
+      disks: attached.standbyDisks.map(({ id, bytes, path }) => {
+        const theirs = this.#peerDisks.find((disk) => disk.id === id)?.bytes;
+        return { id, bytes: theirs ?? bytes, path };
+      }),
+      writer: null,
+      writerBefore: null,
+      standby: qemuIdOf(guest.found),
+      settle: async () => {
+        await Promise.all(disks.map((disk) => disk.runInOrder(() => Promise.resolve())));
+      },
+    });
+    // The session may change its link meanwhile, and one that stayed paused would count as alive for ever.
+    let pausedLink: string | null = null;
+    return new Reception({
+      session,
+      memory: guest.memory,
+      disks,
+      watcher: recovery.watch(disks.map((disk) => attached.standbyDisks.indexOf(disk))),
+      memoryFeed: recovery.openMemory(guest, () => describeWaiting(guest)),
+      connection,
+      payloads: links.payloads,
+      isWithoutMemory: ram.tag === "firmware",
+      resyncMiBPerSecond: () => contract().resyncMiBPerSecond,
+      reply: (parts) => links.connection(linkOf(side()) ?? "")?.send(parts),
+      events: {
+        ...events,
+        onBackpressure: (paused) => {
+          const linkToPause = paused ? linkOf(side()) : null;
+          if (pausedLink !== null && pausedLink !== linkToPause) {
+            links.setPaused(pausedLink, false);
+          }
+          if (linkToPause !== null) {
+            links.setPaused(linkToPause, true);
+          }
+          pausedLink = linkToPause;
+        },
+      },
+    });
+  }
+}
+
+function describeWaiting({ found, memory, machine, disks }: Guest): WaitingQemu {
+  const drives = machine.disks
+    .filter(({ isFirmware }) => !isFirmware)
+    .map(({ device, node, bytes }) => {
+      const own = disks.find((disk) => disk.device === device || disk.device === node);
+      return { name: device, disk: own?.id ?? null, bytes };
+    });
+  const { pid, startTime } = found;
+  return { pid, startTime, memory, qemuVersion: machine.qemuVersion, machineType: machine.type, drives };
+}
+
+/** Dispatches a frame from the session's link to its consumer. */
+export function deliver(
+  frame: Frame,
+  { replication, reception }: Pick<Sessions, "replication" | "reception">,
+  recovery: { readonly source: Pick<RecoverySource, "onPeerPoint">; readonly freeze: { receive(message: FreezeMessage): void } },
+): void {
+  if (frame.tag === "recoveryPoint") {
+    recovery.source.onPeerPoint(frame);
+  } else if (frame.tag === "guestFreeze") {
+    recovery.freeze.receive(frame.message);
+  } else if (frame.tag === "verifyHashes") {
+    replication?.verification?.receive(frame);
+  } else if (replication !== undefined) {
+    replication.copies.receive(frame);
+  } else {
+    reception?.receive(frame);
+  }
+}

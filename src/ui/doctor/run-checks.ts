@@ -1,0 +1,62 @@
+/** Runs doctor's checks for the CLI and the console: all of them, or those for a draft ProtectedVM. */
+import { checkCluster } from "./core/cluster-checks.ts";
+import { type ClusterFacts } from "./core/facts.ts";
+import { unknownFinding, type FindingGroup, note } from "./core/findings.ts";
+import { checkGuest } from "./core/guest-checks.ts";
+import { checkNodes } from "./core/node-checks.ts";
+import { checkPolicies } from "./core/policy-checks.ts";
+import { type Known, valueOr } from "../../lib/known.ts";
+import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { type DoctorContext } from "./doctor-context.ts";
+import { readGuestFacts } from "./read-facts.ts";
+import { readOperatorOutage } from "../../cluster/informers/operator-health.ts";
+import { maskVm } from "../../cluster/core/objects/operator-outage.ts";
+
+/** VMs read in parallel: enough for a large cluster, without loading its API server. */
+const CONCURRENCY = 8;
+
+/** All findings: of the cluster, of each node and DRPolicy, and of each of `vms`. */
+export async function runDoctorChecks(
+  context: DoctorContext,
+  facts: ClusterFacts,
+  vms: Known<readonly ProtectedVmView[]>,
+): Promise<readonly FindingGroup[]> {
+  const outage = await readOperatorOutage(context, valueOr(vms, []));
+  // The findings about DRPolicies only repeat their status.
+  const policies: readonly FindingGroup[] =
+    outage === undefined
+      ? checkPolicies(facts)
+      : [{ subject: "Status", findings: [{ level: "failure", check: "OperatorLease", message: outage.message }] }];
+  const groups: FindingGroup[] = [checkCluster(facts), ...checkNodes(facts), ...policies];
+  if (vms.tag === "absent") {
+    return groups; // The cluster's findings name the missing definition.
+  }
+  if (vms.tag === "unknown") {
+    return [
+      ...groups,
+      { subject: "ProtectedVMs", findings: [unknownFinding("ProtectedVMs", vms, "list of ProtectedVMs")] },
+    ];
+  }
+  for (let at = 0; at < vms.value.length; at += CONCURRENCY) {
+    const batch = vms.value.slice(at, at + CONCURRENCY).map((vm) => maskVm(vm, outage));
+    groups.push(
+      ...(await Promise.all(batch.map(async (vm) => checkGuest(facts, await readGuestFacts(context, facts, vm))))),
+    );
+  }
+  return vms.value.length === 0
+    ? [...groups, { subject: "ProtectedVMs", findings: [note("ProtectedVMs", "nothing is protected yet")] }]
+    : groups;
+}
+
+/** Checks a ProtectedVM before it is created. Of the cluster's findings, only failures are included. */
+export async function runDraftChecks(
+  context: DoctorContext,
+  facts: ClusterFacts,
+  draft: ProtectedVmView,
+): Promise<readonly FindingGroup[]> {
+  const { subject, findings } = checkCluster(facts);
+  return [
+    { subject, findings: findings.filter(({ level }) => level === "failure") },
+    checkGuest(facts, await readGuestFacts(context, facts, draft)),
+  ];
+}
