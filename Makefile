@@ -231,7 +231,7 @@ ifneq ($(TEST),)
 	@files=$$($(JEST) --listTests $(TEST) | sed 's|^$(CURDIR)/||' | \
 	  grep -E '[.]system[.]test[.]ts$$|^test/(chart|console|contract|e2e|integration|kubernetes|lab|packages|release)/'); \
 	[ -z "$$files" ] || $(SETUP) for-system $$(grep -q s3-server $$files && echo for-s3) \
-	  $$(grep -qE '/(real-alertmanager|third-place|alert-rules|scrape)[.]ts' $$files && echo for-prometheus) || \
+	  $$(grep -qE '/(real-alertmanager|witness-site|alert-rules|scrape)[.]ts' $$files && echo for-prometheus) || \
 	  echo "setup: incomplete, so tests that need more than Node may fail"
 endif
 

@@ -385,7 +385,9 @@ describe("the page about troubleshooting", () => {
 
   test("lists the CLI's exit statuses with their descriptions", () => {
     const rows = [...readSection("Exit statuses of `kubectl twinrun`").matchAll(/^[|] ([0-9]+) [|] (.*) [|]$/gm)];
-    const documented = Object.fromEntries(rows.map(([, status = "", means = ""]) => [status, means.replaceAll("`", "")]));
+    const documented = Object.fromEntries(
+      rows.map(([, status = "", means = ""]) => [status, means.replaceAll("`", "")]),
+    );
     for (const { status, means } of Object.values(EXIT_STATUSES)) {
       expect(documented[status]).toBe(means);
     }

@@ -2,7 +2,7 @@
  * Every test, in shards of under 30 minutes on two cores. Each test file belongs to exactly one (test/runner/shard.test.ts).
  * test/results has the times of the slow files, by which a shard can be split.
  */
-import { type JestStep, type Shard } from "./runner/shard.ts";
+import type { JestStep, Shard } from "./runner/shard.ts";
 
 /** Groups of paths that a shard can ignore. */
 const manual = ["docs/", "CHANGELOG.md", "README.md", "CONTRIBUTING.md", "SECURITY.md", "charts/twinrun/README.md"];
@@ -119,7 +119,9 @@ const inCi: readonly Shard[] = [
 const dataSafety = "test/integration/long/safety-*";
 const boundaries = "test/integration/long/trust-*";
 const s3Stores = "test/integration/long/s3-stores";
-const monitoringOnHosts = ["test/integration/long/{watchdog,slowdown-causes,lost-host-notification,noisy-neighbor,git-install}"];
+const monitoringOnHosts = [
+  "test/integration/long/{watchdog,slowdown-causes,lost-host-notification,noisy-neighbor,git-install}",
+];
 
 const long: readonly Shard[] = [
   {

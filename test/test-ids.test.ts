@@ -11,7 +11,8 @@ const definitions = sources
   .filter(({ path }) => path.startsWith("test/") || path.endsWith(".test.ts"))
   .flatMap(({ path, text }) => [...text.replaceAll(COMMENT, "").matchAll(DEFINITION)].map(([, id]) => ({ id, path })));
 
-const countDefinitions = (expected: string | undefined): number => definitions.filter(({ id }) => id === expected).length;
+const countDefinitions = (expected: string | undefined): number =>
+  definitions.filter(({ id }) => id === expected).length;
 
 /** A reference is an id in backticks, or a link to the timeline of a scenario. */
 function isValidReference(reference: string): boolean {

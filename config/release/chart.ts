@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import { requirePrograms } from "../../test/lab/kubernetes/programs.ts";
 import { ReleaseFailure, run } from "./commands.ts";
-import { type PushedImage } from "./images.ts";
+import type { PushedImage } from "./images.ts";
 import { isLoopback } from "./registry.ts";
 import { checkout, readVersion } from "./version.ts";
 

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import { run } from "./commands.ts";
-import { type Lock } from "./npm-lock.ts";
+import type { Lock } from "./npm-lock.ts";
 import { isLoopback } from "./registry.ts";
 import { checkout } from "./version.ts";
 

@@ -1,6 +1,6 @@
 /** The software bill of materials of a release, in CycloneDX 1.5. Components refer to each other by package URL. */
 import { posix } from "node:path";
-import { type Build, type PushedImage } from "./images.ts";
+import type { Build, PushedImage } from "./images.ts";
 import { type Lock, readConsoleLock, readProductionLock } from "./npm-lock.ts";
 
 type Component = { readonly purl: string } & Readonly<Record<string, unknown>>;

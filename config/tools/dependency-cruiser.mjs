@@ -59,7 +59,8 @@ export default {
     },
     {
       name: "pure-folders-do-no-io",
-      comment: "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, and zod in api.",
+      comment:
+        "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, and zod in api.",
       severity: "error",
       from: { path: pure, pathNot: test },
       to: { dependencyTypes: ["core", "npm"], pathNot: "node_modules/(zod|pako|@noble/hashes)/" },
@@ -82,8 +83,7 @@ export default {
     },
     {
       name: "only-declared-packages",
-      comment:
-        "A package must be listed in package.json, and src must not need a devDependency (src/ui/web is built).",
+      comment: "A package must be listed in package.json, and src must not need a devDependency (src/ui/web is built).",
       severity: "error",
       from: { path: "^src/", pathNot: `^src/ui/web/|${test}` },
       to: { dependencyTypes: ["npm-dev", "npm-no-pkg", "npm-unknown"] },

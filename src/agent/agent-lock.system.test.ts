@@ -1,5 +1,5 @@
 /** Tests of the agent lock and the startup timeout, with real agents and no guests. */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { existsSync, realpathSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";

@@ -14,10 +14,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../lib/failure.ts";
 import { isListening } from "../platform/net/is-listening.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { openEngineCache } from "./engine-process.ts";
 import { SpareEngines } from "./spare-engines.ts";
-import { type EngineProgram } from "../platform/linux/helper-process.ts";
+import type { EngineProgram } from "../platform/linux/helper-process.ts";
 
 export type AgentLockOptions = {
   /** Its real path: under another name the directory would have another lock. */
@@ -44,7 +44,12 @@ const TRY_LOCK_MS = 40;
 const STOPPED_TOGETHER_MS = 500;
 
 /** Resolves when no other agent uses the run directory. Rejects with `AlreadyRunning` if one does and this is not a successor. */
-export async function acquireAgentLock({ runDirectory, program, isSuccessor, log }: AgentLockOptions): Promise<AgentLock> {
+export async function acquireAgentLock({
+  runDirectory,
+  program,
+  isSuccessor,
+  log,
+}: AgentLockOptions): Promise<AgentLock> {
   const free = await tryLock(runDirectory);
   if (free === undefined && !isSuccessor) {
     const remedy = "stop it, use another runDirectory, or pass --successor to wait for it to exit";

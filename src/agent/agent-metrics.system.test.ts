@@ -3,9 +3,9 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { parsePrometheusText, type PrometheusFamily } from "../../test/fixtures/monitoring/prometheus-text.ts";
 import { type FaultEvent, type FaultRecord, stepFaults } from "../cluster/core/faults/fault-log.ts";
-import { type CourierReport } from "../replication/core/journal/recovery-spec.ts";
+import type { CourierReport } from "../replication/core/journal/recovery-spec.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
-import { type GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
+import type { GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
 
 const ended = { reason: undefined, message: "", uptimeMs: 1 };
 

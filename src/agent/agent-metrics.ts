@@ -6,21 +6,16 @@
  * predecessors. They reset with the agent, as Prometheus expects. Gauges of an exited engine are removed rather than
  * left stale.
  */
-import { type FaultEffect, type FaultRecord } from "../cluster/core/faults/fault-log.ts";
-import {
-  type CheckpointStats,
-  type DurationStats,
-  type EngineReport,
-  type EngineTransition,
-} from "../replication/core/assignment.ts";
+import type { FaultEffect, FaultRecord } from "../cluster/core/faults/fault-log.ts";
+import type { CheckpointStats, DurationStats, EngineReport, EngineTransition } from "../replication/core/assignment.ts";
 import { type Gauge, MetricsRegistry, type SummaryValue } from "../platform/telemetry/metrics.ts";
 import { CourierMetrics } from "../recovery/agent/courier-metrics.ts";
-import { type GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
-import { type EngineEnded } from "./engine-process.ts";
-import { type GuestListener } from "./guest-runner-options.ts";
-import { type PeerLinkStatus } from "./node-heartbeat.ts";
+import type { GuestRecovery } from "../recovery/agent/courier-supervisor.ts";
+import type { EngineEnded } from "./engine-process.ts";
+import type { GuestListener } from "./guest-runner-options.ts";
+import type { PeerLinkStatus } from "./node-heartbeat.ts";
 import { readUsage } from "../platform/linux/linux-process.ts";
-import { type UplinkStatus } from "./uplinks.ts";
+import type { UplinkStatus } from "./uplinks.ts";
 
 const ROLES = ["starting", "primary", "standby", "fenced"] as const;
 const OUTPUT_MODES = ["open", "held", "closed", "leased"] as const;

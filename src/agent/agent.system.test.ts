@@ -16,9 +16,9 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment } from "../../test/fixtures/replication/guest-assignment.ts";
 import { parsePrometheusText } from "../../test/fixtures/monitoring/prometheus-text.ts";
 import { parseNodeStats } from "../monitoring/api/node-stats.ts";
-import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
-import { type FoundGuest } from "../replication/core/assignment.ts";
-import { type GuestStatus } from "./guest-status.ts";
+import type { FaultRecord } from "../cluster/core/faults/fault-log.ts";
+import type { FoundGuest } from "../replication/core/assignment.ts";
+import type { GuestStatus } from "./guest-status.ts";
 import { readIdentity } from "../platform/linux/linux-process.ts";
 
 const webQemu = {
@@ -59,7 +59,9 @@ function untilRunning(host: AgentHost, not: { enginePid?: number; qemuPid?: numb
 
 function untilReceived(host: AgentHost, tag: string, enginePid?: number): Promise<object> {
   return until(`the engine hears ${tag}`, () =>
-    host.listReceived("web").find((received) => received.message.tag === tag && (enginePid ?? received.enginePid) === received.enginePid),
+    host
+      .listReceived("web")
+      .find((received) => received.message.tag === tag && (enginePid ?? received.enginePid) === received.enginePid),
   );
 }
 
@@ -81,7 +83,9 @@ describe("a guest that is assigned", () => {
       enginePid,
       message: { pid: qemu.pid, started: true, startedAs: "standby", qmpPath: join(host.runDirectory, "web/qmp.sock") },
     });
-    expect(await untilReceived(host, "configure")).toMatchObject({ message: { config: { node: "host-a" }, found: null } });
+    expect(await untilReceived(host, "configure")).toMatchObject({
+      message: { config: { node: "host-a" }, found: null },
+    });
     // Its own session: no signal to the agent's group reaches it.
     expect(readFileSync(`/proc/${qemu.pid}/stat`, "utf8").split(") ")[1]?.split(" ")[3]).toBe(String(qemu.pid));
   });
@@ -498,7 +502,9 @@ describe("a change of assignments", () => {
     await until("the change waits", async () => ((await host.guest("web"))?.changePending === true ? true : undefined));
     process.kill(before.enginePid, "SIGKILL");
     const second = await untilRunning(host, { enginePid: before.enginePid });
-    expect(await untilReceived(host, "configure", second.enginePid)).toMatchObject({ message: { config: { disks: [] } } });
+    expect(await untilReceived(host, "configure", second.enginePid)).toMatchObject({
+      message: { config: { disks: [] } },
+    });
     await host.sendFromEngine("web", { tag: "exiting", reason: "fenced", message: "" });
     const third = await untilRunning(host, { enginePid: second.enginePid, qemuPid: second.qemu.pid });
     expect(await untilReceived(host, "configure", third.enginePid)).toMatchObject({ message: { config: { disks } } });

@@ -6,29 +6,29 @@
  * unless a successor is waiting. Remaining QEMU processes keep running for the next agent.
  */
 import { join } from "node:path";
-import { type HardwareFault } from "../api/hardware-fault.ts";
-import { type NodeStats } from "../monitoring/api/node-stats.ts";
+import type { HardwareFault } from "../api/hardware-fault.ts";
+import type { NodeStats } from "../monitoring/api/node-stats.ts";
 import { planAssignmentChange } from "./core/assignment-change.ts";
-import { type FaultRecord } from "../cluster/core/faults/fault-log.ts";
+import type { FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import { encodeNodeReport } from "../monitoring/watchdog/core/node-report.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
-import { type TlsCredentials } from "../platform/net/tls.ts";
+import type { TlsCredentials } from "../platform/net/tls.ts";
 import { WatchdogClient } from "../monitoring/watchdog/watchdog-client.ts";
-import { type EngineTransition, type GuestAssignment } from "../replication/core/assignment.ts";
+import type { EngineTransition, GuestAssignment } from "../replication/core/assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { AgentMetrics } from "./agent-metrics.ts";
-import { type AgentLock } from "./agent-lock.ts";
-import { type AssignmentSource } from "./assignments/assignment-source.ts";
+import type { AgentLock } from "./agent-lock.ts";
+import type { AssignmentSource } from "./assignments/assignment-source.ts";
 import { COURIER_MARKER } from "../recovery/agent/courier-runner.ts";
 import { CourierSupervisor } from "../recovery/agent/courier-supervisor.ts";
 import { ENGINE_MARKER } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
 import { LayerStats } from "../monitoring/agent/layer-stats.ts";
-import { type GuestLauncher } from "./launch/guest-launcher.ts";
-import { type GuestListener, type NodeSettings } from "./guest-runner-options.ts";
+import type { GuestLauncher } from "./launch/guest-launcher.ts";
+import type { GuestListener, NodeSettings } from "./guest-runner-options.ts";
 import { GuestRunner } from "./guest-runner.ts";
-import { type GuestStatus } from "./guest-status.ts";
+import type { GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
 import { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
 import { LinkMeter } from "./link-meter.ts";
@@ -37,7 +37,7 @@ import { killMarked } from "../platform/linux/linux-process.ts";
 import { type MigrationDependencies, MIGRATOR_MARKER } from "./guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
-import { type Endpoint } from "../lib/endpoint.ts";
+import type { Endpoint } from "../lib/endpoint.ts";
 import { type CertificateSource, CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { certificateInFiles, certificateOfServer } from "../platform/net/certificate-sources.ts";
 import { encodeTime } from "../lib/encode-time.ts";
@@ -210,9 +210,7 @@ export class Agent implements NodeControl {
       this.#guests.runners.get(guest)?.guestDied(pid);
     };
     this.#engineChecks = setInterval(() => {
-      this.#guests.runners.forEach((runner) => {
-        runner.checkEngine();
-      });
+      this.#guests.runners.forEach((runner) => runner.checkEngine());
     }, CHECK_ENGINES_MS);
     this.#watch.start();
     this.#hardware.start();
@@ -220,9 +218,7 @@ export class Agent implements NodeControl {
     this.#certificates.start();
     this.#watchdogClient = this.#createWatchdogClient();
     source.watch({
-      onAssignments: (assignments) => {
-        this.#applyAssignments(assignments);
-      },
+      onAssignments: (assignments) => this.#applyAssignments(assignments),
       onProblem: (problem) => {
         this.#assignmentProblem = problem;
         this.#metrics.assignmentsRead(problem === undefined);
@@ -270,7 +266,9 @@ export class Agent implements NodeControl {
         certificates: this.#certificates.expiring,
         hardwareFaults: this.#hardware.faults,
       });
-    return watchdogs.length === 0 ? undefined : new WatchdogClient({ endpoints: watchdogs, credentials, encodeReport, log });
+    return watchdogs.length === 0
+      ? undefined
+      : new WatchdogClient({ endpoints: watchdogs, credentials, encodeReport, log });
   }
 
   formatMetrics(): string {
@@ -374,9 +372,7 @@ export class Agent implements NodeControl {
         this.#linkMeter.forget(guest);
         this.#couriers.onEngineReport(guest, {});
       },
-      groupCutUpdated: (guest, update) => {
-        this.#couriers.groupCutter.onEngineUpdate(guest, update);
-      },
+      groupCutUpdated: (guest, update) => this.#couriers.groupCutter.onEngineUpdate(guest, update),
       faulted: (guest, fault) => {
         this.#faults.record(guest, { ...fault, tag: "faulted", node: fault.node ?? node });
       },

@@ -3,10 +3,10 @@
  * guest, and withholds a QEMU from the engine while a failback is still copying its disks.
  */
 import { messageOf } from "../lib/failure.ts";
-import { type AgentMessage, type EngineMessage, type GuestShape } from "../replication/core/assignment.ts";
-import { type EngineProcess } from "./engine-process.ts";
-import { type GuestSupply } from "./launch/guest-supply.ts";
-import { type BootBlocker } from "../recovery/agent/courier-supervisor.ts";
+import type { AgentMessage, EngineMessage, GuestShape } from "../replication/core/assignment.ts";
+import type { EngineProcess } from "./engine-process.ts";
+import type { GuestSupply } from "./launch/guest-supply.ts";
+import type { BootBlocker } from "../recovery/agent/courier-supervisor.ts";
 
 export type BootGateOptions = {
   readonly supply: GuestSupply;

@@ -15,10 +15,10 @@ import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { forkDetached, IpcChild } from "../platform/linux/ipc-child.ts";
-import { type AgentMessage, type EngineExitReason, type EngineMessage } from "../replication/core/assignment.ts";
-import { type EngineTotals } from "../replication/core/engine-totals.ts";
+import type { AgentMessage, EngineExitReason, EngineMessage } from "../replication/core/assignment.ts";
+import type { EngineTotals } from "../replication/core/engine-totals.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { programEnvironment, type EngineProgram } from "../platform/linux/helper-process.ts";
 
 export type EngineEnded = {
@@ -75,19 +75,13 @@ export class EngineProcess extends IpcChild<AgentMessage> {
     child.on("exit", (code, signal) => {
       const exitStatus = signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
       if (child.connected) {
-        const timer = setTimeout(() => {
-          this.#onExit(exitStatus);
-        }, 200);
+        const timer = setTimeout(() => this.#onExit(exitStatus), 200);
         child.once("disconnect", () => {
           clearTimeout(timer);
-          setImmediate(() => {
-            this.#onExit(exitStatus);
-          });
+          setImmediate(() => this.#onExit(exitStatus));
         });
       } else {
-        setImmediate(() => {
-          this.#onExit(exitStatus);
-        });
+        setImmediate(() => this.#onExit(exitStatus));
       }
     });
   }
@@ -196,12 +190,8 @@ async function warmUp(enginePath: string, directory: string, log: Log): Promise<
   });
   const timer = setTimeout(() => child.kill("SIGKILL"), WARM_UP_TIMEOUT_MS);
   const exitStatus = await new Promise<string>((resolve) => {
-    child.once("error", (error) => {
-      resolve(error.message);
-    });
-    child.once("exit", (code, signal) => {
-      resolve(signal ?? `status ${code ?? "unknown"}`);
-    });
+    child.once("error", (error) => resolve(error.message));
+    child.once("exit", (code, signal) => resolve(signal ?? `status ${code ?? "unknown"}`));
   });
   clearTimeout(timer);
   log.info({ directory, says: exitStatus }, "compiled the engine's code into the cache");

@@ -1,6 +1,6 @@
 /** Graceful engine shutdown with a timeout. */
-import { type Log } from "../platform/telemetry/log.ts";
-import { type EngineProcess } from "./engine-process.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { EngineProcess } from "./engine-process.ts";
 
 export type StopOrder = {
   readonly timeoutMs: number;

@@ -20,17 +20,17 @@ import { join } from "node:path";
 import { decideRestart, freshHistory } from "../replication/core/engine-restart.ts";
 import { shouldRejoin, type PeerRoleReport, type SideShutdown } from "./core/rejoin.ts";
 import { messageOf } from "../lib/failure.ts";
-import { type EngineReport, type GuestAssignment } from "../replication/core/assignment.ts";
-import { type Fault } from "../replication/core/faults.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { EngineReport, GuestAssignment } from "../replication/core/assignment.ts";
+import type { Fault } from "../replication/core/faults.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { type EngineEnded, EngineProcess, forkEngine } from "./engine-process.ts";
 import { stopEngine, type StopOrder } from "./engine-stop.ts";
-import { type GuestSupply } from "./launch/guest-supply.ts";
-import { type GuestMigration } from "./guest-migration.ts";
+import type { GuestSupply } from "./launch/guest-supply.ts";
+import type { GuestMigration } from "./guest-migration.ts";
 import { tryWriteStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 import { isFromFuture } from "../lib/elapsed.ts";
-import { type Supervision } from "./guest-status.ts";
-import { type GuestRunnerOptions } from "./guest-runner-options.ts";
+import type { Supervision } from "./guest-status.ts";
+import type { GuestRunnerOptions } from "./guest-runner-options.ts";
 
 type EngineSupervisorOptions = Pick<GuestRunnerOptions, "program" | "spares" | "log" | "onChanged"> & {
   readonly runDirectory: string;
@@ -192,9 +192,7 @@ export class EngineSupervisor {
 
   #superviseEngine(engine: EngineProcess): void {
     this.#engine = engine;
-    engine.onEnded = (ended) => {
-      this.#onEngineExit(ended);
-    };
+    engine.onEnded = (ended) => this.#onEngineExit(ended);
     this.#log.info({ pid: engine.pid }, "started an engine");
     this.#options.onStarted(engine);
   }

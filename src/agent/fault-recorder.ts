@@ -13,8 +13,8 @@ import {
   listRepairs,
   stepFaults,
 } from "../cluster/core/faults/fault-log.ts";
-import { type EngineReport } from "../replication/core/assignment.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { EngineReport } from "../replication/core/assignment.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { tryWriteStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 
 export type FaultRecorderOptions = {

@@ -2,8 +2,8 @@ import { afterEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type EngineConfig } from "../replication/core/assignment.ts";
-import { type MigrationSpec } from "../replication/core/migration-spec.ts";
+import type { EngineConfig } from "../replication/core/assignment.ts";
+import type { MigrationSpec } from "../replication/core/migration-spec.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { GuestMigration } from "./guest-migration.ts";
 

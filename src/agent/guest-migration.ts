@@ -7,7 +7,7 @@
  *   source may be frozen, and the target may have the only copy of the guest.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type EngineConfig } from "../replication/core/assignment.ts";
+import type { EngineConfig } from "../replication/core/assignment.ts";
 import {
   type FromMigrator,
   hasOutcome,
@@ -17,10 +17,10 @@ import {
   type MigratorConfig,
   type ToMigrator,
 } from "../replication/core/migration-spec.ts";
-import { type Override } from "../replication/core/quorum-record.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Override } from "../replication/core/quorum-record.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { HelperProcess, type EngineProgram } from "../platform/linux/helper-process.ts";
-import { type GuestSupply } from "./launch/guest-supply.ts";
+import type { GuestSupply } from "./launch/guest-supply.ts";
 import { readMigrationJournal } from "../live-protection/migrator/migration-journal.ts";
 
 /** Dependencies shared by all migrations of a node. */
@@ -181,9 +181,7 @@ export class GuestMigration {
         this.#onMessage(migrator, message);
       }
     };
-    process.onExit = (_, exitStatus) => {
-      this.#onExit(migrator, exitStatus);
-    };
+    process.onExit = (_, exitStatus) => this.#onExit(migrator, exitStatus);
     log.info({ pid: process.pid, attempt: order.attempt, as: order.role }, "started a migrator");
     process.send({ tag: "configure", config: this.#configOf(order) });
     return migrator;

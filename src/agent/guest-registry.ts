@@ -1,9 +1,9 @@
 /** Registry of a node's guest runners: starts, updates and removes them. A guest starts only after its previous removal has ended. */
-import { type AssignmentAction } from "./core/assignment-change.ts";
-import { type GuestAssignment } from "../replication/core/assignment.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestLauncher } from "./launch/guest-launcher.ts";
-import { type GuestRunner } from "./guest-runner.ts";
+import type { AssignmentAction } from "./core/assignment-change.ts";
+import type { GuestAssignment } from "../replication/core/assignment.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { GuestLauncher } from "./launch/guest-launcher.ts";
+import type { GuestRunner } from "./guest-runner.ts";
 
 type GuestRegistryOptions = {
   readonly launcher: GuestLauncher;

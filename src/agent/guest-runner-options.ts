@@ -1,15 +1,15 @@
 /** Dependencies of a guest runner: the settings of the node, and the listener for its events. */
-import { type EngineReport, type EngineTransition } from "../replication/core/assignment.ts";
-import { type Fault, type Repair } from "../replication/core/faults.ts";
-import { type GroupCutUpdate } from "../replication/core/journal/group-cut.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type EngineEnded } from "./engine-process.ts";
-import { type GuestLauncher } from "./launch/guest-launcher.ts";
-import { type MigrationDependencies } from "./guest-migration.ts";
-import { type BootBlocker } from "../recovery/agent/courier-supervisor.ts";
-import { type SpareEngines } from "./spare-engines.ts";
-import { type Endpoint, type TlsFiles } from "../lib/endpoint.ts";
-import { type EngineProgram } from "../platform/linux/helper-process.ts";
+import type { EngineReport, EngineTransition } from "../replication/core/assignment.ts";
+import type { Fault, Repair } from "../replication/core/faults.ts";
+import type { GroupCutUpdate } from "../replication/core/journal/group-cut.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { EngineEnded } from "./engine-process.ts";
+import type { GuestLauncher } from "./launch/guest-launcher.ts";
+import type { MigrationDependencies } from "./guest-migration.ts";
+import type { BootBlocker } from "../recovery/agent/courier-supervisor.ts";
+import type { SpareEngines } from "./spare-engines.ts";
+import type { Endpoint, TlsFiles } from "../lib/endpoint.ts";
+import type { EngineProgram } from "../platform/linux/helper-process.ts";
 
 /** Settings shared by all guests of this node. */
 export type NodeSettings = {

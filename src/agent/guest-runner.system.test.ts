@@ -8,9 +8,9 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { silentListener } from "../../test/fixtures/silent-listener.ts";
 import { present } from "../lib/assert.ts";
-import { type AgentMessage, type EngineMessage } from "../replication/core/assignment.ts";
+import type { AgentMessage, EngineMessage } from "../replication/core/assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type GuestLauncher } from "./launch/guest-launcher.ts";
+import type { GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
 
 const ENGINE = fileURLToPath(new URL("../../test/fixtures/replication/fake-engine.ts", import.meta.url));
@@ -137,15 +137,18 @@ test("a shut-down side rejoins a peer that owns the guest and runs it again, und
 test.each([
   { when: "is freed after a while", recovery: undefined, told: [{ by: null }] },
   { when: "is not freed if its recovery comes a moment later", recovery: buildRecoveryOrder({}), told: [] },
-])("a guest that was paused for another site and has no recovery at the start $when", async ({ recovery, told: sent }) => {
-  writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
-  jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
-  const runner = await startRunner();
-  jest.advanceTimersByTime(20_000);
-  runner.reconfigure(buildAssignment({ recovery }));
-  jest.advanceTimersByTime(20_000);
-  jest.useRealTimers();
-  runner.setHealth(true);
-  await until("the engine has heard all", () => listReceived("health")[0]);
-  expect(listReceived("superseded")).toMatchObject(sent);
-});
+])(
+  "a guest that was paused for another site and has no recovery at the start $when",
+  async ({ recovery, told: sent }) => {
+    writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
+    jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
+    const runner = await startRunner();
+    jest.advanceTimersByTime(20_000);
+    runner.reconfigure(buildAssignment({ recovery }));
+    jest.advanceTimersByTime(20_000);
+    jest.useRealTimers();
+    runner.setHealth(true);
+    await until("the engine has heard all", () => listReceived("health")[0]);
+    expect(listReceived("superseded")).toMatchObject(sent);
+  },
+);

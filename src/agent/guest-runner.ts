@@ -10,7 +10,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasShareChanged } from "./core/link-shares.ts";
-import { type PeerRoleReport } from "./core/rejoin.ts";
+import type { PeerRoleReport } from "./core/rejoin.ts";
 import { isInTransientState } from "./core/side-status.ts";
 import {
   type AgentMessage,
@@ -22,24 +22,24 @@ import {
   type GuestAssignment,
   type ForceOwnerRequest,
 } from "../replication/core/assignment.ts";
-import { type Fault } from "../replication/core/faults.ts";
-import { type QuorumName } from "../replication/core/quorum-record.ts";
-import { type GroupCutStep } from "../replication/core/journal/group-cut.ts";
-import { type GuestLocation } from "../replication/core/journal/recovery-spec.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Fault } from "../replication/core/faults.ts";
+import type { QuorumName } from "../replication/core/quorum-record.ts";
+import type { GroupCutStep } from "../replication/core/journal/group-cut.ts";
+import type { GuestLocation } from "../replication/core/journal/recovery-spec.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { BootGate } from "./boot-gate.ts";
-import { type EngineProcess } from "./engine-process.ts";
-import { type StopOrder } from "./engine-stop.ts";
-import { type EngineView } from "../monitoring/agent/layer-stats.ts";
+import type { EngineProcess } from "./engine-process.ts";
+import type { StopOrder } from "./engine-stop.ts";
+import type { EngineView } from "../monitoring/agent/layer-stats.ts";
 import { findFreezeTarget } from "../recovery/freeze/freeze-target.ts";
 import { GuestFreezer } from "../recovery/freeze/guest-freezer.ts";
 import { GuestSupply } from "./launch/guest-supply.ts";
 import { GuestMigration } from "./guest-migration.ts";
 import { removeStateFile } from "../platform/linux/state-file.ts";
 import { SwitchoverRequests } from "./switchover-requests.ts";
-import { type Endpoint } from "../lib/endpoint.ts";
-import { type GuestStatus } from "./guest-status.ts";
-import { type GuestRunnerOptions } from "./guest-runner-options.ts";
+import type { Endpoint } from "../lib/endpoint.ts";
+import type { GuestStatus } from "./guest-status.ts";
+import type { GuestRunnerOptions } from "./guest-runner-options.ts";
 import { EngineSupervisor } from "./engine-supervisor.ts";
 import { SiteFailover } from "./site-failover.ts";
 
@@ -92,9 +92,7 @@ export class GuestRunner {
     this.#freezer = new GuestFreezer({
       runDirectory: this.#runDirectory,
       findTarget: () => findFreezeTarget(this.#supply.origin.qemu, this.#supply.found),
-      onUpdate: (update) => {
-        this.#send({ tag: "freezeNews", news: update });
-      },
+      onUpdate: (update) => this.#send({ tag: "freezeNews", news: update }),
       log: this.#log,
     });
     this.#migration = new GuestMigration({
@@ -104,9 +102,7 @@ export class GuestRunner {
       runDirectory: this.#runDirectory,
       config: () => this.#configOf(),
       log: this.#log,
-      onChanged: () => {
-        this.#reconcileMigration();
-      },
+      onChanged: () => this.#reconcileMigration(),
     });
     this.#supervisor = this.#createSupervisor();
     this.#sites = new SiteFailover({
@@ -127,18 +123,14 @@ export class GuestRunner {
       migration: this.#migration,
       log: this.#log,
       assignment: () => this.#assignment,
-      onStarted: (engine) => {
-        this.#configureEngine(engine);
-      },
+      onStarted: (engine) => this.#configureEngine(engine),
       onEnded: (ended) => {
         this.#gate.onEngineExit();
         this.#freezer.thaw();
         this.#options.listener.engineEnded(this.#guest, ended);
         this.#switchovers.onEngineExit();
       },
-      onFault: (fault) => {
-        this.#recordFault(fault);
-      },
+      onFault: (fault) => this.#recordFault(fault),
     });
   }
 
@@ -456,9 +448,7 @@ export class GuestRunner {
         void this.#gate.provide(engine, message);
         break;
       case "killGuest":
-        void this.#supply.kill((pid) => {
-          engine.send({ tag: "guestDied", pid });
-        });
+        void this.#supply.kill((pid) => engine.send({ tag: "guestDied", pid }));
         break;
       case "switchoverAnswered":
         this.#switchovers.onResponse(message.requestId, message);

@@ -1,8 +1,8 @@
 /** Status of a guest on this node, as the agent reports it. */
-import { type EngineReport, type FoundGuest, type GuestShape } from "../replication/core/assignment.ts";
-import { type MigrationReport } from "../replication/core/migration-spec.ts";
-import { type CourierReport } from "../replication/core/journal/recovery-spec.ts";
-import { type GuestTraffic } from "./link-meter.ts";
+import type { EngineReport, FoundGuest, GuestShape } from "../replication/core/assignment.ts";
+import type { MigrationReport } from "../replication/core/migration-spec.ts";
+import type { CourierReport } from "../replication/core/journal/recovery-spec.ts";
+import type { GuestTraffic } from "./link-meter.ts";
 
 export type Supervision =
   "starting" | "migrating" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";

@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
-import { type HardwareFault } from "../api/hardware-fault.ts";
+import type { HardwareFault } from "../api/hardware-fault.ts";
 import { isHardwareHealthy, markSequence } from "../replication/core/node-heartbeat.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type GuestStatus } from "./guest-status.ts";
+import type { GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
 
 const given = { movesGuests: true, predictsLoss: true, isPeerSound: true, inSync: "True" };

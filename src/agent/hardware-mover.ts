@@ -5,10 +5,10 @@ import { isTrue } from "../api/conditions.ts";
 import { EVACUATION_COOLDOWN_MS } from "../cluster/core/faults/hardware-faults.ts";
 import { chooseGuestToMove } from "../monitoring/hardware/core/hardware-hand-over.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestRunner } from "./guest-runner.ts";
-import { type HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
-import { type NodeHeartbeats } from "./node-heartbeat.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { GuestRunner } from "./guest-runner.ts";
+import type { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
+import type { NodeHeartbeats } from "./node-heartbeat.ts";
 
 export type HardwareMoverOptions = {
   readonly movesGuests: boolean;
@@ -32,9 +32,7 @@ export class HardwareMover {
   }
 
   start(): void {
-    this.#timer = setInterval(() => {
-      this.check(monotonicMs());
-    }, CHECK_MS);
+    this.#timer = setInterval(() => this.check(monotonicMs()), CHECK_MS);
   }
 
   close(): void {

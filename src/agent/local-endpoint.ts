@@ -17,16 +17,16 @@
 import { chmodSync, rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
-import { type AddressInfo, type Socket } from "node:net";
-import { type TLSSocket } from "node:tls";
-import { type NodeStats } from "../monitoring/api/node-stats.ts";
+import type { AddressInfo, Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import type { NodeStats } from "../monitoring/api/node-stats.ts";
 import { parsePeerIdentity } from "../platform/net/peer-identity.ts";
 import { mayReadMetrics, type TlsCredentials } from "../platform/net/tls.ts";
 import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 import { admitPeers } from "../platform/net/connection-limit.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestRunner } from "./guest-runner.ts";
-import { type Endpoint } from "../lib/endpoint.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { GuestRunner } from "./guest-runner.ts";
+import type { Endpoint } from "../lib/endpoint.ts";
 
 /** The agent's operations that the endpoint exposes. */
 export interface NodeControl {
@@ -128,9 +128,7 @@ export class LocalEndpoint {
           this.#log.error({ error, path: request.url }, "cannot answer a request");
           return messageReply(500, "internal error; see the agent's log");
         })
-        .then((reply) => {
-          write(response, reply);
-        })
+        .then((reply) => write(response, reply))
         .catch(() => response.destroy());
     };
   }
@@ -219,7 +217,10 @@ function forceOwner(runner: Pick<GuestRunner, "force">, why: string): HttpReply 
     );
   }
   return runner.force({ who: "the host's administrator", why, at: new Date().toISOString(), term: 0 })
-    ? messageReply(202, "the override is requested; /status shows it as report.override once the quorum has recorded it")
+    ? messageReply(
+        202,
+        "the override is requested; /status shows it as report.override once the quorum has recorded it",
+      )
     : messageReply(409, "no engine runs for this VM: start the VM if it is shut down, or see /status");
 }
 

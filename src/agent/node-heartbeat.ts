@@ -14,14 +14,14 @@ import {
   NodeHeartbeatDecoder,
 } from "../replication/core/node-heartbeat.ts";
 import { type ClosedReason, FrameConnection } from "../platform/net/frame-connection.ts";
-import { type NetFailure } from "../platform/net/net-failure.ts";
+import type { NetFailure } from "../platform/net/net-failure.ts";
 import { PeerDialer } from "../replication/engine/session/peer-links.ts";
 import { SecureListener } from "../platform/net/secure-listener.ts";
-import { type TlsCredentials } from "../platform/net/tls.ts";
-import { type DurationStats, type GuestAssignment, type Link } from "../replication/core/assignment.ts";
+import type { TlsCredentials } from "../platform/net/tls.ts";
+import type { DurationStats, GuestAssignment, Link } from "../replication/core/assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type SeenPeer } from "./core/peer-watch.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { SeenPeer } from "./core/peer-watch.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { SampleWindow } from "../platform/telemetry/sample-window.ts";
 
 export type PeerLinkStatus = {
@@ -93,9 +93,7 @@ export class NodeHeartbeats {
 
   constructor(options: NodeHeartbeatsOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => {
-      this.#pingAll();
-    }, INTERVAL_MS);
+    this.#timer = setInterval(() => this.#pingAll(), INTERVAL_MS);
     this.#timer.unref();
   }
 
@@ -177,9 +175,7 @@ export class NodeHeartbeats {
   async close(): Promise<void> {
     clearInterval(this.#timer);
     clearTimeout(this.#listenTimer);
-    this.#links.forEach((_, key) => {
-      this.#drop(key);
-    });
+    this.#links.forEach((_, key) => this.#drop(key));
     this.#hosts = "";
     await this.#listening;
     await this.#listener?.close();
@@ -198,12 +194,8 @@ export class NodeHeartbeats {
         credentials,
         peerNode: peerLink.peer,
         createDecoder: () => new NodeHeartbeatDecoder(),
-        onConnected: (_, connection) => {
-          this.#attach(peerLink, connection);
-        },
-        onProblem: (_, failure) => {
-          this.#recordFailure(peerLink, failure);
-        },
+        onConnected: (_, connection) => this.#attach(peerLink, connection),
+        onProblem: (_, failure) => this.#recordFailure(peerLink, failure),
       }),
     );
   }
@@ -248,9 +240,7 @@ export class NodeHeartbeats {
           each.problem = messageOf(error);
         }
         this.#hosts = "";
-        this.#listenTimer = setTimeout(() => {
-          this.#listen();
-        }, LISTEN_RETRY_MS);
+        this.#listenTimer = setTimeout(() => this.#listen(), LISTEN_RETRY_MS);
       });
   }
 
@@ -275,9 +265,7 @@ export class NodeHeartbeats {
     peerLink.connection?.destroy();
     peerLink.connection = connection;
     peerLink.wasClosed = false;
-    connection.onFrame = (heartbeat) => {
-      this.#onHeartbeat(peerLink, connection, heartbeat);
-    };
+    connection.onFrame = (heartbeat) => this.#onHeartbeat(peerLink, connection, heartbeat);
     connection.addCloseListener((reason) => {
       if (peerLink.connection === connection) {
         peerLink.connection = undefined;

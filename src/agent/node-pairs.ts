@@ -11,16 +11,16 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { API_VERSION } from "../api/custom-resource.ts";
 import { requestAnnotations } from "../api/requests.ts";
-import { type PairObject } from "./core/pair-assignment.ts";
-import { type PeerRoleReport } from "./core/rejoin.ts";
-import { type SideStatus, type SideView } from "./core/side-status.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { PairObject } from "./core/pair-assignment.ts";
+import type { PeerRoleReport } from "./core/rejoin.ts";
+import type { SideStatus, SideView } from "./core/side-status.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { Reflector } from "../platform/kube/reflector.ts";
-import { type EngineTransition } from "../replication/core/assignment.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestRunner } from "./guest-runner.ts";
-import { type GuestStatus } from "./guest-status.ts";
+import type { EngineTransition } from "../replication/core/assignment.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { GuestRunner } from "./guest-runner.ts";
+import type { GuestStatus } from "./guest-status.ts";
 import { PairAssignmentSource, type PairWatch } from "./assignments/pair-assignment-source.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 import { PairRequests, type RequestControl, type RequestTarget } from "./pair-requests.ts";
@@ -101,9 +101,7 @@ export class NodePairs {
       log,
     });
     this.#setUnready(false); // The file outlives a restart of the container.
-    requests.onErrorChanged = (guest): void => {
-      reporter.guestChanged(guest);
-    };
+    requests.onErrorChanged = (guest): void => reporter.guestChanged(guest);
     this.#watch.onPeerOfShutDown = (guest, peer): void => {
       control.findGuest(guest)?.rejoin(peer);
     };
@@ -116,9 +114,7 @@ export class NodePairs {
       };
       this.#updateFilter();
       requests.setRequests(all);
-      all.forEach(({ guest }) => {
-        reporter.guestChanged(guest);
-      });
+      all.forEach(({ guest }) => reporter.guestChanged(guest));
     };
   }
 

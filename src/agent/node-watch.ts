@@ -6,18 +6,18 @@
  * - Replication links: their bandwidth is divided among the node's guests.
  */
 import { isTrue } from "../api/conditions.ts";
-import { type FaultEvent } from "../cluster/core/faults/fault-log.ts";
+import type { FaultEvent } from "../cluster/core/faults/fault-log.ts";
 import { planLinkShares } from "./core/link-shares.ts";
 import { type PeerWatch, stepPeers } from "./core/peer-watch.ts";
 import { type GuestOnUplink, planUplinkHandOver } from "./core/uplink-hand-over.ts";
 import { stepUplinks, type UplinkWatch } from "./core/uplink-watch.ts";
-import { type GuestAssignment } from "../replication/core/assignment.ts";
+import type { GuestAssignment } from "../replication/core/assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type FaultRecorder } from "./fault-recorder.ts";
-import { type GuestRunner } from "./guest-runner.ts";
-import { type LinkMeter } from "./link-meter.ts";
-import { type NodeHeartbeats } from "./node-heartbeat.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { FaultRecorder } from "./fault-recorder.ts";
+import type { GuestRunner } from "./guest-runner.ts";
+import type { LinkMeter } from "./link-meter.ts";
+import type { NodeHeartbeats } from "./node-heartbeat.ts";
 import { readUplinks, type UplinkStatus } from "./uplinks.ts";
 
 export type NodeWatchOptions = {
@@ -54,15 +54,9 @@ export class NodeWatch {
 
   start(): void {
     this.#checkUplinks();
-    this.#repeat(CHECK_UPLINKS_MS, () => {
-      this.#checkUplinks();
-    });
-    this.#repeat(CHECK_PEERS_MS, () => {
-      this.#checkPeers();
-    });
-    this.#repeat(SHARE_LINKS_MS, () => {
-      this.#shareLinks();
-    });
+    this.#repeat(CHECK_UPLINKS_MS, () => this.#checkUplinks());
+    this.#repeat(CHECK_PEERS_MS, () => this.#checkPeers());
+    this.#repeat(SHARE_LINKS_MS, () => this.#shareLinks());
   }
 
   close(): void {
@@ -137,16 +131,12 @@ export class NodeWatch {
     this.#uplinks = readUplinks(names);
     const { watch, events } = stepUplinks(this.#uplinkWatch, this.#uplinks, { node, nowMs });
     this.#uplinkWatch = watch;
-    events.forEach((event) => {
-      this.#recordFault(event, () => true);
-    });
+    events.forEach((event) => this.#recordFault(event, () => true));
     const isUp = this.#uplinks.every(({ up }) => up);
     if (isUp === this.isImpaired) {
       this.#uplinkDownAtMs = isUp ? undefined : nowMs;
       log.warn({ uplinks: this.#uplinks }, isUp ? "every uplink is up again" : "an uplink is down");
-      runners.forEach((runner) => {
-        runner.setHealth(!isUp);
-      });
+      runners.forEach((runner) => runner.setHealth(!isUp));
     }
     if (heartbeats !== undefined) {
       heartbeats.ownUplinksUp = isUp;

@@ -3,10 +3,10 @@ import { afterEach, expect, jest, test } from "@jest/globals";
 import { textWith } from "../../test/fixtures/messages.ts";
 import { until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
-import { type SideStatus } from "./core/side-status.ts";
-import { type EngineReport } from "../replication/core/assignment.ts";
+import type { SideStatus } from "./core/side-status.ts";
+import type { EngineReport } from "../replication/core/assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type GuestStatus } from "./guest-status.ts";
+import type { GuestStatus } from "./guest-status.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 
 /** A fake API server that the test controls. */

@@ -6,17 +6,17 @@
  * state. Nothing is queued, so after an hour's outage the API server gets one write per guest. Fields unknown to the
  * CRD of an earlier release are omitted (platform/kube/crd-compatibility.ts).
  */
-import { type GuestPairStatus } from "../api/guest-pair.ts";
-import { type PairObject } from "./core/pair-assignment.ts";
+import type { GuestPairStatus } from "../api/guest-pair.ts";
+import type { PairObject } from "./core/pair-assignment.ts";
 import { blocksRollback } from "./core/rollback.ts";
 import { decideWrite, isInTransientState, planSideStatus, type SideStatus, type SideView } from "./core/side-status.ts";
 import { stepTakeover, type RecordedTakeover, type TakeoverTrack } from "../cluster/core/faults/takeover-track.ts";
 import { CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
-import { type EngineTransition } from "../replication/core/assignment.ts";
+import type { EngineTransition } from "../replication/core/assignment.ts";
 import { PROTOCOL_VERSION } from "../replication/core/messages.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestStatus } from "./guest-status.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { GuestStatus } from "./guest-status.ts";
 
 /** The part of an object that is applied. */
 export type AppliedStatus = {

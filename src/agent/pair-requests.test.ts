@@ -5,10 +5,10 @@ import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { textWith } from "../../test/fixtures/messages.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
-import { type RoleRequest } from "./core/pair-assignment.ts";
+import type { RoleRequest } from "./core/pair-assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type GuestStatus } from "./guest-status.ts";
-import { type SwitchoverResponse } from "./guest-runner.ts";
+import type { GuestStatus } from "./guest-status.ts";
+import type { SwitchoverResponse } from "./guest-runner.ts";
 import { PairRequests, type RequestTarget } from "./pair-requests.ts";
 
 const calm: RoleRequest = {

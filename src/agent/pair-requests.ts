@@ -7,10 +7,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { planRoleRequest, type RoleRequestAction } from "./core/role-request.ts";
-import { type RoleRequest } from "./core/pair-assignment.ts";
+import type { RoleRequest } from "./core/pair-assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type GuestRunner } from "./guest-runner.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { GuestRunner } from "./guest-runner.ts";
 import { tryWriteStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 
 /** The guest runner's operations that requests use. */

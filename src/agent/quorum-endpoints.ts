@@ -5,9 +5,10 @@
 import { listQuorumEndpoints, type EndpointSlice } from "../cluster/core/objects/quorum-endpoints.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { Reflector, type ReflectorTiming, type Watchable } from "../platform/kube/reflector.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { tryWriteStateFile, readStateFile } from "../platform/linux/state-file.ts";
-import { type Endpoint } from "../lib/endpoint.ts";
+import type { Endpoint } from "../lib/endpoint.ts";
+import { omitUndefined } from "../lib/omit-undefined.ts";
 
 export type QuorumEndpointsOptions = {
   readonly namespace: string;
@@ -39,7 +40,7 @@ export class QuorumEndpoints {
       kind: kindOf("discovery.k8s.io/v1", "EndpointSlice"),
       scope: { namespace, labelSelector: `kubernetes.io/service-name=${service}` },
       toEntry: ({ addressType, endpoints, ports }) => ({
-        ...(addressType === undefined ? {} : { addressType }),
+        ...omitUndefined({ addressType }),
         endpoints: endpoints ?? [],
         ports: ports ?? [],
       }),

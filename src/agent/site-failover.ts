@@ -1,14 +1,14 @@
 /** Disaster recovery state of a guest: notifies its engine when another site runs the guest, and begins the failback. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { type AgentMessage } from "../replication/core/assignment.ts";
-import { type GuestLocation } from "../replication/core/journal/recovery-spec.ts";
+import type { AgentMessage } from "../replication/core/assignment.ts";
+import type { GuestLocation } from "../replication/core/journal/recovery-spec.ts";
 import { OTHER_SITE_FILE } from "../replication/core/journal/other-site-file.ts";
-import { type Log } from "../platform/telemetry/log.ts";
-import { type BootGate } from "./boot-gate.ts";
-import { type EngineProcess } from "./engine-process.ts";
-import { type GuestSupply } from "./launch/guest-supply.ts";
-import { type EngineSupervisor } from "./engine-supervisor.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import type { BootGate } from "./boot-gate.ts";
+import type { EngineProcess } from "./engine-process.ts";
+import type { GuestSupply } from "./launch/guest-supply.ts";
+import type { EngineSupervisor } from "./engine-supervisor.ts";
 
 type SiteFailoverOptions = {
   readonly runDirectory: string;

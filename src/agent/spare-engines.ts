@@ -2,13 +2,13 @@
  * Pool of preforked engines in a successor agent, one for each engine of the current agent. A spare has loaded its
  * code, and does not touch its guest until it is configured.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { sleep } from "../platform/telemetry/sleep.ts";
 import { ENGINE_MARKER, forkEngine } from "./engine-process.ts";
 import { listEnvironments } from "../platform/linux/linux-process.ts";
-import { type EngineProgram } from "../platform/linux/helper-process.ts";
+import type { EngineProgram } from "../platform/linux/helper-process.ts";
 
 const POLL_MS = 5_000;
 /** Loading an engine takes about this much CPU time, which the node's guests need too. */

@@ -11,7 +11,7 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { prefetchExecutable } from "../platform/linux/prefetch-executable.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 
 const TABLE = "bridge twinrun";
 /** Well within the timeout of the addresses. It also restores the table after a reload of the node's firewall. */

@@ -10,14 +10,14 @@ import { startEtcd } from "../../test/fixtures/quorum/etcd-members.ts";
 import { type FakeLease, FakeLeases } from "../../test/fixtures/quorum/fake-leases.ts";
 import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
-import { type FoundGuest } from "../replication/core/assignment.ts";
-import { type QuorumRecord } from "../replication/core/quorum-record.ts";
+import type { FoundGuest } from "../replication/core/assignment.ts";
+import type { QuorumRecord } from "../replication/core/quorum-record.ts";
 import { takeHolding } from "../replication/engine/guest/holding-file.ts";
 import { VerificationWatch, type VerificationWatchOptions } from "../replication/engine/session/verification-watch.ts";
 import { EtcdStore } from "../replication/quorum/etcd-store.ts";
 import { FileStore } from "../replication/quorum/file-store.ts";
 import { LeaseStore } from "../replication/quorum/lease-store.ts";
-import { type RecordStore } from "../replication/quorum/record-store.ts";
+import type { RecordStore } from "../replication/quorum/record-store.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
 
 type Files = Readonly<Record<string, string>>;

@@ -1,7 +1,7 @@
 /** Pending switchover requests to an engine. Each gets exactly one response. */
 import { randomUUID } from "node:crypto";
-import { type EngineMessage } from "../replication/core/assignment.ts";
-import { type EngineProcess } from "./engine-process.ts";
+import type { EngineMessage } from "../replication/core/assignment.ts";
+import type { EngineProcess } from "./engine-process.ts";
 
 type EngineResponse = Pick<Extract<EngineMessage, { tag: "switchoverAnswered" }>, "accepted" | "message">;
 

@@ -4,7 +4,7 @@
  * Contract: each problem is one line with the field's path, the expected value and the actual value. The schema's own
  * `error` texts complete "must be ...", so the fix appears next to its field.
  */
-import { type z } from "zod";
+import type { z } from "zod";
 import { Failure } from "../lib/failure.ts";
 
 export type InputFailureDetail = {

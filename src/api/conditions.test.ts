@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
-import { type EngineConditionType } from "../replication/core/assignment.ts";
+import type { EngineConditionType } from "../replication/core/assignment.ts";
 import {
   condition,
   GUEST_CONDITION_TYPES,

@@ -8,7 +8,7 @@ import { propertiesOf } from "../../test/fixtures/api/crd-admission.ts";
 import { listCrdFaults, listSchemaFaults } from "../../test/fixtures/api/structural-rules.ts";
 import { encodeCrd } from "./custom-resource.ts";
 import { customResources } from "./custom-resources.ts";
-import { type SchemaNode } from "./structural.ts";
+import type { SchemaNode } from "./structural.ts";
 
 const root = join(import.meta.dirname, "../..");
 

@@ -1,5 +1,5 @@
 /** All custom resources. CRDs, RBAC rules and documentation are generated from this list. */
-import { type CustomResource } from "./custom-resource.ts";
+import type { CustomResource } from "./custom-resource.ts";
 import { drPolicyResource } from "./dr-policy.ts";
 import { guestPairResource } from "./guest-pair.ts";
 import { protectedVmResource } from "./protected-vm.ts";

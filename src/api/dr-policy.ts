@@ -3,7 +3,7 @@
  * site. Retention and recovery tests are configured at the vault, so that a client with write access cannot delete
  * anything.
  */
-import { type z } from "zod";
+import type { z } from "zod";
 import { parseInput } from "./checked-input.ts";
 import { condition, DR_POLICY_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";

@@ -1,5 +1,5 @@
 /** Failback of a guest that was recovered in this cluster: the request annotation and the status. */
-import { type z } from "zod";
+import type { z } from "zod";
 import { counter, oneOf, struct, text, time, integerInRange } from "./fields.ts";
 
 /**
@@ -12,7 +12,8 @@ export const FAILBACK_ANNOTATION = "twinrun.dev/return";
 /**
  * A failback ID has the ProtectedVM's uid and the time. The match is strict: a standalone guest may be named "return-desk".
  */
-export const isFailbackId = (uid: string): boolean => /^return-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-\w+$/.test(uid);
+export const isFailbackId = (uid: string): boolean =>
+  /^return-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-\w+$/.test(uid);
 
 /**
  * The Secret, in the installation's namespace, with which couriers authenticate to this site's vault. The operator

@@ -4,7 +4,7 @@
  * A component is a part of a side of the guest: `host`, `agent`, `engine`, `qemu`, `devices`, `memory`, `disk/NAME`, `link/NAME`,
  * `uplink/NAME`.
  */
-import { type z } from "zod";
+import type { z } from "zod";
 import { counter, oneOf, sequence, shortName, struct, text, time } from "./fields.ts";
 
 const COMPONENT_PATTERN = /^(host|agent|engine|qemu|devices|memory|(disk|link|uplink)\/[^\s]+)$/;

@@ -3,7 +3,7 @@ import { guestPairRows } from "../../test/fixtures/api/guest-pair-rows.ts";
 import { expectAccepted, expectChange, expectRefused } from "../../test/fixtures/api/validators.ts";
 import { buildGuestPair } from "../../test/fixtures/cluster/resources.ts";
 import { assert } from "../lib/assert.ts";
-import { type GuestAssignment } from "../replication/core/assignment.ts";
+import type { GuestAssignment } from "../replication/core/assignment.ts";
 import { type GuestPairSpec, guestPairResource, parseGuestPair } from "./guest-pair.ts";
 
 describe("zod and the CRD accept", () => {

@@ -17,7 +17,8 @@ export function applyKubevirtDefaults(spec: Json): Json {
   ];
   const attached = new Set([...disks, ...readObjects(devices, "filesystems")].map(({ name }) => name));
   const unattached = readObjects(spec, "volumes").filter(({ name }) => !attached.has(name));
-  const needsDefaultNetwork = interfaces.length === 0 && networks.length === 0 && devices["autoattachPodInterface"] !== false;
+  const needsDefaultNetwork =
+    interfaces.length === 0 && networks.length === 0 && devices["autoattachPodInterface"] !== false;
   const added = {
     ...(unattached.length === 0 ? {} : { disks: [...disks, ...unattached.map(({ name }) => ({ name }))] }),
     ...(needsDefaultNetwork ? { interfaces: [{ name: "default", masquerade: {} }] } : {}),

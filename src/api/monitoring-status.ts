@@ -1,5 +1,5 @@
 /** `status.monitoring` of a ProtectedVM: probe results, causes of slowdowns, and daily resource usage. */
-import { type z } from "zod";
+import type { z } from "zod";
 import {
   counter,
   listByKey,

@@ -4,7 +4,7 @@
  */
 import { isJson, type Json, readObjects, readPath, readText } from "../lib/json-merge.ts";
 import { type GuestBlocker, isBridged } from "./guest-blockers.ts";
-import { type ObjectMeta } from "./object-meta.ts";
+import type { ObjectMeta } from "./object-meta.ts";
 
 /** Finds a NetworkAttachmentDefinition by `NAMESPACE/NAME`. One that is not found is not validated. */
 export type FindAttachment = (key: string) => object | undefined;

@@ -15,8 +15,10 @@ export const SITE_NAME_RULE = 'lower-case letters, digits and "-"';
 export const EXPORTED_SECRET_NAME = "twinrun-vault";
 
 /** Messages for a Secret that is still empty, and for one that stays empty. */
-export const CREDENTIALS_PENDING_MESSAGE = "waiting for the operator to issue the certificate, which takes up to a minute";
-export const CREDENTIALS_TIMEOUT_HINT = "the operator issues it only where the chart installs a vault: set vault.enabled";
+export const CREDENTIALS_PENDING_MESSAGE =
+  "waiting for the operator to issue the certificate, which takes up to a minute";
+export const CREDENTIALS_TIMEOUT_HINT =
+  "the operator issues it only where the chart installs a vault: set vault.enabled";
 
 /** Instructions that accompany the manifest. */
 export const listCredentialsAdvice = (site: string): readonly string[] => [

@@ -7,6 +7,7 @@
  */
 import { z } from "zod";
 import { assert } from "../lib/assert.ts";
+import { omitUndefined } from "../lib/omit-undefined.ts";
 
 export type SchemaNode = Readonly<Record<string, unknown>>;
 
@@ -45,9 +46,7 @@ export function encodeStructural(schema: z.ZodType): SchemaNode {
     reused: "inline",
     cycles: "throw",
     unrepresentable: "throw",
-    override: ({ jsonSchema }) => {
-      rewrite(jsonSchema);
-    },
+    override: ({ jsonSchema }) => rewrite(jsonSchema),
   });
   const structural = expandDefaults(root);
   assertInvariants(structural, "");
@@ -59,15 +58,12 @@ export function encodeStructural(schema: z.ZodType): SchemaNode {
  * checks the default against the CEL rules as is, and a rule about a missing field fails.
  */
 function expandDefaults(node: SchemaNode): SchemaNode {
-  const properties = mapValues(
-    node["properties"] as Readonly<Record<string, SchemaNode>> | undefined,
-    expandDefaults,
-  );
+  const properties = mapValues(node["properties"] as Readonly<Record<string, SchemaNode>> | undefined, expandDefaults);
   const items = node["items"] === undefined ? undefined : expandDefaults(node["items"] as SchemaNode);
   return {
     ...node,
     ...(node["properties"] === undefined ? {} : { properties }),
-    ...(items === undefined ? {} : { items }),
+    ...omitUndefined({ items }),
     ...(node["default"] === undefined ? {} : { default: applyDefaults(properties, node["default"]) }),
   };
 }

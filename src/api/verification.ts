@@ -1,5 +1,5 @@
 /** The result of verifying a standby against its primary, in the status of GuestPairs and ProtectedVMs. */
-import { type z } from "zod";
+import type { z } from "zod";
 import { counter, measure, struct, text, time } from "./fields.ts";
 
 const asked = text(253)

@@ -9,7 +9,13 @@ export type Palette = {
 };
 
 const identity = (text: string): string => text;
-export const plainPalette: Palette = { good: identity, bad: identity, doubtful: identity, faint: identity, strong: identity };
+export const plainPalette: Palette = {
+  good: identity,
+  bad: identity,
+  doubtful: identity,
+  faint: identity,
+  strong: identity,
+};
 
 const ansiStyle =
   (code: number): ((text: string) => string) =>

@@ -78,12 +78,17 @@ export function isSameJson(one: unknown, other: unknown): boolean {
 export function hasJson(superset: unknown, subset: unknown): boolean {
   if (isJson(subset)) {
     return (
-      isJson(superset) && Object.entries(subset).every(([name, value]) => value === undefined || hasJson(superset[name], value))
+      isJson(superset) &&
+      Object.entries(subset).every(([name, value]) => value === undefined || hasJson(superset[name], value))
     );
   }
   if (Array.isArray(subset)) {
     const items: readonly unknown[] = subset;
-    return Array.isArray(superset) && superset.length === items.length && items.every((item, at) => hasJson(superset[at], item));
+    return (
+      Array.isArray(superset) &&
+      superset.length === items.length &&
+      items.every((item, at) => hasJson(superset[at], item))
+    );
   }
   return superset === subset;
 }

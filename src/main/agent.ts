@@ -25,7 +25,7 @@ import { decodeText } from "../lib/decode-text.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
-import { type TlsFiles } from "../lib/endpoint.ts";
+import type { TlsFiles } from "../lib/endpoint.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import type { FlagValues } from "../lib/flag-table.ts";
 import { formatProgramUsage } from "../lib/usage-text.ts";
@@ -119,15 +119,11 @@ function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessL
       log,
       findPod: (pid) => findPodOf(pid, config.podLogsDirectory),
     }),
-    onTransition: (guest, transition) => {
-      pairs.recordTransition(guest, transition);
-    },
+    onTransition: (guest, transition) => pairs.recordTransition(guest, transition),
     attach: (agent) => {
       watchQuorumEndpoints(config, cluster, { agent, runDirectory, log });
       pairs.attach(agent);
-      agent.onGuestChanged = (guest): void => {
-        pairs.guestChanged(guest);
-      };
+      agent.onGuestChanged = (guest): void => pairs.guestChanged(guest);
     },
   };
 }
@@ -145,9 +141,7 @@ function watchQuorumEndpoints(
     namespace: kubernetes?.namespace ?? "",
     service: quorumService,
     statePath: join(stateDirectory ?? runDirectory, "quorum-endpoints.json"),
-    onChanged: (found) => {
-      agent.setQuorum([...found, ...quorum]);
-    },
+    onChanged: (found) => agent.setQuorum([...found, ...quorum]),
     log,
   });
   endpoints.start();

@@ -4,7 +4,7 @@
  * resends in-flight data.
  */
 import { setPriority } from "node:os";
-import { type CourierConfig, type FromCourier, type ToCourier } from "../replication/core/journal/recovery-spec.ts";
+import type { CourierConfig, FromCourier, ToCourier } from "../replication/core/journal/recovery-spec.ts";
 import { GuestCourier } from "../recovery/courier/guest-courier.ts";
 import { FailbackCourier } from "../recovery/courier/failback-courier.ts";
 import { createLog } from "../platform/telemetry/log.ts";

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { setPriority } from "node:os";
-import { type AgentMessage, type EngineMessage } from "../replication/core/assignment.ts";
+import type { AgentMessage, EngineMessage } from "../replication/core/assignment.ts";
 import { Engine } from "../replication/engine/engine.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog } from "../platform/telemetry/log.ts";
@@ -63,7 +63,5 @@ process.on("message", (message: AgentMessage) => {
     engine = start(message);
     return;
   }
-  void engine?.then((running) => {
-    running.receiveAgentMessage(message);
-  });
+  void engine?.then((running) => running.receiveAgentMessage(message));
 });

@@ -2,7 +2,7 @@
  * Freezer entry point: freezes one guest's file systems for a recovery point and thaws them. Started by the agent with
  * an IPC channel; the first message names the target. Exits only after the thaw, even if the agent dies.
  */
-import { type FromFreezer, type ToFreezer } from "../replication/core/journal/freeze.ts";
+import type { FromFreezer, ToFreezer } from "../replication/core/journal/freeze.ts";
 import { GuestAgentClient } from "../recovery/freeze/guest-agent-client.ts";
 import { FreezeSession } from "../recovery/freeze/freeze-session.ts";
 import { LauncherClient } from "../recovery/freeze/launcher-client.ts";

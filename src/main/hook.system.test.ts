@@ -207,7 +207,10 @@ describe("an invalid call", () => {
       status: 9,
       says: message("host device"),
     });
-    expect(await define(onDefineDomain(" ".repeat(2 ** 21)))).toMatchObject({ status: 8, says: message("1048576 bytes") });
+    expect(await define(onDefineDomain(" ".repeat(2 ** 21)))).toMatchObject({
+      status: 8,
+      says: message("1048576 bytes"),
+    });
     expect(await callHook(socketPath, "v1alpha3.Callbacks", "PreCloudInitIso")).toMatchObject({
       status: 12,
       says: message("did not subscribe to PreCloudInitIso"),

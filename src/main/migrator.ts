@@ -9,7 +9,7 @@ import { MigratorContext } from "../live-protection/migrator/migrator-context.ts
 import { SourceMigrator } from "../live-protection/migrator/source-migrator.ts";
 import { TargetMigrator } from "../live-protection/migrator/target-migrator.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
-import { type MigratorConfig, type ToMigrator } from "../replication/core/migration-spec.ts";
+import type { MigratorConfig, ToMigrator } from "../replication/core/migration-spec.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
@@ -39,13 +39,9 @@ async function start(config: MigratorConfig): Promise<SourceMigrator | TargetMig
     log,
     sendToAgent: (message) =>
       new Promise((resolve) => {
-        process.send?.(message, undefined, {}, () => {
-          resolve();
-        });
+        process.send?.(message, undefined, {}, () => resolve());
       }),
-    exit: () => {
-      exit(0);
-    },
+    exit: () => exit(0),
   });
   return config.order.role === "source" ? new SourceMigrator(context) : new TargetMigrator(context);
 }
@@ -67,7 +63,5 @@ process.on("message", (message: ToMigrator) => {
     migrator = start(message.config);
     return;
   }
-  void migrator?.then((running) => {
-    running.onAgentMessage(message);
-  });
+  void migrator?.then((running) => running.onAgentMessage(message));
 });

@@ -15,9 +15,9 @@ import { messageOf } from "../lib/failure.ts";
 import { QUORUM_TIMING } from "../replication/quorum/client/quorum-connection.ts";
 import { QuorumLink } from "../replication/quorum/client/quorum-link.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
-import { type Endpoint } from "../lib/endpoint.ts";
-import { type KubeVirt } from "../cluster/core/objects/object-views.ts";
-import { type Workload as WorkloadView } from "../cluster/core/objects/pod-views.ts";
+import type { Endpoint } from "../lib/endpoint.ts";
+import type { KubeVirt } from "../cluster/core/objects/object-views.ts";
+import type { Workload as WorkloadView } from "../cluster/core/objects/pod-views.ts";
 import { checkHook } from "../ui/doctor/core/kubevirt-checks.ts";
 import { type ParsedSubcommand, parseFlagsOrExit, parseSubcommand } from "../platform/linux/flag-parser.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
@@ -208,7 +208,9 @@ async function checkQuorum(endpoint: Endpoint, credentials: TlsCredentials): Pro
   if (!isUp) {
     return { isOk: false, message: `${where} is unreachable: ${failure?.message ?? "no connection"}` };
   }
-  const message = isHealthy ? `${where} and its store are reachable` : `${where} is reachable, but cannot reach its store`;
+  const message = isHealthy
+    ? `${where} and its store are reachable`
+    : `${where} is reachable, but cannot reach its store`;
   return { isOk: isHealthy, message };
 }
 

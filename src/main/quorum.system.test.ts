@@ -7,7 +7,7 @@ import { aRequest } from "../../test/fixtures/quorum/records.ts";
 import { ensureCaDirectory, issueCertificate } from "../platform/net/pki.ts";
 import { QuorumConnection } from "../replication/quorum/client/quorum-connection.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
-import { type TlsFiles } from "../lib/endpoint.ts";
+import type { TlsFiles } from "../lib/endpoint.ts";
 
 const SCRIPT = new URL("quorum.ts", import.meta.url).pathname;
 let directory = "";

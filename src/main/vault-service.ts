@@ -1,5 +1,5 @@
 /** Vault server. vault.ts loads it only when serving. */
-import { type VaultConfig } from "../recovery/api/vault-config.ts";
+import type { VaultConfig } from "../recovery/api/vault-config.ts";
 import { Failure } from "../lib/failure.ts";
 import { openMetricsEndpoint } from "../platform/net/metrics-endpoint.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
@@ -34,7 +34,11 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
   const server = await VaultServer.open({ listen: config.listen, credentials, host: vault, log });
   const metricsServer =
     config.metrics &&
-    (await openMetricsEndpoint(config.metrics, credentials, () => vault.metrics.write() + certificates.formatMetrics()));
+    (await openMetricsEndpoint(
+      config.metrics,
+      credentials,
+      () => vault.metrics.write() + certificates.formatMetrics(),
+    ));
   const health = HealthFiles.open(config.runDirectory, () => Promise.resolve(true));
   warnOfLockExtension(config, log);
   file.watch(log, (next) => {

@@ -15,7 +15,12 @@ import { choosePalette } from "../lib/colors.ts";
 import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
 import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
 import { NotConfirmed, openVerbTerminal, runVaultVerb } from "../recovery/vault/cli/run-vault-verb.ts";
-import { isCopyCommand, parseVaultCommand, VAULT_PROGRAM, type VaultCommand } from "../recovery/vault/cli/vault-command.ts";
+import {
+  isCopyCommand,
+  parseVaultCommand,
+  VAULT_PROGRAM,
+  type VaultCommand,
+} from "../recovery/vault/cli/vault-command.ts";
 import { formatProgramUsage } from "../lib/usage-text.ts";
 
 function readCommand(): VaultCommand {

@@ -70,12 +70,8 @@ async function fill(words: readonly string[]): Promise<void> {
     path: args[0] ?? "",
     disk: { guest, point, disk, bytes },
     connect: () => VaultReader.open({ target: { host, port }, credentials }),
-    onProgress: (filledBytes: number) => {
-      report({ filledBytes });
-    },
-    onError: ({ message }: Error) => {
-      report({ trouble: message });
-    },
+    onProgress: (filledBytes: number) => report({ filledBytes }),
+    onError: ({ message }: Error) => report({ trouble: message }),
   };
   await (since === undefined ? fillFromPoint(options) : updateToPoint(options, since));
   credentials.close();

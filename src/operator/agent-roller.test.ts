@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, jest, test } from "@jest/globals";
 import { buildPairOn, type PairOn } from "../../test/fixtures/cluster/pairs-on.ts";
 import { ROLLOUT_TIMEOUT_MS, SUCCESSOR_SCHEDULING_MS } from "./core/agent-roll.ts";
-import { type ResourceKind } from "../platform/kube/kube-object.ts";
+import type { ResourceKind } from "../platform/kube/kube-object.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { type AgentRollerOptions, runAgentRollout } from "./agent-roller.ts";
 

@@ -18,9 +18,9 @@ import {
 import { isEtcdChanging } from "./core/etcd-roll.ts";
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
 import { type PairSummary, summarizePair } from "../cluster/core/objects/pair-summary.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { sleep } from "../platform/telemetry/sleep.ts";
 import { listEtcdMembers } from "./etcd-roller.ts";
 import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
@@ -82,7 +82,10 @@ function logWait(roll: AgentRoll, lastLogged: string, log: Log): string {
 }
 
 /** Returns the plan and the times that it rests on; undefined while too little is known. */
-async function rollAgents(options: AgentRollerOptions, before: RollTimes | undefined): Promise<RolloutPoll | undefined> {
+async function rollAgents(
+  options: AgentRollerOptions,
+  before: RollTimes | undefined,
+): Promise<RolloutPoll | undefined> {
   const { cluster, caches, namespace, log, signal } = options;
   const scope = { namespace, labelSelector };
   const sets = await cluster.list<DaemonSet>(kindOf("apps/v1", "DaemonSet"), scope, { signal });
@@ -126,7 +129,9 @@ function findDesiredRevision(revisions: readonly Revision[]): string | undefined
 
 function continueTimes(before: RollTimes | undefined, desired: string | undefined): RollTimes {
   const nowMs = Date.now();
-  return before !== undefined && before.desired === desired ? before : { desired, startedAtMs: nowMs, lastStepMs: nowMs };
+  return before !== undefined && before.desired === desired
+    ? before
+    : { desired, startedAtMs: nowMs, lastStepMs: nowMs };
 }
 
 /** The quorum's Deployment replaces its replicas in turn, each as soon as the previous replica is ready. */

@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { failureWith } from "../../test/fixtures/messages.ts";
-import { type ProtectedVm } from "../api/protected-vm.ts";
+import type { ProtectedVm } from "../api/protected-vm.ts";
 import { type Json, readText } from "../lib/json-merge.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { authorizeDataVolume } from "./clone-authorization.ts";
 
 const foreign = { namespace: "bank", name: "db" };

@@ -4,11 +4,11 @@
  * CDI authorizes a clone for whoever creates the DataVolume, and the operator passes that check in every namespace. So the operator
  * first runs CDI's access reviews for the VM's service account, as KubeVirt's controller does.
  */
-import { type ProtectedVm } from "../api/protected-vm.ts";
-import { type ClusterObject, type ObjectName } from "../cluster/core/objects/cluster-objects.ts";
+import type { ProtectedVm } from "../api/protected-vm.ts";
+import type { ClusterObject, ObjectName } from "../cluster/core/objects/cluster-objects.ts";
 import { Failure } from "../lib/failure.ts";
 import { isJson, type Json, readObject, readObjects, readPath, readText } from "../lib/json-merge.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { kindOf } from "../platform/kube/kube-object.ts";
 
 export class CloneRefused extends Failure<{ readonly code: "CloneRefused" }> {}

@@ -1,9 +1,9 @@
 /** etcd rollout controller: replaces outdated members of the chart's etcd one at a time. Runs only on the leader. */
 import { findCondition, isTerminating, type Pod } from "../cluster/core/objects/cluster-objects.ts";
 import { chooseOutdatedMember, type EtcdMember, type EtcdPod } from "./core/etcd-roll.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { sleep } from "../platform/telemetry/sleep.ts";
 import { cachedKinds } from "../cluster/informers/object-caches.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { failureWith } from "../../test/fixtures/messages.ts";
-import { type SplitSitePair } from "../api/split-site-pair.ts";
-import { type Action, type Observed } from "../cluster/core/guest/plan-types.ts";
+import type { SplitSitePair } from "../api/split-site-pair.ts";
+import type { Action, Observed } from "../cluster/core/guest/plan-types.ts";
 import { parseRefusal } from "../platform/kube/kube-failure.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { type KubeClusterOptions, KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";

@@ -4,38 +4,38 @@ import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../api/split-site-pair.ts";
 import { GUEST_LABEL } from "../api/vmi-contract.ts";
-import { type ClusterObject, type ObjectName, type Vmi } from "../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject, ObjectName, Vmi } from "../cluster/core/objects/cluster-objects.ts";
 import { listIsolatedNodes } from "../cluster/core/faults/component-faults.ts";
 import { isFree, listUsedPorts } from "../cluster/core/objects/engine-ports.ts";
 import { recordLeaseName } from "../api/guest-names.ts";
-import {
-  type Action,
-  type DeletableKind,
-  type DesiredPair,
-  type Observed,
-  type OperatorSettings,
-  type PlannedEvent,
+import type {
+  Action,
+  DeletableKind,
+  DesiredPair,
+  Observed,
+  OperatorSettings,
+  PlannedEvent,
 } from "../cluster/core/guest/plan-types.ts";
 import { listLinkUsage } from "../cluster/core/objects/link-capacity.ts";
 import { findPlacementRace } from "../cluster/core/pair/misplacement.ts";
-import { type Neighbour } from "../cluster/core/objects/neighbours.ts";
+import type { Neighbour } from "../cluster/core/objects/neighbours.ts";
 import { summarizePair } from "../cluster/core/objects/pair-summary.ts";
 import { isNamedQuorum } from "../cluster/core/pair/pair-quorum.ts";
 import { viewRecovered } from "../recovery/core/plan/recovered-view.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
-import { type EventRecorder } from "../platform/kube/event-recorder.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
+import type { EventRecorder } from "../platform/kube/event-recorder.ts";
 import { hasKubeCode } from "../platform/kube/kube-failure.ts";
 import { keyOf, type KubeObject, type ResourceKind } from "../platform/kube/kube-object.ts";
-import { type CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
+import type { CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
 import { Failure } from "../lib/failure.ts";
-import { type Json } from "../lib/json-merge.ts";
+import type { Json } from "../lib/json-merge.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { cachedKinds, type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
 import { type ReconcileMemo, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
 import { authorizeDataVolume, CloneRefused } from "./clone-authorization.ts";
 import { explainSidecarGate, isSidecarGateRefusal } from "./sidecar-gate.ts";
-import { type QuorumRecords } from "./quorum-records.ts";
-import { type Recoveries } from "../recovery/operator/recoveries.ts";
+import type { QuorumRecords } from "./quorum-records.ts";
+import type { Recoveries } from "../recovery/operator/recoveries.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 import { FINALIZER } from "../cluster/core/sides/protected-vm-deletion.ts";

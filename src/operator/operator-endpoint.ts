@@ -6,10 +6,10 @@
  */
 import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
-import { type AddressInfo } from "node:net";
-import { type TLSSocket } from "node:tls";
+import type { AddressInfo } from "node:net";
+import type { TLSSocket } from "node:tls";
 import { admitPeers, limitConnections } from "../platform/net/connection-limit.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 
 export type Address = { readonly host: string; readonly port: number };
@@ -55,7 +55,11 @@ export class OperatorEndpoint {
     return this.#open(server, address);
   }
 
-  listenForMetrics(address: Address, certificate: ServerCertificate, { isReader, onRenewed }: MetricsAuthOptions): Promise<number> {
+  listenForMetrics(
+    address: Address,
+    certificate: ServerCertificate,
+    { isReader, onRenewed }: MetricsAuthOptions,
+  ): Promise<number> {
     const settings = { requestCert: true, rejectUnauthorized: true, minVersion: "TLSv1.3" as const };
     const server = createSecureServer({ ...certificate, ...settings }, this.#listener(["/metrics"]));
     admitPeers(server, CONNECTIONS_MAX, isReader);

@@ -1,13 +1,13 @@
 /** Command-line flags of the operator. */
 import { HARDWARE_POLICIES } from "../api/hardware-fault.ts";
 import { parseProberSettings, type ProberSettings, PROBING_VARIABLE } from "../monitoring/api/prober-settings.ts";
-import { type HookMode, type OperatorSettings } from "../cluster/core/guest/plan-types.ts";
+import type { HookMode, OperatorSettings } from "../cluster/core/guest/plan-types.ts";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
-import { type WebTarget } from "../platform/net/web-request.ts";
+import type { WebTarget } from "../platform/net/web-request.ts";
 import { LOG_LEVEL_FLAG, type LogLevel } from "../platform/telemetry/log.ts";
 import { OTLP_FLAGS, parseOtlpFlags } from "../monitoring/operator/otlp-flags.ts";
-import { type Address } from "./operator-endpoint.ts";
+import type { Address } from "./operator-endpoint.ts";
 import { parseVaultFlags, OPERATOR_VAULT_FLAGS, type VaultFlags } from "../recovery/operator/vault-flags.ts";
 import {
   enumValue,

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { buildNode, buildPod } from "../../test/fixtures/ui/doctor-facts.ts";
 import { buildPairOn, type PairOn } from "../../test/fixtures/cluster/pairs-on.ts";
 import { parsePrometheusText } from "../../test/fixtures/monitoring/prometheus-text.ts";
-import { type ProtectedVmStatus } from "../api/protected-vm.ts";
+import type { ProtectedVmStatus } from "../api/protected-vm.ts";
 import { OperatorMetrics, type OperatorView } from "./operator-metrics.ts";
 
 const at = "2026-12-22T12:00:00Z";
@@ -13,7 +13,7 @@ const calm: OperatorView = {
   protectedVms: [],
   drPolicies: [],
   pairs: [],
-  nodes: nodes,
+  nodes,
   agents: ["node-a", "node-b"].map((node) => buildPod("agent", node)),
 };
 

@@ -2,9 +2,9 @@
  * Prometheus metrics of the operator. Agents export per-guest metrics; these cover what is known even when agents are
  * down: which guests are not running, and which of their nodes are unavailable.
  */
-import { type DrPolicyStatus } from "../api/dr-policy.ts";
-import { type ProtectedVmStatus } from "../api/protected-vm.ts";
-import { type ClusterNode, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import type { DrPolicyStatus } from "../api/dr-policy.ts";
+import type { ProtectedVmStatus } from "../api/protected-vm.ts";
+import type { ClusterNode, Pod } from "../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
 import { findNodeBlocker, type NodeBlocker, isNodeReady } from "../cluster/core/objects/node-eligibility.ts";
 import { listLatestReports, type PairLike, summarizePair } from "../cluster/core/objects/pair-summary.ts";
@@ -199,12 +199,8 @@ class RecoveryGauges {
   }
 
   set({ protectedVms, drPolicies }: Pick<OperatorView, "protectedVms" | "drPolicies">): void {
-    [this.#fresh, this.#superseded, this.#reachable].forEach((gauge) => {
-      gauge.remove({});
-    });
-    protectedVms.forEach((protectedVm) => {
-      this.#setGuest(protectedVm);
-    });
+    [this.#fresh, this.#superseded, this.#reachable].forEach((gauge) => gauge.remove({}));
+    protectedVms.forEach((protectedVm) => this.#setGuest(protectedVm));
     for (const { metadata, status } of drPolicies) {
       const found = status?.conditions?.find(({ type }) => type === "TargetReachable");
       if (found !== undefined && found.status !== "Unknown") {

@@ -2,16 +2,16 @@
  * The operator: informer caches, work queues and reconcilers. Every replica maintains the caches, so that a new leader
  * can start at once; only the leader reconciles.
  */
-import { type ProberSettings } from "../monitoring/api/prober-settings.ts";
-import { type OperatorSettings } from "../cluster/core/guest/plan-types.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { ProberSettings } from "../monitoring/api/prober-settings.ts";
+import type { OperatorSettings } from "../cluster/core/guest/plan-types.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { EventRecorder } from "../platform/kube/event-recorder.ts";
 import { LeaderElection, type ElectionEnd, type Leadership } from "../platform/kube/leader-election.ts";
-import { type KubeObject } from "../platform/kube/kube-object.ts";
+import type { KubeObject } from "../platform/kube/kube-object.ts";
 import { CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
 import { WorkQueue } from "../platform/kube/work-queue.ts";
 import { encodeOperatorReport } from "../monitoring/watchdog/core/operator-report.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { type Certificates, startCertificates } from "../cluster/certificates/certificates.ts";
 import { DrPolicyReconciler, NO_POLICY } from "../recovery/operator/dr-policy-reconciler.ts";
 import { runAgentRollout } from "./agent-roller.ts";
@@ -19,20 +19,21 @@ import { runEtcdRollout } from "./etcd-roller.ts";
 import { runDrainController } from "./released-vmi-drains.ts";
 import { KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 import { MonitoringLoop } from "../monitoring/operator/monitoring-loop.ts";
-import { type OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
+import type { OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
 import { ProbeMetrics } from "../monitoring/operator/probe-metrics.ts";
-import { type MonitoringPeers } from "../monitoring/operator/round-collector.ts";
+import type { MonitoringPeers } from "../monitoring/operator/round-collector.ts";
 import { ObjectCaches } from "../cluster/informers/object-caches.ts";
 import { OperatorMetrics } from "./operator-metrics.ts";
 import { ProtectedVmReconciler } from "./protected-vm-reconciler.ts";
-import { type QuorumRecords } from "./quorum-records.ts";
-import { type Recoveries } from "../recovery/operator/recoveries.ts";
+import type { QuorumRecords } from "./quorum-records.ts";
+import type { Recoveries } from "../recovery/operator/recoveries.ts";
 import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.ts";
 import { ServiceRouter } from "./services/service-router.ts";
 import { SplitSitePairReconciler } from "./split-site-pair-reconciler.ts";
 import { GuestSides } from "./streams/guest-sides.ts";
-import { type CertificateWatch } from "../platform/net/certificate-watch.ts";
+import type { CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { OPERATOR_LEASE } from "../api/custom-resource.ts";
+import { omitUndefined } from "../lib/omit-undefined.ts";
 
 export type OperatorOptions = {
   readonly certificateWatch?: CertificateWatch | undefined;
@@ -105,9 +106,7 @@ export class Operator {
   async run(stop: AbortSignal): Promise<ElectionEnd> {
     const { cluster, settings, identity, log } = this.#options;
     const stopped = new Promise<void>((resolve) => {
-      stop.addEventListener("abort", () => {
-        resolve();
-      });
+      stop.addEventListener("abort", () => resolve());
     });
     try {
       await Promise.race([this.#caches.start(), stopped]);
@@ -146,21 +145,17 @@ export class Operator {
       cluster: view,
       nowMs: Date.now,
       log,
-      ...(afterAction === undefined ? {} : { afterAction }),
+      ...omitUndefined({ afterAction }),
     });
     const queue = new WorkQueue({
       work: (key) => reconciler.reconcile(key),
-      onFinished: (run) => {
-        this.metrics.recordReconcile(run);
-      },
+      onFinished: (run) => this.metrics.recordReconcile(run),
       log,
     });
     this.#queue = queue;
     this.metrics.setLeader(true);
     const addAll = (): void => {
-      this.#caches.protectedVms.keys().forEach((key) => {
-        queue.add(key);
-      });
+      this.#caches.protectedVms.keys().forEach((key) => queue.add(key));
     };
     addAll();
     const resync = setInterval(addAll, RESYNC_MS);
@@ -176,9 +171,7 @@ export class Operator {
       monitoring?.run(leadership.signal) ?? Promise.resolve(),
     ];
     await new Promise<void>((resolve) => {
-      leadership.signal.addEventListener("abort", () => {
-        resolve();
-      });
+      leadership.signal.addEventListener("abort", () => resolve());
     });
     clearInterval(resync);
     this.#queue = undefined;
@@ -241,9 +234,7 @@ export class Operator {
     });
     const queue = new WorkQueue({ work: (name) => reconciler.reconcile(name), workerCount: 1, log });
     this.#sitesQueue = queue;
-    this.#caches.splitSitePairs.keys().forEach((name) => {
-      queue.add(name);
-    });
+    this.#caches.splitSitePairs.keys().forEach((name) => queue.add(name));
     queue.start();
     return queue;
   }
@@ -261,9 +252,7 @@ export class Operator {
     });
     const queue = new WorkQueue({ work: (name) => reconciler.reconcile(name), workerCount: 1, log });
     this.#policiesQueue = queue;
-    [NO_POLICY, ...this.#caches.drPolicies.keys()].forEach((name) => {
-      queue.add(name);
-    });
+    [NO_POLICY, ...this.#caches.drPolicies.keys()].forEach((name) => queue.add(name));
     queue.start();
     return queue;
   }

@@ -5,12 +5,12 @@
  * serves deduplication: the last written status, which the cache may not have yet, and the recorded events. It may be
  * lost at any time.
  */
-import { type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
-import { type Action, type Observed, type Plan, type PlannedEvent } from "../cluster/core/guest/plan-types.ts";
+import type { ProtectedVm, ProtectedVmStatus } from "../api/protected-vm.ts";
+import type { Action, Observed, Plan, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { planProtectedVm } from "./core/protected-vm.ts";
 import { decideStatusWrite, withoutMetrics } from "../cluster/core/objects/status-write.ts";
 import { Failure } from "../lib/failure.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 
 /** State of a ProtectedVM that is carried from one reconcile to the next. */
@@ -128,7 +128,10 @@ export class ProtectedVmReconciler {
     states: ReconcileState,
     { status, events, changes }: Plan,
   ): Promise<number | undefined> {
-    const decision = decideStatusWrite({ status: previous, atMs: states.statusAtMs }, status, { withoutMetrics, nowMs });
+    const decision = decideStatusWrite({ status: previous, atMs: states.statusAtMs }, status, {
+      withoutMetrics,
+      nowMs,
+    });
     if (decision.tag === "write") {
       await this.#options.cluster.writeStatus(protectedVm, status);
       states.status = status;
@@ -145,7 +148,11 @@ export class ProtectedVmReconciler {
   }
 
   /** The same plan is made again until the cache shows its results; its events are sent only once. */
-  #recordOnce(protectedVm: ProtectedVm, { recordedEvents }: ReconcileState, { event, nowMs }: { event: PlannedEvent; nowMs: number }): void {
+  #recordOnce(
+    protectedVm: ProtectedVm,
+    { recordedEvents }: ReconcileState,
+    { event, nowMs }: { event: PlannedEvent; nowMs: number },
+  ): void {
     const text = `${event.reason} ${event.message}`;
     const recordedAtMs = recordedEvents.get(text);
     for (const [old, atMs] of recordedEvents) {

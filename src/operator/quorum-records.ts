@@ -7,10 +7,10 @@ import {
   listQuorumEndpoints,
   type QuorumAddress,
 } from "../cluster/core/objects/quorum-endpoints.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { QuorumConnection } from "../replication/quorum/client/quorum-connection.ts";
-import { type TlsCredentials } from "../platform/net/tls.ts";
+import type { TlsCredentials } from "../platform/net/tls.ts";
 
 export type QuorumRecordsOptions = {
   readonly cluster: Pick<Cluster, "list">;

@@ -1,12 +1,12 @@
 /** Drain controller for released VMIs, which keep running after their protection has ended. Runs only on the leader. */
-import { type Vmi } from "../cluster/core/objects/cluster-objects.ts";
+import type { Vmi } from "../cluster/core/objects/cluster-objects.ts";
 import { CANCEL_EVACUATION_PATCH } from "../cluster/core/sides/cancelled-drain.ts";
 import { decideDrain, findFormerGuest, isDrained } from "../cluster/core/sides/released-vmi.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
-import { type EventRecorder } from "../platform/kube/event-recorder.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
+import type { EventRecorder } from "../platform/kube/event-recorder.ts";
 import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import { readText } from "../lib/json-merge.ts";
-import { type Log } from "../platform/telemetry/log.ts";
+import type { Log } from "../platform/telemetry/log.ts";
 import { sleep } from "../platform/telemetry/sleep.ts";
 import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
@@ -40,7 +40,11 @@ export async function runDrainController(options: ReleasedVmiOptions): Promise<v
 }
 
 /** A request that fails for one instance is tried again in the next round, and keeps no other instance waiting. */
-export async function reconcileDrains(options: ReleasedVmiOptions, reportedAt: ReportTimes, nowMs: number): Promise<void> {
+export async function reconcileDrains(
+  options: ReleasedVmiOptions,
+  reportedAt: ReportTimes,
+  nowMs: number,
+): Promise<void> {
   const { caches, events, log } = options;
   const drained = caches.vmis.list().filter((each) => isDrained(each) && isReleased(options, each));
   for (const [uid, atMs] of reportedAt) {

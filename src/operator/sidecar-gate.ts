@@ -1,7 +1,7 @@
 /** KubeVirt's refusal of the hook. It names an annotation that the user never wrote, so the status gives the fix instead. */
 import { adviseGate } from "../cluster/core/objects/kubevirt-change.ts";
-import { type KubeVirt } from "../cluster/core/objects/object-views.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { KubeVirt } from "../cluster/core/objects/object-views.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { KubeFailure } from "../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 

@@ -3,7 +3,7 @@ import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseSplitSitePair, type SplitSitePairStatus } from "../api/split-site-pair.ts";
 import { planSplitSiteStatus, withoutSiteMetrics } from "./core/split-sites.ts";
 import { decideStatusWrite } from "../cluster/core/objects/status-write.ts";
-import { type Cluster } from "../platform/kube/cluster.ts";
+import type { Cluster } from "../platform/kube/cluster.ts";
 import { hasKubeCode } from "../platform/kube/kube-failure.ts";
 import { type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
 import { OPERATOR_FIELD_MANAGER } from "../api/custom-resource.ts";

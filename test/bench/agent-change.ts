@@ -5,14 +5,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { clientClockMs } from "../lab/clients/client-session.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { withLab } from "../lab/hosts.ts";
-import { type PairHost } from "../lab/placement.ts";
-import { type LoggedTransition } from "../lab/transition-log.ts";
-import { type Bench } from "./bench.ts";
+import type { PairHost } from "../lab/placement.ts";
+import type { LoggedTransition } from "../lab/transition-log.ts";
+import type { Bench } from "./bench.ts";
 import { measureMoves } from "./moves.ts";
 import { type BenchResult, median, quantilesOf } from "./row.ts";
-import { type Interval } from "./samples.ts";
+import type { Interval } from "./samples.ts";
 
 const changesCount = 10;
 /** How long a successor gets to load its code and to start its engine. */

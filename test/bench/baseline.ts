@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
 import { buildSourceTree } from "../e2e/releases.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { createLab, type Lab, removeLabsOnSignal } from "../lab/hosts.ts";
 import { type Bench, type ProtectOptions, samplesOf } from "./bench.ts";
 import { pgbench } from "./database.ts";

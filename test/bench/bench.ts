@@ -4,12 +4,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { runClient, type ClientOptions } from "../lab/clients/client-process.ts";
-import { type ClientResult } from "../lab/clients/client-session.ts";
+import type { ClientResult } from "../lab/clients/client-session.ts";
 import { waitForPostgres } from "../lab/clients/pgbench.ts";
 import { createCluster, quickFailover, type Cluster, type ClusterOptions } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
-import { type GuestImage, type GuestKind, type GuestOptions } from "../lab/guests.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { GuestImage, GuestKind, GuestOptions } from "../lab/guests.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { placeGuest, startUnprotected, type PlacedGuest } from "../lab/placement.ts";
 import { startCpuMeter, type CpuShares } from "./cpu-time.ts";
 import {

@@ -7,8 +7,8 @@ import { round } from "../lab/clients/latency-stats.ts";
 import { withLab } from "../lab/hosts.ts";
 import { readResyncs } from "../lab/resyncs.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type Bench } from "./bench.ts";
-import { type BenchResult } from "./row.ts";
+import type { Bench } from "./bench.ts";
+import type { BenchResult } from "./row.ts";
 
 /** Boot phases: kernel decompression, service startup, database startup. */
 const bootedSeconds = [2, 10, 20] as const;

@@ -1,8 +1,8 @@
 /** Restart time of a HighAvailability VM, from its node's power loss to the first kernel output. */
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { buildProtectedGuest } from "../e2e/guest-manifests.ts";
-import { type Platform } from "../e2e/platform.ts";
+import type { Platform } from "../e2e/platform.ts";
 import { SerialLog } from "../e2e/side-files.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
 

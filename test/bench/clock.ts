@@ -4,8 +4,8 @@ import { round } from "../lab/clients/latency-stats.ts";
 import { addClock, type ClockWatch, settleMs, watchClock } from "../lab/clock-watch.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import { type Bench } from "./bench.ts";
-import { type BenchResult } from "./row.ts";
+import type { Bench } from "./bench.ts";
+import type { BenchResult } from "./row.ts";
 
 const seconds = 600;
 const epochsPerSecond = 40;

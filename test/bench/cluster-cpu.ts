@@ -12,7 +12,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { GUEST_LABEL, vmiAnnotations } from "../../src/api/vmi-contract.ts";
-import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
 
 const COMPONENT = "app.kubernetes.io/component";
 

@@ -9,13 +9,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
 import { kindOf, type KubeObject, type ResourceKind } from "../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type Json } from "../../src/lib/json-merge.ts";
+import type { Json } from "../../src/lib/json-merge.ts";
 import { buildProtectedGuest, type ManifestOptions } from "../e2e/guest-manifests.ts";
 import {
   isReady,
@@ -30,7 +30,7 @@ import { clientClockMs } from "../lab/clients/client-session.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { removeLabsOnSignal } from "../lab/hosts.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { measureBoots } from "./boots.ts";
 import { readTakeovers } from "./cluster-takeovers.ts";
 import { readClusterCpu } from "./cluster-cpu.ts";

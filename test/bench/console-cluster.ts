@@ -10,10 +10,10 @@ import {
   type Http2ServerRequest,
   type Http2ServerResponse,
 } from "node:http2";
-import { type AddressInfo, type Socket } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { present } from "../../src/lib/assert.ts";
 import { buildSampleCluster } from "../console/sample-clusters.ts";
-import { type Certificate } from "../lab/kubernetes/certificates.ts";
+import type { Certificate } from "../lab/kubernetes/certificates.ts";
 
 type Sample = { readonly metadata: { readonly name: string }; readonly status: { readonly checkpoint?: object } };
 
@@ -63,7 +63,9 @@ export class BenchApiServer {
   /** Sets the number of VMs in subsequent lists. */
   fill(count: number): void {
     this.#changes.clear();
-    this.#machines = Array.from({ length: count }, (_none, index) => this.#serialize(index, index === 0 ? stalled : healthy));
+    this.#machines = Array.from({ length: count }, (_none, index) =>
+      this.#serialize(index, index === 0 ? stalled : healthy),
+    );
   }
 
   /** Updates the stats of `count` VMs, round-robin. */

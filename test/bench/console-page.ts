@@ -1,5 +1,5 @@
 /** The VM list in Chromium. Timers run inside the page, because polling from outside would add latency. */
-import { type BrowserContext, type Page } from "playwright-core";
+import type { BrowserContext, Page } from "playwright-core";
 
 /** Runs before the page's own scripts. Times are those of `performance.now()`. */
 const STOPWATCHES = `

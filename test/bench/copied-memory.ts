@@ -3,11 +3,11 @@
  * tables, so a scan of the running VM misses them. Each run copies everything to a new standby and compares all memory.
  */
 import { assert, present } from "../../src/lib/assert.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
 import { withLab } from "../lab/hosts.ts";
 import { compareMemory, type DifferingPage } from "../lab/memory-comparison.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { quantilesOf, type BenchResult } from "./row.ts";
 
 const guestName = "reader";

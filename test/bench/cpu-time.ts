@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type HostName, type Lab } from "../lab/hosts.ts";
+import type { HostName, Lab } from "../lab/hosts.ts";
 
 const hosts: readonly HostName[] = ["a", "b", "q", "c"];
 /** Unit of the times in /proc/PID/stat and /proc/stat. */

@@ -27,7 +27,11 @@ export async function measureCpu(bench: Bench): Promise<BenchResult[]> {
   return results;
 }
 
-function measureAtRate(bench: Bench, rate: (typeof rates)[number], unprotected: readonly number[]): Promise<BenchResult> {
+function measureAtRate(
+  bench: Bench,
+  rate: (typeof rates)[number],
+  unprotected: readonly number[],
+): Promise<BenchResult> {
   return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", "burner");
     const checkpoint = { minIntervalMs: rate.intervalMs, maxIntervalMs: rate.intervalMs };

@@ -4,9 +4,9 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { runPgbench } from "../lab/clients/pgbench.ts";
 import { measureStream } from "../lab/clients/stream.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
-import { type PlacedGuest } from "../lab/placement.ts";
+import type { PlacedGuest } from "../lab/placement.ts";
 import { samplesOf, type Bench, type Load, type Measured } from "./bench.ts";
 import { summarizePause } from "./pause.ts";
 import { countPerSecond } from "./samples.ts";
@@ -38,7 +38,11 @@ export function measureDatabase(bench: Bench): Promise<BenchResult[]> {
 type Twins = { readonly lab: Lab; readonly bare: PlacedGuest; readonly guest: PlacedGuest };
 
 /** Results of a load on both VMs by turn, with the engine samples and CPU usage of the protected turns. */
-type Turns<T> = { readonly alone: readonly T[]; readonly withProtection: readonly T[]; readonly profile: Measured<unknown> };
+type Turns<T> = {
+  readonly alone: readonly T[];
+  readonly withProtection: readonly T[];
+  readonly profile: Measured<unknown>;
+};
 
 async function measureLoads(bench: Bench, twins: Twins): Promise<BenchResult[]> {
   const { lab } = twins;
@@ -201,7 +205,10 @@ function comparePgbench(clientsCount: number, turns: Turns<Rate>): BenchResult {
 
 type RateTarget = { readonly name: string; readonly unit: string; readonly ratioMin: number };
 
-function compareRates({ name, unit, ratioMin }: RateTarget, { alone, withProtection, profile }: Turns<Rate>): BenchResult {
+function compareRates(
+  { name, unit, ratioMin }: RateTarget,
+  { alone, withProtection, profile }: Turns<Rate>,
+): BenchResult {
   const average = (rates: readonly Rate[]): number => rates.reduce((sum, { mean }) => sum + mean, 0) / rates.length;
   const { p50, max } = quantilesOf(withProtection.flatMap(({ perSecond }) => perSecond));
   const ratio = round(average(withProtection) / average(alone));

@@ -6,16 +6,16 @@
  * `PairReporter`, which gets an engine report once a second, with stats that vary like those of an idle lab VM.
  */
 import { PairReporter } from "../../src/agent/pair-reporter.ts";
-import { type GuestStatus } from "../../src/agent/guest-status.ts";
-import { type GuestPair } from "../../src/api/guest-pair.ts";
+import type { GuestStatus } from "../../src/agent/guest-status.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
-import { type Cluster } from "../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../src/platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { WorkQueue } from "../../src/platform/kube/work-queue.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type DurationStats, type EngineReport } from "../../src/replication/core/assignment.ts";
+import type { DurationStats, EngineReport } from "../../src/replication/core/assignment.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { addNode } from "../fixtures/cluster/cluster-node.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";

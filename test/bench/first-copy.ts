@@ -10,14 +10,14 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { PageCopy } from "../../src/platform/memory/page-copy.ts";
 import { PageRuns } from "../../src/platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { addressOf, type Lab, withLab } from "../lab/hosts.ts";
-import { type PairHost } from "../lab/placement.ts";
+import type { PairHost } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { readCpuSeconds } from "./cpu-time.ts";
-import { type BenchResult } from "./row.ts";
+import type { BenchResult } from "./row.ts";
 
 const MIB = 2 ** 20;
 const guestName = "filled";

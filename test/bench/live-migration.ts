@@ -1,7 +1,7 @@
 /**
  * Client wait during QEMU's own live migration, without Twinrun, between two idle hosts with a shared disk, as in KubeVirt.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,9 +11,9 @@ import { clientClockMs } from "../lab/clients/client-session.ts";
 import { listGuestArguments, qemuBinary } from "../lab/guests.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { listLoads, type LoadName, measureMoves, restSeconds } from "./moves.ts";
-import { type Interval } from "./samples.ts";
+import type { Interval } from "./samples.ts";
 
 const migrationTimeoutMs = 60_000;
 const startMs = 10_000;

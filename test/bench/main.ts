@@ -28,7 +28,7 @@ import { measureMonitoringTurns } from "./monitoring-turns.ts";
 import { measureNeighbour } from "./neighbour.ts";
 import { measureOperator } from "./operator.ts";
 import { measureCpu } from "./cpu.ts";
-import { type CpuShares } from "./cpu-time.ts";
+import type { CpuShares } from "./cpu-time.ts";
 import { measureRecoveryCost, measureRecoveryTakeover } from "./recovery-cost.ts";
 import { measureRecoveryWan } from "./recovery-wan.ts";
 import { measureRecoveryResume } from "./recovery-resume.ts";

@@ -7,8 +7,8 @@ import { startClient } from "../lab/clients/client-process.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { withLab } from "../lab/hosts.ts";
 import { pairHosts } from "../lab/placement.ts";
-import { type Bench } from "./bench.ts";
-import { type BenchResult } from "./row.ts";
+import type { Bench } from "./bench.ts";
+import type { BenchResult } from "./row.ts";
 import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
 
 const measuredSeconds = 80;

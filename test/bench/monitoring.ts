@@ -10,7 +10,7 @@ import { readAgentStats } from "../lab/agent-client.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { withLab } from "../lab/hosts.ts";
 import { pairHosts } from "../lab/placement.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { MONITORED_COUNT, type ProberCost, type RoundCost } from "./monitoring-cost.ts";
 import { readThreadsMs } from "./cpu-time.ts";
 import { type BenchResult, median } from "./row.ts";
@@ -37,7 +37,12 @@ export async function measureMonitoring(bench: Bench): Promise<BenchResult[]> {
   const parts = { http, agents, engines, operator };
   return [
     ...probers.map((cost) => summarize(`prober, ${cost.protocol}`, cost.percent, { cost })),
-    summarize("prober, resident memory", Math.max(...probers.map((cost) => cost.residentMebibytes)), { probers }, "MiB"),
+    summarize(
+      "prober, resident memory",
+      Math.max(...probers.map((cost) => cost.residentMebibytes)),
+      { probers },
+      "MiB",
+    ),
     summarize("both agents' answers", agents, { rounds }),
     summarize("the engines' and QEMUs' answers", engines, { answers: responses }),
     evaluate(summarize("prober and figures, with HTTP probes", http + agents + engines, parts)),
@@ -70,7 +75,9 @@ function measureEngines(bench: Bench): Promise<number[]> {
     const { sides } = await cluster.readGuest(guest.name);
     const enginePids = pairHosts.map((host) => present(sides[host]?.enginePid, `the engine on host ${host}`));
     const readSides = async (): Promise<{ mainLoopsMs: number }> => {
-      const responses = await Promise.all(pairHosts.map((host) => readAgentStats(lab.runDirectory(host), [guest.name])));
+      const responses = await Promise.all(
+        pairHosts.map((host) => readAgentStats(lab.runDirectory(host), [guest.name])),
+      );
       const loops = responses.flatMap((stats) => stats?.guests[0]?.mainLoop?.runMs ?? []);
       assert(loops.length === pairHosts.length, "an agent has no stats of its QEMU");
       return { mainLoopsMs: loops.reduce((sum, ms) => sum + ms) };

@@ -3,9 +3,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
 import { startClient } from "../lab/clients/client-process.ts";
-import { type CountedOptions } from "../lab/clients/counted.ts";
-import { type Lab } from "../lab/hosts.ts";
-import { type PlacedGuest } from "../lab/placement.ts";
+import type { CountedOptions } from "../lab/clients/counted.ts";
+import type { Lab } from "../lab/hosts.ts";
+import type { PlacedGuest } from "../lab/placement.ts";
 import { longestWaitIn, readClientSamples, type Interval } from "./samples.ts";
 
 /** Pause between two moves, so that the previous one has settled. */

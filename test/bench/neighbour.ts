@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { round } from "../lab/clients/latency-stats.ts";
 import { queryGuest } from "../lab/guest-commands.ts";
 import { withLab } from "../lab/hosts.ts";
-import { type Bench, type Load } from "./bench.ts";
+import type { Bench, Load } from "./bench.ts";
 import { quantilesOf, type BenchResult, type Quantiles } from "./row.ts";
 
 const seconds = 20;

@@ -20,11 +20,11 @@ import { parsePrometheusText } from "../fixtures/monitoring/prometheus-text.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { nodePairs, FakeCluster, systemNamespace } from "./fake-cluster.ts";
 import { readMebibytes, readCpuSeconds } from "./cpu-time.ts";
-import { type BenchResult } from "./row.ts";
-import { type TlsFiles } from "../../src/lib/endpoint.ts";
+import type { BenchResult } from "./row.ts";
+import type { TlsFiles } from "../../src/lib/endpoint.ts";
 
 const idleCount = 200;
 const scaleCount = 2_000;
@@ -206,7 +206,11 @@ function row({ name, unit }: { readonly name: string; readonly unit: string }, p
 async function countWrites(cluster: Cluster): Promise<() => Promise<ReadonlyMap<string, number>>> {
   const counts = new Map<string, number>();
   const reflectors = Object.values(kinds).map((kind) => {
-    const reflector = new Reflector<KubeObject, string>({ cluster, kind, toEntry: ({ metadata }) => metadata.uid ?? "" });
+    const reflector = new Reflector<KubeObject, string>({
+      cluster,
+      kind,
+      toEntry: ({ metadata }) => metadata.uid ?? "",
+    });
     reflector.start();
     return { reflector, kind };
   });

@@ -5,7 +5,7 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,7 +16,12 @@ import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.
 import { KeepAliveClient } from "../../src/monitoring/operator/prober-client.ts";
 import { TlsCredentials } from "../../src/platform/net/tls.ts";
 import { encodePostgresMessage } from "../../src/monitoring/prober/postgres-messages.ts";
-import { createScriptedServer, listenAsGuest, fakePostgresResponse, POSTGRES_READY } from "../fixtures/monitoring/fake-services.ts";
+import {
+  createScriptedServer,
+  listenAsGuest,
+  fakePostgresResponse,
+  POSTGRES_READY,
+} from "../fixtures/monitoring/fake-services.ts";
 import { MONITORED_COUNT, type ProberCost } from "./monitoring-cost.ts";
 import { readMebibytes, readThreadsMs } from "./cpu-time.ts";
 

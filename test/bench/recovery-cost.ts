@@ -13,10 +13,10 @@ import { round } from "../lab/clients/latency-stats.ts";
 import { startRemoteVault } from "../lab/remote-vault.ts";
 import { withLab } from "../lab/hosts.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts } from "../lab/load.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { startCpuMeter } from "./cpu-time.ts";
 import { summarizeOverhead, idleSenders, switchPoints } from "./recovery-turns.ts";
-import { type BenchResult } from "./row.ts";
+import type { BenchResult } from "./row.ts";
 import { processCrash, injectOnce, takeoverGuestName } from "./takeover.ts";
 import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
 

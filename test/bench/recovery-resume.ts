@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { RecoverySource } from "../../src/replication/engine/journal/recovery-source.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type RecoverySpec } from "../../src/replication/core/journal/recovery-spec.ts";
+import type { RecoverySpec } from "../../src/replication/core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { issueShared } from "../fixtures/replication/agent-host.ts";
@@ -21,7 +21,7 @@ import { buildRecoveryOrder } from "../fixtures/replication/guest-assignment.ts"
 import { FakeWan } from "../fixtures/recovery/fake-wan.ts";
 import { readFullPoint, VaultProcess } from "../fixtures/recovery/vault-process.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type BenchResult } from "./row.ts";
+import type { BenchResult } from "./row.ts";
 
 const writeBytes = 64 * 1024;
 const blocksCount = 8192;

@@ -3,13 +3,13 @@
  * boot of the same VM in a plain QEMU.
  */
 import { assert, present } from "../../src/lib/assert.ts";
-import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
+import type { ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { type RemoteVault, openSecondSite, configureRecovery } from "../lab/remote-vault.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { type BenchResult, median, quantilesOf } from "./row.ts";
 
 const startsCount = 3;
@@ -54,7 +54,10 @@ async function timeStart(lab: Lab, vault: RemoteVault, guest: PlacedGuest, withM
     "--force-owner",
   ];
   const fromMs = Date.now();
-  const [output, atMs] = await Promise.all([vault.runCommand("start", guest.name, ...args), waitForResponse(lab, "q", guest)]);
+  const [output, atMs] = await Promise.all([
+    vault.runCommand("start", guest.name, ...args),
+    waitForResponse(lab, "q", guest),
+  ]);
   assert(output.includes("it resumes from saved memory") === withMemory, output);
   await vault.runCommand("stop", guest.name, "--force", "--yes");
   return atMs - fromMs;

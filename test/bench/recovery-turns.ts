@@ -1,9 +1,9 @@
 /** Switches recovery points on and off for measurements in turns (turns.ts), and reports their overhead. */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { configureRecovery, type RecoveryOptions } from "../lab/remote-vault.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { otherHost, pairHosts } from "../lab/placement.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
 import { compareTurns, type TurnSamples } from "./turns.ts";

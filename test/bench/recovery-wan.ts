@@ -2,7 +2,7 @@
  * Recovery points of PostgreSQL over a slow WAN link: age of the latest point, and bytes transferred. The VM runs in
  * HighAvailability mode, and a transaction is one statement: under emulation it cannot reach the target rate otherwise.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,11 +10,17 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { runPgbench } from "../lab/clients/pgbench.ts";
 import { createCluster, quickFailover } from "../lab/cluster.ts";
-import { type RemoteVault, configureRecovery, startRemoteVault, vaultPort, waitForNewPoints } from "../lab/remote-vault.ts";
+import {
+  type RemoteVault,
+  configureRecovery,
+  startRemoteVault,
+  vaultPort,
+  waitForNewPoints,
+} from "../lab/remote-vault.ts";
 import { addressOf, type Lab, withLab } from "../lab/hosts.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
-import { type Interval } from "./samples.ts";
+import type { Interval } from "./samples.ts";
 import type { SlowLinkOptions } from "./slow-line.ts";
 
 const objectiveSeconds = 15;

@@ -1,7 +1,7 @@
 /** Request-reply benchmark on small VMs: checkpoint pauses, and the latency added to a request with a synced write. */
 import { withLab } from "../lab/hosts.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type Bench, type Load, type GuestHardware } from "./bench.ts";
+import type { Bench, Load, GuestHardware } from "./bench.ts";
 import { summarizePause } from "./pause.ts";
 import { quantilesOf, type BenchResult } from "./row.ts";
 

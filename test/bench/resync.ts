@@ -5,12 +5,12 @@
 import { closeSync, openSync, truncateSync, writeSync } from "node:fs";
 import { randomFillSync } from "node:crypto";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import { type LoggedResync, readResyncs, touchGranules } from "../lab/resyncs.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { quantilesOf, type BenchResult } from "./row.ts";
 
 const guestName = "resync";

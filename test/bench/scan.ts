@@ -15,7 +15,7 @@ import { planLayout } from "../../src/platform/memory/ram-blocks.ts";
 import { allocateState, Checkpointer } from "../../src/platform/qemu/device-state.ts";
 import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { median, quantilesOf, type BenchResult } from "./row.ts";
 
 const sizesGiB = [1, 16, 64];

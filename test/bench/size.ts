@@ -7,9 +7,9 @@ import { round } from "../lab/clients/latency-stats.ts";
 import { withLab } from "../lab/hosts.ts";
 import { readResyncs } from "../lab/resyncs.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { fillMemory } from "./first-copy.ts";
-import { type BenchResult } from "./row.ts";
+import type { BenchResult } from "./row.ts";
 
 const guestName = "large";
 const sizesGiB = [64, 256] as const;

@@ -4,7 +4,7 @@
  */
 import { connect, createServer, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Endpoint } from "../../src/lib/endpoint.ts";
+import type { Endpoint } from "../../src/lib/endpoint.ts";
 
 export type SlowLinkOptions = {
   readonly listen: Endpoint;

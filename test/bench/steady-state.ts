@@ -3,12 +3,12 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type Cluster, type GuestView } from "../lab/cluster.ts";
+import type { Cluster, GuestView } from "../lab/cluster.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import { samplesOf, type Bench, type Load } from "./bench.ts";
 import { readCpuSeconds, type CpuShares } from "./cpu-time.ts";
-import { type EngineSamples } from "./samples.ts";
+import type { EngineSamples } from "./samples.ts";
 import { quantilesOf, type BenchResult, type Quantiles } from "./row.ts";
 
 const idleSeconds = 30;
@@ -89,7 +89,9 @@ export async function measureConcurrent(bench: Bench): Promise<BenchResult[]> {
   const place = (lab: Lab): readonly PlacedGuest[] =>
     Array.from({ length: concurrentCount }, (_, index) => bench.place(lab, "busybox", `crowd${index}`, { index }));
   const load = (lab: Lab, guests: readonly PlacedGuest[]): Promise<Load[]> =>
-    Promise.all(guests.map(({ address }) => bench.run(lab, "counted", { host: address, thinkMs: 200 }, concurrentSeconds)));
+    Promise.all(
+      guests.map(({ address }) => bench.run(lab, "counted", { host: address, thinkMs: 200 }, concurrentSeconds)),
+    );
   const alone = await withLab({ log: bench.log }, (lab) => {
     const guests = place(lab);
     return bench.withUnprotected(lab, guests, () => load(lab, guests));

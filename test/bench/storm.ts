@@ -4,11 +4,11 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type GuestView } from "../lab/cluster.ts";
+import type { GuestView } from "../lab/cluster.ts";
 import { queryGuest } from "../lab/guest-commands.ts";
 import { withLab } from "../lab/hosts.ts";
-import { type Bench } from "./bench.ts";
-import { type BenchResult } from "./row.ts";
+import type { Bench } from "./bench.ts";
+import type { BenchResult } from "./row.ts";
 
 const hotMiB = 500;
 const memoryMiB = 1_280;

@@ -7,13 +7,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { clientClockMs } from "../lab/clients/client-session.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type Cluster, type Takeover } from "../lab/cluster.ts";
+import type { Cluster, Takeover } from "../lab/cluster.ts";
 import { withLab } from "../lab/hosts.ts";
 import { otherHost } from "../lab/placement.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { measureMigrations } from "./live-migration.ts";
 import { listLoads, measureMoves, restSeconds } from "./moves.ts";
-import { type Interval } from "./samples.ts";
+import type { Interval } from "./samples.ts";
 import { quantilesOf, type BenchResult } from "./row.ts";
 
 const switchoversCount = 30;

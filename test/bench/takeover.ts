@@ -5,11 +5,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type Cluster, type Takeover } from "../lab/cluster.ts";
+import type { Cluster, Takeover } from "../lab/cluster.ts";
 import { withLab } from "../lab/hosts.ts";
 import { isFlawless, startWitnesses, stopWitnesses, sumVerdicts } from "../lab/load.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { quantilesOf, type BenchResult } from "./row.ts";
 
 const takeoverTimeoutMs = 30_000;

@@ -18,6 +18,7 @@ import { encodeBlocks, encodeZeros, HASHES_PER_FRAME_MAX } from "../../src/recov
 import type * as Streams from "../../src/recovery/vault/guests/point-stream.ts";
 import type * as Stores from "../../src/recovery/vault/store/guest-store.ts";
 import type * as Benches from "../fixtures/recovery/vault-bench.ts";
+import { withCurrentNames } from "../fixtures/recovery/renamed-methods.ts";
 import { helloOf } from "../fixtures/recovery/vault-peer.ts";
 import { readCpuSeconds } from "./cpu-time.ts";
 
@@ -47,7 +48,8 @@ GuestStore.open = (directory, options) => {
   const onStep = async (step: string): Promise<void> => {
     mergesCount += Number(step === "layersRemoved");
   };
-  opened.resolve(openStore(directory, { ...options, time, onStep }));
+  const hooks = { onStep, passStep: onStep }; // The second is its name in 377fd027.
+  opened.resolve(openStore(directory, { ...options, time, ...hooks }));
   return opened.promise;
 };
 
@@ -61,7 +63,7 @@ await bench.start({
 });
 const peer = await bench.connect("site", "here");
 await peer.ask(helloOf("web", diskBytes), "welcome");
-const store = await opened.promise;
+const store = withCurrentNames(await opened.promise);
 const daemon = Number.parseInt(readFileSync(`/proc/self/task/${process.pid}/children`, "utf8"));
 const random = new Random(1);
 

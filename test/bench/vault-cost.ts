@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { buildSourceTree } from "../e2e/releases.ts";
 import { round } from "../lab/clients/latency-stats.ts";
-import { type Bench } from "./bench.ts";
-import { type BenchResult } from "./row.ts";
+import type { Bench } from "./bench.ts";
+import type { BenchResult } from "./row.ts";
 
 /** Returns one metric of a run of vault-cost-run.ts with these arguments. */
 type Read = (run: string, metric: string) => Promise<number>;

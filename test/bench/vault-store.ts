@@ -8,7 +8,7 @@ import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { GuestStore, type StoreOptions } from "../../src/recovery/vault/store/guest-store.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { DEFAULT_RETENTION } from "../fixtures/recovery/vault-retention.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
 
 const mebibyte = 2 ** 20;

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
 import { WATCHDOG_REPORT_INTERVAL_MS } from "../../src/monitoring/api/watchdog-report.ts";
 import { withWitnessSite } from "../fixtures/monitoring/witness-site.ts";
-import { type Bench } from "./bench.ts";
+import type { Bench } from "./bench.ts";
 import { readMebibytes } from "./cpu-time.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
 

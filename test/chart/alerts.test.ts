@@ -294,7 +294,8 @@ const ofOne: readonly OneAlert[] = [
       })]: "_x9 1x50",
     },
     labels: { namespace: "shop", name: "orders", node: "node-a", component: "disk/root" },
-    summary: "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",
+    summary:
+      "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",
   },
   {
     alert: "TwinrunComponentIsolated",
@@ -447,7 +448,7 @@ const ofOne: readonly OneAlert[] = [
 
 const ofOneCases = ofOne.map(({ alert, series, labels, summary }): AlertCase => {
   const isOfLater = ["TwinrunGuestHeldToShare", "TwinrunEngineRestarts"].includes(alert);
-  return { when: alert, series, atMinute: isOfLater ? 14 : 11, fires: { [alert]: [{ labels, summary: summary }] } };
+  return { when: alert, series, atMinute: isOfLater ? 14 : 11, fires: { [alert]: [{ labels, summary }] } };
 });
 
 const ofProbe = (name: string, metric: string, labels: Labels = {}): string =>

@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse, parseAllDocuments } from "yaml";
-import { type ProberSettings } from "../../src/monitoring/api/prober-settings.ts";
+import type { ProberSettings } from "../../src/monitoring/api/prober-settings.ts";
 import { present } from "../../src/lib/assert.ts";
 import { parseOperatorFlags } from "../../src/operator/operator-flags.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";

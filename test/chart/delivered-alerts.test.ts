@@ -10,7 +10,12 @@ import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
 import { buildNode, buildPod } from "../fixtures/ui/doctor-facts.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { buildPairOn } from "../fixtures/cluster/pairs-on.ts";
-import { buildProbeSample, buildProbedRound, slowedByDisk, timedOutSample } from "../fixtures/monitoring/probed-round.ts";
+import {
+  buildProbeSample,
+  buildProbedRound,
+  slowedByDisk,
+  timedOutSample,
+} from "../fixtures/monitoring/probed-round.ts";
 import { hasAlertmanager, planAlertmanager } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";

@@ -7,7 +7,7 @@ import { parseHookFlags } from "../../src/cluster/hook/hook-flags.ts";
 import { PLUGIN_SOCKET } from "../../src/cluster/hook/hook-socket.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
-import { type ApiResponse } from "../lab/kubernetes/api-client.ts";
+import type { ApiResponse } from "../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { type ChartContainer, type ChartObject, type Json, renderChart, templateChart } from "./chart.ts";
@@ -84,7 +84,10 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the hook
   test("a guaranteed pod stays guaranteed", async () => {
     const containers = [{ name: "compute", image: "launcher", resources: { limits: { cpu: "2", memory: "1Gi" } } }];
     const response = await admit({ containers });
-    expect([listInitContainers(response).length, readPath(response.body, "status", "qosClass")]).toEqual([1, "Guaranteed"]);
+    expect([listInitContainers(response).length, readPath(response.body, "status", "qosClass")]).toEqual([
+      1,
+      "Guaranteed",
+    ]);
   });
 
   test.each([launcher, { [HOOK_LABEL]: "plugin" }])("a pod with only %j is left alone", async (labels) => {

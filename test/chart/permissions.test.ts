@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { encodeOverrideRequest } from "../../src/api/requests.ts";
-import { type PeerIdentity } from "../../src/platform/net/peer-identity.ts";
+import type { PeerIdentity } from "../../src/platform/net/peer-identity.ts";
 import { encodeProberPod, listDesiredProbers } from "../../src/monitoring/core/probing/prober-pod.ts";
 import { present } from "../../src/lib/assert.ts";
 import { mergeJson, readObjects } from "../../src/lib/json-merge.ts";
@@ -661,7 +661,9 @@ async function waitForPolicies(): Promise<void> {
     test("[kubevirt-namespace] passes for KubeVirt's controller in another namespace without its cluster-wide permissions", async () => {
       const create = (caller: Caller): Promise<ApiResponse> =>
         send(caller, "POST", `${vmis(shop)}?dryRun=All`, { body: vmi("elsewhere", guestMarks) });
-      expectSuccess(await create({ ...virtController, user: "system:serviceaccount:openshift-cnv:kubevirt-controller" }));
+      expectSuccess(
+        await create({ ...virtController, user: "system:serviceaccount:openshift-cnv:kubevirt-controller" }),
+      );
 
       const user = `system:serviceaccount:${shop}:kubevirt-controller`;
       await requestAsAdmin("POST", `/apis/rbac.authorization.k8s.io/v1/namespaces/${shop}/rolebindings`, {
@@ -680,7 +682,9 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(virtController, "POST", vms, { body: vm("web-clone", guestMarks) }), clone);
       const replicas = { ...vm("web-set", guestMarks), kind: "VirtualMachineInstanceReplicaSet" };
       expectRefused(await send(administrator, "POST", replicaSets, { body: replicas }), clone);
-      expectSuccess(await send(administrator, "POST", `${replicaSets}?dryRun=All`, { body: { ...replicas, spec: {} } }));
+      expectSuccess(
+        await send(administrator, "POST", `${replicaSets}?dryRun=All`, { body: { ...replicas, spec: {} } }),
+      );
     });
 
     test("sets those markers as an arbitrary KubeVirt component", async () => {
@@ -995,7 +999,11 @@ async function waitForPolicies(): Promise<void> {
         send(caller, "PATCH", path, { body, type: jsonMergePatch });
       const bind = async (group: string, name: string, call: () => Promise<ApiResponse>): Promise<void> => {
         const subjects = [{ kind: "Group", name: group }];
-        await requestAsAdmin("POST", roles, { metadata: { name: group }, roleRef: { kind: "ClusterRole", name }, subjects });
+        await requestAsAdmin("POST", roles, {
+          metadata: { name: group },
+          roleRef: { kind: "ClusterRole", name },
+          subjects,
+        });
         while ((await call()).status === 403) {
           await sleep(50);
         }
@@ -1050,7 +1058,9 @@ async function waitForPolicies(): Promise<void> {
       expectSuccess(await force(tenant, requestBy("tenant")));
       const last = { "twinrun.dev/last-override": requestBy("root") };
       expectRefused(await send(administrator, "PATCH", `${own}/web`, annotated(last)), byPolicy("owner-overrides"));
-      expectSuccess(await send(operator, "PATCH", `${own}/web`, annotated({ ...last, "twinrun.dev/force-owner": null })));
+      expectSuccess(
+        await send(operator, "PATCH", `${own}/web`, annotated({ ...last, "twinrun.dev/force-owner": null })),
+      );
       const none = { "twinrun.dev/last-override": null };
       expectSuccess(await send(tenant, "PATCH", `${own}/web`, annotated(none)));
       await requestAsAdmin("DELETE", `${own}/web`);
@@ -1139,7 +1149,9 @@ async function waitForPolicies(): Promise<void> {
       const args = ["installation", "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath];
       const quorum = ["--quorum-service", "twinrun-quorum", "--quorum", address];
       const fullArgs = [...args, ...quorum, ...(await tls({ service: "operator", name: "twinrun" }))];
-      const check = spawn(process.execPath, ["src/main/preflight.ts", ...fullArgs, "--patience-ms=1000"], { cwd: root });
+      const check = spawn(process.execPath, ["src/main/preflight.ts", ...fullArgs, "--patience-ms=1000"], {
+        cwd: root,
+      });
       let output = "";
       check.stdout.setEncoding("utf8").on("data", (part: string) => (output += part));
       expect(await new Promise((resolve) => check.once("close", resolve))).toBe(1);
@@ -1213,9 +1225,11 @@ async function waitForPolicies(): Promise<void> {
       parseObjects(readFileSync(kustomizeBasePath, "utf8")).length + 1, // The namespace of the system.
     );
     const read = async (): Promise<string> =>
-      ((await requestAsAdmin("GET", `/apis/apps/v1/namespaces/${systemNamespace}/daemonsets/twinrun-agent`))["metadata"] as Json)[
-        "generation"
-      ] as string;
+      (
+        (await requestAsAdmin("GET", `/apis/apps/v1/namespaces/${systemNamespace}/daemonsets/twinrun-agent`))[
+          "metadata"
+        ] as Json
+      )["generation"] as string;
     const before = await read();
     apply();
     expect(await read()).toBe(before);

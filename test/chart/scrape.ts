@@ -2,14 +2,14 @@
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
-import { type AddressInfo } from "node:net";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { stringify } from "yaml";
 import { METRICS_CONTENT_TYPE } from "../../src/platform/telemetry/metrics.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { type AlertRule, encodeRules } from "./alert-rules.ts";
-import { type ChartObject, type Json } from "./chart.ts";
+import type { ChartObject, Json } from "./chart.ts";
 
 /** A pod that serves `text` as its metrics. */
 export type ScrapedPod = { readonly component: "agent" | "operator"; readonly node: string; readonly text: string };

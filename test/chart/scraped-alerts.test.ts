@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
-import { type FaultStatus } from "../../src/api/fault.ts";
+import type { FaultStatus } from "../../src/api/fault.ts";
 import { stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { OperatorMetrics } from "../../src/operator/operator-metrics.ts";
 import { until } from "../fixtures/replication/agent-host.ts";

@@ -68,7 +68,7 @@ export class ConsoleBrowser {
     const { url } = api;
     const sourceOf = (find: () => URL) => ({
       read: () => Promise.resolve({ server: find(), tls: {}, headers: { authorization: `Bearer ${TOKEN}` } }),
-      forget: () => undefined,
+      invalidate: () => undefined,
     });
     const accesses = new Map([
       ["plant-berlin", sourceOf(() => url)],
@@ -76,7 +76,7 @@ export class ConsoleBrowser {
     ]);
     const authenticator = new LocalAuthenticator({ accesses, current: "plant-berlin", systemNamespace: "twinrun" });
     const files = readPageFiles();
-    const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator: authenticator, files, log: silentLog });
+    const server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator, files, log: silentLog });
     const browser = await chromium.launch({ executablePath, args: [...CHROMIUM_FLAGS] });
     return new ConsoleBrowser({ api, server, authenticator, browser, second });
   }

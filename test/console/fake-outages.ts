@@ -2,8 +2,8 @@
  * Simulated failures between an open page and the console server. They are injected in the browser, because all tests
  * of a file share that server and its API server.
  */
-import { type Page, type WebSocketRoute } from "playwright-core";
-import { type ConsoleClusters, type FeedMessage, type WatchRequest } from "../../src/ui/api/console-protocol.ts";
+import type { Page, WebSocketRoute } from "playwright-core";
+import type { ConsoleClusters, FeedMessage, WatchRequest } from "../../src/ui/api/console-protocol.ts";
 import { present } from "../../src/lib/assert.ts";
 
 const awaitShell = (page: Page): Promise<void> => page.getByRole("navigation", { name: "Pages" }).waitFor();

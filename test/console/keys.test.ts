@@ -1,7 +1,7 @@
 /** The console without a mouse. No test here clicks, and none sets the focus by itself. */
 import { expect, test } from "@jest/globals";
-import { type Locator, type Page } from "playwright-core";
-import { type WebSocket } from "ws";
+import type { Locator, Page } from "playwright-core";
+import type { WebSocket } from "ws";
 import { serveFakeVnc } from "../fixtures/ui/fake-vnc.ts";
 import { awaitNoDialog, type ConsoleBrowser, waitForCondition, listDefects, waitUntil } from "./console-browser.ts";
 import { awaitNodeChoice } from "./page-states.ts";

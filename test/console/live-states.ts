@@ -1,6 +1,6 @@
 /** Page states of a VM during live protection. */
-import { type Json } from "../../src/lib/json-merge.ts";
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { Json } from "../../src/lib/json-merge.ts";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildLiveVm, changeSample } from "./sample-clusters.ts";
 import { ago, condition } from "./sample-installation.ts";
@@ -32,7 +32,8 @@ export const liveStates = {
       secondsLeft: 74,
       message: "waiting for the copy of the disks from node-b to node-c",
     }),
-    expectedText: "billing runs on node-b alone. Waiting for the copy of the disks from node-b to node-c: 43 %, about 74s left.",
+    expectedText:
+      "billing runs on node-b alone. Waiting for the copy of the disks from node-b to node-c: 43 %, about 74s left.",
   },
   "live-standing": {
     path,

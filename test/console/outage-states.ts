@@ -1,5 +1,5 @@
 /** The pages while VMs are down or unreported, and while no operator runs. */
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { buildOperatorLease } from "../fixtures/cluster/operator-lease.ts";
 import { changeSample } from "./sample-clusters.ts";
 import { ago, condition } from "./sample-installation.ts";
@@ -32,7 +32,11 @@ export const outageStates = {
     expectedText: "1 of 5 is down. The state of 1 of 5 is unknown.",
   },
   "machine-down": { path: "machines/shop/web", arrange: withLostNodes, expectedText: "No node runs web." },
-  "machine-unknown": { path: "machines/shop/web", arrange: withoutOperator, expectedText: /^It is not known whether web runs/ },
+  "machine-unknown": {
+    path: "machines/shop/web",
+    arrange: withoutOperator,
+    expectedText: /^It is not known whether web runs/,
+  },
   "sites-unknown": { path: "sites", arrange: withoutOperator, expectedText: /^No operator has updated/ },
   "recovery-unknown": { path: "recovery", arrange: withoutOperator, expectedText: /^No operator has updated/ },
 };

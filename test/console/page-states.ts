@@ -1,7 +1,7 @@
 /** Every state of every page: the cluster setup, the user's actions, and the expected text. */
-import { type Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { createChangeTask, encodeChangeTask } from "../../src/ui/core/change-steps.ts";
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { serveFakeVnc } from "../fixtures/ui/fake-vnc.ts";
 import { FAILED_REQUEST_LOG, type ConsoleBrowser, type Appearance, type OpenPage } from "./console-browser.ts";
 import { liveStates } from "./live-states.ts";
@@ -117,7 +117,11 @@ const shellStates = {
     act: loseConsoleServer,
     expectedText: /^The console server is not responding[.] This data/,
   },
-  "api-away": { path: "machines/shop/web", act: loseApiServer, expectedText: /^The API server is not responding[.] This data/ },
+  "api-away": {
+    path: "machines/shop/web",
+    act: loseApiServer,
+    expectedText: /^The API server is not responding[.] This data/,
+  },
   keys: { path: "machines", act: pressing("Shortcuts"), expectedText: "Leave the VNC or serial console" },
 } satisfies Record<string, PageState>;
 
@@ -195,7 +199,11 @@ const machineStates = {
     arrange: withWeb({ verification: { percent: 43 } }),
     expectedText: "Being verified",
   },
-  "machine-test": { path: "machines/plant/mes-recovery-test", arrange: withRecoveredVms, expectedText: "Recovery test" },
+  "machine-test": {
+    path: "machines/plant/mes-recovery-test",
+    arrange: withRecoveredVms,
+    expectedText: "Recovery test",
+  },
   "machine-missing": { path: "machines/shop/nothing", expectedText: "There is no protected VM with this name." },
   screen: {
     path: "machines/shop/web/screen",
@@ -240,7 +248,11 @@ const machineStates = {
 
 const clusterStates = {
   nodes: { path: "nodes", expectedText: "replication-1 to node-c" },
-  "nodes-question": { path: "nodes", act: pressing("Start maintenance"), expectedText: "It is recorded, with your name." },
+  "nodes-question": {
+    path: "nodes",
+    act: pressing("Start maintenance"),
+    expectedText: "It is recorded, with your name.",
+  },
   "nodes-maintenance": {
     path: "nodes",
     arrange: (api) => {
@@ -328,7 +340,11 @@ const recoveryStates = {
   points: { path: "machines/shop/web/points", expectedText: "Test it at plant-hamburg" },
   "points-late": { path: "machines/bank/ledger/points", expectedText: /\(LinkTooSlow\), ongoing for/ },
   "points-none": { path: "machines/office/mail/points", expectedText: "Send points" },
-  "points-return": { path: "machines/plant/historian/points", arrange: withRecoveredVms, expectedText: "Failback to hamburg" },
+  "points-return": {
+    path: "machines/plant/historian/points",
+    arrange: withRecoveredVms,
+    expectedText: "Failback to hamburg",
+  },
   recover: { path: "recover?guest=shop/till&verb=start", expectedText: "The vault records it, with your name." },
   "recover-wrong": {
     path: "recover",
@@ -346,7 +362,11 @@ const recoveryStates = {
 } satisfies Record<string, PageState>;
 
 const formStates = {
-  protect: { path: "protect", act: (page) => chooseMachine(page, "shop/billing"), expectedText: "When its node fails, it" },
+  protect: {
+    path: "protect",
+    act: (page) => chooseMachine(page, "shop/billing"),
+    expectedText: "When its node fails, it",
+  },
   "protect-none": {
     path: "protect",
     arrange: withNothing,
@@ -412,7 +432,11 @@ const formStates = {
     expectedText: /xceeded quota: small/,
     isRefused: true,
   },
-  change: { path: "machines/shop/web/change", act: (page) => fill(page, "Memory", "8Gi"), expectedText: "Size of disk orders" },
+  change: {
+    path: "machines/shop/web/change",
+    act: (page) => fill(page, "Memory", "8Gi"),
+    expectedText: "Size of disk orders",
+  },
   "change-wrong": {
     path: "machines/shop/web/change",
     act: async (page) => {
@@ -426,7 +450,11 @@ const formStates = {
     arrange: withChange({ isEnded: false }),
     expectedText: "Discard this change",
   },
-  "change-unprotected": { path: "machines/shop/web/change", arrange: withChange({}), expectedText: "Leave it as it is" },
+  "change-unprotected": {
+    path: "machines/shop/web/change",
+    arrange: withChange({}),
+    expectedText: "Leave it as it is",
+  },
   "change-changed": {
     path: "machines/shop/web/change",
     arrange: withChange({ isChanged: true }),
@@ -455,7 +483,11 @@ export const pageStates = {
 export type StateName = keyof typeof pageStates;
 
 /** Opens the page in a fresh sample cluster, and resolves when it is in that state. */
-export async function openState(browser: ConsoleBrowser, name: StateName, appearance: Appearance = {}): Promise<OpenPage> {
+export async function openState(
+  browser: ConsoleBrowser,
+  name: StateName,
+  appearance: Appearance = {},
+): Promise<OpenPage> {
   const { path, arrange, act, expectedText, isRefused }: PageState = pageStates[name];
   browser.loadSamples();
   arrange?.(browser.api);

@@ -1,6 +1,6 @@
 /** Shared setup for page tests: one browser per file, and a fresh sample cluster per test. */
 import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from "@jest/globals";
-import { type Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { ConsoleBrowser, findChromium, listDefects, listUnreachable } from "./console-browser.ts";
 import { openState, type StateName } from "./page-states.ts";
 

@@ -1,11 +1,11 @@
 /** The pages in a real browser: their content and behaviour, and checks for defects in light, dark and phone layouts. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
-import { type Locator, type Page } from "playwright-core";
-import { type WebSocket } from "ws";
-import { type CallRequest } from "../../src/ui/api/console-protocol.ts";
+import type { Locator, Page } from "playwright-core";
+import type { WebSocket } from "ws";
+import type { CallRequest } from "../../src/ui/api/console-protocol.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { serveFakeVnc, type FakeVncServer } from "../fixtures/ui/fake-vnc.ts";
 import { awaitNoDialog, waitForCondition, listDefects, waitUntil } from "./console-browser.ts";
 import { openState, press } from "./page-states.ts";
@@ -177,7 +177,9 @@ describePages("the console's pages", (browser) => {
       await page.evaluate(
         `history.replaceState(null, "", "?namespace=${namespace}"); dispatchEvent(new Event("popstate"))`,
       );
-      await waitForCondition(() => api.requests.some(({ path }) => path.includes(`/namespaces/${namespace}/protectedvms`)));
+      await waitForCondition(() =>
+        api.requests.some(({ path }) => path.includes(`/namespaces/${namespace}/protectedvms`)),
+      );
     }
     await see(page, "1 of 2 would stop if their node failed now.");
   });

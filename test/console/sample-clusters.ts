@@ -2,7 +2,7 @@
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
-import { type FakeApiServer, type FakeObject } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeApiServer, FakeObject } from "../fixtures/cluster/fake-api-server.ts";
 import { ago, withPatch, buildInstallation, condition, type Moment } from "./sample-installation.ts";
 
 type VmOptions = {
@@ -173,7 +173,10 @@ function buildMachine(key: string, disks: readonly string[], devices: Json = {})
     metadata: { name: `${name}-${disk}`, namespace },
     spec: { storageClassName: "local", resources: { requests: { storage: index === 0 ? "20Gi" : "100Gi" } } },
   }));
-  return [withPatch(machine, { spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } } }), ...claims];
+  return [
+    withPatch(machine, { spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } } }),
+    ...claims,
+  ];
 }
 
 /** Adds a DRPolicy to the VM, and recovery points of which the latest is `minutes` old. */
@@ -289,7 +292,10 @@ export function buildPairOfWeb(moment: Moment): readonly FakeObject[] {
   const metadata = { name: "web-0a1b2c3d", namespace: "twinrun" };
   const sides = [report("node-b", "primary"), report("node-c", "standby")];
   const eventOf = (kind: string, { name, namespace }: typeof metadata, note: string): FakeObject =>
-    withPatch(buildEvent(moment, "Normal", kind, note), { metadata: { namespace }, regarding: { kind, name, namespace } });
+    withPatch(buildEvent(moment, "Normal", kind, note), {
+      metadata: { namespace },
+      regarding: { kind, name, namespace },
+    });
   return [
     withPatch(
       { apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", metadata },

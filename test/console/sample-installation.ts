@@ -1,7 +1,7 @@
 /**
  * The sample cluster's infrastructure: nodes, Twinrun's components, sites, a vault and a watchdog. All names are invented.
  */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { customResources } from "../../src/api/custom-resources.ts";
 import { type Json, mergeJson } from "../../src/lib/json-merge.ts";
 import {
@@ -12,7 +12,7 @@ import {
   healthyWorkloads,
   oldKernelReport,
 } from "../fixtures/ui/doctor-facts.ts";
-import { type FakeObject } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeObject } from "../fixtures/cluster/fake-api-server.ts";
 
 export type Moment = { readonly nowMs: number };
 

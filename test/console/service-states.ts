@@ -1,6 +1,6 @@
 /** States of the pages about services: the map, and the probes, slowdown and advice of a VM. */
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildMonitoredVms, changeSample } from "./sample-clusters.ts";
 

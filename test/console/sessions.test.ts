@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
-import { type AddressInfo } from "node:net";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
@@ -15,7 +15,7 @@ import { IdentityProvider } from "../../src/ui/console/identity-provider.ts";
 import { readPageFiles } from "../../src/ui/console/page-files.ts";
 import { TokenAuthenticator } from "../../src/ui/console/token-authenticator.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type Log } from "../../src/platform/telemetry/log.ts";
+import type { Log } from "../../src/platform/telemetry/log.ts";
 import { awaitEnd, ConsoleClient } from "../fixtures/ui/console-client.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { ID_TOKEN_SECONDS, LoopbackProvider, providerClient } from "../fixtures/ui/loopback-provider.ts";
@@ -258,7 +258,9 @@ describe("the end of a session", () => {
     setClock(startMs);
     const user = await pasteToken();
     setClock(startMs + 60 * MINUTE_MS - 1);
-    expect((await user.post("clusters")).body["clusters"]).toContainEqual(expect.objectContaining({ isSignedIn: true }));
+    expect((await user.post("clusters")).body["clusters"]).toContainEqual(
+      expect.objectContaining({ isSignedIn: true }),
+    );
     api.onStream = () => () => undefined;
     await awaitEnd(user.openStream(screen));
     setClock(startMs + 60 * MINUTE_MS);

@@ -2,11 +2,11 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
-import { type Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { parse, parseAllDocuments } from "yaml";
 import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { readText } from "../../src/lib/json-merge.ts";
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition } from "./console-browser.ts";
 import { chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
@@ -94,7 +94,9 @@ describePages("tasks in the console", (browser) => {
       "POST shop/virtualmachines dry",
       "POST shop/virtualmachines",
     ]);
-    expect([findSample(api, "VirtualMachine", "wiki"), findSample(api, "ProtectedVM", "wiki")]).toMatchObject(displayed);
+    expect([findSample(api, "VirtualMachine", "wiki"), findSample(api, "ProtectedVM", "wiki")]).toMatchObject(
+      displayed,
+    );
     expect(said).toEqual([]);
   });
 

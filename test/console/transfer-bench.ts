@@ -91,7 +91,9 @@ export class TransferBench {
       }
     });
     page.on("pageerror", (error) => this.errors.push(error.message));
-    await page.goto(`http://127.0.0.1:${this.#port}/${CLUSTER}/${path}#ticket=${this.#authenticator.createTicket(false)}`);
+    await page.goto(
+      `http://127.0.0.1:${this.#port}/${CLUSTER}/${path}#ticket=${this.#authenticator.createTicket(false)}`,
+    );
     return page;
   }
 

@@ -6,10 +6,10 @@ import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Locator, type Page } from "playwright-core";
+import type { Locator, Page } from "playwright-core";
 import { listOvaParts } from "../../src/transfer/core/ova-writer.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
-import { type TransferBench } from "./transfer-bench.ts";
+import type { TransferBench } from "./transfer-bench.ts";
 
 export type StateCallback = (state: string, page: Page) => Promise<void>;
 type Scenario = (bench: TransferBench, onState: StateCallback) => Promise<void>;

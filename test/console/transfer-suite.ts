@@ -1,6 +1,6 @@
 /** Runs the import and export scenarios as tests. No state may have a console error, a CSP violation or an axe finding. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
-import { type Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { findChromium, listDefects } from "./console-browser.ts";
 import { TransferBench } from "./transfer-bench.ts";
 import { transferScenarios } from "./transfer-scenarios.ts";
@@ -10,7 +10,8 @@ const SCENARIO_TIMEOUT_MS = 300_000;
 const QUICK_STATES = ["import", "import-waiting", "import-iso", "export-done"];
 
 async function listDefectsInAllLayouts(page: Page): Promise<readonly string[]> {
-  const toggleTheme = (): Promise<unknown> => page.evaluate("document.documentElement.classList.toggle('pf-v6-theme-dark')");
+  const toggleTheme = (): Promise<unknown> =>
+    page.evaluate("document.documentElement.classList.toggle('pf-v6-theme-dark')");
   const light = await listDefects(page);
   await toggleTheme();
   const dark = await listDefects(page);
@@ -18,7 +19,9 @@ async function listDefectsInAllLayouts(page: Page): Promise<readonly string[]> {
   await page.setViewportSize({ width: 390, height: 844 });
   const narrow = await listDefects(page);
   await page.setViewportSize({ width: 1_200, height: 860 });
-  return Object.entries({ light, dark, narrow }).flatMap(([layout, found]) => found.map((each) => `${layout}: ${each}`));
+  return Object.entries({ light, dark, narrow }).flatMap(([layout, found]) =>
+    found.map((each) => `${layout}: ${each}`),
+  );
 }
 
 /** `all` checks every state in the light, dark and phone layouts; `quick` checks a few, in the light theme. */

@@ -1,6 +1,6 @@
 /** More states of the pages: other clusters, the details and events of a VM, and pages that cannot see their objects. */
-import { type Page } from "playwright-core";
-import { type FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { Page } from "playwright-core";
+import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";
 import { buildManyVms, buildPairOfWeb, changeSample } from "./sample-clusters.ts";
 
@@ -42,7 +42,11 @@ export const viewStates = {
     expectedText: "load/vm-11",
   },
   "faults-forbidden": { path: "faults", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },
-  "activity-forbidden": { path: "activity", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },
+  "activity-forbidden": {
+    path: "activity",
+    arrange: withoutMachines,
+    expectedText: /^You cannot see the ProtectedVMs/,
+  },
   "activity-of-one": { path: "activity?text=web", arrange: withPair, expectedText: "Events of shop/web" },
   "incidents-in-advance": {
     path: "incidents",

@@ -1,6 +1,6 @@
 /** The views of VMs, nodes and other clusters. They must not report as healthy what they cannot see. */
 import { expect, test } from "@jest/globals";
-import { type Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition, listDefects } from "./console-browser.ts";
 import { fill, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";

@@ -9,7 +9,7 @@ import { findImages, inspectImages } from "../../src/transfer/local/image-source
 import { writeOva } from "../../src/transfer/local/ova-export.ts";
 import { encodeTar, type TarFile } from "../../src/transfer/local/tar.ts";
 import { openWorkDirectory, provideRawDisk } from "../../src/transfer/local/work-directory.ts";
-import { type ImageSource, type SourceDisk } from "../../src/transfer/files/image-search.ts";
+import type { ImageSource, SourceDisk } from "../../src/transfer/files/image-search.ts";
 import { encodeOvf } from "../../src/transfer/core/ovf-writer.ts";
 
 const MIB = 2 ** 20;

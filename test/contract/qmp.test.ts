@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connectWithRetry, QmpClient, type QmpEvent } from "../../src/platform/qemu/qmp-client.ts";
-import { type QmpCommandName } from "../../src/platform/qemu/qmp-commands.ts";
+import type { QmpCommandName } from "../../src/platform/qemu/qmp-commands.ts";
 import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { FakeQemu } from "../fixtures/replication/guest-qemu-fake.ts";
 

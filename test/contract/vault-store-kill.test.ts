@@ -29,7 +29,11 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-type WriterResult = { readonly expected: string | undefined; readonly committed: string | undefined; readonly output: string };
+type WriterResult = {
+  readonly expected: string | undefined;
+  readonly committed: string | undefined;
+  readonly output: string;
+};
 
 async function writeUntilKilled(args: readonly string[], afterMs?: number): Promise<WriterResult> {
   seed += 1;

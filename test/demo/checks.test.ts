@@ -57,7 +57,9 @@ test("[demo-failed-checks] a failed demo lists each failed check with the observ
 });
 
 test("an aborted demo reports the step and the cause", () => {
-  const { status, output } = conclude([createAbortedCheck("Power off: node-a", new Error("make lab-power-off: exit status 2"))]);
+  const { status, output } = conclude([
+    createAbortedCheck("Power off: node-a", new Error("make lab-power-off: exit status 2")),
+  ]);
   expect(status).toBe(1);
   expect(output).toContain('the demo completes "Power off: node-a". Observed: make lab-power-off: exit status 2');
 });

@@ -1,7 +1,7 @@
 /** Named demo checks, so that a failed demo reports which check failed and what was observed. */
-import { type PgbenchResult } from "../lab/clients/pgbench.ts";
+import type { PgbenchResult } from "../lab/clients/pgbench.ts";
 import { isFlawless, type Verdicts } from "../lab/load.ts";
-import { type Narrator } from "./narrator.ts";
+import type { Narrator } from "./narrator.ts";
 
 export type Check = {
   /** The expectation, as a sentence. */

@@ -8,9 +8,9 @@ import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stringify } from "yaml";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { buildProtectedGuest, type ManifestOptions } from "../e2e/guest-manifests.ts";
 import { Installation, tenantNamespace } from "../e2e/platform.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
@@ -18,7 +18,14 @@ import { type PgbenchResult, runPgbench, waitForPostgres } from "../lab/clients/
 import { LabClient } from "../lab/kubernetes/lab-client.ts";
 import { sendLabCommand, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
 import { findLongestWait, stopWitnesses, sumVerdicts, type Witness, type WitnessResult } from "../lab/load.ts";
-import { type Check, checkClients, createAbortedCheck, checkPgbench, concludeDemo, concludeOnSignal } from "./checks.ts";
+import {
+  type Check,
+  checkClients,
+  createAbortedCheck,
+  checkPgbench,
+  concludeDemo,
+  concludeOnSignal,
+} from "./checks.ts";
 import { Narrator } from "./narrator.ts";
 import { Shell } from "./shell.ts";
 import { SilenceProbe } from "./silence-probe.ts";
@@ -80,7 +87,10 @@ export class ClusterDemo {
   ): Promise<void> {
     this.narrator.announce("Create a protected VM with PostgreSQL");
     const startedAtMs = Date.now();
-    await this.apply("demo.yaml", buildProtectedGuest({ name: guest, kind: "debian", address, placement, ...overrides }));
+    await this.apply(
+      "demo.yaml",
+      buildProtectedGuest({ name: guest, kind: "debian", address, placement, ...overrides }),
+    );
     await this.shell.show(
       `kubectl wait protectedvm/${guest} --namespace ${tenantNamespace} --for condition=Ready --timeout ${readyMsMax / 1000}s`,
     );

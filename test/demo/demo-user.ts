@@ -8,8 +8,8 @@ import { tenantNamespace } from "../e2e/platform.ts";
 import { ConsoleClient } from "../fixtures/ui/console-client.ts";
 import { writeBootDisk } from "../lab/boot-disk.ts";
 import { sendLabCommand, labDirectory, type LabFacts } from "../lab/kubernetes/lab-socket.ts";
-import { type Check } from "./checks.ts";
-import { type ClusterDemo } from "./cluster-demo.ts";
+import type { Check } from "./checks.ts";
+import type { ClusterDemo } from "./cluster-demo.ts";
 
 const name = "newcomer";
 const rbac = "rbac.authorization.k8s.io";

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type Cluster, type GuestView, type Takeover } from "../lab/cluster.ts";
+import type { Cluster, GuestView, Takeover } from "../lab/cluster.ts";
 import { runPgbench, waitForPostgres, type PgbenchResult } from "../lab/clients/pgbench.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { waitForGuest } from "../lab/guest-health.ts";

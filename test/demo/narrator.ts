@@ -1,6 +1,6 @@
 /** Demo output: a headline for each step, and timestamped progress lines. */
-import { type GuestView } from "../lab/cluster.ts";
-import { type PairHost } from "../lab/placement.ts";
+import type { GuestView } from "../lab/cluster.ts";
+import type { PairHost } from "../lab/placement.ts";
 
 const isTerminal = process.stdout.isTTY;
 const style = (code: string, text: string): string => (isTerminal ? `\u001b[${code}m${text}\u001b[0m` : text);

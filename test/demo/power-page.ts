@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { type AddressInfo } from "node:net";
+import type { AddressInfo } from "node:net";
 import { messageOf } from "../../src/lib/failure.ts";
 
 export type SwitchPower = (command: "power-off" | "power-on", node: string) => Promise<unknown>;

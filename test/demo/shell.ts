@@ -1,7 +1,7 @@
 /** Shell that prints each command as it runs, so that users can repeat it. */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
-import { type Narrator } from "./narrator.ts";
+import type { Narrator } from "./narrator.ts";
 
 const root = join(import.meta.dirname, "../..");
 

@@ -4,7 +4,7 @@
  * A process on the client connects to a closed port at a fixed interval, and prints the time of each refusal by the VM's kernel.
  * So a silence is overstated by up to two intervals.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { present } from "../../src/lib/assert.ts";

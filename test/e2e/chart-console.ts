@@ -1,7 +1,7 @@
 /** The chart's console on the lab, behind a NodePort, with a certificate from the lab's CA. */
 import { readFileSync } from "node:fs";
-import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
-import { type Certificate } from "../lab/kubernetes/certificates.ts";
+import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
+import type { Certificate } from "../lab/kubernetes/certificates.ts";
 import { chartValues, type Platform, type PlatformOptions, systemNamespace } from "./platform.ts";
 
 const nodePort = 30_443;
@@ -31,7 +31,13 @@ export async function installConsole(
   };
   const metadata = { name: "console-tls", namespace: systemNamespace };
   await platform.apply({ apiVersion: "v1", kind: "Secret", metadata, stringData } as KubeObject);
-  const consoleValues = { enabled: true, address, tlsSecret: metadata.name, service: { type: "NodePort", nodePort }, ...values };
+  const consoleValues = {
+    enabled: true,
+    address,
+    tlsSecret: metadata.name,
+    service: { type: "NodePort", nodePort },
+    ...values,
+  };
   await platform.installChart({ ...chartValues(store), console: consoleValues }, log);
   return { address, certificate };
 }

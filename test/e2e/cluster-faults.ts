@@ -5,7 +5,7 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { kubectl } from "./kubectl.ts";
 import { type Platform, systemNamespace, tenantNamespace } from "./platform.ts";
-import { type ClusterFault, type FaultContext } from "./witness.ts";
+import type { ClusterFault, FaultContext } from "./witness.ts";
 
 const pods = kindOf("v1", "Pod");
 export const vmis = kindOf("kubevirt.io/v1", "VirtualMachineInstance");

@@ -5,8 +5,8 @@
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type FaultStatus as FaultRecord } from "../../src/api/fault.ts";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { FaultStatus as FaultRecord } from "../../src/api/fault.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { type Platform, sharePlatform } from "./platform.ts";
 import { coreFaults } from "./cluster-faults.ts";
 import { expectCleanDeletion } from "./vm-deletion.ts";

@@ -1,6 +1,6 @@
 /** ProtectedVMs of the lab's guests, as a user writes them. */
 import { ALLOW_RESTART_ANNOTATION } from "../../src/api/requests.ts";
-import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { defaultDiskBytes, defaultOptions, type GuestKind, kernelOptions } from "../lab/guests.ts";
 import { containerDiskImage, kernelImageOf, kernelPaths } from "../lab/kubernetes/kubevirt/launcher-image.ts";
 import { tenantNamespace } from "./platform.ts";

@@ -2,7 +2,7 @@
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
-import { type Readable } from "node:stream";
+import type { Readable } from "node:stream";
 import { present } from "../../src/lib/assert.ts";
 import { collectOutput } from "../lab/command-output.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";

@@ -1,16 +1,16 @@
 /** Faults for a live migration that is halted at a fail point, with the behavior expected during each. */
 import { expect } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type MigrationAbortReason } from "../../src/lib/migration-abort-reasons.ts";
+import type { MigrationAbortReason } from "../../src/lib/migration-abort-reasons.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type HaltPoint } from "./fail-points.ts";
+import type { HaltPoint } from "./fail-points.ts";
 import { twinrun } from "./kubectl.ts";
-import { type MigrationWatch } from "./migration-watch.ts";
+import type { MigrationWatch } from "./migration-watch.ts";
 import { NodeProcess } from "./node-processes.ts";
 import { type OrdinaryMachine, LONG_DETECTION_MS } from "./ordinary-machine.ts";
 import { type Platform, tenantNamespace } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
-import { type ClusterWitness } from "./witness.ts";
+import type { ClusterWitness } from "./witness.ts";
 
 export type MigrationContext = {
   readonly platform: Platform;

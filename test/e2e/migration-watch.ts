@@ -1,11 +1,11 @@
 /** Records and logs the agents' reports on one VM's live protection, in order. */
-import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { type SideLiveProtection } from "../../src/api/live-protection.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
+import type { SideLiveProtection } from "../../src/api/live-protection.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { clientClockMs } from "../lab/clients/client-session.ts";
-import { type OrdinaryMachine } from "./ordinary-machine.ts";
-import { type Platform } from "./platform.ts";
+import type { OrdinaryMachine } from "./ordinary-machine.ts";
+import type { Platform } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
 
 export class MigrationWatch {

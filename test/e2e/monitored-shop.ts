@@ -2,11 +2,11 @@
  * Fixture shared by the monitoring demo and the long monitoring test: a web shop and its database, as two small guests
  * with probes, and an external customer. Each order is a synced write to the database.
  */
-import { type Slowdown } from "../../src/api/monitoring-status.ts";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { Slowdown } from "../../src/api/monitoring-status.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import { type Check } from "../demo/checks.ts";
+import type { Check } from "../demo/checks.ts";
 import { type ClientLab, startClient } from "../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "./guest-manifests.ts";
 import { type Installation, isReady, podAttachment } from "./platform.ts";
@@ -127,7 +127,8 @@ export class MonitoredShop {
   }
 
   #waitForBoth(condition: (vm: ProtectedVm) => boolean): Promise<readonly [ProtectedVm, ProtectedVm]> {
-    const waitFor = (name: string): Promise<ProtectedVm> => this.#cluster.waitForProtectedVm(name, condition, WAIT_MS_MAX);
+    const waitFor = (name: string): Promise<ProtectedVm> =>
+      this.#cluster.waitForProtectedVm(name, condition, WAIT_MS_MAX);
     return Promise.all([waitFor(database), waitFor(shop)]);
   }
 }

@@ -1,7 +1,7 @@
 /** The processes of one node of the lab, as that node's own /proc shows them. Nothing outside of the node is ever among them. */
 import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
-import { type KubernetesLab } from "../lab/kubernetes/lab.ts";
+import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
 
 /** The node's root directory, as seen from the host. */
 export const rootOfNode = (lab: KubernetesLab, node: string): string =>

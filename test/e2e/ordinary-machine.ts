@@ -1,11 +1,11 @@
 /** An unprotected VirtualMachine with a small guest, and its owner's operations on it. */
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { queryGuest } from "../lab/guest-commands.ts";
 import { defaultDiskBytes } from "../lab/guests.ts";
-import { type Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
+import type { Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import { buildLiveProtection, buildMachine, type ManifestOptions } from "./guest-manifests.ts";
 import { kubectl } from "./kubectl.ts";
 import { NodeProcess } from "./node-processes.ts";

@@ -25,9 +25,9 @@ import {
 import { type KubernetesLab, startLab } from "../lab/kubernetes/lab.ts";
 import { lanBridge, lanIpam } from "../lab/kubernetes/network.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
-import { type GuestKind } from "../lab/guests.ts";
+import type { GuestKind } from "../lab/guests.ts";
 import { provideImage } from "../lab/images.ts";
-import { type Release } from "./releases.ts";
+import type { Release } from "./releases.ts";
 import type { SharedCluster, SharedOptions } from "./shared-cluster.ts";
 
 export type PlatformOptions = {

@@ -1,6 +1,6 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { type Platform } from "./platform.ts";
+import type { Platform } from "./platform.ts";
 
 /** Copies the logs of all existing pods to build/logs/NAME before the lab deletes them. Returns that directory. */
 export function savePodLogs({ lab }: Platform, name: string): string {

@@ -1,6 +1,6 @@
 /** Measures the time that guests are unprotected, and the part of it spent in resyncs, from the primaries' reports. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type GuestPair } from "../../src/api/guest-pair.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { listLatestReports } from "../../src/cluster/core/objects/pair-summary.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
@@ -12,7 +12,12 @@ const resyncStates = ["syncing", "declaring"];
 const protectedStates = ["protected", "handingOver"];
 
 /** One interval without protection. `sinceMs` is wall-clock time. */
-export type UnprotectedInterval = { readonly guest: string; readonly sinceMs: number; unprotectedMs: number; copyMs: number };
+export type UnprotectedInterval = {
+  readonly guest: string;
+  readonly sinceMs: number;
+  unprotectedMs: number;
+  copyMs: number;
+};
 
 export class ProtectionWatch {
   readonly #platform: Platform;

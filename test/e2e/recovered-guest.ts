@@ -1,7 +1,7 @@
 /** The guest and helpers shared by the disaster recovery tests. */
 import { expect } from "@jest/globals";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { type ClientLab, startClient } from "../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "./guest-manifests.ts";

@@ -118,7 +118,9 @@ function replaceIn(path: string, before: string, after: string): void {
 
 /** Reuses this checkout's packages if the release has the same lock file. */
 function provideModules(tree: string): void {
-  const [checkoutLock, releaseLock] = [checkout, tree].map((root) => readFileSync(join(root, "package-lock.json"), "utf8"));
+  const [checkoutLock, releaseLock] = [checkout, tree].map((root) =>
+    readFileSync(join(root, "package-lock.json"), "utf8"),
+  );
   if (checkoutLock === releaseLock) {
     symlinkSync(join(checkout, "node_modules"), join(tree, "node_modules"));
   } else {

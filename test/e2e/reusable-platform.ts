@@ -1,6 +1,6 @@
 /** A platform with the chart's default installation and the busybox guest, which can be reset for the next test file. */
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
-import { type KubernetesLab } from "../lab/kubernetes/lab.ts";
+import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
 import { kubectl } from "./kubectl.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
 import type { SharedOptions } from "./shared-cluster.ts";

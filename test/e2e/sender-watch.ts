@@ -2,8 +2,8 @@
  * Split-brain detector, based on the kernel's packet counters of each QEMU's tap. Once the target has sent a packet,
  * the source must never send another. A client alone could miss that, because TCP drops duplicates.
  */
-import { type NodeProcess } from "./node-processes.ts";
-import { type OrdinaryMachine } from "./ordinary-machine.ts";
+import type { NodeProcess } from "./node-processes.ts";
+import type { OrdinaryMachine } from "./ordinary-machine.ts";
 
 const pollMs = 200;
 /** During the switch the target's migrator writes one packet to the tap, to announce the NIC. It is not the guest's. */

@@ -9,7 +9,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { parseGuestPair } from "../../src/api/guest-pair.ts";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-roll.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -33,7 +33,12 @@ const runningVms = [
   { name: "web", ...common, address: "10.77.0.61", placement: { nodes: ["node-a", "node-b"] } },
   { name: "db", ...common, address: "10.77.0.62", placement: { nodes: ["node-b", "node-c"] } },
 ] as const;
-const stoppedVm = { name: "till", ...common, address: "10.77.0.63", placement: { nodes: ["node-c", "node-a"] } } as const;
+const stoppedVm = {
+  name: "till",
+  ...common,
+  address: "10.77.0.63",
+  placement: { nodes: ["node-c", "node-a"] },
+} as const;
 const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
 const ownTag = twinrunImage.replace(/^.*:/, "");
 
@@ -187,7 +192,9 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       await witness.waitForReplies();
     }
     const silentMs = silences.map((end) => Math.round(end()));
-    log(`${what}: ${runningVms.map(({ name }) => name).join(" and ")} were unresponsive for ${silentMs.join(" and ")} ms`);
+    log(
+      `${what}: ${runningVms.map(({ name }) => name).join(" and ")} were unresponsive for ${silentMs.join(" and ")} ms`,
+    );
     if (agentsCount === 1) {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.

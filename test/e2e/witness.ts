@@ -4,17 +4,18 @@
  */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
-import { type ClientResult } from "../lab/clients/client-session.ts";
-import { type CountedOptions } from "../lab/clients/counted.ts";
+import type { ClientResult } from "../lab/clients/client-session.ts";
+import type { CountedOptions } from "../lab/clients/counted.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { buildProtectedGuest, type ManifestOptions } from "./guest-manifests.ts";
-import { type Platform } from "./platform.ts";
+import type { Platform } from "./platform.ts";
 
 /** Jest's describe if the platform's tools are installed. Otherwise it skips the tests, with installation advice. */
-export const describeOnCluster = (file: string): ReturnType<typeof describeWith> => describeWith(requiredPrograms, file);
+export const describeOnCluster = (file: string): ReturnType<typeof describeWith> =>
+  describeWith(requiredPrograms, file);
 
 const requiredPrograms = [
   ...(["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] as const),

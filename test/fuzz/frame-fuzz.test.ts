@@ -79,7 +79,12 @@ describe("corpus", () => {
     { wrong: "half an epoch's end", bytes: frame(7, [some(10)], { epoch: 1 }), code: "BadFrame", message: [] },
     { wrong: "a disk write without data", bytes: frame(4, [disk(0), u64(0n)]), code: "BadFrame", message: [] },
 
-    { wrong: "a message in an epoch", bytes: frame(1, [json("{}")], { epoch: 1 }), code: "BadFrame", message: /epoch 1/ },
+    {
+      wrong: "a message in an epoch",
+      bytes: frame(1, [json("{}")], { epoch: 1 }),
+      code: "BadFrame",
+      message: /epoch 1/,
+    },
     { wrong: "device state before epoch 1", bytes: frame(6, [some(9)]), code: "BadFrame", message: /epoch 0/ },
     {
       wrong: "[compressed-state] compressed device state",

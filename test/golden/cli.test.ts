@@ -22,10 +22,10 @@ import {
 } from "../../src/ui/core/recovery-table.ts";
 import { formatCsv } from "../../src/lib/csv.ts";
 import { plainPalette } from "../../src/lib/colors.ts";
-import { type GuestPairView } from "../../src/cluster/core/objects/vm-views.ts";
+import type { GuestPairView } from "../../src/cluster/core/objects/vm-views.ts";
 import { listStatusColumns } from "../../src/ui/cli/display/status-table.ts";
 import { formatTable } from "../../src/lib/table.ts";
-import { type Condition } from "../../src/api/conditions.ts";
+import type { Condition } from "../../src/api/conditions.ts";
 import { encodeMaintenance } from "../../src/cluster/core/objects/maintenance.ts";
 import {
   buildClusterFacts,
@@ -226,7 +226,10 @@ describe("describe", () => {
       status: { lastFailover, verification, faults, group: { name: group, node: "node-a", members } },
       conditions: healthyConditions,
     });
-    expectGolden("describe", formatVmDescription({ vm, pair: known(pair), events: known(events), nowMs }, plainPalette));
+    expectGolden(
+      "describe",
+      formatVmDescription({ vm, pair: known(pair), events: known(events), nowMs }, plainPalette),
+    );
   });
 
   test("of one without a status, for a user with few permissions", () => {

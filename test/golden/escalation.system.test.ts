@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse } from "yaml";
-import { type Alert } from "../../src/monitoring/watchdog/core/alerts.ts";
+import type { Alert } from "../../src/monitoring/watchdog/core/alerts.ts";
 import { deliverNotifications, silence } from "../../src/monitoring/watchdog/delivery.ts";
 import { hasAlertmanager, planAlertmanager, STRICT_ROUTE } from "../fixtures/monitoring/real-alertmanager.ts";
 import { waitToSee, WebReceiver } from "../fixtures/monitoring/web-receiver.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parse } from "yaml";
 import { monitoring } from "../../src/api/monitoring.ts";
-import { type ProbeStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
+import type { ProbeStatus, Slowdown } from "../../src/api/monitoring-status.ts";
 import { parseWatchdogConfig } from "../../src/monitoring/api/watchdog-config.ts";
 import { parseWatchdogReport } from "../../src/monitoring/api/watchdog-report.ts";
 import { HARDWARE_CODES } from "../../src/cluster/core/faults/hardware-faults.ts";
@@ -43,7 +43,9 @@ function reportProbe(sites: FakeSites, name: string, probe: Omit<ProbeStatus, "n
     primary: { node: "node-a", vmi: { namespace: "shop", name } },
     monitoring: { at: encodeTime(FAILS_AT_MS), probes: [{ name: "db", ...probe }], slowdown },
   };
-  sites.operatorFields = { services: buildServiceReport([{ metadata: { namespace: "shop", name }, spec, status }], []) };
+  sites.operatorFields = {
+    services: buildServiceReport([{ metadata: { namespace: "shop", name }, spec, status }], []),
+  };
 }
 
 function buildSlowdown(): Slowdown {
@@ -125,7 +127,9 @@ const listEvents = (sites: FakeSites): WatchdogEvent[] => [
   { tag: "timePassed" },
   ...[...SOURCES, "monitoring"].flatMap((name): WatchdogEvent[] => {
     const report = parseWatchdogReport(sites.encodeReport(name) ?? "");
-    return report === undefined ? [] : [{ tag: "reportReceived", source: name in SITE_OF ? `node/${name}` : name, report }];
+    return report === undefined
+      ? []
+      : [{ tag: "reportReceived", source: name in SITE_OF ? `node/${name}` : name, report }];
   }),
 ];
 

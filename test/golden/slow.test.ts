@@ -8,7 +8,7 @@ import { textWith } from "../fixtures/messages.ts";
 import { monitoring } from "../../src/api/monitoring.ts";
 import { run } from "../../src/ui/cli/run.ts";
 import { COMPLETE_WORD } from "../../src/ui/cli/shell/completion.ts";
-import { type Terminal } from "../../src/ui/cli/shell/terminal.ts";
+import type { Terminal } from "../../src/ui/cli/shell/terminal.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
 import { plainPalette } from "../../src/lib/colors.ts";
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";

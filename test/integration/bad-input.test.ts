@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import { createCluster, type Cluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
-import { type GuestSpec } from "../lab/guests.ts";
+import type { GuestSpec } from "../lab/guests.ts";
 import { createLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../lab/load.ts";

@@ -4,10 +4,10 @@ import { copyFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
-import { type Cluster } from "../lab/cluster.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { Cluster } from "../lab/cluster.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { waitForReplies } from "../lab/load.ts";
-import { type TlsFiles } from "../../src/lib/endpoint.ts";
+import type { TlsFiles } from "../../src/lib/endpoint.ts";
 import { expectUnnoticed } from "./guest-scenario.ts";
 import { sharePair } from "./shared-pair.ts";
 

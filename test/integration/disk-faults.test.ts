@@ -1,6 +1,6 @@
 /** Disk faults on the primary and the standby: clients see nothing, and users see the failed disk and the fix. */
 import { describe, expect, test, jest } from "@jest/globals";
-import { type GuestView, type Problem } from "../lab/cluster.ts";
+import type { GuestView, Problem } from "../lab/cluster.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { countLastReplies, countReplies, waitForReplies } from "../lab/load.ts";
 import { pairHosts, type PairHost } from "../lab/placement.ts";

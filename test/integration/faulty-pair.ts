@@ -3,8 +3,8 @@ import { expect } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
-import { type Witness } from "../lab/load.ts";
-import { type PairHost } from "../lab/placement.ts";
+import type { Witness } from "../lab/load.ts";
+import type { PairHost } from "../lab/placement.ts";
 import { expectUnnoticed, waitTimeoutMs } from "./guest-scenario.ts";
 import { type Pair, type PairOptions, sharePair } from "./shared-pair.ts";
 

@@ -4,13 +4,13 @@
  * instant.
  */
 import { expect, test } from "@jest/globals";
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
+import type { PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
 import { syncedRange } from "../lab/clients/synced-disk.ts";
 import { createCluster } from "../lab/cluster.ts";
 import { type RemoteVault, configureRecovery, startRemoteVault } from "../lab/remote-vault.ts";
@@ -61,7 +61,9 @@ test(
       expect(await queryGuest(lab, first, "write saved-words", stepMs)).toBe("saved-words");
 
       // The guest was frozen by the lost side, so only the new primary can thaw it.
-      expect(await queryGuestAgent(agentChannelOf(first.specs.a), "guest-fsfreeze-freeze", stepMs)).toEqual({ return: 1 });
+      expect(await queryGuestAgent(agentChannelOf(first.specs.a), "guest-fsfreeze-freeze", stepMs)).toEqual({
+        return: 1,
+      });
       await cluster.waitUntilProtected(stepMs);
       await cluster.killQemu("a", first.name);
       await cluster.waitFor("the guest runs on B", (views) => views[0]?.primary === "b", stepMs);

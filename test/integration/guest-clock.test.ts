@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type DurationStats } from "../../src/replication/core/assignment.ts";
+import type { DurationStats } from "../../src/replication/core/assignment.ts";
 import { addClock, settleMs, watchClock } from "../lab/clock-watch.ts";
 import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";

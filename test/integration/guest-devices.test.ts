@@ -7,7 +7,7 @@ import { present } from "../../src/lib/assert.ts";
 import { QmpFailure } from "../../src/platform/qemu/qmp-failure.ts";
 import { queryGuestAgent } from "../lab/guest-commands.ts";
 import { agentChannelOf } from "../lab/guests.ts";
-import { type PairHost } from "../lab/placement.ts";
+import type { PairHost } from "../lab/placement.ts";
 import {
   runInGuest,
   waitTimeoutMs,

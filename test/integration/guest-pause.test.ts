@@ -11,7 +11,11 @@ test(
     runGuestScenario(guest, async (scenario) => {
       const { cluster } = scenario;
       const waitForGuestState = (expected: string | undefined): Promise<unknown> =>
-        cluster.waitFor(`its state is ${String(expected)}`, ([view]) => view?.report?.guestState === expected, waitTimeoutMs);
+        cluster.waitFor(
+          `its state is ${String(expected)}`,
+          ([view]) => view?.report?.guestState === expected,
+          waitTimeoutMs,
+        );
       await expectUnnoticed(scenario, async () => {
         await withMonitor(scenario, "a", async (monitor) => {
           await monitor.execute("stop", {});

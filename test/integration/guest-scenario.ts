@@ -124,7 +124,8 @@ export async function pressPowerButton(guest: PlacedGuest, host: PairHost): Prom
   monitor.close();
 }
 
-export const runInGuest = ({ lab, guest }: Scenario, line: string): Promise<string> => queryGuest(lab, guest, line, waitTimeoutMs);
+export const runInGuest = ({ lab, guest }: Scenario, line: string): Promise<string> =>
+  queryGuest(lab, guest, line, waitTimeoutMs);
 
 export const runHmp = (scenario: Scenario, host: PairHost, line: string): Promise<string> =>
   withMonitor(scenario, host, (monitor) => monitor.execute("human-monitor-command", { "command-line": line }));

@@ -3,7 +3,7 @@ import { expect } from "@jest/globals";
 import { closeSync, openSync, readFileSync, readSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
-import { type MigrationScenario } from "./migration-scenario.ts";
+import type { MigrationScenario } from "./migration-scenario.ts";
 
 const MIB = 2 ** 20;
 

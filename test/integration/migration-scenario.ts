@@ -2,7 +2,7 @@
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isFrozen, listEnvironments } from "../../src/platform/linux/linux-process.ts";
-import { type SideLiveProtection } from "../../src/api/live-protection.ts";
+import type { SideLiveProtection } from "../../src/api/live-protection.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { hasOutcome } from "../../src/replication/core/migration-spec.ts";
 import { QmpClient } from "../../src/platform/qemu/qmp-client.ts";
@@ -10,7 +10,7 @@ import { provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { startFakeLibvirt } from "../fixtures/replication/fake-libvirt.ts";
 import { accelerator } from "../lab/accelerator.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
-import { type GuestOptions } from "../lab/guests.ts";
+import type { GuestOptions } from "../lab/guests.ts";
 import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -21,7 +21,11 @@ import { createPodCluster, type PodCluster, type PodPlane, type ObservedSide } f
 import { expectNoClientErrors } from "./pod-scenario.ts";
 
 /** The machine of `make kvm` is emulated itself: its link carries little in a pause, and clients would keep its guest busy. */
-const { patienceMs: waitTimeoutMs, maxPauseMs, thinkMs } = {
+const {
+  patienceMs: waitTimeoutMs,
+  maxPauseMs,
+  thinkMs,
+} = {
   tcg: { patienceMs: 120_000, maxPauseMs: 300, thinkMs: 20 },
   kvm: { patienceMs: 1_800_000, maxPauseMs: 5_000, thinkMs: 1_000 },
 }[accelerator.name];

@@ -2,9 +2,16 @@
 import { expect, test, jest } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type LinkStats } from "../../src/replication/core/assignment.ts";
+import type { LinkStats } from "../../src/replication/core/assignment.ts";
 import { waitForReplies } from "../lab/load.ts";
-import { type Scenario, waitTimeoutMs, runInGuest, countBoots, expectUnnoticed, waitForPrimary } from "./guest-scenario.ts";
+import {
+  type Scenario,
+  waitTimeoutMs,
+  runInGuest,
+  countBoots,
+  expectUnnoticed,
+  waitForPrimary,
+} from "./guest-scenario.ts";
 import { expectBalloonStats, expectStats, expectRoundTrips } from "./side-stats.ts";
 import { sharePair } from "./shared-pair.ts";
 

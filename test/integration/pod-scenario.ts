@@ -2,7 +2,7 @@
 import { expect } from "@jest/globals";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { isFlawless, stopWitnesses, sumVerdicts } from "../lab/load.ts";
-import { type PodCluster } from "../lab/pod-cluster.ts";
+import type { PodCluster } from "../lab/pod-cluster.ts";
 
 export type PodScenario = {
   readonly cluster: PodCluster;

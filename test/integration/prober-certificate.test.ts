@@ -8,7 +8,7 @@ import { NodeHeartbeats } from "../../src/agent/node-heartbeat.ts";
 import { present } from "../../src/lib/assert.ts";
 import { listenForSource } from "../../src/live-protection/migrator/target-listener.ts";
 import { openMetricsEndpoint } from "../../src/platform/net/metrics-endpoint.ts";
-import { type PeerService } from "../../src/platform/net/peer-identity.ts";
+import type { PeerService } from "../../src/platform/net/peer-identity.ts";
 import { PeerListener } from "../../src/replication/engine/session/peer-links.ts";
 import { KeepAliveClient } from "../../src/monitoring/operator/prober-client.ts";
 import { connectSecurely } from "../../src/platform/net/secure-connect.ts";
@@ -65,7 +65,8 @@ test.each<[string, (log: Log) => Promise<number>]>([
   ],
   [
     "a vault",
-    async (log) => closeLater(await VaultServer.open({ listen, credentials: of("node"), host: {} as VaultHost, log })).port,
+    async (log) =>
+      closeLater(await VaultServer.open({ listen, credentials: of("node"), host: {} as VaultHost, log })).port,
   ],
   [
     "an engine",
@@ -133,10 +134,14 @@ test("unlike a monitor, a prober gets no metrics from an agent, the operator or 
     listen,
     credentials,
   );
-  const operator = await closeLater(new OperatorEndpoint(facts, silentLog)).listenForMetrics(listen, credentials.material(), {
-    isReader: (socket) => mayReadMetrics(socket, credentials.identity),
-    onRenewed: () => undefined,
-  });
+  const operator = await closeLater(new OperatorEndpoint(facts, silentLog)).listenForMetrics(
+    listen,
+    credentials.material(),
+    {
+      isReader: (socket) => mayReadMetrics(socket, credentials.identity),
+      onRenewed: () => undefined,
+    },
+  );
   const other = closeLater(await openMetricsEndpoint(listen, credentials, facts.formatMetrics)).port;
   const routes = [
     [agent, "/figures"],
@@ -145,7 +150,8 @@ test("unlike a monitor, a prober gets no metrics from an agent, the operator or 
     [operator, "/metrics"],
     [other, "/metrics"],
   ] as const;
-  const requestAll = (service: PeerService) => Promise.all(routes.map(([port, path]) => requestAs(service, port, path)));
+  const requestAll = (service: PeerService) =>
+    Promise.all(routes.map(([port, path]) => requestAs(service, port, path)));
   expect(await requestAll("monitor")).toEqual(routes.map(() => 200));
   expect(await requestAll("prober")).toEqual(routes.map(() => "closed"));
 });

@@ -4,14 +4,14 @@
  * takeover.
  */
 import { expect, test } from "@jest/globals";
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { mkdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { CHANGED_BLOCKS_HEADER_FILE, SOURCE_SOCKET } from "../../src/replication/core/journal/source-port.ts";
-import { type AlternatingEvent } from "../fixtures/replication/alternating-client.ts";
+import type { AlternatingEvent } from "../fixtures/replication/alternating-client.ts";
 import { MinimalCourier, type CommittedPoint } from "../fixtures/recovery/minimal-courier.ts";
 import { findMissingNumber, findNewestNumber, syncedRange } from "../lab/clients/synced-disk.ts";
 import { type Cluster, createCluster } from "../lab/cluster.ts";
@@ -94,7 +94,9 @@ class PointWatch {
   async waitUntilBothKnowNewest(): Promise<void> {
     const id = JSON.stringify(this.taker.vault.newestPoint);
     const knows = (host: PairHost): boolean =>
-      readFileSync(join(this.#lab.runDirectory(host), this.#guest.name, CHANGED_BLOCKS_HEADER_FILE), "utf8").includes(id);
+      readFileSync(join(this.#lab.runDirectory(host), this.#guest.name, CHANGED_BLOCKS_HEADER_FILE), "utf8").includes(
+        id,
+      );
     await this.#cluster.waitFor(`both sides know ${id}`, () => pairHosts.every(knows), waitTimeoutMs / 4);
   }
 

@@ -7,12 +7,19 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ENGINE_MARKER } from "../../src/agent/engine-process.ts";
 import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type FoundGuest } from "../../src/replication/core/assignment.ts";
+import type { FoundGuest } from "../../src/replication/core/assignment.ts";
 import { until } from "../fixtures/replication/agent-host.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
-import { type PairHost, type PlacedGuest } from "../lab/placement.ts";
+import type { PairHost, PlacedGuest } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";
-import { runInGuest, countBoots, waitTimeoutMs, type Scenario, expectUnnoticed, waitUntilOn } from "./guest-scenario.ts";
+import {
+  runInGuest,
+  countBoots,
+  waitTimeoutMs,
+  type Scenario,
+  expectUnnoticed,
+  waitUntilOn,
+} from "./guest-scenario.ts";
 import { type Pair, sharePair, type PairOptions } from "./shared-pair.ts";
 
 const withPair = sharePair({ options: { vcpuCount: 2, secondMonitor: true } });

@@ -4,12 +4,12 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
-import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
+import type { ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
 import { evaluateResume } from "../../src/recovery/vault/machine/boot-verdict.ts";
 import { type RemoteVault, openSecondSite, configureRecovery, waitForNewPoints } from "../lab/remote-vault.ts";
 import { queryGuest } from "../lab/guest-commands.ts";
 import { guestPorts } from "../lab/guests.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import { runInGuest } from "./guest-scenario.ts";
 import { sharePair } from "./shared-pair.ts";
@@ -72,7 +72,9 @@ test(
         );
         await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
 
-        const [listed] = JSON.parse(await vault.runCommand("points", guest.name, "-o", "json")) as ControlResults["points"];
+        const [listed] = JSON.parse(
+          await vault.runCommand("points", guest.name, "-o", "json"),
+        ) as ControlResults["points"];
         const point = present(
           listed?.points.find(({ hasMemory }) => hasMemory === true),
           "a point with memory",

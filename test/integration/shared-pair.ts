@@ -1,6 +1,6 @@
 /** One protected guest for all tests of a file. A process has one lab at a time: use a describe() if the file needs another. */
 import { present } from "../../src/lib/assert.ts";
-import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { shareFixture, type UseOptions } from "../fixtures/shared-fixture.ts";
 import { otherHost, type PairHost, pairHosts } from "../lab/placement.ts";
 import { waitTimeoutMs, type Scenario, type ScenarioGuest, runGuestScenario } from "./guest-scenario.ts";

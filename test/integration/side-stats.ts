@@ -1,11 +1,11 @@
 /** Assertions on both agents' responses to `GET /figures` for a protected guest under load. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "@jest/globals";
-import { type NodeStats, type SideStats } from "../../src/monitoring/api/node-stats.ts";
+import type { NodeStats, SideStats } from "../../src/monitoring/api/node-stats.ts";
 import { present } from "../../src/lib/assert.ts";
 import { parsePrometheusText } from "../fixtures/monitoring/prometheus-text.ts";
 import { readAgentStats, readAgentMetrics } from "../lab/agent-client.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { otherHost, type PairHost, pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import { type Scenario, withMonitor } from "./guest-scenario.ts";
 

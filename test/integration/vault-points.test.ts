@@ -12,12 +12,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { listEnvironments } from "../../src/platform/linux/linux-process.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
+import type { PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
 import { findMissingNumber, findNewestNumber } from "../lab/clients/synced-disk.ts";
-import { type GuestView } from "../lab/cluster.ts";
+import type { GuestView } from "../lab/cluster.ts";
 import { configureRecovery, startRemoteVault, waitForNewPoints } from "../lab/remote-vault.ts";
 import { syncedLayout } from "../lab/guests.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { countReplies, isFlawless, startWitnesses, stopWitnesses, sumVerdicts, type Witness } from "../lab/load.ts";
 import { otherHost, type PairHost, pairHosts } from "../lab/placement.ts";
 import { type Scenario, runGuestScenario } from "./guest-scenario.ts";
@@ -74,7 +74,10 @@ test(
       expect(points.length).toBeGreaterThan(12);
       for (const point of points) {
         const sectors = readFileSync(join(directory, `${point.number}.raw`));
-        expect({ point, ...replies.checkPoint(point, sectors) }).toMatchObject({ missing: undefined, isOfItsInstant: true });
+        expect({ point, ...replies.checkPoint(point, sectors) }).toMatchObject({
+          missing: undefined,
+          isOfItsInstant: true,
+        });
       }
       // The guest has written nothing since, so all that it has is there.
       const newest = readFileSync(join(directory, "newest.raw"));

@@ -11,7 +11,7 @@ import { stringify } from "yaml";
 import { present } from "../../src/lib/assert.ts";
 import { ensureCaDirectory, filesOf, issueCertificate } from "../../src/platform/net/pki.ts";
 import { encodeBlocks } from "../../src/recovery/core/wire/vault-wire.ts";
-import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
+import type { ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { type Hello, helloOf, VaultPeer } from "../fixtures/recovery/vault-peer.ts";
 import { accelerator } from "../lab/accelerator.ts";

@@ -7,10 +7,10 @@ import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync,
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
-import { type VerificationOutcome } from "../../src/replication/core/assignment.ts";
-import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import type { VerificationOutcome } from "../../src/replication/core/assignment.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
-import { type PairHost } from "../lab/placement.ts";
+import type { PairHost } from "../lab/placement.ts";
 import { waitTimeoutMs, type Scenario, expectUnnoticed } from "./guest-scenario.ts";
 import { type Pair, sharePair } from "./shared-pair.ts";
 

@@ -21,7 +21,7 @@ import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { buildReportedSide, guestPairRows } from "../fixtures/api/guest-pair-rows.ts";
 import { validateWithZod } from "../fixtures/api/validators.ts";
 import { protectedVmRows } from "../fixtures/api/protected-vm-rows.ts";
-import { type Refusal } from "../fixtures/api/resource-rows.ts";
+import type { Refusal } from "../fixtures/api/resource-rows.ts";
 import {
   buildDrPolicy,
   buildGuestPair,

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
-import { type ElectionTiming } from "../../src/platform/kube/election-state.ts";
+import type { ElectionTiming } from "../../src/platform/kube/election-state.ts";
 import { LeaderElection } from "../../src/platform/kube/leader-election.ts";
 import { monotonicMs } from "../../src/platform/telemetry/clock.ts";
 

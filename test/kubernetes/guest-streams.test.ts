@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { parseAllDocuments } from "yaml";
 import { STREAM_API_VERSION, STREAM_PROTOCOL, type StreamKind } from "../../src/api/guest-streams.ts";
 import { guestNameOf } from "../../src/api/guest-names.ts";
@@ -264,7 +264,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     });
   }
 
-  const open = async (user: Cluster, kind: StreamKind, query: Readonly<Record<string, string>> = {}): Promise<ObservedStream> =>
+  const open = async (
+    user: Cluster,
+    kind: StreamKind,
+    query: Readonly<Record<string, string>> = {},
+  ): Promise<ObservedStream> =>
     watch(
       await user.openStream(
         { kind: { ...protectedVms, apiVersion: STREAM_API_VERSION }, namespace: "shop", name: "web" },

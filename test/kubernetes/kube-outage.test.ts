@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
-import { type ElectionTiming } from "../../src/platform/kube/election-state.ts";
+import type { ElectionTiming } from "../../src/platform/kube/election-state.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../src/platform/kube/kube-object.ts";
 import { type ElectionEnd, LeaderElection } from "../../src/platform/kube/leader-election.ts";
 import { Reflector, type ReflectorTiming } from "../../src/platform/kube/reflector.ts";
@@ -170,7 +170,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
   describe("two candidates", () => {
     const timing: ElectionTiming = { leaseMs: 3_000, renewMs: 2_000, retryMs: 200 };
     type LeaderReport = { readonly atMs: number; readonly isLeading: boolean };
-    type Candidate = { readonly child: ChildProcess; readonly reports: LeaderReport[]; readonly ended: Promise<unknown> };
+    type Candidate = {
+      readonly child: ChildProcess;
+      readonly reports: LeaderReport[];
+      readonly ended: Promise<unknown>;
+    };
     const candidates: Candidate[] = [];
 
     const start = (identity: string, change: Partial<ElectionTiming> = {}): Candidate => {

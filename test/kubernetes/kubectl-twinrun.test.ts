@@ -50,7 +50,10 @@ const environment = (): NodeJS.ProcessEnv => ({
 /** Runs asynchronously, because the test also serves as the fake kubelet. */
 const kubectl = (...args: string[]): Promise<CommandResult> => startKubectl(...args).ended;
 
-function startKubectl(...args: string[]): { readonly ended: Promise<CommandResult>; readonly readStderr: () => string } {
+function startKubectl(...args: string[]): {
+  readonly ended: Promise<CommandResult>;
+  readonly readStderr: () => string;
+} {
   const program = findPrograms(["kubectl"]).get("kubectl") ?? "kubectl";
   const child = spawn(program, args, { env: environment(), stdio: ["ignore", "pipe", "pipe"] });
   let [out, stderr] = ["", ""];

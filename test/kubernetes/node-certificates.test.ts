@@ -18,7 +18,7 @@ import { generateCa, generateCsr } from "../../src/platform/net/pki.ts";
 import { connectSecurely } from "../../src/platform/net/secure-connect.ts";
 import { SecureListener } from "../../src/platform/net/secure-listener.ts";
 import { TlsCredentials } from "../../src/platform/net/tls.ts";
-import { type SecretObject } from "../../src/cluster/certificates/ca-secret.ts";
+import type { SecretObject } from "../../src/cluster/certificates/ca-secret.ts";
 import {
   startCertificates,
   type Certificates,

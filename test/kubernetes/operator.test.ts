@@ -10,7 +10,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { parseAllDocuments, parse } from "yaml";
-import { type ProtectedVmStatus } from "../../src/api/protected-vm.ts";
+import type { ProtectedVmStatus } from "../../src/api/protected-vm.ts";
 import { guestNameOf, sideSuffix } from "../../src/api/guest-names.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject, type ResourceKind } from "../../src/platform/kube/kube-object.ts";

@@ -16,7 +16,7 @@ import { aRequest } from "../fixtures/quorum/records.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { create, createAccount, mountToken, writeTokenKubeconfig } from "../lab/kubernetes/service-accounts.ts";
-import { type Endpoint } from "../../src/lib/endpoint.ts";
+import type { Endpoint } from "../../src/lib/endpoint.ts";
 
 const namespace = "twinrun";
 const startMsMax = 180_000;

@@ -66,7 +66,10 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
-    vault = await ScriptedVault.start(join(directory, "pki"), { guests: [storedGuest], disks: [Buffer.alloc(64 * MIB)] });
+    vault = await ScriptedVault.start(join(directory, "pki"), {
+      guests: [storedGuest],
+      disks: [Buffer.alloc(64 * MIB)],
+    });
     plane = await startControlPlane({ with: ["kube-controller-manager"] });
     cluster = Cluster.fromKubeconfig(plane.kubeconfigPath);
     const files = ["protectedvms", "guestpairs", "splitsitepairs"].map((plural) => `crds/${plural}.yaml`);

@@ -3,8 +3,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Json, mergeJson, readObjects, readPath } from "../../src/lib/json-merge.ts";
 import { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
-import { type Lab } from "../lab/hosts.ts";
-import { type PodPlane } from "../lab/pod-cluster.ts";
+import type { Lab } from "../lab/hosts.ts";
+import type { PodPlane } from "../lab/pod-cluster.ts";
 
 /** Merges like a GuestPair: each agent applies its own item of `sides`, and a spec change increments the generation. */
 function mergePair(pair: Json, patch: Json): Json {
@@ -31,7 +31,11 @@ export async function startFakeControlPlane(lab: Lab): Promise<PodPlane> {
   const send: PodPlane["admin"]["send"] = async (method, path, request) => {
     const body = request?.body;
     const headers = { connection: "close" };
-    const response = await fetch(url + path, { method, headers, body: body === undefined ? null : JSON.stringify(body) });
+    const response = await fetch(url + path, {
+      method,
+      headers,
+      body: body === undefined ? null : JSON.stringify(body),
+    });
     return { status: response.status, body: await response.json() };
   };
   return { url, kubeconfigPath, admin: { send }, stop: () => server.close() };

@@ -7,7 +7,11 @@ import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { findVhostDevice, usesKvm } from "../../src/platform/memory/shim.ts";
 import { findMemories } from "../integration/migrated-memory.ts";
-import { MIGRATION_TIMEOUT_MS, type MigrationScenario, runMigrationScenario } from "../integration/migration-scenario.ts";
+import {
+  MIGRATION_TIMEOUT_MS,
+  type MigrationScenario,
+  runMigrationScenario,
+} from "../integration/migration-scenario.ts";
 import { startFakeControlPlane } from "./fake-control-plane.ts";
 
 /** KVM rewrites the boot time in guest memory when QEMU loads the guest. */

@@ -9,7 +9,9 @@ const processMadvise = koffi.load(null).func("long process_madvise(int, void *, 
 
 /** Moves the memory of the VM in QEMU `pid` to swap. */
 export function swapOut(pid: number): void {
-  const ranges = BigUint64Array.from(readRecordedMappings(pid).flatMap(({ address, bytes }) => [address, BigInt(bytes)]));
+  const ranges = BigUint64Array.from(
+    readRecordedMappings(pid).flatMap(({ address, bytes }) => [address, BigInt(bytes)]),
+  );
   const pidfd = openPidfd(pid);
   // Older kernels keep a page that KVM has marked as accessed, and only clear the mark.
   for (let pass = 0; pass < 3; pass += 1) {

@@ -1,7 +1,13 @@
 /** Real agents and engines on hosts that swap. `make kvm` runs this on Debian 12's Linux 6.1, which has no PAGEMAP_SCAN. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
-import { runInGuest, waitTimeoutMs, type Scenario, runWithClients, waitUntilOnB } from "../integration/guest-scenario.ts";
+import {
+  runInGuest,
+  waitTimeoutMs,
+  type Scenario,
+  runWithClients,
+  waitUntilOnB,
+} from "../integration/guest-scenario.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { countSwapped, swapOut } from "./swap.ts";
 

@@ -1,9 +1,9 @@
 /** Client for an agent's Unix socket API. */
 import { request } from "node:http";
 import { join } from "node:path";
-import { type GuestStatus } from "../../src/agent/guest-status.ts";
-import { type SwitchoverResponse } from "../../src/agent/guest-runner.ts";
-import { type PeerLinkStatus } from "../../src/agent/node-heartbeat.ts";
+import type { GuestStatus } from "../../src/agent/guest-status.ts";
+import type { SwitchoverResponse } from "../../src/agent/guest-runner.ts";
+import type { PeerLinkStatus } from "../../src/agent/node-heartbeat.ts";
 import { type NodeStats, parseNodeStats } from "../../src/monitoring/api/node-stats.ts";
 
 export type AgentStatus = {
@@ -27,10 +27,7 @@ export async function readAgentMetrics(runDirectory: string): Promise<string | u
 }
 
 /** Returns undefined if the agent is absent or unresponsive. */
-export async function readAgentStats(
-  runDirectory: string,
-  guests: readonly string[],
-): Promise<NodeStats | undefined> {
+export async function readAgentStats(runDirectory: string, guests: readonly string[]): Promise<NodeStats | undefined> {
   const response = await sendRequest(runDirectory, "GET", `/figures?guests=${guests.join(",")}`);
   return response?.status === 200 ? parseNodeStats(JSON.parse(response.body), "the agent's metrics") : undefined;
 }
@@ -46,8 +43,16 @@ export async function requestStart(runDirectory: string, guest: string): Promise
   return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 
-export async function requestOverride(runDirectory: string, guest: string, reason: string): Promise<SwitchoverResponse> {
-  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/force-owner?reason=${encodeURIComponent(reason)}`);
+export async function requestOverride(
+  runDirectory: string,
+  guest: string,
+  reason: string,
+): Promise<SwitchoverResponse> {
+  const response = await sendRequest(
+    runDirectory,
+    "POST",
+    `/guests/${guest}/force-owner?reason=${encodeURIComponent(reason)}`,
+  );
   return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { waitForGuest } from "./guest-health.ts";
-import { type GuestKind } from "./guests.ts";
+import type { GuestKind } from "./guests.ts";
 import { withLab, type Lab } from "./hosts.ts";
 import { provideImage } from "./images.ts";
 import { placeGuest, startUnprotected, type PlacedGuest } from "./placement.ts";

@@ -4,8 +4,8 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import { encodeArchive, PRINT_CLOCK } from "../fixtures/replication/guest-qemu.ts";
-import { type GuestImage } from "./guests.ts";
-import { type Lab } from "./hosts.ts";
+import type { GuestImage } from "./guests.ts";
+import type { Lab } from "./hosts.ts";
 import { pairHosts, type PlacedGuest } from "./placement.ts";
 
 const READY = 'echo "twinrun: guest ready"';

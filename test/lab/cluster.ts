@@ -7,19 +7,19 @@ import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
-import { type GuestStatus } from "../../src/agent/guest-status.ts";
-import { type SwitchoverResponse } from "../../src/agent/guest-runner.ts";
+import type { AssignmentFile } from "../../src/agent/api/assignment-file.ts";
+import type { GuestStatus } from "../../src/agent/guest-status.ts";
+import type { SwitchoverResponse } from "../../src/agent/guest-runner.ts";
 import { assert, present } from "../../src/lib/assert.ts";
-import {
-  type CheckpointLimits,
-  type EngineConditionType,
-  type EngineReport,
-  type FailoverTiming,
-  type LinkCapacity,
-  type TrackerMethod,
+import type {
+  CheckpointLimits,
+  EngineConditionType,
+  EngineReport,
+  FailoverTiming,
+  LinkCapacity,
+  TrackerMethod,
 } from "../../src/replication/core/assignment.ts";
-import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { readAgentStatus, requestSwitchover, type AgentStatus } from "./agent-client.ts";
 import { chooseEngineCache } from "./code-cache.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
@@ -28,7 +28,7 @@ import { issueCertificates, type LabCertificates, nodeName } from "./lab-certifi
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "./placement.ts";
 import { Supervised } from "./supervised.ts";
 import { TransitionLog, type LoggedTransition } from "./transition-log.ts";
-import { type Endpoint, type TlsFiles } from "../../src/lib/endpoint.ts";
+import type { Endpoint, TlsFiles } from "../../src/lib/endpoint.ts";
 
 const root = new URL("../..", import.meta.url).pathname;
 export const shimPath = join(root, "build/twinrun-shim.so");
@@ -226,7 +226,11 @@ export class Cluster {
     const quorumRequest = steps.find(({ to }) => to === "asking");
     return running === undefined
       ? undefined
-      : { detectionMs: (quorumRequest ?? running).atMs - sinceMs, totalMs: running.atMs - sinceMs, epoch: running.epoch };
+      : {
+          detectionMs: (quorumRequest ?? running).atMs - sinceMs,
+          totalMs: running.atMs - sinceMs,
+          epoch: running.epoch,
+        };
   }
 
   /** Waits for a takeover that has already started to appear in the log. */

@@ -1,5 +1,5 @@
 /** Output collection for child processes. */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { Failure } from "../../src/lib/failure.ts";
 
 export class LabCommandFailure extends Failure<{ readonly code: "LabCommandFailed"; readonly command: string }> {}

@@ -15,7 +15,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
 import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import { type Lab, runCommand } from "./hosts.ts";
-import { type PairHost } from "./placement.ts";
+import type { PairHost } from "./placement.ts";
 
 /** EIO simulates a failing disk, and ENOSPC a full volume. */
 export type DiskErrno = "EIO" | "ENOSPC";

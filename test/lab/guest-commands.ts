@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { guestPorts } from "./guests.ts";
-import { type PlacedGuest } from "./placement.ts";
+import type { PlacedGuest } from "./placement.ts";
 
 /** A lab that can run commands on its client host. */
 type ClientHost = { execute(host: "c", command: readonly string[]): Promise<string> };
@@ -37,7 +37,12 @@ export async function resumeBoot(lab: ClientHost, { address }: Addressed, timeou
   await lab.execute("c", ["timeout", String(Math.ceil(timeoutMs / 1000)), "bash", "-c", connectLoop]);
 }
 
-async function exchange(lab: ClientHost, { address }: Addressed, line: string, timeoutSeconds: number): Promise<string> {
+async function exchange(
+  lab: ClientHost,
+  { address }: Addressed,
+  line: string,
+  timeoutSeconds: number,
+): Promise<string> {
   const script = `echo '${line}' >&3; timeout ${timeoutSeconds} cat <&3`;
   const dial = `exec 3<>/dev/tcp/${address}/${guestPorts.acts} || exit 0; ${script}; exit 0`;
   return lab.execute("c", ["timeout", String(DIAL_SECONDS + timeoutSeconds), "bash", "-c", `{ ${dial}; } 2>/dev/null`]);

@@ -15,7 +15,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../../src/lib/failure.ts";
-import { type GuestImage, type GuestKind } from "./guests.ts";
+import type { GuestImage, GuestKind } from "./guests.ts";
 
 export class ImageBuildFailure extends Failure<{ readonly code: "ImageBuildFailed"; readonly image: GuestKind }> {}
 

@@ -3,9 +3,9 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { present } from "../../src/lib/assert.ts";
-import { type Lab } from "./hosts.ts";
+import type { Lab } from "./hosts.ts";
 import { pairHosts, type PairHost } from "./placement.ts";
-import { type TlsFiles } from "../../src/lib/endpoint.ts";
+import type { TlsFiles } from "../../src/lib/endpoint.ts";
 
 const run = promisify(execFile);
 

@@ -5,9 +5,9 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startClient, type Client } from "./clients/client-process.ts";
-import { type ClientResult, type FaultKind } from "./clients/client-session.ts";
-import { type Lab } from "./hosts.ts";
-import { type PlacedGuest } from "./placement.ts";
+import type { ClientResult, FaultKind } from "./clients/client-session.ts";
+import type { Lab } from "./hosts.ts";
+import type { PlacedGuest } from "./placement.ts";
 
 export type Witness = { readonly name: string; readonly guest: string; readonly client: Client };
 

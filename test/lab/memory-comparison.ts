@@ -17,7 +17,7 @@ import { PAGE_BYTES, planLayout, planRamBlocks, type RamBlock } from "../../src/
 import { readRecordedMappings } from "../../src/platform/memory/shim.ts";
 import { parseRamBlocks } from "../../src/platform/qemu/machine.ts";
 import { QmpClient } from "../../src/platform/qemu/qmp-client.ts";
-import { type Cluster, type GuestView } from "./cluster.ts";
+import type { Cluster, GuestView } from "./cluster.ts";
 import { secondMonitorOf } from "./guests.ts";
 import { otherHost } from "./placement.ts";
 
@@ -195,7 +195,11 @@ function listChunks({ bytes }: RamBlock, index: number): readonly RamExtent[] {
 }
 
 /** The pages of `extents` that are not the same on both sides. */
-async function findDiffering(one: QemuRam, other: QemuRam, extents: readonly RamExtent[]): Promise<readonly RamExtent[]> {
+async function findDiffering(
+  one: QemuRam,
+  other: QemuRam,
+  extents: readonly RamExtent[],
+): Promise<readonly RamExtent[]> {
   const buffers = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)] as const;
   const differing: RamExtent[] = [];
   for (const { index, offset, bytes } of extents) {

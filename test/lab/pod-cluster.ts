@@ -11,12 +11,12 @@ import { dirname, join } from "node:path";
 import { API_VERSION, encodeCrd } from "../../src/api/custom-resource.ts";
 import { guestPairResource, type GuestPairSpec, type GuestPairStatus } from "../../src/api/guest-pair.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type GuestShape } from "../../src/replication/core/assignment.ts";
+import type { GuestShape } from "../../src/replication/core/assignment.ts";
 import { LauncherPod, QEMU_USER } from "../fixtures/cluster/launcher-pod.ts";
 import { listGuestArguments, qemuBinary } from "./guests.ts";
 import { chooseEngineCache } from "./code-cache.ts";
 import { addressOf, type HostName, type Lab, withControlGroups } from "./hosts.ts";
-import { type ControlPlane } from "./kubernetes/control-plane.ts";
+import type { ControlPlane } from "./kubernetes/control-plane.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "./placement.ts";
 import { Supervised } from "./supervised.ts";
@@ -146,12 +146,17 @@ export class PodCluster {
   async readPair(): Promise<ObservedPair> {
     const { body } = await this.plane.admin.send("GET", `${pairsPath}/${this.guest.name}`);
     const { status } = body as { readonly status?: GuestPairStatus };
-    const find = (host: PairHost): ObservedSide | undefined => status?.sides?.find(({ node }) => node === nodeName(host));
+    const find = (host: PairHost): ObservedSide | undefined =>
+      status?.sides?.find(({ node }) => node === nodeName(host));
     return { a: find("a"), b: find("b") };
   }
 
   /** Polls until `predicate` is true. Throws with the last state on timeout. */
-  async waitFor(description: string, predicate: (pair: ObservedPair) => boolean, timeoutMs: number): Promise<ObservedPair> {
+  async waitFor(
+    description: string,
+    predicate: (pair: ObservedPair) => boolean,
+    timeoutMs: number,
+  ): Promise<ObservedPair> {
     const deadlineMs = Date.now() + timeoutMs;
     for (;;) {
       const pair = await this.readPair();
@@ -358,7 +363,11 @@ export class PodCluster {
   }
 
   async #expect(method: string, path: string, body?: unknown): Promise<void> {
-    const { status, body: responseBody } = await this.plane.admin.send(method, path, body === undefined ? {} : { body });
+    const { status, body: responseBody } = await this.plane.admin.send(
+      method,
+      path,
+      body === undefined ? {} : { body },
+    );
     if (status >= 300) {
       throw new Error(`${method} ${path}: ${status} ${JSON.stringify(responseBody)}`);
     }

@@ -3,8 +3,8 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { assert } from "../../src/lib/assert.ts";
 import { requestOverride } from "./agent-client.ts";
-import { type Cluster, type Problem } from "./cluster.ts";
-import { type PairHost } from "./placement.ts";
+import type { Cluster, Problem } from "./cluster.ts";
+import type { PairHost } from "./placement.ts";
 
 /** The content of each record's file, by its name. */
 export type QuorumBackup = ReadonlyMap<string, Buffer>;

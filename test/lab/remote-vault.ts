@@ -1,17 +1,13 @@
 /** Remote vault on the lab's third host, and the settings that send a guest's recovery points to it. */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
+import type { AssignmentFile } from "../../src/agent/api/assignment-file.ts";
 import { issueCertificate } from "../../src/platform/net/pki.ts";
-import { type TlsFiles } from "../../src/lib/endpoint.ts";
-import {
-  type PointKind,
-  type PointSummary,
-  type StoredGuest,
-} from "../../src/replication/core/journal/recovery-spec.ts";
-import { type ReadPointsOptions } from "../fixtures/recovery/point-reader.ts";
+import type { TlsFiles } from "../../src/lib/endpoint.ts";
+import type { PointKind, PointSummary, StoredGuest } from "../../src/replication/core/journal/recovery-spec.ts";
+import type { ReadPointsOptions } from "../fixtures/recovery/point-reader.ts";
 import { accelerator } from "./accelerator.ts";
-import { type Cluster } from "./cluster.ts";
+import type { Cluster } from "./cluster.ts";
 import { guestPorts, listGuestArguments } from "./guests.ts";
 import { addressOf, type Lab } from "./hosts.ts";
 import { pairHosts, type PlacedGuest } from "./placement.ts";

@@ -2,8 +2,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { guestPorts, syncedLayout } from "./guests.ts";
-import { type Lab } from "./hosts.ts";
-import { type PairHost, type PlacedGuest } from "./placement.ts";
+import type { Lab } from "./hosts.ts";
+import type { PairHost, PlacedGuest } from "./placement.ts";
 
 export type LoggedResync = {
   readonly ram: string;

@@ -1,6 +1,6 @@
 import { EventEmitter } from "node:events";
 import { afterEach, expect, jest, test } from "@jest/globals";
-import { type Lab } from "./hosts.ts";
+import type { Lab } from "./hosts.ts";
 import { Supervised } from "./supervised.ts";
 
 afterEach(() => {

@@ -3,9 +3,9 @@
  *
  * Output goes directly to a file, so that a busy lab process cannot slow down the system under test.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { closeSync, openSync } from "node:fs";
-import { type HostName, type Lab } from "./hosts.ts";
+import type { HostName, Lab } from "./hosts.ts";
 
 const restartAfterMs = 200;
 

@@ -5,10 +5,10 @@
  */
 import { assert } from "../../src/lib/assert.ts";
 import { runClient } from "./clients/client-process.ts";
-import { type ClientSessionOptions, type ClientResult } from "./clients/client-session.ts";
-import { type LatencyStats } from "./clients/latency-stats.ts";
+import type { ClientSessionOptions, ClientResult } from "./clients/client-session.ts";
+import type { LatencyStats } from "./clients/latency-stats.ts";
 import { runPgbench } from "./clients/pgbench.ts";
-import { type Lab } from "./hosts.ts";
+import type { Lab } from "./hosts.ts";
 
 export type WorkloadStats = { readonly perSecond: number; readonly latency: LatencyStats };
 
@@ -63,12 +63,7 @@ export async function measurePgbench(
 }
 
 /** Measures CPU-bound loop iterations per second. */
-export async function measureBurn(
-  lab: Lab,
-  host: string,
-  durationMs: number,
-  turns = 50_000,
-): Promise<WorkloadStats> {
+export async function measureBurn(lab: Lab, host: string, durationMs: number, turns = 50_000): Promise<WorkloadStats> {
   const result = assertNoFaults(await runClient(lab, "burn", { host, turns }, durationMs));
   return { perSecond: (1000 * turns) / result.latency.meanMs, latency: result.latency };
 }

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { step } from "../../src/replication/core/side.ts";
-import { type Effect, type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
+import type { Effect, Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
 import { type Configuration, runConfiguration } from "./configurations.ts";
 import { productionRules, type Rules } from "./shell.ts";
 

@@ -1,5 +1,5 @@
 /** Model configurations: small worlds with their faults, which together cover all rules. */
-import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { explore, type ExplorationResult, isProtected } from "./explore.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
 import { type Fault, listMoves, applyMove } from "./moves.ts";

@@ -66,7 +66,9 @@ const broken: readonly Broken[] = [
     rules: {
       find: (readings) => {
         const { alternate } = readings;
-        return alternate.tag === "read" && alternate.record === undefined ? { tag: "none" } : findActiveQuorum(readings);
+        return alternate.tag === "read" && alternate.record === undefined
+          ? { tag: "none" }
+          : findActiveQuorum(readings);
       },
     },
     finds: /believes that there is no record/,

@@ -21,7 +21,12 @@ import {
   type QuorumRequest,
   type QuorumName,
 } from "../../src/replication/core/quorum-record.ts";
-import { findActiveQuorum, isLive, otherQuorum, type ActiveQuorumResult } from "../../src/replication/core/active-quorum.ts";
+import {
+  findActiveQuorum,
+  isLive,
+  otherQuorum,
+  type ActiveQuorumResult,
+} from "../../src/replication/core/active-quorum.ts";
 import { listChangesBy } from "../fixtures/quorum/records.ts";
 
 export type DualQuorumRules = {
@@ -60,7 +65,10 @@ const NODES = ["a", "b"] as const;
 const OVERRIDE = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z" };
 
 /** Explores every world within the limit of changes, and stops at the first violation. */
-export function exploreDualQuorum(limits: DualQuorumLimits, rules: DualQuorumRules = productionDualQuorumRules): DualQuorumResult {
+export function exploreDualQuorum(
+  limits: DualQuorumLimits,
+  rules: DualQuorumRules = productionDualQuorumRules,
+): DualQuorumResult {
   const nothing: Stores = { preferred: undefined, alternate: undefined };
   const start: DualQuorumWorld = {
     stores: nothing,
@@ -179,7 +187,11 @@ function applyRequest(world: DualQuorumWorld, { quorum, request, rules }: Arriva
 
 const isMove = ({ tag }: QuorumChange): boolean => tag === "moveAway" || tag === "settle";
 
-function findViolation({ versionMax, reference }: DualQuorumWorld, after: DualQuorumWorld, record: QuorumRecord): string | undefined {
+function findViolation(
+  { versionMax, reference }: DualQuorumWorld,
+  after: DualQuorumWorld,
+  record: QuorumRecord,
+): string | undefined {
   const isActive = (held: QuorumRecord | undefined): boolean => isLive(held) && held.version >= after.forcedVersion;
   if (isActive(after.stores.preferred) && isActive(after.stores.alternate)) {
     return "both quorums decide";
@@ -203,7 +215,10 @@ const isSameContent = (one: QuorumRecord, other: QuorumRecord): boolean =>
 /**
  * Checks that a reader of one or both quorums trusts only the current record, and that a reader of both can always proceed.
  */
-function findMisread({ stores, reference, forcedVersion }: DualQuorumWorld, { find, decide }: DualQuorumRules): string | undefined {
+function findMisread(
+  { stores, reference, forcedVersion }: DualQuorumWorld,
+  { find, decide }: DualQuorumRules,
+): string | undefined {
   const unreachable = { tag: "unreachable" } as const;
   const views: readonly (readonly QuorumName[])[] = [QUORUMS, ["preferred"], ["alternate"]];
   for (const reachable of views) {

@@ -9,9 +9,9 @@
  * A world is encoded as a string in which each such value is one non-ASCII character, with its class in the upper four
  * bits. Shared parts are encoded once. The string is renumbered and hashed to 64 bits in one pass.
  */
-import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
-import { type Side } from "../../src/replication/core/side-state.ts";
-import { type Call, type Engine, type Host, type Item, type Link, type World } from "./world.ts";
+import type { QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import type { Side } from "../../src/replication/core/side-state.ts";
+import type { Call, Engine, Host, Item, Link, World } from "./world.ts";
 
 export type Fingerprint = { readonly low: number; readonly high: number };
 

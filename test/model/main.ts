@@ -4,7 +4,7 @@
  * usage: node test/model/main.ts [--long | NAME...]    all but the long ones; all; those that are named
  */
 import { configurations, runConfiguration } from "./configurations.ts";
-import { type Finding, type SearchResult } from "./search.ts";
+import type { Finding, SearchResult } from "./search.ts";
 import { exploreSwitch, switchConfigurations } from "./switch/explore.ts";
 
 type Run = {

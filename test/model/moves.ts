@@ -6,10 +6,10 @@
  */
 import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
 import { findRecordConflict } from "../../src/replication/core/generation.ts";
-import { type StandbyPosition } from "../../src/replication/core/messages.ts";
+import type { StandbyPosition } from "../../src/replication/core/messages.ts";
 import { startSide } from "../../src/replication/core/side.ts";
-import { type QuorumRecord, type QuorumRequest, type QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
-import { type TimerName } from "../../src/replication/core/side-state.ts";
+import type { QuorumRecord, QuorumRequest, QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
+import type { TimerName } from "../../src/replication/core/side-state.ts";
 import { Violation } from "./search.ts";
 import { Shell, type Rules } from "./shell.ts";
 import {

@@ -7,7 +7,7 @@
  *
  * A backward search over the fair moves then finds worlds that cannot reach a goal without another fault.
  */
-import { type Fingerprint } from "./fingerprint.ts";
+import type { Fingerprint } from "./fingerprint.ts";
 
 /** An invariant violation. */
 export class Violation extends Error {

@@ -6,14 +6,10 @@
  * takeover). The externally visible history is such a string too. The output commit rule then reads: the visible
  * history is a prefix of the history of any guest that runs later.
  */
-import { type Generation } from "../../src/replication/core/generation.ts";
-import { type AvailabilityMode, type Message } from "../../src/replication/core/messages.ts";
-import {
-  type QuorumDecision,
-  type QuorumRecord,
-  type QuorumRequest,
-} from "../../src/replication/core/quorum-record.ts";
-import { type Side } from "../../src/replication/core/side-state.ts";
+import type { Generation } from "../../src/replication/core/generation.ts";
+import type { AvailabilityMode, Message } from "../../src/replication/core/messages.ts";
+import type { QuorumDecision, QuorumRecord, QuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import type { Side } from "../../src/replication/core/side-state.ts";
 
 export type HostIndex = 0 | 1;
 export const NODES = ["a", "b"] as const;

@@ -1,7 +1,7 @@
 /** Alarms during a control period, in which nothing was injected, each with the probe's actual latency. */
-import { type MonitorEffect } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
+import type { MonitorEffect } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
 import { gradeSlowness, medianOf, sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
-import { type Machine, type RecordedRound, type Recording } from "./lab/recording.ts";
+import type { Machine, RecordedRound, Recording } from "./lab/recording.ts";
 import { collectRounds, replayRounds } from "./replay.ts";
 
 /** A finding that would have been an event. */

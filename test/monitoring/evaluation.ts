@@ -1,13 +1,13 @@
 /**
  * Evaluation of the diagnosis: it must name the injected cause, blame no layer without its stats, and raise no false alarm.
  */
-import { type Slowdown } from "../../src/api/monitoring-status.ts";
+import type { Slowdown } from "../../src/api/monitoring-status.ts";
 import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { gradeSlowness, trimmedMeanOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { encodeTime } from "../../src/lib/encode-time.ts";
 import { ABLATIONS } from "./layer-ablation.ts";
 import { type ControlPeriod, evaluateControlPeriod } from "./control-alarms.ts";
-import { type GuestRound, type Machine, type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
+import type { GuestRound, Machine, Mark, RecordedRound, Recording } from "./lab/recording.ts";
 import { collectRounds, type ReplayedRound, replayRounds } from "./replay.ts";
 
 /** `unseen`: the injection caused no slowdown that lasted to its end. Where `unknown` is expected, no cause is `right`. */

@@ -1,7 +1,7 @@
 /** Ablations: remove one layer's own stats from a round, but not those that show its symptoms elsewhere. */
-import { type Layer } from "../../src/api/monitoring-status.ts";
-import { type SideStats } from "../../src/monitoring/api/node-stats.ts";
-import { type MeasuredSide, type MonitoringRound } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
+import type { Layer } from "../../src/api/monitoring-status.ts";
+import type { SideStats } from "../../src/monitoring/api/node-stats.ts";
+import type { MeasuredSide, MonitoringRound } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 
 type Ablation = (round: MonitoringRound) => MonitoringRound;
 type Alter = (measured: MeasuredSide) => MeasuredSide;

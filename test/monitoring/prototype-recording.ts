@@ -7,8 +7,8 @@
  * left out.
  */
 import { monitoring } from "../../src/api/monitoring.ts";
-import { type NodeStats, type SideStats } from "../../src/monitoring/api/node-stats.ts";
-import { type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
+import type { NodeStats, SideStats } from "../../src/monitoring/api/node-stats.ts";
+import type { Mark, RecordedRound, Recording } from "./lab/recording.ts";
 
 type Total = { readonly count: number; readonly ms: number };
 type Schedule = { readonly run: number; readonly wait: number };

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { constants, gunzipSync } from "node:zlib";
-import { type Recording, type RecordingEntry } from "./lab/recording.ts";
+import type { Recording, RecordingEntry } from "./lab/recording.ts";
 import { convertPrototype, type PrototypeEntry } from "./prototype-recording.ts";
 
 const RECORDINGS_DIRECTORY = join(import.meta.dirname, "recordings");

@@ -1,6 +1,6 @@
 /** Gives recorded rounds to the real monitor as the operator would: one in ROUND_MS, with the last findings of dependencies. */
-import { type MonitoringStatus } from "../../src/api/monitoring-status.ts";
-import { type ProbeSample } from "../../src/monitoring/api/prober-protocol.ts";
+import type { MonitoringStatus } from "../../src/api/monitoring-status.ts";
+import type { ProbeSample } from "../../src/monitoring/api/prober-protocol.ts";
 import { type MonitorEffect, resumeMonitor, stepMonitor } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
 import {
   type MeasuredSide,
@@ -9,7 +9,7 @@ import {
   ROUND_MS,
 } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
-import { type RecordedGuest, type RecordedRound } from "./lab/recording.ts";
+import type { RecordedGuest, RecordedRound } from "./lab/recording.ts";
 
 export type ReplayedRound = {
   readonly guest: string;

@@ -1,7 +1,7 @@
 /** The scores as tables. */
 import { sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { formatTable } from "../../src/lib/table.ts";
-import { type Alarm, type ControlPeriod } from "./control-alarms.ts";
+import type { Alarm, ControlPeriod } from "./control-alarms.ts";
 import { type EvaluatedRun, type Evaluation, type Score, scoreRuns } from "./evaluation.ts";
 import { MACHINES } from "./lab/recording.ts";
 
@@ -36,7 +36,8 @@ function groupRows(runs: readonly EvaluatedRun[], namesOf: (run: EvaluatedRun) =
 
 function formatNotes(runs: readonly EvaluatedRun[]): readonly string[] {
   const count = (matches: (run: EvaluatedRun) => boolean): number => runs.filter(matches).length;
-  const countNoticeable = (matches: (run: EvaluatedRun) => boolean): number => count((run) => run.isNoticeable && matches(run));
+  const countNoticeable = (matches: (run: EvaluatedRun) => boolean): number =>
+    count((run) => run.isNoticeable && matches(run));
   return [
     `right, but with a second cause beside it: ${countNoticeable((run) => run.outcome === "right" && run.slowdown?.causes.length === 2)}`,
     `unseen, and the probe itself was not 15 ms and 40 % slower: ${countNoticeable((run) => run.outcome === "unseen" && !run.isNoticeableToProbe)}`,
@@ -91,7 +92,9 @@ function formatRun({
 }
 
 export function formatScores({ runs, controls, incomplete }: Evaluation): readonly string[] {
-  const missed = runs.filter((run) => run.isNoticeable && (run.outcome !== "right" || run.ablatedFinding !== undefined));
+  const missed = runs.filter(
+    (run) => run.isNoticeable && (run.outcome !== "right" || run.ablatedFinding !== undefined),
+  );
   const byCause = runs.toSorted((one, other) => one.cause.localeCompare(other.cause, "en"));
   const sums = [...groupRows(runs, ({ machine }) => [machine]), ...groupRows(runs, () => ["all"])];
   const parts = [

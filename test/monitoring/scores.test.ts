@@ -5,7 +5,7 @@ import { gunzipSync } from "node:zlib";
 import { afterAll, describe, expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { type EvaluatedRun, type Evaluation, evaluateFinding, evaluateRecording, scoreRuns } from "./evaluation.ts";
-import { type Recording } from "./lab/recording.ts";
+import type { Recording } from "./lab/recording.ts";
 import { listCommittedRecordings, loadRecording } from "./recording-files.ts";
 import { formatScores } from "./score-table.ts";
 
@@ -60,8 +60,16 @@ describe("the evaluation", () => {
     );
     const judgement = evaluateRecording({ ...recording, entries });
     const runs: readonly EvaluatedRun[] = judgement.runs.filter(({ cause }) => cause === "clientLink");
-    expect(scoreRuns(runs)).toMatchObject({ noticeableCount: 1, wrong: 1, precision: 0, points: -2, ablatedFindingsCount: 1 });
-    expect(formatScores(judgement)).toContainEqual(expect.stringMatching(/^wrong: clientLink, strong, busy: users had/));
+    expect(scoreRuns(runs)).toMatchObject({
+      noticeableCount: 1,
+      wrong: 1,
+      precision: 0,
+      points: -2,
+      ablatedFindingsCount: 1,
+    });
+    expect(formatScores(judgement)).toContainEqual(
+      expect.stringMatching(/^wrong: clientLink, strong, busy: users had/),
+    );
   });
 
   const shiftMarks = (phase: string, ms: number): readonly EvaluatedRun[] => {
@@ -75,7 +83,9 @@ describe("the evaluation", () => {
     expect(shiftMarks("injected", 0)).toMatchObject([{ outcome: "right", early: [] }]);
     const runs = shiftMarks("injected", 13_000);
     expect(runs).toMatchObject([{ outcome: "unseen", early: [{ causes: ["ReplicationLink"] }] }]);
-    expect(formatScores({ runs, controls: [], incomplete: [] })).toContain("slowdowns declared before the injection: 1");
+    expect(formatScores({ runs, controls: [], incomplete: [] })).toContain(
+      "slowdowns declared before the injection: 1",
+    );
   });
 
   test("does not take a slowdown that has ended for right", () => {

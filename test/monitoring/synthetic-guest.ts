@@ -3,7 +3,7 @@
  */
 import { monitoring } from "../../src/api/monitoring.ts";
 import { type MonitoringStatus, monitoringStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
-import { type ProbeSample } from "../../src/monitoring/api/prober-protocol.ts";
+import type { ProbeSample } from "../../src/monitoring/api/prober-protocol.ts";
 import { type MonitorEffect, resumeMonitor, stepMonitor } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
 import {
   type MeasuredSide,

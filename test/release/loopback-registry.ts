@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { present } from "../../src/lib/assert.ts";
 import { waitUntil } from "../e2e/wait-until.ts";
-import { type KubernetesLab } from "../lab/kubernetes/lab.ts";
+import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
 
 /** Runs on a node. Arguments: a port of its loopback, and the Unix socket to forward it to. */
 const forwarder = `

@@ -1,6 +1,6 @@
 /** Turns what Jest writes with `--json` into one result for each file. */
 import { z } from "zod";
-import { type TestOutcome } from "../fault-table.ts";
+import type { TestOutcome } from "../fault-table.ts";
 
 export type TestResult = TestOutcome & { readonly message: string };
 

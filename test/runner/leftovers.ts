@@ -43,10 +43,13 @@ function listProcesses(run: string): string[] {
     const directory = environment.find((entry) => entry.startsWith(`${runDirectory}=`))?.split("=")[1];
     return belongsToRun(environment, run) || (directory !== undefined && !existsSync(directory));
   };
-  return listPids(isLeftover).map((pid) => `process ${pid}: ${readLines(`/proc/${pid}/cmdline`).join(" ").slice(0, 150)}`);
+  return listPids(isLeftover).map(
+    (pid) => `process ${pid}: ${readLines(`/proc/${pid}/cmdline`).join(" ").slice(0, 150)}`,
+  );
 }
 
-const belongsToRun = (environment: readonly string[], run: string): boolean => environment.includes(`${runMarker}=${run}`);
+const belongsToRun = (environment: readonly string[], run: string): boolean =>
+  environment.includes(`${runMarker}=${run}`);
 
 const listPids = (matches: (environment: readonly string[]) => boolean): readonly number[] =>
   readdirSync("/proc")

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { resultOfCheck } from "./jest-results.ts";
 import { listStale, runRecorded } from "./recorded-run.ts";
 import { Records, recordsDirectory } from "./records.ts";
-import { type Shard } from "./shard.ts";
+import type { Shard } from "./shard.ts";
 
 const shards: Shard[] = [
   { name: "engine", setup: [], ignores: ["docs/", "web/"], steps: [{ name: "all", files: ["engine/*"] }] },

@@ -2,8 +2,8 @@
 import { execFileSync } from "node:child_process";
 import { hashInputs } from "./inputs.ts";
 import { hasPassed } from "./jest-results.ts";
-import { type Records, type ShardRecord } from "./records.ts";
-import { type ShardResult } from "./report.ts";
+import type { Records, ShardRecord } from "./records.ts";
+import type { ShardResult } from "./report.ts";
 import { checkout, type Shard } from "./shard.ts";
 
 const SLOW_SECONDS = 20;

@@ -2,7 +2,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { faultTable, evaluateFault } from "../fault-table.ts";
 import { type FileResult, hasPassed } from "./jest-results.ts";
-import { type ShardRecord } from "./records.ts";
+import type { ShardRecord } from "./records.ts";
 
 export type ShardResult = { readonly name: string; readonly seconds: number; readonly files: readonly FileResult[] };
 

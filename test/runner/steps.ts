@@ -3,8 +3,8 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type FileResult, hasPassed, listFailures, parseJestResults, resultOfCheck } from "./jest-results.ts";
-import { type RunCommand } from "./processes.ts";
-import { type JestStep, type ScriptStep } from "./shard.ts";
+import type { RunCommand } from "./processes.ts";
+import type { JestStep, ScriptStep } from "./shard.ts";
 
 const jest = [
   ...[process.execPath, "--disable-warning=ExperimentalWarning", "--experimental-vm-modules"],

@@ -1,16 +1,16 @@
 /** The agents and engines of a simulated cluster, and the quorum's records they work by. */
-import { type GuestPair } from "../../src/api/guest-pair.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { qemuDeviceOf, vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
-import { type Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
-import { type HardwareFault } from "../../src/api/hardware-fault.ts";
+import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
 import { PLANNED } from "../../src/cluster/core/faults/takeover-track.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
-import { type Fault } from "../../src/replication/core/faults.ts";
+import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
-import { type QuorumName } from "../../src/replication/core/quorum-record.ts";
+import type { QuorumName } from "../../src/replication/core/quorum-record.ts";
 import { isAssigned, nameOf, type SimulatedCluster } from "./cluster.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
@@ -383,7 +383,11 @@ export class SimulatedAgents {
     }
   }
 
-  #applyRequests(pair: GuestPair, { node, peer, record }: { node: string; peer: string; record: Record }, side: Side): void {
+  #applyRequests(
+    pair: GuestPair,
+    { node, peer, record }: { node: string; peer: string; record: Record },
+    side: Side,
+  ): void {
     const { roles } = pair.spec;
     const isRequested = roles.term > record.term && roles.primary === peer && !this.refusals.has(node);
     if (pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node) {
@@ -398,7 +402,10 @@ export class SimulatedAgents {
     }
   }
 
-  #swapRoles(pair: GuestPair, { record, next, cause }: { record: Record; next: string; cause: string | undefined }): void {
+  #swapRoles(
+    pair: GuestPair,
+    { record, next, cause }: { record: Record; next: string; cause: string | undefined },
+  ): void {
     Object.assign(record, { term: record.term + 1, peer: record.owner, owner: next, isInSync: false, syncSeconds: 0 });
     record.movingSeconds = 0;
     const [old, side] = [this.#sideOf(pair, record.peer), this.#sideOf(pair, next)];

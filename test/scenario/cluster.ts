@@ -11,18 +11,13 @@ import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../.
 import { REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site-pair.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../src/api/vmi-contract.ts";
-import { type ClusterObject, type ObjectName, type Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject, ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { listUsedPorts } from "../../src/cluster/core/objects/engine-ports.ts";
-import { type HardwarePolicy } from "../../src/api/hardware-fault.ts";
+import type { HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { listIsolatedNodes } from "../../src/cluster/core/faults/component-faults.ts";
 import { guestNameOf, parseSideSuffix } from "../../src/api/guest-names.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/core/plan/dr-policy-status.ts";
-import {
-  type Action,
-  type DesiredPair,
-  type Observed,
-  type PlannedEvent,
-} from "../../src/cluster/core/guest/plan-types.ts";
+import type { Action, DesiredPair, Observed, PlannedEvent } from "../../src/cluster/core/guest/plan-types.ts";
 import { listLinkUsage } from "../../src/cluster/core/objects/link-capacity.ts";
 import { summarizePair } from "../../src/cluster/core/objects/pair-summary.ts";
 import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-affinity.ts";

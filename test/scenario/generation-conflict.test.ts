@@ -4,7 +4,8 @@ import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects } from "../../src/lib/json-merge.ts";
 import { OperatorScenario } from "./scenario.ts";
 
-const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
 
 const readCondition = ({ cluster }: OperatorScenario, type: string): Json | undefined =>
   readObjects(present(cluster.listKind("ProtectedVM")[0], "a VM"), "status", "conditions").find(
@@ -33,7 +34,10 @@ async function reportAndFail(type: string, reason: string): Promise<OperatorScen
 
 test("the replica is not replaced until a person selects the other one", async () => {
   const scenario = await reportAndFail("QuorumReachable", "RecordLost");
-  expect(readCondition(scenario, "Stalled")).toMatchObject({ reason: "GenerationConflict", message: "use --force-owner" });
+  expect(readCondition(scenario, "Stalled")).toMatchObject({
+    reason: "GenerationConflict",
+    message: "use --force-owner",
+  });
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "Stalled" });
   expect(scenario.lines.join()).not.toContain("Reprotecting");
   await run(scenario, "force web node-a certain; wait 20");

@@ -2,13 +2,13 @@
  * Simulated migrators: two seconds of disks, two of memory, one of switch. They throw when the operator endangers a
  * guest. The protocol simulator (test/sim) covers their real behaviour.
  */
-import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { type SideLiveProtection } from "../../src/api/live-protection.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
+import type { SideLiveProtection } from "../../src/api/live-protection.ts";
 import { parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { readText } from "../../src/lib/json-merge.ts";
-import { type ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { isAssigned, type SimulatedCluster } from "./cluster.ts";
 
 type Report = Omit<SideLiveProtection, "attempt">;
@@ -113,7 +113,10 @@ export class SimulatedMigrators {
       instanceUid: qemu !== undefined && isAssigned(pair, sourceNode, qemu) ? qemu.metadata.uid : undefined,
       step: 0,
       heldSeconds: 0,
-      sourceReport: { phase: "Waiting", machine: this.injectedFailure === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE },
+      sourceReport: {
+        phase: "Waiting",
+        machine: this.injectedFailure === "garbled" ? '{"emulator":"/bin/sh"}' : MACHINE,
+      },
       targetReport: { phase: "Waiting" },
     };
   }
@@ -138,7 +141,9 @@ export class SimulatedMigrators {
       this.#switch(pair, known, hasSource);
       return;
     }
-    const failure = hasSource ? this.#findFailure(pair, known) : ({ phase: "Stayed", reason: "SourceNotFound" } as const);
+    const failure = hasSource
+      ? this.#findFailure(pair, known)
+      : ({ phase: "Stayed", reason: "SourceNotFound" } as const);
     if (failure === undefined) {
       this.#copy(pair, known);
     } else {
@@ -203,7 +208,11 @@ export class SimulatedMigrators {
       const forced = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
       known.sourceReport = { ...known.sourceReport, message: `${target.node} does not answer; a person has to decide` };
       if (forced?.node === source.node) {
-        this.#failure(known, { phase: "Stayed", reason: "TargetLost", message: `${target.node} was lost in the switch` });
+        this.#failure(known, {
+          phase: "Stayed",
+          reason: "TargetLost",
+          message: `${target.node} was lost in the switch`,
+        });
       }
     } else if (isUnreported) {
       known.targetReport = { phase: "Moved" };

@@ -11,7 +11,8 @@ const ADOPTED = "vm web stopped; apply web ref=web nodes=node-a,node-b";
 const switchOver = (node: string): string => `annotate web twinrun.dev/switchover-to ${node}`;
 const ON_SECOND = `wait 11; ${switchOver("node-b")}`;
 
-const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
 
 async function upgradeFrom(commands: string, operatorDies = false): Promise<OperatorScenario> {
   const scenario = new OperatorScenario(operatorDies);
@@ -23,8 +24,10 @@ async function upgradeFrom(commands: string, operatorDies = false): Promise<Oper
   return scenario;
 }
 
-const listShared = (scenario: OperatorScenario): readonly string[] => scenario.names().filter((name) => name.includes(GUESTS));
-const grep = ({ lines }: OperatorScenario, pattern: RegExp): readonly string[] => lines.filter((line) => pattern.test(line));
+const listShared = (scenario: OperatorScenario): readonly string[] =>
+  scenario.names().filter((name) => name.includes(GUESTS));
+const grep = ({ lines }: OperatorScenario, pattern: RegExp): readonly string[] =>
+  lines.filter((line) => pattern.test(line));
 const readCondition = (scenario: OperatorScenario, type: string): Json | undefined =>
   readObjects(scenario.listProtectedVms()[0], "status", "conditions").find((each) => each["type"] === type);
 

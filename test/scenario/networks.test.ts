@@ -5,7 +5,8 @@ import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { OperatorScenario } from "./scenario.ts";
 
-const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
 const protect = "apply web ref=web nodes=node-a,node-b";
 const bridge = { type: "bridge" };
 const leasing = { type: "bridge", ipam: { type: "whereabouts" } };

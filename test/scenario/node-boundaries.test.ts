@@ -6,12 +6,13 @@ import { HOOK_ANNOTATION } from "../../src/cluster/core/objects/hook-sidecars.ts
 import { summarizePair } from "../../src/cluster/core/objects/pair-summary.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readObject, readObjects } from "../../src/lib/json-merge.ts";
-import { type GuestAssignment } from "../../src/replication/core/assignment.ts";
+import type { GuestAssignment } from "../../src/replication/core/assignment.ts";
 import { GUESTS, nameOf, type SimulatedCluster } from "./cluster.ts";
 import { OperatorScenario } from "./scenario.ts";
 
 const apply = (name: string): string => `apply ${name} nodes=node-a,node-b`;
-const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
 
 async function start(commands: string, settings: Partial<SimulatedCluster> = {}): Promise<OperatorScenario> {
   const scenario = new OperatorScenario();

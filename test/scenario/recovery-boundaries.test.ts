@@ -7,7 +7,8 @@ import { OperatorScenario } from "./scenario.ts";
 
 const TAKEOVER = "apply web recover=shop/web use=Takeover nodes=node-a,node-b";
 
-const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
 
 async function start(commands: string, sources = ["far:shop"]): Promise<OperatorScenario> {
   const scenario = new OperatorScenario(false);

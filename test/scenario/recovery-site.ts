@@ -1,18 +1,18 @@
 /** The local vault of a simulated cluster, from which guests are recovered, and the pods that fill volumes from it. */
-import { type ProtectedVm } from "../../src/api/protected-vm.ts";
-import {
-  type ObservedRecovery,
-  type RecoveryStep,
-  type FailbackStepResult,
-  type FailbackStep,
-  type VaultQueryResult,
-  type VaultQueryStep,
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
+import type {
+  ObservedRecovery,
+  RecoveryStep,
+  FailbackStepResult,
+  FailbackStep,
+  VaultQueryResult,
+  VaultQueryStep,
 } from "../../src/cluster/core/guest/recovery-types.ts";
 import { TEST_LABEL } from "../../src/recovery/core/plan/recovery-names.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isJson, type Json, readText } from "../../src/lib/json-merge.ts";
-import { type SimulatedCluster } from "./cluster.ts";
-import { type StoredGuest, type FailbackProgress } from "../../src/replication/core/journal/recovery-spec.ts";
+import type { SimulatedCluster } from "./cluster.ts";
+import type { StoredGuest, FailbackProgress } from "../../src/replication/core/journal/recovery-spec.ts";
 import { mayQueryVault } from "../../src/recovery/core/plan/recovery-consent.ts";
 
 const FILL_SECONDS = 3;
@@ -99,14 +99,23 @@ export class SimulatedRecoverySite {
       ...stored,
       disks: stored.disks.map(({ id, bytes }) => ({ id, bytes: bytes + GIB })),
       points: [point, ...stored.points],
-      earlier: [{ untilPoint: newest.number, disks: stored.disks, machine: stored.guest.machine }, ...(stored.earlier ?? [])],
+      earlier: [
+        { untilPoint: newest.number, disks: stored.disks, machine: stored.guest.machine },
+        ...(stored.earlier ?? []),
+      ],
     };
     this.#cluster.log("vault", `has point ${point.number} of ${name}, with a larger disk`);
   }
 
   observe({ metadata, spec }: ProtectedVm): ObservedRecovery | undefined {
     const template: unknown = spec.virtualMachineTemplate;
-    const { respond, returnAnswer: failbackResult, pinned, toldTest: reportedTest, isolation } = this.#getState(metadata.uid);
+    const {
+      respond,
+      returnAnswer: failbackResult,
+      pinned,
+      toldTest: reportedTest,
+      isolation,
+    } = this.#getState(metadata.uid);
     const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
     const facts: ObservedRecovery = {
       template: isJson(template) ? template : undefined,

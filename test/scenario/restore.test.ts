@@ -1,7 +1,7 @@
 /** Backups that are restored into a new simulated cluster with an empty quorum, and deletions that would take a last copy. */
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
-import { type ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { ID_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
@@ -20,7 +20,8 @@ const RUN_ALONE_ON_B = "power node-a off; wait 3";
 const CONFIRM = "wait 1; force web node-b certain; wait 14";
 const DISCARD = "annotate web twinrun.dev/discard-disks true; wait 9";
 
-const run = (scenario: OperatorScenario, commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
 
 async function start(commands = "", operatorDies = false): Promise<OperatorScenario> {
   const scenario = new OperatorScenario(operatorDies);
@@ -51,7 +52,8 @@ const find = ({ cluster }: OperatorScenario, kind = "ProtectedVM"): ClusterObjec
   present(cluster.listKind(kind).at(-1), `a ${kind}`);
 const readCondition = (scenario: OperatorScenario, type: string): Json | undefined =>
   readObjects(find(scenario), "status", "conditions").find((condition) => condition["type"] === type);
-const readStalled = (scenario: OperatorScenario): string | undefined => readText(readCondition(scenario, "Stalled"), "reason");
+const readStalled = (scenario: OperatorScenario): string | undefined =>
+  readText(readCondition(scenario, "Stalled"), "reason");
 const listClaims = (scenario: OperatorScenario): readonly string[] =>
   scenario.names().filter((name) => name.startsWith("PersistentVolumeClaim"));
 const listChanges = ({ lines }: OperatorScenario): readonly string[] =>
@@ -155,7 +157,11 @@ describe("a restore", () => {
     await run(scenario, CONFIRM);
     expect([readStalled(scenario), listChanges(scenario)]).toEqual(["RestoreIncomplete", []]);
     await run(scenario, `delete web; ${DISCARD}`);
-    expect(scenario.names()).toEqual(["DRPolicy /far", "PersistentVolumeClaim shop/web-disk", "VirtualMachine shop/web"]);
+    expect(scenario.names()).toEqual([
+      "DRPolicy /far",
+      "PersistentVolumeClaim shop/web-disk",
+      "VirtualMachine shop/web",
+    ]);
     expect(find(scenario, "VirtualMachine").spec).toMatchObject({ runStrategy: "Halted" });
   });
 
@@ -169,7 +175,10 @@ describe("a restore", () => {
       backUp(original).filter(({ kind }) => kind !== "ProtectedVM"),
     );
     await run(scenario, "wait 1");
-    expect([readStalled(scenario), readCondition(scenario, "Ready")?.["status"]]).toEqual(["IdentityConflict", "False"]);
+    expect([readStalled(scenario), readCondition(scenario, "Ready")?.["status"]]).toEqual([
+      "IdentityConflict",
+      "False",
+    ]);
     await run(scenario, "delete web; wait 10");
     restore(scenario, [fromGit("second")]);
     await run(scenario, CONFIRM);

@@ -84,11 +84,11 @@ import {
   requestAnnotations,
 } from "../../src/api/requests.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
-import { type ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { NOTES_ANNOTATION, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 import { HARDWARE_CODES, type HardwareCode } from "../../src/cluster/core/faults/hardware-faults.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type Node } from "../../src/cluster/core/objects/object-views.ts";
+import type { Node } from "../../src/cluster/core/objects/object-views.ts";
 import {
   decideMaintenanceStart,
   encodeMaintenanceStart,
@@ -97,12 +97,12 @@ import {
   type MaintenanceFacts,
 } from "../../src/ui/core/node-maintenance.ts";
 import { diffJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
-import { type FaultCode, type FaultComponent } from "../../src/replication/core/faults.ts";
+import type { FaultCode, FaultComponent } from "../../src/replication/core/faults.ts";
 import { ProtectedVmReconciler } from "../../src/operator/protected-vm-reconciler.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { SimulatedAgents } from "./agents.ts";
 import { LOCAL_ANNOTATION, nameOf, SimulatedCluster, SYSTEM } from "./cluster.ts";
-import { type VaultState } from "./vault.ts";
+import type { VaultState } from "./vault.ts";
 
 class SimulatedCrash extends Error {}
 

@@ -22,7 +22,8 @@ describe.each(names)("%s", (name) => {
   const expectedPath = join(directory, name, "timeline.txt");
   let baseline: Promise<OperatorScenario> | undefined;
   /** Both tests share one run without crashes. */
-  const runWithoutCrashes = (): Promise<OperatorScenario> => (baseline ??= runScenario(new OperatorScenario(), commands));
+  const runWithoutCrashes = (): Promise<OperatorScenario> =>
+    (baseline ??= runScenario(new OperatorScenario(), commands));
 
   test("matches its timeline", async () => {
     const scenario = await runWithoutCrashes();

@@ -2,8 +2,8 @@
  * Simulated vault and couriers: the first copy takes three seconds, and a point is created whenever half of the RPO has
  * passed. Only the operator's reaction matters here; the real components have their own tests.
  */
-import { type GuestPair } from "../../src/api/guest-pair.ts";
-import { type CourierReport, type PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
+import type { GuestPair } from "../../src/api/guest-pair.ts";
+import type { CourierReport, PointSummary } from "../../src/replication/core/journal/recovery-spec.ts";
 
 type Order = NonNullable<GuestPair["spec"]["recovery"]>;
 type Guest = { readonly points: PointSummary[]; copiedSeconds: number };

@@ -1,12 +1,12 @@
 /** Simulated QEMU attachment with the operations that a takeover needs (replication/engine/guest/attached-guest.ts). */
-import { type GuestTakeoverOptions } from "../../src/replication/engine/takeover.ts";
-import { type EffectOf } from "../../src/replication/core/side-state.ts";
+import type { GuestTakeoverOptions } from "../../src/replication/engine/takeover.ts";
+import type { EffectOf } from "../../src/replication/core/side-state.ts";
 import { pause } from "../../src/platform/telemetry/clock.ts";
-import { type SimGuest } from "./guest.ts";
-import { type SimHost } from "./host.ts";
-import { type SimProcess } from "./process.ts";
-import { type SimReception } from "./replication.ts";
-import { type World } from "./world.ts";
+import type { SimGuest } from "./guest.ts";
+import type { SimHost } from "./host.ts";
+import type { SimProcess } from "./process.ts";
+import type { SimReception } from "./replication.ts";
+import type { World } from "./world.ts";
 
 export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimReception>["attached"]> {
   readonly #world: World;

@@ -9,14 +9,14 @@
  * - Terms and epochs never decrease; no term is activated twice; each term has one owner.
  * - A generation conflict is reported only after the quorum's store was lost, and then the newer replica is not overwritten.
  */
-import { type SyncBasis } from "../../src/replication/core/messages.ts";
-import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
-import { type Side, type SideEvent } from "../../src/replication/core/side-state.ts";
-import { type Packet, type SimGuest } from "./guest.ts";
+import type { SyncBasis } from "../../src/replication/core/messages.ts";
+import type { QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import type { Side, SideEvent } from "../../src/replication/core/side-state.ts";
+import type { Packet, SimGuest } from "./guest.ts";
 import { type Cell, hasInHistory, type History, isDiskConsistent, isSame } from "./history.ts";
-import { type SimHost } from "./host.ts";
+import type { SimHost } from "./host.ts";
 import { type NodeName, peerOf } from "./network.ts";
-import { type World } from "./world.ts";
+import type { World } from "./world.ts";
 
 export class SimViolation extends Error {
   override readonly name = "SimViolation";
@@ -126,7 +126,10 @@ export class Checks {
   checkStep(node: NodeName, before: Side, after: Side, event: SideEvent): void {
     const context = `${node} (${event.tag})`;
     this.#checkGeneration(after, event);
-    this.expect(after.epoch >= before.epoch, `the epoch went back from ${before.epoch} to ${after.epoch} at ${context}`);
+    this.expect(
+      after.epoch >= before.epoch,
+      `the epoch went back from ${before.epoch} to ${after.epoch} at ${context}`,
+    );
     if (before.record !== null) {
       const newer = after.record;
       this.expect(newer !== null && newer.version >= before.record.version, `the record went back at ${context}`);
@@ -176,7 +179,8 @@ export class Checks {
     }
     const record = this.#record;
     if (record?.owner !== host.node || record.peerState !== "Stale") {
-      const message = record === undefined ? "there is no record" : `the record says ${record.owner}, ${record.peerState}`;
+      const message =
+        record === undefined ? "there is no record" : `the record says ${record.owner}, ${record.peerState}`;
       this.fail(`output passes freely at ${host.node} while ${message}`);
     }
     const other = this.#world.hosts[peerOf(host.node)].guest;
@@ -261,7 +265,10 @@ export class Checks {
     const lastReplied = this.#lastOnDisk;
     this.#expectMemoryLost(host);
     const isTorn = this.#torn.has(host.node);
-    this.expect(isTorn || isDiskConsistent(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
+    this.expect(
+      isTorn || isDiskConsistent(host.disk.cells),
+      `${host.node} boots from a disk that was never consistent`,
+    );
     this.expect(this.#record?.peerState === "Stale", `${host.node} boots although the other side may take over`);
     this.counts.coldBoots += lastReplied === undefined ? 0 : 1;
     const isLossless = lastReplied === undefined || hasInHistory(guest.head, lastReplied);
@@ -311,7 +318,10 @@ export class Checks {
     this.#released.set(session, Math.max(throughEpoch, this.#released.get(session) ?? 0));
   }
 
-  checkActivation(host: SimHost, activation: { session: string; epoch: number; term: number; ram: readonly Cell[] }): void {
+  checkActivation(
+    host: SimHost,
+    activation: { session: string; epoch: number; term: number; ram: readonly Cell[] },
+  ): void {
     const { session, epoch, term, ram } = activation;
     this.expect(!this.#activated.has(term), `term ${term} is activated twice`);
     this.#activated.add(term);

@@ -2,10 +2,10 @@
  * Simulated external client: sends numbered requests within a small window, retransmits them, and accepts replies in
  * order. Its network loses, duplicates, delays and reorders packets.
  */
-import { type Packet } from "./guest.ts";
-import { type History } from "./history.ts";
-import { type NodeName } from "./network.ts";
-import { type World } from "./world.ts";
+import type { Packet } from "./guest.ts";
+import type { History } from "./history.ts";
+import type { NodeName } from "./network.ts";
+import type { World } from "./world.ts";
 
 const WINDOW = 3;
 const RETRANSMIT_MS = 200;

@@ -1,6 +1,11 @@
 /** Virtual clock: an event queue ordered by time, and then by order of scheduling. */
 
-export type ScheduledTask = { readonly atMs: number; readonly order: number; readonly run: () => void; isCancelled: boolean };
+export type ScheduledTask = {
+  readonly atMs: number;
+  readonly order: number;
+  readonly run: () => void;
+  isCancelled: boolean;
+};
 
 export class Clock {
   #nowMs = 0;
@@ -59,7 +64,10 @@ export class Clock {
       if (childIndex >= heap.length) {
         break;
       }
-      if (childIndex + 1 < heap.length && isBefore(heap[childIndex + 1] as ScheduledTask, heap[childIndex] as ScheduledTask)) {
+      if (
+        childIndex + 1 < heap.length &&
+        isBefore(heap[childIndex + 1] as ScheduledTask, heap[childIndex] as ScheduledTask)
+      ) {
         childIndex += 1;
       }
       const child = heap[childIndex] as ScheduledTask;

@@ -12,7 +12,7 @@ import { ResyncWatch } from "../../src/replication/engine/session/resync-progres
 import { Sessions } from "../../src/replication/engine/session/sessions.ts";
 import { SideMachine, type AppliedStep } from "../../src/replication/engine/side-machine.ts";
 import { GuestTakeover } from "../../src/replication/engine/takeover.ts";
-import { type StandbyPosition, type MachineLayout } from "../../src/replication/core/messages.ts";
+import type { StandbyPosition, MachineLayout } from "../../src/replication/core/messages.ts";
 import {
   type Effect,
   type ExitReason,
@@ -23,13 +23,13 @@ import {
   type SideEvent,
 } from "../../src/replication/core/side-state.ts";
 import { type Log, silentLog } from "../../src/platform/telemetry/log.ts";
-import { type SimGuest } from "./guest.ts";
+import type { SimGuest } from "./guest.ts";
 import { SimAttachedGuest } from "./attached-guest.ts";
-import { type SimHost } from "./host.ts";
+import type { SimHost } from "./host.ts";
 import { SimLinks } from "./links.ts";
 import { type Endpoint, type LinkName, peerOf } from "./network.ts";
 import { SimProcess } from "./process.ts";
-import { type SimReception, type SimReplication } from "./replication.ts";
+import type { SimReception, SimReplication } from "./replication.ts";
 import { SimSessionEnds } from "./session-ends.ts";
 import { GUEST, type World } from "./world.ts";
 
@@ -150,7 +150,13 @@ export class SimEngine {
       log,
       time: this.#process.time,
       post: this.post,
-      disks: { blocker: undefined, backoffMs: 0, markRepaired: ignore, acceptDataLoss: ignore, recordStandbyFaults: ignore },
+      disks: {
+        blocker: undefined,
+        backoffMs: 0,
+        markRepaired: ignore,
+        acceptDataLoss: ignore,
+        recordStandbyFaults: ignore,
+      },
       watch: { stopForDisks: () => Promise.resolve() },
       received: () => this.#sessions.lastReception,
       flushGeneration: () => Promise.resolve(),

@@ -3,10 +3,10 @@
  * occurs either at a given time, or just before or after a side runs a given effect. Every lasting fault heals, at the
  * latest when the plan ends.
  */
-import { type Effect } from "../../src/replication/core/side-state.ts";
-import { type SimHost } from "./host.ts";
+import type { Effect } from "../../src/replication/core/side-state.ts";
+import type { SimHost } from "./host.ts";
 import { type LinkName, LINKS, type NodeName, type LinkPath } from "./network.ts";
-import { type World } from "./world.ts";
+import type { World } from "./world.ts";
 
 export type FaultName =
   | "engineKilled"

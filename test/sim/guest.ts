@@ -4,10 +4,10 @@
  * The guest replies to numbered requests, each after a synced disk write, and has background activity (ticks). Like
  * TCP, it accepts requests only in order and repeats the reply to a duplicate.
  */
-import { type Gate } from "../../src/replication/engine/guest/guest-output.ts";
-import { type OutputMode } from "../../src/replication/core/assignment.ts";
-import { type World } from "./world.ts";
-import { type SimHost } from "./host.ts";
+import type { Gate } from "../../src/replication/engine/guest/guest-output.ts";
+import type { OutputMode } from "../../src/replication/core/assignment.ts";
+import type { World } from "./world.ts";
+import type { SimHost } from "./host.ts";
 import {
   addHistory,
   blockOf,
@@ -20,7 +20,7 @@ import {
   pageOf,
   RAM_PAGES,
 } from "./history.ts";
-import { type ScheduledTask } from "./clock.ts";
+import type { ScheduledTask } from "./clock.ts";
 
 export type Packet = { readonly entry: History; readonly reply: boolean };
 /** The mirror of the guest's writes; it disappears with its engine. */

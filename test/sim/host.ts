@@ -2,14 +2,14 @@
  * Simulated host: power, disk, the agent's restart policy, the guest's QEMU, and the network paths to quorum and clients.
  */
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
-import { type Generation } from "../../src/replication/core/generation.ts";
-import { type StandbyPosition } from "../../src/replication/core/messages.ts";
-import { type ExitReason } from "../../src/replication/core/side-state.ts";
-import { type Cell } from "./history.ts";
+import type { Generation } from "../../src/replication/core/generation.ts";
+import type { StandbyPosition } from "../../src/replication/core/messages.ts";
+import type { ExitReason } from "../../src/replication/core/side-state.ts";
+import type { Cell } from "./history.ts";
 import { SimEngine } from "./engine.ts";
 import { SimDisk, SimGuest } from "./guest.ts";
-import { type NodeName } from "./network.ts";
-import { type World } from "./world.ts";
+import type { NodeName } from "./network.ts";
+import type { World } from "./world.ts";
 
 export class SimHost {
   readonly node: NodeName;

@@ -3,11 +3,11 @@
  */
 import { type HeartbeatLimits, Heartbeats } from "../../src/replication/engine/session/heartbeats.ts";
 import { DIAL_TIMING, planPauseMs } from "../../src/replication/engine/session/peer-links.ts";
-import { type Message } from "../../src/replication/core/messages.ts";
-import { type LostBy } from "../../src/replication/core/side-state.ts";
+import type { Message } from "../../src/replication/core/messages.ts";
+import type { LostBy } from "../../src/replication/core/side-state.ts";
 import { connect, type Data, type Endpoint, type Frame, type LinkName, LINKS, type NodeName } from "./network.ts";
-import { type SimProcess } from "./process.ts";
-import { type World } from "./world.ts";
+import type { SimProcess } from "./process.ts";
+import type { World } from "./world.ts";
 
 export type SimLinksOptions = {
   readonly world: World;

@@ -3,8 +3,8 @@
  */
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { step } from "../../src/replication/core/side.ts";
-import { type Effect, type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
-import { type LinkName, type NodeName } from "./network.ts";
+import type { Effect, Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
+import type { LinkName, NodeName } from "./network.ts";
 import { PRODUCTION, type Rules, type World } from "./world.ts";
 
 function withStep(broken: (side: Side, event: SideEvent) => Step): Rules {

@@ -4,11 +4,11 @@
  * Like FrameConnection, a connection has two lanes per direction, and urgent frames may overtake the rest. Packet loss
  * appears as delay, as with TCP. A dying process closes its connections; a host that loses power does not.
  */
-import { type Message } from "../../src/replication/core/messages.ts";
-import { type LostBy } from "../../src/replication/core/side-state.ts";
-import { type Cell, type History } from "./history.ts";
-import { type ScheduledTask } from "./clock.ts";
-import { type World } from "./world.ts";
+import type { Message } from "../../src/replication/core/messages.ts";
+import type { LostBy } from "../../src/replication/core/side-state.ts";
+import type { Cell, History } from "./history.ts";
+import type { ScheduledTask } from "./clock.ts";
+import type { World } from "./world.ts";
 
 /** Bulk data; `epoch` 0 is applied as it comes. */
 export type Data =

@@ -54,7 +54,10 @@ export class SimulatedVault {
     this.pointsCount += 1;
     this.newest = `point ${this.pointsCount}`;
     this.#committed = [...this.open];
-    assert(this.#committed.join() === diskAtCut, `${this.newest} is torn: it has ${this.#committed.join()}, the disk had ${diskAtCut}`);
+    assert(
+      this.#committed.join() === diskAtCut,
+      `${this.newest} is torn: it has ${this.#committed.join()}, the disk had ${diskAtCut}`,
+    );
     assert(this.#term >= this.#highestTerm, `${this.newest} goes back to term ${this.#term} from ${this.#highestTerm}`);
     assert(!this.isSuperseded, `${this.newest} is of a guest that runs elsewhere`);
     return this.newest;

@@ -11,7 +11,11 @@
  * elsewhere is paused.
  */
 import { GRANULE_BYTES } from "../../src/replication/engine/disks/dirty-map.ts";
-import { initialSenderRole, type SenderRole, stepSenderRole } from "../../src/replication/engine/journal/sender-role.ts";
+import {
+  initialSenderRole,
+  type SenderRole,
+  stepSenderRole,
+} from "../../src/replication/engine/journal/sender-role.ts";
 import { GranuleMap } from "../../src/replication/engine/journal/granule-map.ts";
 import { type WriteInterval, ChangedBlocks } from "../../src/replication/engine/journal/changed-blocks.ts";
 import { assert, present } from "../../src/lib/assert.ts";
@@ -271,7 +275,11 @@ export class PointWorld {
     if (Array.isArray(message)) {
       message.forEach((write) => side.write(write));
       side.startEpoch();
-    } else if (message !== undefined && side.epoch > message.epoch && side.changedBlocks.commitEpoch(message.epoch, message.id)) {
+    } else if (
+      message !== undefined &&
+      side.epoch > message.epoch &&
+      side.changedBlocks.commitEpoch(message.epoch, message.id)
+    ) {
       side.senderRole = stepSenderRole(side.senderRole, { tag: "peerPointApplied" });
       if (side === this.#standby) {
         this.#primary.inbox.push(message);
@@ -316,7 +324,12 @@ export class PointWorld {
     side.retry = { count: 0, atStep: 0 };
     this.#isPaused = false;
     const isKnown = side.changedBlocks.points.includes(this.#vault.newest) || this.#mutant === "trustsUnknownPoint";
-    side.courier = { log: [], marks: isKnown ? side.listChanged() : [...granules], isLogFull: false, segment: undefined };
+    side.courier = {
+      log: [],
+      marks: isKnown ? side.listChanged() : [...granules],
+      isLogFull: false,
+      segment: undefined,
+    };
     side.changedBlocks.begin(side.afterEpoch);
   }
 

@@ -1,6 +1,6 @@
 /** Simulated process on its host's clock. Once killed it runs nothing; while frozen it queues its work, in order. */
-import { type ProcessTime } from "../../src/platform/telemetry/clock.ts";
-import { type Clock } from "./clock.ts";
+import type { ProcessTime } from "../../src/platform/telemetry/clock.ts";
+import type { Clock } from "./clock.ts";
 
 type Work = () => void;
 

@@ -4,7 +4,7 @@
  * may be missing.
  */
 import { peerOf } from "./network.ts";
-import { type World, type WorldOptions } from "./world.ts";
+import type { World, WorldOptions } from "./world.ts";
 
 /** The state of the replicas when the store changes. */
 const quorumLossMoments = ["protected", "newerRunsAlone", "bothOff", "newerReturnsLate"] as const;

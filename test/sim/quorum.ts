@@ -11,11 +11,11 @@ import {
   type QuorumRequest,
   type QuorumOutcome,
 } from "../../src/replication/core/quorum-record.ts";
-import { type QuorumRequestsOptions } from "../../src/replication/engine/quorum-requests.ts";
+import type { QuorumRequestsOptions } from "../../src/replication/engine/quorum-requests.ts";
 import { QuorumFailure } from "../../src/replication/quorum/client/quorum-link.ts";
-import { type SimHost } from "./host.ts";
-import { type SimProcess } from "./process.ts";
-import { type World } from "./world.ts";
+import type { SimHost } from "./host.ts";
+import type { SimProcess } from "./process.ts";
+import type { World } from "./world.ts";
 
 const RESPONSE_TIMEOUT_MS = 2_000;
 const NO_LINK_MS = 300;

@@ -2,19 +2,19 @@
  * Simulated session ends: the primary's capture and transfer (replication.ts) and the standby's reception
  * (replication/engine/session/reception.ts). Dirty, missing and staged data follow the same rules as there.
  */
-import {
-  type PrimaryEndpoint,
-  type PrimaryEvents,
-  type StandbyEndpoint,
-  type StandbyEvents,
+import type {
+  PrimaryEndpoint,
+  PrimaryEvents,
+  StandbyEndpoint,
+  StandbyEvents,
 } from "../../src/replication/engine/session/sessions.ts";
-import { type SyncBasis } from "../../src/replication/core/messages.ts";
-import { type SimGuest } from "./guest.ts";
+import type { SyncBasis } from "../../src/replication/core/messages.ts";
+import type { SimGuest } from "./guest.ts";
 import { type Cell, DISK_BLOCKS, type History, RAM_PAGES } from "./history.ts";
-import { type SimHost } from "./host.ts";
-import { type Data, type Endpoint } from "./network.ts";
-import { type SimProcess } from "./process.ts";
-import { type World } from "./world.ts";
+import type { SimHost } from "./host.ts";
+import type { Data, Endpoint } from "./network.ts";
+import type { SimProcess } from "./process.ts";
+import type { World } from "./world.ts";
 
 const EPOCHS_IN_FLIGHT = 3;
 const MIN_INTERVAL_MS = 5;
@@ -181,7 +181,11 @@ export class SimReplication implements PrimaryEndpoint {
   }
 
   #completeWrites(throughEpoch: number): void {
-    for (let [first] = this.#pendingWrites; first !== undefined && first.epoch <= throughEpoch; [first] = this.#pendingWrites) {
+    for (
+      let [first] = this.#pendingWrites;
+      first !== undefined && first.epoch <= throughEpoch;
+      [first] = this.#pendingWrites
+    ) {
       this.#pendingWrites.shift();
       first.complete();
     }

@@ -1,17 +1,17 @@
 /** Factory for a simulated engine's session ends (replication/engine/session/session-endpoints.ts). */
-import {
-  type PrimaryEvents,
-  type SessionEndpoints,
-  type SessionStart,
-  type StandbyEvents,
+import type {
+  PrimaryEvents,
+  SessionEndpoints,
+  SessionStart,
+  StandbyEvents,
 } from "../../src/replication/engine/session/sessions.ts";
-import { type StandbyPosition, type SyncBasis } from "../../src/replication/core/messages.ts";
-import { type SimAttachedGuest } from "./attached-guest.ts";
-import { type SimHost } from "./host.ts";
-import { type SimLinks } from "./links.ts";
-import { type SimProcess } from "./process.ts";
+import type { StandbyPosition, SyncBasis } from "../../src/replication/core/messages.ts";
+import type { SimAttachedGuest } from "./attached-guest.ts";
+import type { SimHost } from "./host.ts";
+import type { SimLinks } from "./links.ts";
+import type { SimProcess } from "./process.ts";
 import { SimReception, SimReplication } from "./replication.ts";
-import { type World } from "./world.ts";
+import type { World } from "./world.ts";
 
 export class SimSessionEnds implements SessionEndpoints<SimReplication, SimReception> {
   readonly #parts: { readonly world: World; readonly host: SimHost; readonly process: SimProcess };

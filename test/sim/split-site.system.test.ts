@@ -4,8 +4,8 @@
  * faults, and that the pair is protected afterwards with no invariant violated (no split brain, no lost output).
  */
 import { afterAll, describe, expect, test } from "@jest/globals";
-import { type FaultName } from "./faults.ts";
-import { type NodeName } from "./network.ts";
+import type { FaultName } from "./faults.ts";
+import type { NodeName } from "./network.ts";
 import { World } from "./world.ts";
 
 type NodeFault = readonly [FaultName, NodeName];
@@ -88,7 +88,8 @@ async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promi
     world.clock.after(HEALED_MS - SAMPLE_MS, () => {
       const { repliesCount } = world.client;
       world.clock.after(SAMPLE_MS - 10, () => {
-        servedBy = world.client.repliesCount > repliesCount ? (world.quorum.record?.owner === "b" ? "b" : "a") : "nobody";
+        servedBy =
+          world.client.repliesCount > repliesCount ? (world.quorum.record?.owner === "b" ? "b" : "a") : "nobody";
       });
     });
   };

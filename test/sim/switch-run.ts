@@ -25,7 +25,11 @@ import {
   guestOutcomeOf,
 } from "../model/switch/world.ts";
 
-export type SwitchRun = { readonly outcome: GuestOutcome; readonly faults: number; readonly violation: string | undefined };
+export type SwitchRun = {
+  readonly outcome: GuestOutcome;
+  readonly faults: number;
+  readonly violation: string | undefined;
+};
 
 export type SwitchRunOptions = {
   readonly rules?: SwitchRules;

@@ -4,15 +4,15 @@
  *   start -> faults -> everything healed -> protection and replies are back, within LIVENESS_MS
  */
 import { step } from "../../src/replication/core/side.ts";
-import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
-import { type QuorumRecord, type QuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
+import type { QuorumRecord, QuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { planTiming, type Timing } from "../../src/replication/core/timing.ts";
 import { Random } from "../../src/lib/random.ts";
 import { Checks, type Counts } from "./checks.ts";
 import { SimClient } from "./client.ts";
 import { Clock } from "./clock.ts";
 import { Faults } from "./faults.ts";
-import { type Packet } from "./guest.ts";
+import type { Packet } from "./guest.ts";
 import { SimHost } from "./host.ts";
 import { type LinkName, type NodeName, LinkPath } from "./network.ts";
 import { productionRules, SimQuorum } from "./quorum.ts";
@@ -82,7 +82,14 @@ export class World {
   #events = 0;
 
   constructor(seed: number, options: WorldOptions = {}) {
-    const { rules = PRODUCTION, log, recordsTraces = false, plan, mode = "FaultTolerant", changesMode = false } = options;
+    const {
+      rules = PRODUCTION,
+      log,
+      recordsTraces = false,
+      plan,
+      mode = "FaultTolerant",
+      changesMode = false,
+    } = options;
     this.mode = mode;
     this.#changesMode = changesMode;
     this.mayLoseMemory = changesMode || mode === "HighAvailability";

@@ -1,7 +1,7 @@
 /** Catalogue of soak rounds, with their names and weights. */
 import { present } from "../../src/lib/assert.ts";
-import { type Random } from "../../src/lib/random.ts";
-import { type SoakFault, type FaultName } from "./fault.ts";
+import type { Random } from "../../src/lib/random.ts";
+import type { SoakFault, FaultName } from "./fault.ts";
 import { failPointFaults } from "./fail-points.ts";
 import { plainFaults } from "./faults.ts";
 import { type FaultPair, pausingPairs, type PausingPair, nameOfPair, survivedPairs } from "./pairs.ts";

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import {
   countFaults,
   countReplies,
@@ -14,7 +14,7 @@ import {
   type Witness,
   type WitnessResult,
 } from "../lab/load.ts";
-import { type PairHost } from "../lab/placement.ts";
+import type { PairHost } from "../lab/placement.ts";
 
 /** Longer than any fault that is survived lasts, on a slow machine too. */
 const STALL_MS = 120_000;

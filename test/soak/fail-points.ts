@@ -3,7 +3,7 @@
  * chosen so that the pair must survive: the primary's QEMU is never killed while the standby is unavailable.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cluster, type GuestView } from "../lab/cluster.ts";
+import type { Cluster, GuestView } from "../lab/cluster.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
 import { type SoakFault, label, type FaultContext } from "./fault.ts";
 

@@ -1,9 +1,9 @@
 /** Soak fault definition: injection into a running pair, and healing. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Random } from "../../src/lib/random.ts";
-import { type Cluster } from "../lab/cluster.ts";
-import { type PairHost } from "../lab/placement.ts";
-import { type FaultyDisks } from "./faulty-disks.ts";
+import type { Random } from "../../src/lib/random.ts";
+import type { Cluster } from "../lab/cluster.ts";
+import type { PairHost } from "../lab/placement.ts";
+import type { FaultyDisks } from "./faulty-disks.ts";
 
 /** A key of one of the fault tables in this directory. */
 export type FaultName = string;
@@ -45,7 +45,10 @@ export const label = (host: PairHost): string => host.toUpperCase();
 const DEFAULT_DURATION_MS = [50, 3000] as const;
 
 /** Sleeps for a log-uniformly distributed time. */
-export function sleepRandom(random: Random, [minMs, maxMs]: readonly [number, number] = DEFAULT_DURATION_MS): Promise<void> {
+export function sleepRandom(
+  random: Random,
+  [minMs, maxMs]: readonly [number, number] = DEFAULT_DURATION_MS,
+): Promise<void> {
   return sleep(minMs * (maxMs / minMs) ** random.fraction());
 }
 

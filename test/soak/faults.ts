@@ -9,11 +9,11 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { type Cluster, type GuestView, hasProblem } from "../lab/cluster.ts";
-import { type DiskErrno } from "../lab/faulty-disk.ts";
+import type { DiskErrno } from "../lab/faulty-disk.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
 import { type SoakFault, label, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
-import { type PlacedDisk } from "./faulty-disks.ts";
+import type { PlacedDisk } from "./faulty-disks.ts";
 
 export type PlainFaultName =
   | "killPrimaryQemu"

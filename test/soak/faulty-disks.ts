@@ -1,9 +1,9 @@
 /** Disks of the soak's VMs, with fault injection on either host. They stop and restart with their host. */
 import { present } from "../../src/lib/assert.ts";
-import { type Random } from "../../src/lib/random.ts";
-import { type Cluster } from "../lab/cluster.ts";
+import type { Random } from "../../src/lib/random.ts";
+import type { Cluster } from "../lab/cluster.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
-import { type Lab } from "../lab/hosts.ts";
+import type { Lab } from "../lab/hosts.ts";
 import { pairHosts, type PairHost, type PlacedGuest } from "../lab/placement.ts";
 
 export type PlacedDisk = {

@@ -4,9 +4,9 @@
  * `survivedPairs` must not stall clients for long. `pausingPairs` must pause the VM safely: neither side may
  * continue, the reason is reported, and the VM resumes with its connections intact when one of the faults is healed.
  */
-import { type Problem } from "../lab/cluster.ts";
+import type { Problem } from "../lab/cluster.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { type PlainFaultName } from "./faults.ts";
+import type { PlainFaultName } from "./faults.ts";
 
 export type FaultPair = {
   readonly first: PlainFaultName;

@@ -1,6 +1,6 @@
 /** The quorum's store is lost, or restored from a backup. Each VM has to report that, and loses nothing by the override. */
 import { present } from "../../src/lib/assert.ts";
-import { type Cluster, type GuestView } from "../lab/cluster.ts";
+import type { Cluster, GuestView } from "../lab/cluster.ts";
 import { otherHost, pairHosts } from "../lab/placement.ts";
 import {
   backUpQuorum,
@@ -9,9 +9,9 @@ import {
   recordLost,
   replaceQuorumStore,
 } from "../lab/quorum-store.ts";
-import { type FaultContext, type SoakFault, type InjectedFault } from "./fault.ts";
+import type { FaultContext, SoakFault, InjectedFault } from "./fault.ts";
 import { plainFaults } from "./faults.ts";
-import { type Restart } from "./restarts.ts";
+import type { Restart } from "./restarts.ts";
 
 type Loss = "lost" | "restored";
 

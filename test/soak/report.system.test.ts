@@ -1,10 +1,10 @@
 /** Pass criteria of a soak, and its summary per kind of fault. */
 import { describe, expect, test } from "@jest/globals";
 import { summarizeLatencies } from "../lab/clients/latency-stats.ts";
-import { type ClientResult } from "../lab/clients/client-session.ts";
-import { type WitnessResult } from "../lab/load.ts";
+import type { ClientResult } from "../lab/clients/client-session.ts";
+import type { WitnessResult } from "../lab/load.ts";
 import { listLines, summarizeSoak, type SoakReport } from "./report.ts";
-import { type RoundResult, type SoakOutcome } from "./soak.ts";
+import type { RoundResult, SoakOutcome } from "./soak.ts";
 
 const kill = (change: Partial<RoundResult>): RoundResult => ({
   number: 1,

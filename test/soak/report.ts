@@ -1,10 +1,10 @@
 /** Soak results: a summary table and a complete JSON report. */
-import { type TraceVerdict } from "../lab/cluster.ts";
+import type { TraceVerdict } from "../lab/cluster.ts";
 import { summarizeLatencies, type LatencyStats } from "../lab/clients/latency-stats.ts";
 import { findLongestWait, sumVerdicts, type Verdicts, type WitnessResult } from "../lab/load.ts";
 import { failPointNames, roundNames } from "./catalogue.ts";
 import { GAP_MS } from "./clients.ts";
-import { type RoundResult, type SoakOutcome, type Violation } from "./soak.ts";
+import type { RoundResult, SoakOutcome, Violation } from "./soak.ts";
 import { type Survival, survivals } from "./survival.ts";
 
 export type SoakReport = {

@@ -2,7 +2,7 @@
  * Faults that are expected to reboot a VM. It loses its memory, and boots on the host with the latest disks, with all
  * acknowledged writes intact. Until then it runs nowhere, and the status reports what to do.
  */
-import { type Problem } from "../lab/cluster.ts";
+import type { Problem } from "../lab/cluster.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
 import { type FaultName, label, type FaultContext, type InjectedFault } from "./fault.ts";
@@ -16,7 +16,10 @@ export type Restart = {
   readonly describe: (primary: PairHost) => string;
   readonly inject: (context: FaultContext) => Promise<InjectedFault>;
   /** The problem that must be reported before the fault is healed. */
-  readonly reported?: { readonly by: (primary: PairHost) => PairHost; readonly problem: (primary: PairHost) => Problem };
+  readonly reported?: {
+    readonly by: (primary: PairHost) => PairHost;
+    readonly problem: (primary: PairHost) => Problem;
+  };
   /** The host that runs the VM afterwards. Omitted if the quorum decides, in which case the VM may not reboot at all. */
   readonly bootsOn?: (primary: PairHost) => PairHost;
 };
@@ -39,7 +42,11 @@ const self = (primary: PairHost): PairHost => primary;
 /** The problem that the side with an incomplete copy reports. */
 const ownerIsDown = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
 
-async function powerOffBoth({ cluster, disks }: FaultContext, isPeerFirst: boolean, primary: PairHost): Promise<InjectedFault> {
+async function powerOffBoth(
+  { cluster, disks }: FaultContext,
+  isPeerFirst: boolean,
+  primary: PairHost,
+): Promise<InjectedFault> {
   const peer = otherHost(primary);
   const atMs = Date.now();
   // One host fails slightly before the other, which must not become the owner in between.

@@ -14,17 +14,17 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
-import { type Cluster, type GuestView, type Takeover } from "../lab/cluster.ts";
+import type { Cluster, GuestView, Takeover } from "../lab/cluster.ts";
 import { type LatencyStats, summarizeLatencies } from "../lab/clients/latency-stats.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
 import { duringCopy, findRound, type Round, RoundPicker } from "./catalogue.ts";
-import { type SoakClients } from "./clients.ts";
+import type { SoakClients } from "./clients.ts";
 import { type FaultName, sleepRandom, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
-import { type FaultyDisks } from "./faulty-disks.ts";
+import type { FaultyDisks } from "./faulty-disks.ts";
 import { plainFaults } from "./faults.ts";
-import { type FaultPair } from "./pairs.ts";
+import type { FaultPair } from "./pairs.ts";
 import { findSurvival, type Survival } from "./survival.ts";
 
 export type RoundResult = {
@@ -188,7 +188,10 @@ export class Soak {
     }
   }
 
-  async #runSingle({ name, fault }: Extract<Round, { readonly tag: "single" }>, context: FaultContext): Promise<Injection> {
+  async #runSingle(
+    { name, fault }: Extract<Round, { readonly tag: "single" }>,
+    context: FaultContext,
+  ): Promise<Injection> {
     const alsoDuringCopy = this.#options.each === undefined && this.#random.chance(0.2);
     const { atMs, heal } = await fault.inject(context);
     if (heal !== undefined) {
@@ -207,7 +210,10 @@ export class Soak {
   }
 
   /** The VM must stay paused, with a reported problem, until one of the two faults is healed. */
-  async #runPausingPair({ pair }: Extract<Round, { readonly tag: "standstill" }>, context: FaultContext): Promise<Injection> {
+  async #runPausingPair(
+    { pair }: Extract<Round, { readonly tag: "standstill" }>,
+    context: FaultContext,
+  ): Promise<Injection> {
     const { cluster, clients } = this.#options;
     const { guest, primary } = context;
     const { struck: injected, ...done } = await this.#injectBoth(pair, context);
@@ -264,7 +270,10 @@ export class Soak {
     }
   }
 
-  async #runRestart({ restart }: Extract<Round, { readonly tag: "restart" }>, context: FaultContext): Promise<Injection> {
+  async #runRestart(
+    { restart }: Extract<Round, { readonly tag: "restart" }>,
+    context: FaultContext,
+  ): Promise<Injection> {
     const { clients, cluster } = this.#options;
     const { guest, primary } = context;
     const level = restart.mode === "HighAvailability" ? await plainFaults.lowerLevel.inject(context) : undefined;
@@ -356,7 +365,9 @@ export class Soak {
     }
     const { name, fault } = present(allowed[this.#random.below(allowed.length)], "a fault");
     this.#options.log(`     and during the copy: ${fault.describe(primary)}`);
-    const injected = await injectIfPresent(() => fault.inject({ cluster, disks, guest, primary, random: this.#random }));
+    const injected = await injectIfPresent(() =>
+      fault.inject({ cluster, disks, guest, primary, random: this.#random }),
+    );
     if (injected?.heal !== undefined) {
       await sleepRandom(this.#random, fault.durationMs);
       await injected.heal();
@@ -469,7 +480,8 @@ async function injectIfPresent(runAndCheckRound: () => Promise<InjectedFault>): 
 /** False if the fault would power off the host of another VM that has no standby, which could not survive that. */
 function isSpared(seen: readonly GuestView[], view: GuestView, poweredOff: PairHost | undefined): boolean {
   return (
-    poweredOff === undefined || !seen.some((other) => other !== view && other.primary === poweredOff && !other.isProtected)
+    poweredOff === undefined ||
+    !seen.some((other) => other !== view && other.primary === poweredOff && !other.isProtected)
   );
 }
 

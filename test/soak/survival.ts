@@ -1,5 +1,5 @@
 /** Outcome of a fault, derived from the state transitions that the engines logged. */
-import { type Cluster } from "../lab/cluster.ts";
+import type { Cluster } from "../lab/cluster.ts";
 
 /**
  * - `unnoticed`: it stayed protected

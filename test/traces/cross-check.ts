@@ -11,10 +11,10 @@
  * - a takeover at an epoch lies at or after every release of that session, and no later session of the same engine released
  *   anything before it.
  */
-import { type Message } from "../../src/replication/core/messages.ts";
-import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
-import { type Side } from "../../src/replication/core/side-state.ts";
-import { type TraceStep } from "./replay.ts";
+import type { Message } from "../../src/replication/core/messages.ts";
+import type { QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import type { Side } from "../../src/replication/core/side-state.ts";
+import type { TraceStep } from "./replay.ts";
 
 type Activation = { readonly session: string; readonly epoch: number; readonly term: number; readonly where: string };
 type Opening = { readonly term: number; readonly node: string; readonly where: string };
@@ -169,7 +169,9 @@ export class CrossCheck {
   #checkQuorumRequest({ before: { state }, effects }: TraceStep): void {
     const mayBeInSync = state.tag === "declaring" ? state.requested : ["protected", "handingOver"].includes(state.tag);
     const isLeased = "mode" in state && state.mode === "HighAvailability" && mayBeInSync;
-    const requestsRunAlone = effects.some((effect) => effect.tag === "askQuorum" && effect.request.change.tag === "runAlone");
+    const requestsRunAlone = effects.some(
+      (effect) => effect.tag === "askQuorum" && effect.request.change.tag === "runAlone",
+    );
     if (!isLeased || !requestsRunAlone) {
       return;
     }

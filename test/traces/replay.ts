@@ -6,7 +6,7 @@
  * of a line; nothing else may be wrong with a file.
  */
 import { step } from "../../src/replication/core/side.ts";
-import { type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
+import type { Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
 import { parseTraceLine, type TraceEvent } from "../../src/replication/core/trace.ts";
 
 export type TraceStep = { readonly event: SideEvent; readonly before: Side } & Step;

@@ -1,5 +1,5 @@
 /** Trace checker: replays each trace, and cross-checks those of one guest in one directory (one run). */
-import { type Side } from "../../src/replication/core/side-state.ts";
+import type { Side } from "../../src/replication/core/side-state.ts";
 import { CrossCheck } from "./cross-check.ts";
 import { FileReplay, type StepFunction, type TraceStep } from "./replay.ts";
 

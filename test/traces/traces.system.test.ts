@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { encodeTraceHead, parseTraceLine, TraceFailure } from "../../src/replication/core/trace.ts";
 import { startSide, step } from "../../src/replication/core/side.ts";
-import { type Effect, type SideEvent } from "../../src/replication/core/side-state.ts";
-import { type StepFunction } from "./replay.ts";
+import type { Effect, SideEvent } from "../../src/replication/core/side-state.ts";
+import type { StepFunction } from "./replay.ts";
 import { TraceCheck, type TraceReport } from "./trace-check.ts";
 import { World } from "../sim/world.ts";
 

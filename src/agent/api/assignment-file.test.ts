@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { parseAssignments } from "./assignment-file.ts";
 import { InputFailure } from "../../api/checked-input.ts";
 

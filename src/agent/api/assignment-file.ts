@@ -91,9 +91,7 @@ const recovery = object("an object with vault, tls and directory", {
   directory: path("an on-disk directory for unsent writes").describe(
     "An on-disk directory for writes that are not yet sent. It uses up to 1 GiB, or a tenth of the free space.",
   ),
-  objectiveSeconds: rpoSecondsSchema
-    .default(60)
-    .describe("The RPO: the maximum age of the latest recovery point."),
+  objectiveSeconds: rpoSecondsSchema.default(60).describe("The RPO: the maximum age of the latest recovery point."),
   // Accepts more than a DRPolicy does, such as fractions of a MiB and up to 24 periods.
   bandwidth: object("an object with mibPerSecond or hours", {
     mibPerSecond: rate().optional().describe("The limit outside of `hours`. Default: unlimited."),
@@ -220,9 +218,7 @@ const guest = anyGuest.transform((given) => ({
 export const assignmentFile = object("an object with the field guests", {
   guests: z
     .array(guest, "the list of VMs, [] for none")
-    .superRefine((guests, context) => {
-      rejectDuplicates(context, undefined, guests, ["guest", "port"]);
-    })
+    .superRefine((guests, context) => rejectDuplicates(context, undefined, guests, ["guest", "port"]))
     .describe("The VMs that have a replica on this host."),
 });
 

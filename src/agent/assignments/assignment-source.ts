@@ -5,7 +5,7 @@
  * yields an empty set. `onProblem` receives a message while the latest version is unusable, and undefined once it is
  * usable.
  */
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 
 export interface AssignmentSource {
   /** The directory on a disk that this source puts into every recovery order; absent if each order names its own. */

@@ -17,10 +17,10 @@ import { present } from "../../lib/assert.ts";
 import { decodeText } from "../../lib/decode-text.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { parseHostPort } from "../../lib/host-port.ts";
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
-import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
+import type { RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { AssignmentListener, AssignmentSource } from "./assignment-source.ts";
 import { tryWriteStateFile, readStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
 
 export type FileAssignmentSourceOptions = {
@@ -178,8 +178,11 @@ function planRecovery(
     disks.map(({ id }) => id),
   );
   if (warnings.length > 0) {
-    log.warn({ guest: name, doubts: warnings }, "qemu.args do not specify everything that the vault needs to start this VM");
+    log.warn(
+      { guest: name, doubts: warnings },
+      "qemu.args do not specify everything that the vault needs to start this VM",
+    );
   }
-  const address = present(parseHostPort(vault), "the vault's place was checked");
-  return { ...rest, policy: vault, vault: place, guest: { uid, name, machine } };
+  const address = present(parseHostPort(vault), "the vault's address was checked");
+  return { ...rest, policy: vault, vault: address, guest: { uid, name, machine } };
 }

@@ -6,7 +6,7 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair, buildSide } from "../../../test/fixtures/cluster/resources.ts";
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { type PairWatch, PairAssignmentSource } from "./pair-assignment-source.ts";
 

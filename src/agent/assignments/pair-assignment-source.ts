@@ -12,8 +12,8 @@ import { parseGuestPair } from "../../api/guest-pair.ts";
 import { listAssignmentProblems } from "../core/assignment-change.ts";
 import { type RoleRequest, type PlannedGuest, planPair } from "../core/pair-assignment.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { AssignmentListener, AssignmentSource } from "./assignment-source.ts";
 import { tryWriteStateFile, readStateFile } from "../../platform/linux/state-file.ts";
 
 /** A watch on the GuestPairs in the operator's namespace. */
@@ -76,7 +76,8 @@ export class PairAssignmentSource implements AssignmentSource {
   watch(listener: AssignmentListener): void {
     this.#listener = listener;
     const cached = readStateFile(this.#cachePath) as { version?: unknown; pairs?: unknown } | undefined;
-    const pairs = cached?.version === CACHE_VERSION && Array.isArray(cached.pairs) ? (cached.pairs as unknown[]) : undefined;
+    const pairs =
+      cached?.version === CACHE_VERSION && Array.isArray(cached.pairs) ? (cached.pairs as unknown[]) : undefined;
     if (pairs !== undefined) {
       this.#read(pairs); // A fallback for listed pairs that are invalid; not emitted yet.
       this.#timer = setTimeout(() => {
@@ -86,9 +87,7 @@ export class PairAssignmentSource implements AssignmentSource {
         }
       }, WAIT_FOR_LIST_MS);
     }
-    this.#options.watch.start(() => {
-      this.#applyList();
-    });
+    this.#options.watch.start(() => this.#applyList());
   }
 
   close(): void {
@@ -114,7 +113,11 @@ export class PairAssignmentSource implements AssignmentSource {
     const serialized = JSON.stringify(valid);
     if (serialized !== this.#lastEmitted) {
       this.#lastEmitted = serialized;
-      tryWriteStateFile(this.#cachePath, { version: CACHE_VERSION, pairs: valid.map(({ raw }) => raw) }, this.#options.log);
+      tryWriteStateFile(
+        this.#cachePath,
+        { version: CACHE_VERSION, pairs: valid.map(({ raw }) => raw) },
+        this.#options.log,
+      );
       this.#emit();
     }
   }

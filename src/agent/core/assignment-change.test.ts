@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { listAssignmentProblems, planAssignmentChange } from "./assignment-change.ts";
 
 type Case = { when: string; running: GuestAssignment[]; desired: GuestAssignment[]; tags: string[] };

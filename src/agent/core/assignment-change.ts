@@ -9,7 +9,7 @@
  * primary follows the operator's desired roles. It matters only while there is no quorum record, so it does not restart
  * the engine.
  */
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 
 export type AssignmentAction =
   | { readonly tag: "startGuest"; readonly assignment: GuestAssignment }

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
-import { type LinkCapacity } from "../../replication/core/assignment.ts";
+import type { LinkCapacity } from "../../replication/core/assignment.ts";
 import { hasShareChanged, type LinkDemand, planLinkShares, shareLinks, type SharingGuest } from "./link-shares.ts";
 
 const demand = (guest: string, bytesPerSecond: number, nodes: readonly string[] = ["a"]): LinkDemand => ({

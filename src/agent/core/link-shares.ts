@@ -7,7 +7,7 @@
  *
  * A guest uses the links of its node and of its peer's node; the slower one is the limit.
  */
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 
 export type LinkDemand = {
   readonly guest: string;
@@ -98,5 +98,7 @@ export function planLinkShares(guests: readonly SharingGuest[], node: string): R
 const MIN_CHANGE_RATIO = 0.05;
 
 export function hasShareChanged(lastSent: number | undefined, now: number | undefined): boolean {
-  return lastSent === undefined || now === undefined ? lastSent !== now : Math.abs(now - lastSent) > MIN_CHANGE_RATIO * lastSent;
+  return lastSent === undefined || now === undefined
+    ? lastSent !== now
+    : Math.abs(now - lastSent) > MIN_CHANGE_RATIO * lastSent;
 }

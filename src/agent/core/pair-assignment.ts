@@ -7,14 +7,19 @@
  * A node that has ever read the guest's quorum record never creates an initial one, whatever the roles: if the record
  * were deleted, that would boot a second guest while the first runs on the other node.
  */
-import { type GuestPair } from "../../api/guest-pair.ts";
+import type { GuestPair } from "../../api/guest-pair.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { credentialFileName, RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 import { qemuDeviceOf } from "../../api/vmi-contract.ts";
-import { type GuestAssignment, type Link, type Quorums } from "../../replication/core/assignment.ts";
-import { type QuorumName } from "../../replication/core/quorum-record.ts";
-import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
-import { type GuestNotes, isPairPending, parseNotes, readRecordedTerm } from "../../cluster/core/objects/guest-notes.ts";
+import type { GuestAssignment, Link, Quorums } from "../../replication/core/assignment.ts";
+import type { QuorumName } from "../../replication/core/quorum-record.ts";
+import type { RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import {
+  type GuestNotes,
+  isPairPending,
+  parseNotes,
+  readRecordedTerm,
+} from "../../cluster/core/objects/guest-notes.ts";
 import { parseMacAddresses } from "../../api/mac-addresses.ts";
 
 /** Reference to the GuestPair whose status the agent writes. */

@@ -9,7 +9,7 @@
  * A component counts as repaired only after it has worked for a while, so flapping is one incident. A peer that was
  * never seen has no fault: its agent may not have started yet.
  */
-import { type Fault, type FaultComponent } from "../../replication/core/faults.ts";
+import type { Fault, FaultComponent } from "../../replication/core/faults.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
 
 export type SeenLink = {
@@ -28,7 +28,11 @@ type WatchedLink = {
   readonly sinceMs: number;
   readonly wasEverAlive: boolean;
 };
-type WatchedPeer = { readonly peer: string; readonly links: readonly WatchedLink[]; readonly open: ReadonlySet<string> };
+type WatchedPeer = {
+  readonly peer: string;
+  readonly links: readonly WatchedLink[];
+  readonly open: ReadonlySet<string>;
+};
 export type PeerWatch = readonly WatchedPeer[];
 
 export type PeerEvent = { readonly peer: string; readonly event: FaultEvent };
@@ -67,7 +71,10 @@ function watchLink(before: WatchedPeer | undefined, link: SeenLink, nowMs: numbe
 }
 
 type Context = { readonly node: string; readonly nowMs: number };
-type Verdict = { readonly fault: Fault & { readonly node: string }; readonly outcome: "failed" | "repaired" | "unclear" };
+type Verdict = {
+  readonly fault: Fault & { readonly node: string };
+  readonly outcome: "failed" | "repaired" | "unclear";
+};
 
 function evaluate(
   peer: WatchedPeer,

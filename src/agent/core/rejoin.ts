@@ -6,7 +6,7 @@
  * guest after every shutdown for as long as it is set. A rejoining side boots nothing, because the peer owns the guest
  * in the term in which this side stopped, or in a later one.
  */
-import { type SideStatus } from "./side-status.ts";
+import type { SideStatus } from "./side-status.ts";
 
 /** Time of the shutdown, and the quorum term at that time; 0 if the engine knew none. */
 export type SideShutdown = { readonly at: string; readonly term: number };

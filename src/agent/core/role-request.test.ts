@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { planRoleRequest, type RoleRequestView } from "./role-request.ts";
-import { type RoleRequest } from "./pair-assignment.ts";
+import type { RoleRequest } from "./pair-assignment.ts";
 
 const request: RoleRequest = {
   guest: "web",
@@ -78,7 +78,11 @@ test.each<{ when: string; view: Partial<RoleRequestView>; tags: string[] }>([
     },
     tags: ["forgetSwitchover"],
   },
-  { when: "a start is asked for a guest that runs", view: { request: { ...request, isStartRequested: true } }, tags: [] },
+  {
+    when: "a start is asked for a guest that runs",
+    view: { request: { ...request, isStartRequested: true } },
+    tags: [],
+  },
   {
     when: "a start is asked for a guest that shut itself down",
     view: { request: { ...request, isStartRequested: true }, isShutDown: true, report: null },

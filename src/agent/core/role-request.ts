@@ -5,11 +5,11 @@
  * A failover is performed once per request: the requester must remove the annotation before requesting another. A
  * shut-down guest is started for as long as the start request is set.
  */
-import { type OverrideRequest } from "../../api/requests.ts";
-import { type EngineReport } from "../../replication/core/assignment.ts";
-import { type MigrationReport } from "../../replication/core/migration-spec.ts";
-import { type QuorumName } from "../../replication/core/quorum-record.ts";
-import { type RoleRequest } from "./pair-assignment.ts";
+import type { OverrideRequest } from "../../api/requests.ts";
+import type { EngineReport } from "../../replication/core/assignment.ts";
+import type { MigrationReport } from "../../replication/core/migration-spec.ts";
+import type { QuorumName } from "../../replication/core/quorum-record.ts";
+import type { RoleRequest } from "./pair-assignment.ts";
 
 export type RoleRequestView = {
   readonly node: string;
@@ -43,12 +43,18 @@ export type RoleRequestAction =
   | { readonly tag: "forgetFailover" };
 
 export function planRoleRequest(view: RoleRequestView): readonly RoleRequestAction[] {
-  const start: readonly RoleRequestAction[] = view.isShutDown && view.request.isStartRequested ? [{ tag: "startGuest" }] : [];
+  const start: readonly RoleRequestAction[] =
+    view.isShutDown && view.request.isStartRequested ? [{ tag: "startGuest" }] : [];
   return [...planSwitchover(view), ...planFailover(view), ...start, ...planQuorumMove(view), ...planOverride(view)];
 }
 
 /** Repeats the override until the record has it, because an engine may be down and the quorum's response may be lost. */
-function planOverride({ request: { override }, report, migration, sinceOverrideMs }: RoleRequestView): readonly RoleRequestAction[] {
+function planOverride({
+  request: { override },
+  report,
+  migration,
+  sinceOverrideMs,
+}: RoleRequestView): readonly RoleRequestAction[] {
   const current = report ?? migration;
   const isDue = current !== undefined && sinceOverrideMs >= OVERRIDE_RETRY_MS;
   return override !== undefined && isDue && current.override?.at !== override.at ? [{ tag: "force", override }] : [];
@@ -62,13 +68,24 @@ const MOVE_RETRY_MS = 5_000;
  * Both sides are asked to move the record: the first one moves it, the other one finds it moved. The request is repeated, because
  * either side may have to wait.
  */
-function planQuorumMove({ request: { activeQuorum: quorumSeat }, report, sinceQuorumMoveMs }: RoleRequestView): readonly RoleRequestAction[] {
+function planQuorumMove({
+  request: { activeQuorum: quorumSeat },
+  report,
+  sinceQuorumMoveMs,
+}: RoleRequestView): readonly RoleRequestAction[] {
   const desired = report?.quorums?.find(({ seat }) => seat === quorumSeat);
   const isDue = desired?.reachable === true && !desired.inForce && sinceQuorumMoveMs >= MOVE_RETRY_MS;
   return isDue && report !== null && report.term > 0 ? [{ tag: "moveQuorum", to: desired.seat }] : [];
 }
 
-function planSwitchover({ request, report, peerNode, enginePid, requestedKey, node }: RoleRequestView): readonly RoleRequestAction[] {
+function planSwitchover({
+  request,
+  report,
+  peerNode,
+  enginePid,
+  requestedKey,
+  node,
+}: RoleRequestView): readonly RoleRequestAction[] {
   const { roles } = request;
   if (report === null || report.term === 0) {
     return [];

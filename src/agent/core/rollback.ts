@@ -5,7 +5,7 @@
  * different protocols. It does replace an agent that has been unready for a minute, so a blocking agent reports itself
  * as not ready.
  */
-import { type EngineReport } from "../../replication/core/assignment.ts";
+import type { EngineReport } from "../../replication/core/assignment.ts";
 import { FIRST_RELEASE_PROTOCOL } from "../../replication/core/messages.ts";
 
 export type RollbackView = {

@@ -11,21 +11,17 @@
  * needs the CPUs, and no reader could act on its steps.
  */
 import { type Condition, GUEST_CONDITION_TYPES, type GuestConditionType } from "../../api/conditions.ts";
-import { type GuestPairStatus } from "../../api/guest-pair.ts";
-import {
-  type DurationStats,
-  type EngineReport,
-  type GuestShape,
-  type VerificationReport,
-} from "../../replication/core/assignment.ts";
+import type { GuestPairStatus } from "../../api/guest-pair.ts";
+import type { DurationStats, EngineReport, GuestShape, VerificationReport } from "../../replication/core/assignment.ts";
 import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
-import { type MigrationReport } from "../../replication/core/migration-spec.ts";
-import { type CourierReport } from "../../replication/core/journal/recovery-spec.ts";
-import { type SideLiveProtection } from "../../api/live-protection.ts";
-import { type HardwareFault } from "../../api/hardware-fault.ts";
-import { type FaultRecord } from "../../cluster/core/faults/fault-log.ts";
-import { type RecordedTakeover } from "../../cluster/core/faults/takeover-track.ts";
+import type { MigrationReport } from "../../replication/core/migration-spec.ts";
+import type { CourierReport } from "../../replication/core/journal/recovery-spec.ts";
+import type { SideLiveProtection } from "../../api/live-protection.ts";
+import type { HardwareFault } from "../../api/hardware-fault.ts";
+import type { FaultRecord } from "../../cluster/core/faults/fault-log.ts";
+import type { RecordedTakeover } from "../../cluster/core/faults/takeover-track.ts";
 import { encodeCourierStatus } from "../../recovery/core/node/courier-status.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export type SideStatus = NonNullable<GuestPairStatus["sides"]>[number];
 
@@ -149,7 +145,7 @@ function encodeVerification(report: VerificationReport | undefined): SideStatus[
   const { percent, last, refusal } = report;
   return {
     ...(percent === null ? {} : { percent }),
-    ...(last === undefined ? {} : { last }),
+    ...omitUndefined({ last }),
     ...(refusal === undefined ? {} : { refusal: { ...refusal, message: refusal.message.slice(0, TEXT_MAX) } }),
   };
 }
@@ -168,8 +164,7 @@ function planRole({ report, supervision }: SideView, before: SideStatus | undefi
       term,
       epoch,
       outputMode,
-      ...(guestState === undefined ? {} : { guestState }),
-      ...(primaryNode === undefined ? {} : { primaryNode }),
+      ...omitUndefined({ guestState, primaryNode }),
     };
   }
   return { ...planUnreported(supervision, before), ...planKnown(before) };
@@ -181,7 +176,7 @@ function planKnown(before: SideStatus | undefined): Pick<RolePart, "term" | "epo
     return { term: 0, epoch: 0 };
   }
   const { term, epoch, primaryNode } = before;
-  return { term, epoch, ...(primaryNode === undefined ? {} : { primaryNode }) };
+  return { term, epoch, ...omitUndefined({ primaryNode }) };
 }
 
 function planUnreported(
@@ -283,7 +278,7 @@ function planLinks({ links, report, roundTrips = [] }: SideView): StatsPart["lin
       alive,
       ...(rttMs === null ? {} : { rttMs: round(rttMs) }),
       ...(measured === undefined ? {} : { roundTrip: { p50Ms: round(measured.p50Ms), p99Ms: round(measured.p99Ms) } }),
-      ...(carriesData === undefined ? {} : { carriesData }),
+      ...omitUndefined({ carriesData }),
     };
   });
 }

@@ -23,7 +23,9 @@ export function stepUplinks(
     }
     return { name, up, sinceMs, isReported: wasReported || isDue };
   });
-  const removed = watch.filter(({ name, up, isReported }) => !up && isReported && !seen.some((each) => each.name === name));
+  const removed = watch.filter(
+    ({ name, up, isReported }) => !up && isReported && !seen.some((each) => each.name === name),
+  );
   const repairs = removed.map(({ name }) => encodeEvent(node, { name, up: true }));
   return { watch: after, events: [...events, ...repairs] };
 }

@@ -6,12 +6,12 @@
  * If a returned QEMU exits without `kill`, `onDied` is called exactly once.
  */
 import { Failure } from "../../lib/failure.ts";
-import {
-  type DiskAssignment,
-  type FoundGuest,
-  type GuestAssignment,
-  type GuestShape,
-  type QemuOrigin,
+import type {
+  DiskAssignment,
+  FoundGuest,
+  GuestAssignment,
+  GuestShape,
+  QemuOrigin,
 } from "../../replication/core/assignment.ts";
 
 /** A live QEMU and its startup configuration, which may be older than the current assignment. */

@@ -9,15 +9,15 @@
  */
 import { mkdirSync } from "node:fs";
 import { messageOf } from "../../lib/failure.ts";
-import {
-  type AgentMessage,
-  type DiskAssignment,
-  type FoundGuest,
-  type GuestAssignment,
-  type GuestShape,
-  type QemuOrigin,
+import type {
+  AgentMessage,
+  DiskAssignment,
+  FoundGuest,
+  GuestAssignment,
+  GuestShape,
+  QemuOrigin,
 } from "../../replication/core/assignment.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { type GuestLauncher, type LaunchedGuest, LaunchFailure } from "./guest-launcher.ts";
 import { killProcess } from "../../platform/linux/linux-process.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";

@@ -19,14 +19,9 @@ import { copyFile, truncate } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  type FoundGuest,
-  type GuestAssignment,
-  type GuestShape,
-  type QemuOrigin,
-} from "../../replication/core/assignment.ts";
+import type { FoundGuest, GuestAssignment, GuestShape, QemuOrigin } from "../../replication/core/assignment.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { LaunchFailure, type GuestLauncher, type LaunchedGuest } from "./guest-launcher.ts";
 import {
   hasBusyThread,
@@ -88,9 +83,7 @@ export class LocalLauncher implements GuestLauncher {
 
   constructor(options: LocalLauncherOptions) {
     this.#options = options;
-    this.#pollTimer = setInterval(() => {
-      this.#poll();
-    }, POLL_MS);
+    this.#pollTimer = setInterval(() => this.#poll(), POLL_MS);
   }
 
   listGuests(): readonly string[] {
@@ -150,9 +143,7 @@ export class LocalLauncher implements GuestLauncher {
     const started = identity ?? (await this.#throwStartFailure(guest, child));
     const launched: LaunchedGuest = { found: this.#foundOf(guest, started, as), qemu, disks };
     this.#known.set(guest, launched);
-    child.once("exit", () => {
-      this.#poll();
-    });
+    child.once("exit", () => this.#poll());
     return launched;
   }
 
@@ -362,9 +353,7 @@ function probeMonitor(qmpPath: string, deadlineMs: number): Promise<boolean> {
       }
     });
     socket.once("error", () => undefined);
-    socket.once("close", () => {
-      resolve(false);
-    });
+    socket.once("close", () => resolve(false));
   });
 }
 

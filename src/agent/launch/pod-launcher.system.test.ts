@@ -8,9 +8,9 @@ import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globa
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildAssignment } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { LauncherPod, type PodOptions, QEMU_USER } from "../../../test/fixtures/cluster/launcher-pod.ts";
-import { type GuestShape } from "../../replication/core/assignment.ts";
+import type { GuestShape } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { type LaunchedGuest } from "./guest-launcher.ts";
+import type { LaunchedGuest } from "./guest-launcher.ts";
 import { PodLauncher } from "./pod-launcher.ts";
 import { findInstanceQemu, type NodePod } from "./node-pods.ts";
 

@@ -31,7 +31,7 @@ import {
   type QemuOrigin,
 } from "../../replication/core/assignment.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { LaunchFailure, type GuestLauncher, type LaunchedGuest, type LaunchWait } from "./guest-launcher.ts";
 import {
   isAlive,
@@ -101,9 +101,7 @@ export class PodLauncher implements GuestLauncher {
 
   constructor(options: PodLauncherOptions) {
     this.#options = options;
-    this.#watch = setInterval(() => {
-      this.#checkKnown();
-    }, WATCH_MS);
+    this.#watch = setInterval(() => this.#checkKnown(), WATCH_MS);
   }
 
   /** Lists no guests, because the agent does not clean up pods: their creator removes them. */

@@ -1,6 +1,6 @@
 /** CA bundle injection into the APIService that the chart creates for the operator's aggregated API. */
 import { STREAM_GROUP, STREAM_VERSION } from "../../api/guest-streams.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 
 type ApiService = KubeObject & { readonly spec?: { readonly caBundle?: string } };

@@ -6,9 +6,9 @@
  * Concurrent operators are safe. The CA Secret is only created, or replaced by resourceVersion, so the loser of a race
  * reads the winner's CA. A certificate is applied together with its key, and the last write wins.
  */
-import { type OwnerReference } from "../../api/object-meta.ts";
+import type { OwnerReference } from "../../api/object-meta.ts";
 import { planCa, planLeaf, type CaState, type CaTiming } from "./core/certificate-plan.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
@@ -16,7 +16,7 @@ import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../pla
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { generateCa, generateCertificate, generateCaName, type PemPair } from "../../platform/net/pki.ts";
 import { encodeRevocations, needsReissue, type Revocation } from "../../platform/net/revocation.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import {
   type StoredCa,
   CaFailure,
@@ -30,6 +30,7 @@ import {
   readSecretText,
   type SecretObject,
 } from "./ca-secret.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export type CaCluster = Pick<Cluster, "read" | "create" | "replace" | "apply">;
 
@@ -313,11 +314,12 @@ function encodeLeaf(
       namespace,
       labels: MANAGED_LABELS,
       annotations: { [issuedForAnnotation]: encodeSubjectNames(leaf) },
-      ...(leaf.owners === undefined ? {} : { ownerReferences: leaf.owners }),
+      ...omitUndefined({ ownerReferences: leaf.owners }),
     },
     type: "kubernetes.io/tls",
     data: encodeData({ "ca.crt": bundle, "tls.crt": certPem, "tls.key": keyPem }),
   };
 }
 
-const encodeSubjectNames = ({ identity, hosts = [] }: LeafSecret): string => [encodePeerUri(identity), ...hosts].join(",");
+const encodeSubjectNames = ({ identity, hosts = [] }: LeafSecret): string =>
+  [encodePeerUri(identity), ...hosts].join(",");

@@ -10,8 +10,8 @@
  */
 import { Failure } from "../../lib/failure.ts";
 import { type CertificateInfo, hasKey, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
-import { type PemPair } from "../../platform/net/pki.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { PemPair } from "../../platform/net/pki.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 
 export type SecretObject = KubeObject & {
   readonly type?: string;
@@ -94,7 +94,10 @@ export function parseCaKeyPair({ certPem, keyPem }: PemPair): CaKeyPair | undefi
 }
 
 function decodePair(secret: SecretObject, name: "tls" | "next"): CaKeyPair | undefined {
-  return parseCaKeyPair({ certPem: readSecretText(secret, `${name}.crt`), keyPem: readSecretText(secret, `${name}.key`) });
+  return parseCaKeyPair({
+    certPem: readSecretText(secret, `${name}.crt`),
+    keyPem: readSecretText(secret, `${name}.key`),
+  });
 }
 
 export function readSecretText({ data }: SecretObject, key: string): string {

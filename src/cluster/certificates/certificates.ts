@@ -19,9 +19,9 @@
  */
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../api/failback-order.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { listSiteLeaves, SITE_CERTIFICATE_MS } from "./site-certificates.ts";
 import { publishApiBundle } from "./api-service.ts";
 import { encodeBundle } from "./ca-secret.ts";
@@ -111,7 +111,8 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
     log,
   });
   const reconcile = async (): Promise<void> => {
-    const vaultLeaves = hasVault === true ? [vaultLeaf, failbackLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
+    const vaultLeaves =
+      hasVault === true ? [vaultLeaf, failbackLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
     const watchdogLeaves = options.hasWatchdog === true ? [watchdogLeaf] : [];
     await twinrunCa.reconcile([...listOwnLeaves(namespace), ...watchdogLeaves, ...vaultLeaves]);
     const ca = options.servesStreams === true ? await twinrunCa.read() : undefined;

@@ -12,7 +12,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { planLeaf } from "./core/certificate-plan.ts";
 import { NODE_CERTIFICATE_USAGES, NODE_SIGNER } from "./core/certificate-request.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { Failure } from "../../lib/failure.ts";
 import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
@@ -20,8 +20,8 @@ import { CertificateDirectory, type StoredCertificate } from "../../platform/net
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { generateCsr } from "../../platform/net/pki.ts";
 import { encodeRevocations, needsReissue, readRevocations } from "../../platform/net/revocation.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type TlsFiles } from "../../lib/endpoint.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { TlsFiles } from "../../lib/endpoint.ts";
 
 export type NodeCertificateOptions = {
   readonly node: string;

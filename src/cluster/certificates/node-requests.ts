@@ -14,13 +14,13 @@ import {
   type RequestRules,
   type RequestVerdict,
 } from "./core/certificate-request.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { Reflector } from "../../platform/kube/reflector.ts";
 import { encodePeerUri } from "../../platform/net/peer-identity.ts";
 import { type PemPair, parseCsr, signCsr } from "../../platform/net/pki.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 export type SigningRequest = KubeObject & {
   readonly spec: {
@@ -138,7 +138,10 @@ export class NodeRequests {
     const { verdict, requestPem } = await evaluate(request, rules);
     const action = planRequest(progress, verdict);
     const explanation = explain(verdict);
-    log.info({ request: request.metadata.name, by: request.spec.username, action, reason: explanation.reason }, explanation.message);
+    log.info(
+      { request: request.metadata.name, by: request.spec.username, action, reason: explanation.reason },
+      explanation.message,
+    );
     switch (action) {
       case "approve":
         await this.#put(request, "approval", { type: "Approved", ...explanation });

@@ -3,13 +3,13 @@
  * cannot mount a Secret that it has yet to create.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf } from "../../platform/kube/kube-object.ts";
 import { hasKey, readExpiries } from "../../platform/net/certificate.ts";
 import { CertificateDirectory } from "../../platform/net/certificate-directory.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { readSecretText, type SecretObject } from "./ca-secret.ts";
-import { type CertificateSource } from "../../platform/net/certificate-watch.ts";
+import type { CertificateSource } from "../../platform/net/certificate-watch.ts";
 
 export type OwnCertificateOptions = {
   readonly namespace: string;

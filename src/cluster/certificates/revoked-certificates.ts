@@ -1,8 +1,8 @@
 /** Reads the ConfigMap in which an administrator revokes certificates: `node.NAME` or `site.NAME`, with a time or `all`. */
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { parseRevocation, type Revocation } from "../../platform/net/revocation.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 const NAME = "twinrun-revoked";
 

@@ -1,7 +1,7 @@
 /** Credentials of another site, from the empty Secret that a user creates to a certificate that a vault accepts. */
 import { expect, test } from "@jest/globals";
 import { SITE_LABEL, siteSecretName } from "../../api/site-credentials.ts";
-import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { readCertificate } from "../../platform/net/certificate.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { type CaCluster, CaController } from "./ca-controller.ts";

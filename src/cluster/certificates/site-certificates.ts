@@ -3,10 +3,10 @@
  * long-lived.
  */
 import { SITE_LABEL } from "../../api/site-credentials.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { isPeerName } from "../../platform/net/peer-identity.ts";
-import { type LeafSecret } from "./ca-controller.ts";
+import type { LeafSecret } from "./ca-controller.ts";
 
 export const SITE_CERTIFICATE_MS = 365 * 86_400_000;
 

@@ -68,7 +68,9 @@ function listInterfaceBlockers(type: string, name: string): readonly DomainBlock
       return [];
     case "vhostuser":
     case "vdpa":
-      return [externalWriterBlocker(`${name} (${type}) is served outside of QEMU`, "use a bridge, masquerade or tap binding")];
+      return [
+        externalWriterBlocker(`${name} (${type}) is served outside of QEMU`, "use a bridge, masquerade or tap binding"),
+      ];
     case "hostdev":
       return [hostDeviceBlocker(name)];
     default: {
@@ -83,7 +85,10 @@ function listDiskBlockers(disk: XmlElement, name: string): readonly DomainBlocke
   const device = readAttribute(disk, "device") ?? "disk";
   if (/^vhost/.test(type)) {
     return [
-      externalWriterBlocker(`${name} (${type}) is served outside of QEMU`, "use a volume with a raw image or block device"),
+      externalWriterBlocker(
+        `${name} (${type}) is served outside of QEMU`,
+        "use a volume with a raw image or block device",
+      ),
     ];
   }
   if (device === "lun") {
@@ -122,7 +127,10 @@ const hostDeviceBlocker = (name: string): DomainBlocker => ({
 
 /** Devices that are refused in any configuration. */
 const REFUSED_DEVICES: ReadonlyMap<string, (name: string) => DomainBlocker> = new Map([
-  ["filesystem", (name) => externalWriterBlocker(`${name} is shared with the host or served by virtiofsd`, "use a disk")],
+  [
+    "filesystem",
+    (name) => externalWriterBlocker(`${name} is shared with the host or served by virtiofsd`, "use a disk"),
+  ],
   ["vsock", (name) => externalWriterBlocker(`${name} is served by the host's kernel`, "remove it")],
   ["shmem", (name) => externalWriterBlocker(`${name} is memory shared with other processes`, "remove it")],
   ["hostdev", hostDeviceBlocker],

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { type DomainEditRequest, DomainFailure, planDomainEdit } from "./domain-edit.ts";
-import { type DomainBlocker } from "./domain-blockers.ts";
+import type { DomainBlocker } from "./domain-blockers.ts";
 
 const QEMU = "http://libvirt.org/schemas/domain/qemu/1.0";
 const request: DomainEditRequest = {

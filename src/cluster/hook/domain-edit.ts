@@ -24,7 +24,7 @@
 import { QMP_PATH_IN_POD, qemuEnvironment } from "../../api/vmi-contract.ts";
 import { Failure } from "../../lib/failure.ts";
 import { listDomainBlockers, type DomainBlocker } from "./domain-blockers.ts";
-import { type HookedVmi } from "./hooked-vmi.ts";
+import type { HookedVmi } from "./hooked-vmi.ts";
 import { planMachineEdit } from "./machine-edit.ts";
 import {
   escapeXml,

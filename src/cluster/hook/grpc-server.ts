@@ -17,7 +17,7 @@
 import { createServer, type Http2Server, type ServerHttp2Session, type ServerHttp2Stream } from "node:http2";
 import { Failure } from "../../lib/failure.ts";
 import { encodeGrpcMessage, GRPC_PREFIX_BYTES } from "../../platform/net/protobuf.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 /** The gRPC statuses that are used here, with their numbers. */
 const STATUS = {
@@ -87,9 +87,7 @@ export class GrpcServer {
   /** Finishes pending calls, refuses new ones and removes the socket. */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => {
-      this.#server.close(() => {
-        resolve();
-      });
+      this.#server.close(() => resolve());
     });
     for (const session of this.#sessions) {
       session.close();

@@ -6,7 +6,7 @@
  * A KubeVirt Plugin receives only MutateDomain, at the same points as OnDefineDomain, and is stopped by the kubelet.
  */
 import { Failure } from "../../lib/failure.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { planDomainEdit, DomainFailure } from "./domain-edit.ts";
 import { GrpcFailure, type GrpcMethod, type GrpcMethods, type GrpcStatus } from "./grpc-server.ts";
 import {

@@ -48,12 +48,14 @@ export function parseVmi(json: string): HookedVmi {
     throw invalidAnnotation(vmiAnnotations.startedAs, `must be ${VMI_SHAPES.join(" or ")}`, given);
   }
   if (readField(vmi, "spec", "startStrategy") !== "Paused") {
-    const message = "a protected VMI needs spec.startStrategy: Paused, or KubeVirt resumes it during checkpoints; set it";
+    const message =
+      "a protected VMI needs spec.startStrategy: Paused, or KubeVirt resumes it during checkpoints; set it";
     throw new VmiFailure({ code: "NotStartedPaused" }, message);
   }
   const migration = readField(vmi, "status", "migrationState");
   if (migration !== undefined && migration !== null && !isFinished(migration)) {
-    const message = "a VM that was started for Twinrun cannot be live-migrated; once it is unprotected, restart it first";
+    const message =
+      "a VM that was started for Twinrun cannot be live-migrated; once it is unprotected, restart it first";
     throw new VmiFailure({ code: "Migrating" }, message);
   }
   const node = readField(vmi, "status", "nodeName");

@@ -2,7 +2,7 @@
 import { type ProtectedVm, hasProbes } from "../../api/protected-vm.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
-import { type ClusterObject } from "../core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../core/objects/cluster-objects.ts";
 import { keyOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 
 type IndexedVm = KubeObject & Pick<ProtectedVm, "spec" | "status">;

@@ -1,7 +1,7 @@
 /** Tests the planners on cached copies of raw API objects. */
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { type PairView } from "../core/guest/pair-view.ts";
+import type { PairView } from "../core/guest/pair-view.ts";
 import { findStartFailure } from "../core/sides/start-failure.ts";
 import { planThaw } from "../core/sides/thaw.ts";
 import { type RawObject, trimLauncher, trimVmi } from "./cache-transforms.ts";

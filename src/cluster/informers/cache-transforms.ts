@@ -27,7 +27,7 @@ import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
 import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
 
@@ -97,7 +97,9 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
     launcherContainerImageVersion,
     conditions,
   } = (object as Vmi).status ?? {};
-  const relevant = VMI_CONDITION_TYPES.flatMap((type) => conditions?.find((condition) => condition.type === type) ?? []);
+  const relevant = VMI_CONDITION_TYPES.flatMap(
+    (type) => conditions?.find((condition) => condition.type === type) ?? [],
+  );
   const trimmed = relevant.map(({ type, status, message }): AllFields<VmiCondition> => ({ type, status, message }));
   const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
   const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(trimInterface) : undefined;

@@ -1,8 +1,8 @@
 /** Reads a ProtectedVM and its GuestPair. */
-import { type GuestPairView, type ProtectedVmView } from "../core/objects/vm-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../core/objects/vm-views.ts";
 import { tryLookup, type ClusterReader, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { type Known } from "../../lib/known.ts";
+import type { Known } from "../../lib/known.ts";
 
 /** Reads a ProtectedVM that must exist. */
 export async function readVm(session: ClusterReader, namespace: string, name: string): Promise<ProtectedVmView> {
@@ -26,5 +26,7 @@ export async function tryReadPair(
   const name = status?.guest;
   return name === undefined
     ? { tag: "absent" }
-    : tryLookup(findObject<GuestPairView>(session, { kind: kinds.guestPair, namespace: session.systemNamespace, name }));
+    : tryLookup(
+        findObject<GuestPairView>(session, { kind: kinds.guestPair, namespace: session.systemNamespace, name }),
+      );
 }

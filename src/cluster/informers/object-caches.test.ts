@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
-import { type ListPage, type WatchEvent, type WatchOptions } from "../../platform/kube/cluster.ts";
-import { type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
+import type { ListPage, WatchEvent, WatchOptions } from "../../platform/kube/cluster.ts";
+import type { KubeObject, ResourceKind } from "../../platform/kube/kube-object.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { ObjectCaches } from "./object-caches.ts";
 

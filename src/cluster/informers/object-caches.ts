@@ -5,28 +5,28 @@
  * from the API server marks a kind as missing, because planners treat an uncached object as deleted.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type DrPolicy } from "../../api/dr-policy.ts";
-import { type GuestPair } from "../../api/guest-pair.ts";
-import { type ProtectedVm } from "../../api/protected-vm.ts";
-import { type SplitSitePair } from "../../api/split-site-pair.ts";
+import type { DrPolicy } from "../../api/dr-policy.ts";
+import type { GuestPair } from "../../api/guest-pair.ts";
+import type { ProtectedVm } from "../../api/protected-vm.ts";
+import type { SplitSitePair } from "../../api/split-site-pair.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { isTrue } from "../../api/conditions.ts";
-import {
-  type Claim,
-  type ClusterNode,
-  type DataVolume,
-  type LauncherPod,
-  type Pod,
-  type VirtualMachine,
-  type Vmi,
-  type Volume,
+import type {
+  Claim,
+  ClusterNode,
+  DataVolume,
+  LauncherPod,
+  Pod,
+  VirtualMachine,
+  Vmi,
+  Volume,
 } from "../core/objects/cluster-objects.ts";
 import { summarizePair } from "../core/objects/pair-summary.ts";
-import { type Cluster, type ListScope } from "../../platform/kube/cluster.ts";
+import type { Cluster, ListScope } from "../../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
 import { type Change, Reflector } from "../../platform/kube/reflector.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import {
   type RawObject,
   trimVolume,
@@ -41,7 +41,7 @@ import {
 } from "./cache-transforms.ts";
 import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
 import { findLatestWarning, trimPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
-import { type FindAttachment } from "../../api/network-blockers.ts";
+import type { FindAttachment } from "../../api/network-blockers.ts";
 import {
   type WithMetadata,
   guestKeysOf,
@@ -196,9 +196,7 @@ export class ObjectCaches {
       isOptional: true,
       transform: ({ spec }) => ({ spec }),
       // VMs of other namespaces notice the change at their next recheck.
-      onChange: ({ key }) => {
-        this.#enqueue(this.protectedVms.listBy("namespace", key.split("/")[0] ?? ""));
-      },
+      onChange: ({ key }) => this.#enqueue(this.protectedVms.listBy("namespace", key.split("/")[0] ?? "")),
     });
   }
 
@@ -242,9 +240,7 @@ export class ObjectCaches {
     const required = this.#all.filter(
       (each) => ![...this.#optional.values()].some((other) => other.reflector === each),
     );
-    required.forEach((each) => {
-      each.start();
-    });
+    required.forEach((each) => each.start());
     const started = optional.flatMap(([, { reflector }], index) => (present[index] === true ? [reflector] : []));
     // Launcher pods and their events only improve messages, so the start does not wait for their caches.
     const awaited = [...required, ...started].filter((each) => each !== this.launchers && each !== this.#podWarnings);
@@ -347,9 +343,7 @@ export class ObjectCaches {
         this.#enqueue(this.protectedVms.listBy("group", group));
       });
       // Another ProtectedVM for the same VirtualMachine may be waiting for this one's deletion.
-      [...machineKeysOf(before), ...machineKeysOf(after)].forEach((machine) => {
-        this.#enqueueForMachine(machine);
-      });
+      [...machineKeysOf(before), ...machineKeysOf(after)].forEach((machine) => this.#enqueueForMachine(machine));
     }
   };
 
@@ -391,9 +385,7 @@ export class ObjectCaches {
     sitePairKeysOf(protectedVm).forEach(this.#options.onSitesChange);
     policyKeysOf(protectedVm).forEach(this.#options.onPolicyChange);
     if (hasMoved(change)) {
-      groupKeysOf(protectedVm).forEach((group) => {
-        this.#enqueue(this.protectedVms.listBy("group", group));
-      });
+      groupKeysOf(protectedVm).forEach((group) => this.#enqueue(this.protectedVms.listBy("group", group)));
     }
   };
 
@@ -402,13 +394,9 @@ export class ObjectCaches {
     this.#enqueueForMachine(change.key);
   };
 
-  readonly #machineChanged = ({ key }: Change<VirtualMachine>): void => {
-    this.#enqueueForMachine(key);
-  };
+  readonly #machineChanged = ({ key }: Change<VirtualMachine>): void => this.#enqueueForMachine(key);
 
-  readonly #nodeChanged = ({ key }: Change<ClusterNode>): void => {
-    this.#enqueueForNode(key);
-  };
+  readonly #nodeChanged = ({ key }: Change<ClusterNode>): void => this.#enqueueForNode(key);
 
   readonly #agentChanged = ({ before, after }: Change<Pod>): void => {
     this.#enqueueForNode((after ?? before)?.spec?.nodeName ?? "");

@@ -2,8 +2,8 @@
 import { OPERATOR_LEASE } from "../../api/custom-resource.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { tryLookup, type ClusterReader, findObject, kinds } from "../../platform/kube/cluster-reader.ts";
-import { type LeaseSpec } from "../../platform/kube/election-state.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { LeaseSpec } from "../../platform/kube/election-state.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import {
   findOperatorNamespace,
@@ -12,7 +12,7 @@ import {
   type OperatorHealth,
   type OperatorOutage,
 } from "../core/objects/operator-outage.ts";
-import { type ProtectedVmView } from "../core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../core/objects/vm-views.ts";
 
 /** Poll interval for long-running readers. */
 export const OPERATOR_CHECK_MS = 5_000;

@@ -1,6 +1,6 @@
 /** Errors that a kubelet reports only as events, while the pod's status says ContainerCreating. */
 import { readText } from "../../lib/json-merge.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 
 export const POD_WARNINGS = "type=Warning,involvedObject.kind=Pod";
 

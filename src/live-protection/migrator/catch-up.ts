@@ -8,9 +8,9 @@
  * not wait for the pause as well.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type LinkMessage } from "../core/switch/link-messages.ts";
+import type { LinkMessage } from "../core/switch/link-messages.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type MemoryRelay } from "./relay.ts";
+import type { MemoryRelay } from "./relay.ts";
 
 /** The relay empties the socket of the source's QEMU in this time. */
 const REFILL_MS = 5;

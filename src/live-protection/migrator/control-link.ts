@@ -1,7 +1,7 @@
 /**
  * Control connection between two migrators (live-protection/core/switch/link-messages.ts). It closes when heartbeats stop.
  */
-import { type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { type LinkMessage, parseLinkMessage } from "../core/switch/link-messages.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
@@ -20,9 +20,7 @@ export class ControlLink {
 
   constructor(socket: TLSSocket, onMessage: (message: LinkMessage) => void) {
     this.#socket = socket;
-    const heartbeats = setInterval(() => {
-      this.send({ tag: "beat" });
-    }, HEARTBEAT_MS);
+    const heartbeats = setInterval(() => this.send({ tag: "beat" }), HEARTBEAT_MS);
     let reason = "the other node has closed the connection";
     socket.on("error", (error: Error) => (reason = error.message));
     this.closed = new Promise((resolve) => {

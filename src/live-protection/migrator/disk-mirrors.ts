@@ -2,10 +2,10 @@
  * The mirror jobs by which the source's QEMU copies its disks to the target. They work in the background: no write
  * waits for the link.
  */
-import { type Socket } from "node:net";
-import { type LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
-import { type MachineDisk } from "../../platform/qemu/machine.ts";
-import { type QmpEvent } from "../../platform/qemu/qmp-client.ts";
+import type { Socket } from "node:net";
+import type { LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
+import type { MachineDisk } from "../../platform/qemu/machine.ts";
+import type { QmpEvent } from "../../platform/qemu/qmp-client.ts";
 import { acceptOnce, joinSockets } from "./relay.ts";
 import { MIRROR_PREFIX, type SourceQemu } from "./source-qemu.ts";
 
@@ -51,9 +51,7 @@ export class DiskMirrors {
     const name = this.#nameOf(disk);
     const socket = qemu.prepareSocketPath(`${name}.sock`);
     const remote = await connect();
-    await acceptOnce(socket.own, signal, (local) => {
-      joinSockets(local, remote);
-    });
+    await acceptOnce(socket.own, signal, (local) => joinSockets(local, remote));
     const server = { type: "unix", path: socket.inQemu };
     const options = { server, export: disk.name, discard: "unmap", "detect-zeroes": "unmap", "reconnect-delay": 0 };
     await monitor.execute("blockdev-add", { driver: "nbd", "node-name": name, ...options });

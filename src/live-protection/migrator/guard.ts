@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { readProcText } from "../../platform/linux/linux-process.ts";
 import { LibvirtMonitor, type LibvirtTarget } from "../../platform/qemu/libvirt-monitor.ts";
 import { ANNOUNCE } from "../../platform/qemu/standby.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 /** libvirt drops the command of a client that has disconnected, so the shell stays for a moment. */
 const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';

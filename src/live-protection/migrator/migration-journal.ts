@@ -3,12 +3,8 @@
  * migrator knows what it may have to undo, and the agent knows whether an engine may start.
  */
 import { join } from "node:path";
-import {
-  type MigrationSpec,
-  type MigrationQemu,
-  type MigrationReport,
-} from "../../replication/core/migration-spec.ts";
-import { type TargetStage } from "../core/switch/target.ts";
+import type { MigrationSpec, MigrationQemu, MigrationReport } from "../../replication/core/migration-spec.ts";
+import type { TargetStage } from "../core/switch/target.ts";
 import { readBootId } from "../../platform/linux/linux-process.ts";
 import { readStateFile, writeStateFile } from "../../platform/linux/state-file.ts";
 

@@ -5,17 +5,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { readProcText } from "../../platform/linux/linux-process.ts";
 import { type MigrationJournal, readMigrationJournal, writeMigrationJournal } from "./migration-journal.ts";
 import { QuorumSelector } from "../../replication/quorum/client/quorum-selector.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
-import {
-  type FromMigrator,
-  type MigrationQemu,
-  type MigrationReport,
-  type MigratorConfig,
+import type { TlsCredentials } from "../../platform/net/tls.ts";
+import type {
+  FromMigrator,
+  MigrationQemu,
+  MigrationReport,
+  MigratorConfig,
 } from "../../replication/core/migration-spec.ts";
-import { type QuorumEffect, type QuorumEvent, type SwitchIdentity } from "../core/switch/switch.ts";
-import { type Override, type QuorumRecord } from "../../replication/core/quorum-record.ts";
+import type { QuorumEffect, QuorumEvent, SwitchIdentity } from "../core/switch/switch.ts";
+import type { Override, QuorumRecord } from "../../replication/core/quorum-record.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 export type MigratorOptions = {
   readonly config: MigratorConfig;

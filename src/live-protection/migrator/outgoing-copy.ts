@@ -5,13 +5,13 @@
  *   memory   QEMU's own migration, which stops the guest once the target has caught up (catch-up.ts), and then waits
  *   switch   the mirrors complete, and the migration continues with the rest of the memory and the state of the devices
  */
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeRunningMachine } from "../../api/running-machine.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { findDisk } from "../../lib/qemu-disks.ts";
-import { type MigrationAbortReason } from "../../lib/migration-abort-reasons.ts";
-import { type LinkMessage } from "../core/switch/link-messages.ts";
+import type { MigrationAbortReason } from "../../lib/migration-abort-reasons.ts";
+import type { LinkMessage } from "../core/switch/link-messages.ts";
 import {
   choosePauseMs,
   type CopySample,
@@ -21,18 +21,18 @@ import {
   estimateProgress,
   trackCopy,
 } from "../core/switch/progress.ts";
-import { type LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
+import type { LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
 import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
 import { parseDisks } from "../../platform/qemu/machine.ts";
-import { type QmpEvent } from "../../platform/qemu/qmp-client.ts";
+import type { QmpEvent } from "../../platform/qemu/qmp-client.ts";
 import { QmpFailure } from "../../platform/qemu/qmp-failure.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 import { CatchUp } from "./catch-up.ts";
-import { type ControlLink } from "./control-link.ts";
+import type { ControlLink } from "./control-link.ts";
 import { type OutgoingDisk, DiskMirrors, type MirrorProgress } from "./disk-mirrors.ts";
 import { startGuard } from "./guard.ts";
-import { type MigrationUpdate, type MigratorContext } from "./migrator-context.ts";
+import type { MigrationUpdate, MigratorContext } from "./migrator-context.ts";
 import { acceptOnce, MemoryRelay } from "./relay.ts";
 import { isMigrating, listSwitchCapabilities, type SourceQemu } from "./source-qemu.ts";
 import { TargetDialer } from "./target-dialer.ts";
@@ -64,9 +64,7 @@ export class OutgoingCopy {
   readonly #aborted = new AbortController();
   readonly #dialer: TargetDialer;
   readonly #stopped: PromiseWithResolvers<void> = Promise.withResolvers();
-  readonly #catchUp = new CatchUp((message) => {
-    this.sendToTarget(message);
-  });
+  readonly #catchUp = new CatchUp((message) => this.sendToTarget(message));
   #link: ControlLink | undefined;
   #relay: MemoryRelay | undefined;
   #facts: readonly string[] = [];
@@ -175,14 +173,10 @@ export class OutgoingCopy {
     void link.closed.then((why) => {
       this.#fail("TargetLost", `the connection to ${context.config.peerNode} has ended: ${why}`);
     });
-    void monitor.closed.then((why) => {
-      this.#fail("Interrupted", `the connection to libvirt has ended: ${why}`);
-    });
+    void monitor.closed.then((why) => this.#fail("Interrupted", `the connection to libvirt has ended: ${why}`));
     const connect = (): Promise<Socket> => this.#dialer.connect("disks");
     const mirrors = new DiskMirrors({ qemu, monitor, disks: this.#disks, connect, signal: this.#aborted.signal });
-    await monitor.watch((event) => {
-      this.#onEvent(event, mirrors);
-    });
+    await monitor.watch((event) => this.#onEvent(event, mirrors));
     return mirrors;
   }
 

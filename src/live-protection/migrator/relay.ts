@@ -107,9 +107,7 @@ export class MemoryRelay {
         local.pause();
       }
     };
-    remote.on("drain", () => {
-      this.#resume();
-    });
+    remote.on("drain", () => this.#resume());
     let head = Buffer.alloc(0);
     const onHeader = (chunk: Buffer): void => {
       head = Buffer.concat([head, chunk]);

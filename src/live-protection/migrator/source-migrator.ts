@@ -4,9 +4,9 @@ import { killProcess } from "../../platform/linux/linux-process.ts";
 import { unreachable } from "../../lib/assert.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { GuestProcessFailure, openGuestProcess } from "../../platform/memory/guest-process.ts";
-import { type LinkMessage } from "../core/switch/link-messages.ts";
-import { type MigrationAbort, type ToMigrator } from "../../replication/core/migration-spec.ts";
-import { type ConvergenceFailure } from "../core/switch/progress.ts";
+import type { LinkMessage } from "../core/switch/link-messages.ts";
+import type { MigrationAbort, ToMigrator } from "../../replication/core/migration-spec.ts";
+import type { ConvergenceFailure } from "../core/switch/progress.ts";
 import {
   type FoundSource,
   type MigrationSource,
@@ -16,9 +16,9 @@ import {
   startSource,
   stepSource,
 } from "../core/switch/source.ts";
-import { type QuorumEffect } from "../core/switch/switch.ts";
+import type { QuorumEffect } from "../core/switch/switch.ts";
 import { LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
-import { type MigrationUpdate, type MigratorContext } from "./migrator-context.ts";
+import type { MigrationUpdate, MigratorContext } from "./migrator-context.ts";
 import { OutgoingCopy } from "./outgoing-copy.ts";
 import { SourceQemu } from "./source-qemu.ts";
 
@@ -41,9 +41,7 @@ export class SourceMigrator {
     this.#qemu = openSource(context);
     const first = startSource(context.identity, findSource(context, this.#qemu));
     this.#source = first.source;
-    this.#qemu?.process.onDeath(() => {
-      this.#post({ tag: "qemuDied" });
-    });
+    this.#qemu?.process.onDeath(() => this.#post({ tag: "qemuDied" }));
     setInterval(() => {
       // A report triggers work in the agent, API server and operator, which takes CPU time from the switch on a small cluster.
       if (this.#copy?.isSwitchNear !== true) {
@@ -136,9 +134,7 @@ export class SourceMigrator {
           }
         },
         onMessage: (message) => void this.#onMessage(message),
-        onFailed: (failure) => {
-          this.#fail(failure);
-        },
+        onFailed: (failure) => this.#fail(failure),
       });
       await this.#copy.run();
     } catch (error) {
@@ -242,7 +238,9 @@ export class SourceMigrator {
 function openSource({ config: { qemu, order }, previous }: MigratorContext): SourceQemu | undefined {
   const expected = previous?.qemu ?? qemu;
   try {
-    return expected === null ? undefined : new SourceQemu(openGuestProcess(expected.pid, expected.startTime), order.instance);
+    return expected === null
+      ? undefined
+      : new SourceQemu(openGuestProcess(expected.pid, expected.startTime), order.instance);
   } catch (error) {
     if (error instanceof GuestProcessFailure) {
       return undefined;

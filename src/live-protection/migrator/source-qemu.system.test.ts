@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { type GuestProcess } from "../../platform/memory/guest-process.ts";
+import type { GuestProcess } from "../../platform/memory/guest-process.ts";
 import { SourceQemu } from "./source-qemu.ts";
 
 test("a QEMU's process shows its arguments, and that it has no KVM", async () => {

@@ -2,13 +2,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { isFrozen, readProcText, readUser } from "../../platform/linux/linux-process.ts";
 import { SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
-import { type GuestProcess } from "../../platform/memory/guest-process.ts";
+import type { GuestProcess } from "../../platform/memory/guest-process.ts";
 import { usesKvm } from "../../platform/memory/shim.ts";
 import { ensureOwnedDirectory, statPinned } from "../../platform/linux/pinned-files.ts";
-import { type MigrationSpec } from "../../replication/core/migration-spec.ts";
+import type { MigrationSpec } from "../../replication/core/migration-spec.ts";
 import { listBlockers, type QemuVersion, supportsSwitchoverAck } from "../core/switch/qemu-releases.ts";
 import { LibvirtMonitor, type LibvirtTarget } from "../../platform/qemu/libvirt-monitor.ts";
-import { type MigrationInfo } from "../../platform/qemu/qmp-commands.ts";
+import type { MigrationInfo } from "../../platform/qemu/qmp-commands.ts";
 import { announceGuest } from "../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 

@@ -1,12 +1,12 @@
 /** The source's connections to the target. All use the link on which the target has first answered. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { messageOf } from "../../lib/failure.ts";
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type LinkMessage, MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
-import { type MigratorConfig } from "../../replication/core/migration-spec.ts";
+import type { MigratorConfig } from "../../replication/core/migration-spec.ts";
 import { ControlLink } from "./control-link.ts";
-import { type MigratorContext } from "./migrator-context.ts";
+import type { MigratorContext } from "./migrator-context.ts";
 
 export type OfferOptions = {
   /** Makes the offer; called for each connection, because the machine may change while the target is waited for. */
@@ -81,9 +81,7 @@ async function offerOn(socket: TLSSocket, { readOffer, onMessage }: OfferOptions
   const link = new ControlLink(socket, (message) => {
     (message.tag === "ready" || message.tag === "refused" ? resolve : onMessage)(message);
   });
-  void link.closed.then(() => {
-    resolve(undefined);
-  });
+  void link.closed.then(() => resolve(undefined));
   link.send(await readOffer());
   const response = await promise;
   return response && { link, response };

@@ -1,10 +1,10 @@
 /** The target's listener. It uses the port of the guest's engines, and accepts only the peer node. */
-import { type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { SecureListener } from "../../platform/net/secure-listener.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
-import { type MigratorConfig } from "../../replication/core/migration-spec.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { MigratorConfig } from "../../replication/core/migration-spec.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 export type TargetListenerOptions = {
   readonly config: Pick<MigratorConfig, "links" | "port" | "peerNode" | "disks">;

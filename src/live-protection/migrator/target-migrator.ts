@@ -1,12 +1,12 @@
 /** Effect runner for the target state machine (live-protection/core/switch/target.ts). */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { isAlive, killProcess } from "../../platform/linux/linux-process.ts";
 import { present, unreachable } from "../../lib/assert.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { openGuestProcess } from "../../platform/memory/guest-process.ts";
 import { LINK_TEXT_MAX, type LinkMessage, MIGRATION_CHANNELS } from "../core/switch/link-messages.ts";
-import { type MigrationQemu, type ToMigrator } from "../../replication/core/migration-spec.ts";
+import type { MigrationQemu, ToMigrator } from "../../replication/core/migration-spec.ts";
 import {
   type MigrationTarget,
   startTarget,
@@ -17,7 +17,7 @@ import {
   type TargetStep,
 } from "../core/switch/target.ts";
 import { ControlLink } from "./control-link.ts";
-import { type MigratorContext } from "./migrator-context.ts";
+import type { MigratorContext } from "./migrator-context.ts";
 import { IncomingMemory, joinSockets } from "./relay.ts";
 import { listenForSource } from "./target-listener.ts";
 import { TargetQemu } from "./target-qemu.ts";
@@ -85,9 +85,7 @@ export class TargetMigrator {
     switch (effect.tag) {
       case "readRecord":
       case "ask":
-        return void this.#context.callQuorum(effect).then((event) => {
-          this.#post(event);
-        });
+        return void this.#context.callQuorum(effect).then((event) => this.#post(event));
       case "receive":
         this.#context.requestTarget();
         return;
@@ -113,9 +111,7 @@ export class TargetMigrator {
 
   #attach(identity: MigrationQemu): void {
     this.#identity = identity;
-    openGuestProcess(identity.pid, identity.startTime).onDying(() => {
-      this.#onQemuExit();
-    });
+    openGuestProcess(identity.pid, identity.startTime).onDying(() => this.#onQemuExit());
     this.#qemu = TargetQemu.open(identity.pid);
     this.#killOnError(this.#qemu);
   }
@@ -146,18 +142,14 @@ export class TargetMigrator {
 
   async #listen(): Promise<void> {
     const qemu = await present(this.#qemu, "a QEMU");
-    await listenForSource(this.#context, (socket) => {
-      this.#accept(socket, qemu);
-    });
+    await listenForSource(this.#context, (socket) => this.#accept(socket, qemu));
   }
 
   #accept(socket: TLSSocket, qemu: TargetQemu): void {
     const { alpnProtocol } = socket;
     const isReceiving = this.#link !== undefined && this.#target.phase === "receiving";
     if (alpnProtocol === MIGRATION_CHANNELS.control && this.#link === undefined) {
-      const link: ControlLink = new ControlLink(socket, (message) => {
-        this.#onMessage(message, link, qemu);
-      });
+      const link: ControlLink = new ControlLink(socket, (message) => this.#onMessage(message, link, qemu));
     } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.disks) {
       joinSockets(socket, qemu.connect("disks"));
     } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.memory) {

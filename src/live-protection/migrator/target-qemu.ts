@@ -1,6 +1,6 @@
 /** The target QEMU of a migration. It is started as a standby, and receives disks and memory by QEMU's own mechanisms. */
 import { statSync, truncateSync } from "node:fs";
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
 import { findSpaceShortage } from "../../replication/engine/disks/image-space.ts";
 import { resolveDisks, type ResolvedDisk } from "../../replication/engine/disks/resolved-disks.ts";
@@ -11,8 +11,8 @@ import { openShim, type Shim } from "../../platform/memory/shim.ts";
 import { StandbyTaps } from "../../platform/memory/standby-taps.ts";
 import { connectPinned, removeEntry } from "../../platform/linux/pinned-files.ts";
 import { pinDisk } from "../../platform/linux/pod-descriptors.ts";
-import { type OfferedDisk } from "../core/switch/link-messages.ts";
-import { type MigratorConfig } from "../../replication/core/migration-spec.ts";
+import type { OfferedDisk } from "../core/switch/link-messages.ts";
+import type { MigratorConfig } from "../../replication/core/migration-spec.ts";
 import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
 import { type Machine, readMachine } from "../../platform/qemu/machine.ts";
 import { QmpClient } from "../../platform/qemu/qmp-client.ts";

@@ -3,7 +3,7 @@
  * pod). It may change, and the process may be moved to another cgroup.
  */
 import { join } from "node:path";
-import { type SideStats } from "../api/node-stats.ts";
+import type { SideStats } from "../api/node-stats.ts";
 import { type CpuGroups, findCpuGroups } from "./cpu-group.ts";
 import { KernelFile } from "./kernel-file.ts";
 

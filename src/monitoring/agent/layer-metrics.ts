@@ -1,7 +1,7 @@
 /**
  * Prometheus metrics of the layers. Counters continue across engine and QEMU restarts, and reset when the agent restarts.
  */
-import { type SideStats } from "../api/node-stats.ts";
+import type { SideStats } from "../api/node-stats.ts";
 import { type MetricLabels, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
 export type LayerTotals = Pick<SideStats, "guest" | "instance" | "vcpus" | "limit" | "disks">;

@@ -7,8 +7,8 @@ import { buildReport } from "../../../test/fixtures/replication/engine-report.ts
 import { parsePrometheusText } from "../../../test/fixtures/monitoring/prometheus-text.ts";
 import { type NodeStats, parseNodeStats, type SideStats } from "../api/node-stats.ts";
 import { present } from "../../lib/assert.ts";
-import { type EngineReport } from "../../replication/core/assignment.ts";
-import { type EngineTotals } from "../../replication/core/engine-totals.ts";
+import type { EngineReport } from "../../replication/core/assignment.ts";
+import type { EngineTotals } from "../../replication/core/engine-totals.ts";
 import { readIdentity, readLink } from "../../platform/linux/linux-process.ts";
 import { LayerStats, type LayerStatsOptions, type MeasuredGuest } from "./layer-stats.ts";
 

@@ -2,9 +2,9 @@
  * Stats collector for the layers below this node's guests (node-stats.ts). It combines engine reports, kernel stats of
  * the processes, and heartbeat round trips. A guest's files are opened on the first request for it.
  */
-import { type NodeStats, type SideStats } from "../api/node-stats.ts";
-import { type EngineReport, type GuestAssignment, type Link } from "../../replication/core/assignment.ts";
-import { type EngineTotals } from "../../replication/core/engine-totals.ts";
+import type { NodeStats, SideStats } from "../api/node-stats.ts";
+import type { EngineReport, GuestAssignment, Link } from "../../replication/core/assignment.ts";
+import type { EngineTotals } from "../../replication/core/engine-totals.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
 import { LayerMetrics } from "./layer-metrics.ts";

@@ -1,7 +1,7 @@
 /** Node load: the CPU count, and pressure stall information for CPU, I/O and memory. */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { type NodeStats } from "../api/node-stats.ts";
+import type { NodeStats } from "../api/node-stats.ts";
 import { KernelFile } from "./kernel-file.ts";
 
 const RESOURCES = ["cpu", "io", "memory"] as const;

@@ -1,8 +1,8 @@
 /** Kernel stats of one side's QEMU and engine: CPU time, run queue wait, and QEMU's CPU limit and page faults. */
 import { join } from "node:path";
-import { type SideStats } from "../api/node-stats.ts";
+import type { SideStats } from "../api/node-stats.ts";
 import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
-import { type QemuThreads } from "../../replication/core/engine-totals.ts";
+import type { QemuThreads } from "../../replication/core/engine-totals.ts";
 import { splitStat } from "../../platform/linux/linux-process.ts";
 import { CpuLimit } from "./cpu-limit.ts";
 import { KernelFile } from "./kernel-file.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { buildShop } from "../../../test/fixtures/monitoring/probed-shop.ts";
-import { type MonitoringStatus } from "../../api/monitoring-status.ts";
+import type { MonitoringStatus } from "../../api/monitoring-status.ts";
 import { reportMonitoring } from "./monitoring-report.ts";
 
 const buildFindings = (state: "Met" | "Slow"): MonitoringStatus => ({

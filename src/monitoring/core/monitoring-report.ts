@@ -1,8 +1,8 @@
 /** The part of a ProtectedVM's status that its probes fill: status.monitoring and the condition ObjectiveMet. */
-import { type ProtectedVmReason } from "../../api/conditions.ts";
+import type { ProtectedVmReason } from "../../api/conditions.ts";
 import { type ProtectedVmStatus, hasProbes } from "../../api/protected-vm.ts";
-import { type Observed } from "../../cluster/core/guest/plan-types.ts";
-import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import type { Observed } from "../../cluster/core/guest/plan-types.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { evaluateSlo } from "./slowdown/objective.ts";
 
 export type MonitoringReport = {

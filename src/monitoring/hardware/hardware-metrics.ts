@@ -1,8 +1,8 @@
 /** Prometheus metrics of a node's hardware. All are gauges of the last reading, so a part that is gone leaves no series. */
-import { type HardwareFault } from "../../api/hardware-fault.ts";
+import type { HardwareFault } from "../../api/hardware-fault.ts";
 import { sumTally } from "./core/error-tally.ts";
-import { type HardwareState } from "./core/hardware-state.ts";
-import { type PartReading } from "./core/part-readings.ts";
+import type { HardwareState } from "./core/hardware-state.ts";
+import type { PartReading } from "./core/part-readings.ts";
 import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
 export type HardwareStats = {

@@ -1,7 +1,7 @@
 /** Schema of the hardware state file, which persists across agent restarts. */
 import { z } from "zod";
 import { HARDWARE_CODES, type HardwareCode } from "../../cluster/core/faults/hardware-faults.ts";
-import { type HardwareState } from "./core/hardware-state.ts";
+import type { HardwareState } from "./core/hardware-state.ts";
 import { HARDWARE_SOURCES } from "./core/part-readings.ts";
 
 const anyCode = z.enum(Object.keys(HARDWARE_CODES) as HardwareCode[]);

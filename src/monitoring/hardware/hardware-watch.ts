@@ -6,7 +6,7 @@
  */
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
-import { type HardwareFault } from "../../api/hardware-fault.ts";
+import type { HardwareFault } from "../../api/hardware-fault.ts";
 import { formatHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
 import { replaceFile } from "../../platform/linux/atomic-file.ts";
 import {
@@ -17,7 +17,7 @@ import {
   stepHardware,
 } from "./core/hardware-state.ts";
 import { HARDWARE_SOURCES, type HardwareSource, type PartReading } from "./core/part-readings.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
 import { readStateFile } from "../../platform/linux/state-file.ts";
 import { readMemoryModules, readPorts, readPowerSupplies, readSensors } from "./board-parts.ts";

@@ -2,10 +2,10 @@
  * SMART poller. It uses smartctl, because the query needs an ioctl. It queries one disk at a time and each once an
  * hour: a query briefly blocks the disk's queue, and the conditions that it reports develop over days.
  */
-import { type SmartHealth } from "./core/part-readings.ts";
+import type { SmartHealth } from "./core/part-readings.ts";
 import { parseSmartReport } from "./core/smart-report.ts";
-import { type RunSmartctl } from "./smartctl.ts";
-import { type LocalDisk } from "./storage-parts.ts";
+import type { RunSmartctl } from "./smartctl.ts";
+import type { LocalDisk } from "./storage-parts.ts";
 
 const POLL_INTERVAL_MS = 3_600_000;
 

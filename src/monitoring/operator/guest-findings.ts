@@ -1,7 +1,7 @@
 /** The leader's findings for each guest with probes, and the part of them that is published in the status. */
 import { parseInput } from "../../api/checked-input.ts";
 import { monitoringStatus, type MonitoringStatus } from "../../api/monitoring-status.ts";
-import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { type GuestMonitor, resumeMonitor, stepMonitor } from "../core/slowdown/guest-monitor.ts";
 import { listUsageDays, recordUsage, resumeUsage, type UsageRecord } from "../core/slowdown/usage.ts";
 import {
@@ -11,9 +11,10 @@ import {
   type RoundSetting,
 } from "../core/probing/guest-round.ts";
 import { encodeMonitorEvent, shouldPublishFindings } from "../core/probing/status-changes.ts";
-import { type ProbedVm } from "../core/probing/probed-guest.ts";
+import type { ProbedVm } from "../core/probing/probed-guest.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
-import { type ProbeMetrics } from "./probe-metrics.ts";
+import type { ProbeMetrics } from "./probe-metrics.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 type Finding = {
   readonly metadata: ProbedVm["metadata"];
@@ -57,7 +58,14 @@ export class GuestFindings {
     for (const { metadata, status } of protectedVms.filter((each) => !this.#findings.has(keyOf(each.metadata)))) {
       const published = status?.monitoring;
       const [monitor, usage] = [resumeMonitor(published), resumeUsage(published?.usage)];
-      this.#findings.set(keyOf(metadata), { metadata, monitor, usage, setting: undefined, newest: published, published });
+      this.#findings.set(keyOf(metadata), {
+        metadata,
+        monitor,
+        usage,
+        setting: undefined,
+        newest: published,
+        published,
+      });
     }
   }
 
@@ -76,7 +84,7 @@ export class GuestFindings {
     const { target } = guest;
     const newest = {
       ...status,
-      ...(target === undefined ? {} : { target }),
+      ...omitUndefined({ target }),
       ...(days.length === 0 ? {} : { usage: days }),
     };
     const shouldPublish = shouldPublishFindings(before.published, newest);

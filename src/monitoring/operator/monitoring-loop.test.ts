@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "@jest/globals";
 import { setImmediate as settle } from "node:timers/promises";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeMonitoring } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
-import { type ShopOptions } from "../../../test/fixtures/monitoring/probed-shop.ts";
+import type { ShopOptions } from "../../../test/fixtures/monitoring/probed-shop.ts";
 import { Random } from "../../lib/random.ts";
 
 let world: FakeMonitoring;

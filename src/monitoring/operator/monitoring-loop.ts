@@ -4,22 +4,22 @@
  * A guest waits only for its own prober, its own nodes and its dependencies. Pods, certificates and Services are
  * reconciled in a separate loop, so a slow API server delays no round. No requests are sent while no guest has probes.
  */
-import { type MonitoringStatus } from "../../api/monitoring-status.ts";
-import { type NodeStats } from "../api/node-stats.ts";
-import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
-import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { MonitoringStatus } from "../../api/monitoring-status.ts";
+import type { NodeStats } from "../api/node-stats.ts";
+import type { ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import type { PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { ROUND_MS } from "../core/slowdown/monitoring-round.ts";
 import { listDependencies, type ProberResponse, sortDependenciesFirst } from "../core/probing/guest-round.ts";
 import { type ProbedGuest, type ProbedVm, viewProbedGuest } from "../core/probing/probed-guest.ts";
 import { planProbing, type ProbeSource } from "../core/probing/round-plan.ts";
-import { type ServiceAddress } from "../core/probing/service-address.ts";
+import type { ServiceAddress } from "../core/probing/service-address.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type ObjectCaches, type StoredVm, findCachedPair } from "../../cluster/informers/object-caches.ts";
 import { GuestFindings } from "./guest-findings.ts";
-import { type ProbeMetrics } from "./probe-metrics.ts";
+import type { ProbeMetrics } from "./probe-metrics.ts";
 import { type GuestsByNamespace, ProberController, type ProberControllerOptions } from "./prober-controller.ts";
 import { type MonitoringPeers, RoundCollector } from "./round-collector.ts";
 import { ServiceAddresses, type ServiceAddressesOptions } from "./service-addresses.ts";
@@ -132,7 +132,11 @@ export class MonitoringLoop {
     return Map.groupBy(guests, (guest) => guest.namespace);
   }
 
-  async #collectNamespace(namespace: string, guests: readonly ProbedGuest[], stats: PendingInputs["stats"]): Promise<void> {
+  async #collectNamespace(
+    namespace: string,
+    guests: readonly ProbedGuest[],
+    stats: PendingInputs["stats"],
+  ): Promise<void> {
     const { caches, log } = this.#options;
     const { assignments, sources } = planProbing({
       guests,
@@ -141,7 +145,9 @@ export class MonitoringLoop {
       findService: (name) => this.#services.find(namespace, name),
       findNode: (name) => caches.nodes.get(name),
     });
-    const responses = new Map([...assignments].map(([prober, assignment]) => [prober, this.#collector.queryProber(prober, assignment)]));
+    const responses = new Map(
+      [...assignments].map(([prober, assignment]) => [prober, this.#collector.queryProber(prober, assignment)]),
+    );
     const evaluations = new Map<string, Promise<void>>();
     for (const guest of sortDependenciesFirst(guests)) {
       const source = present(sources.get(guest), "every guest is planned for");
@@ -168,7 +174,15 @@ export class MonitoringLoop {
     }
     const newest = listDependencies(guest).map((name) => [name, this.#findings.readNewest(namespace, name)] as const);
     const findService = (name: string): ServiceAddress => this.#services.find(namespace, name);
-    const responses = { guest, source, response, primary, standby, dependencies: Object.fromEntries(newest), findService };
+    const responses = {
+      guest,
+      source,
+      response,
+      primary,
+      standby,
+      dependencies: Object.fromEntries(newest),
+      findService,
+    };
     const { shouldPublish, events } = this.#findings.step(responses, protectedVm.spec);
     for (const event of events) {
       record(protectedVm, event);

@@ -5,7 +5,7 @@
 import { messageOf } from "../../lib/failure.ts";
 import { readPath } from "../../lib/json-merge.ts";
 import { sendWebRequest, type WebTarget } from "../../platform/net/web-request.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { OtlpHistograms } from "./otlp-histograms.ts";
 

@@ -1,6 +1,6 @@
 /** The operator's flags for an OTLP receiver. */
 import { FlagFailure } from "../../lib/flag-failure.ts";
-import { type WebTarget } from "../../platform/net/web-request.ts";
+import type { WebTarget } from "../../platform/net/web-request.ts";
 import type { FlagValues } from "../../lib/flag-table.ts";
 
 export const OTLP_FLAGS = {

@@ -2,7 +2,7 @@
  * The probes' samples as cumulative histograms, in the JSON encoding of OTLP. Its integers of 64 bits are decimal strings, and the
  * count of a bucket does not include those of the buckets below.
  */
-import { type MonitoringRound } from "../core/slowdown/monitoring-round.ts";
+import type { MonitoringRound } from "../core/slowdown/monitoring-round.ts";
 import { mapSampleToOtlp, type OtlpAttributes, type OtlpInstrument } from "./otlp-names.ts";
 
 type Point = {

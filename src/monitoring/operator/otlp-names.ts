@@ -1,6 +1,6 @@
 /** Mapping of probes to OpenTelemetry: the metric, buckets and attributes of the semantic conventions, where they exist. */
 import { probeKindOf, type ProbeSpec } from "../../api/monitoring.ts";
-import { type ProbeSample } from "../api/prober-protocol.ts";
+import type { ProbeSample } from "../api/prober-protocol.ts";
 
 /** A histogram of seconds. `bounds` are the upper, inclusive limits of its buckets. */
 export type OtlpInstrument = {

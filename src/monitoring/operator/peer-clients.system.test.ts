@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
-import { type ReadyProber } from "../core/probing/round-plan.ts";
+import type { ReadyProber } from "../core/probing/round-plan.ts";
 import { keyOf, type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
 import { CertificateDirectory } from "../../platform/net/certificate-directory.ts";
@@ -12,11 +12,7 @@ import { TlsCredentials } from "../../platform/net/tls.ts";
 import { openProberServer } from "../prober/prober-server.ts";
 import { Prober } from "../prober/prober.ts";
 import { silentLog as log } from "../../platform/telemetry/log.ts";
-import {
-  type CaCluster,
-  CaController,
-  type LeafSecret,
-} from "../../cluster/certificates/ca-controller.ts";
+import { type CaCluster, CaController, type LeafSecret } from "../../cluster/certificates/ca-controller.ts";
 import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 import { PeerClients } from "./peer-clients.ts";
 

@@ -1,11 +1,11 @@
 /** The operator's persistent connections to probers and agents, with its own certificate. */
 import { PROBER_PORT, type ProbeAssignment } from "../api/prober-protocol.ts";
-import { type ReadyProber } from "../core/probing/round-plan.ts";
+import type { ReadyProber } from "../core/probing/round-plan.ts";
 import { Failure } from "../../lib/failure.ts";
 import { KeepAliveClient, type KeepAliveClientOptions } from "./prober-client.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
-import { type MonitoringPeers } from "./round-collector.ts";
+import type { MonitoringPeers } from "./round-collector.ts";
 
 export type PeerClientsOptions = {
   /** Resolves when the operator has its certificate. */

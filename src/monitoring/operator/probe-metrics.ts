@@ -1,10 +1,10 @@
 /** Prometheus metrics of the probes. Only the leader collects rounds, so only the leader has these series. */
-import { type ProbeSpec } from "../../api/monitoring.ts";
-import { type MonitoringStatus, type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import type { ProbeSpec } from "../../api/monitoring.ts";
+import type { MonitoringStatus, ProbeStatus, Slowdown } from "../../api/monitoring-status.ts";
 import { PROBE_PHASES, type ProbeSample } from "../api/prober-protocol.ts";
-import { type MonitoringRound } from "../core/slowdown/monitoring-round.ts";
+import type { MonitoringRound } from "../core/slowdown/monitoring-round.ts";
 import { type Gauge, type MetricLabels, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
-import { type OtlpExporter } from "./otlp-exporter.ts";
+import type { OtlpExporter } from "./otlp-exporter.ts";
 
 /** The newest findings of a guest. */
 type RecordedGuest = {
@@ -70,9 +70,7 @@ export class ProbeMetrics {
   /** Returns Prometheus text. */
   format(): string {
     const findings = new FindingGauges();
-    this.#guests.forEach((guest) => {
-      findings.set(guest);
-    });
+    this.#guests.forEach((guest) => findings.set(guest));
     return this.#registry.write() + findings.registry.write() + (this.#otlp?.formatMetrics() ?? "");
   }
 

@@ -1,13 +1,13 @@
 /** The operator's client for polling probers and agents: JSON over one persistent mutual TLS connection to each. */
 import { Agent, type ClientRequest, type IncomingMessage, request } from "node:http";
-import { type Duplex } from "node:stream";
+import type { Duplex } from "node:stream";
 import { Failure, hasErrorCode } from "../../lib/failure.ts";
-import { type Endpoint } from "../../lib/endpoint.ts";
+import type { Endpoint } from "../../lib/endpoint.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 import { readBoundedBody } from "../../platform/net/bounded-body.ts";
 import { parseNetFailure } from "../../platform/net/net-failure.ts";
 import { connectSecurely, type ExpectedPeer } from "../../platform/net/secure-connect.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 
 export type KeepAliveClientOptions = {
   readonly endpoint: Endpoint;

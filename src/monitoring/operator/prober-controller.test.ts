@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { nodeOfPod, FakeMonitoring, startPod } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
 import { buildShopNode } from "../../../test/fixtures/monitoring/probed-shop.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 
 let world: FakeMonitoring;
 

@@ -1,8 +1,8 @@
 /** Controller for prober pods and their certificates, which applies prober-plan.ts. It runs only in the leader. */
-import { type OwnerReference } from "../../api/object-meta.ts";
-import { type ProberSettings } from "../api/prober-settings.ts";
-import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
-import { type ProbedGuest } from "../core/probing/probed-guest.ts";
+import type { OwnerReference } from "../../api/object-meta.ts";
+import type { ProberSettings } from "../api/prober-settings.ts";
+import type { ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ProbedGuest } from "../core/probing/probed-guest.ts";
 import {
   countProberAttempt,
   listProberStates,
@@ -20,11 +20,11 @@ import {
   type ProberPod,
   type DesiredProber,
 } from "../core/probing/prober-pod.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { Reflector } from "../../platform/kube/reflector.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type Certificates } from "../../cluster/certificates/certificates.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { Certificates } from "../../cluster/certificates/certificates.ts";
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
 import { type RawProberPod, transformProberPod } from "./prober-transform.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";

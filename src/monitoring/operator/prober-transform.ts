@@ -1,7 +1,7 @@
 /** Cache transform for pods with prober labels. Nothing in them is trusted, because a tenant may have created the pod. */
 import { isTrue } from "../../api/conditions.ts";
 import { type ProberPod, SPEC_HASH_ANNOTATION } from "../core/probing/prober-pod.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
 import { findGuestAddress } from "../../cluster/informers/cache-transforms.ts";
 

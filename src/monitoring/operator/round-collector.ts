@@ -2,13 +2,13 @@
 import { InputFailure } from "../../api/checked-input.ts";
 import { type NodeStats, parseNodeStats } from "../api/node-stats.ts";
 import { parseProbeResults, type ProbeAssignment } from "../api/prober-protocol.ts";
-import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
 import { filterAssigned, type ProberResponse } from "../core/probing/guest-round.ts";
-import { type ProbedGuest } from "../core/probing/probed-guest.ts";
+import type { ProbedGuest } from "../core/probing/probed-guest.ts";
 import { findNodeAddress, type ReadyProber } from "../core/probing/round-plan.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 /** Both queries resolve with unvalidated JSON, and reject well within a round if there is no response. */
 export interface MonitoringPeers {
@@ -45,7 +45,10 @@ export class RoundCollector {
   async queryProber(prober: ReadyProber, assignment: ProbeAssignment): Promise<ProberResponse> {
     try {
       const response = await this.#options.peers.queryProber(prober, assignment);
-      return { atMs: this.#options.nowMs(), results: parseProbeResults(filterAssigned(response, assignment), "its response") };
+      return {
+        atMs: this.#options.nowMs(),
+        results: parseProbeResults(filterAssigned(response, assignment), "its response"),
+      };
     } catch (error) {
       this.#recordFailure(`prober ${keyOf(prober)}`, error);
       const message = error instanceof InputFailure ? "its response is not a valid prober response" : messageOf(error);

@@ -1,10 +1,10 @@
 /** The addresses of the Services that guests depend on. They are polled by name, so the operator lists no Services. */
 import { findServiceAddress, listServices, type ServiceAddress } from "../core/probing/service-address.ts";
-import { type ProbedGuest } from "../core/probing/probed-guest.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { ProbedGuest } from "../core/probing/probed-guest.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { keyOf, kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type Json } from "../../lib/json-merge.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type ServiceAddressesOptions = {

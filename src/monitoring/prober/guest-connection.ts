@@ -6,7 +6,7 @@
 import { connect, isIP, type Socket } from "node:net";
 import { connect as connectTls, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
 import { closedEarly, parseSocketFailure, ProbeFailure } from "./probe-failure.ts";
-import { type Stopwatch } from "./stopwatch.ts";
+import type { Stopwatch } from "./stopwatch.ts";
 
 const REQUEST_BYTES_MAX = 1024 * 1024;
 /** All connections read into this buffer; each read is copied out at once. */
@@ -78,9 +78,7 @@ export class GuestConnection {
     this.#socket = socket;
     this.#unread = "";
     this.#listen(socket);
-    socket.on("data", (part: Buffer) => {
-      this.#receive(part.toString("latin1"));
-    });
+    socket.on("data", (part: Buffer) => this.#receive(part.toString("latin1")));
     this.#count(1);
     await this.#awaitEvent("secureConnect");
     this.#count(tookTwoRoundTrips(socket) ? 1 : 0);
@@ -164,14 +162,10 @@ export class GuestConnection {
   }
 
   #listen(socket: Socket): void {
-    socket.on("error", (error) => {
-      this.close(parseSocketFailure(error, this.#port));
-    });
+    socket.on("error", (error) => this.close(parseSocketFailure(error, this.#port)));
     // A socket that is wrapped in TLS signals its end only by "close".
     for (const event of ["end", "close"]) {
-      socket.on(event, () => {
-        this.close();
-      });
+      socket.on(event, () => this.close());
     }
   }
 

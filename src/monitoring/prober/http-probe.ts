@@ -4,9 +4,9 @@
  * Why not node:http: 50 requests a second with it alone take over 1 % of a core, which is the budget of all monitoring.
  */
 import { isIPv6 } from "node:net";
-import { type ProbeSpec } from "../../api/monitoring.ts";
-import { type ProbeProtocol } from "./probe-protocol.ts";
-import { type GuestConnection } from "./guest-connection.ts";
+import type { ProbeSpec } from "../../api/monitoring.ts";
+import type { ProbeProtocol } from "./probe-protocol.ts";
+import type { GuestConnection } from "./guest-connection.ts";
 import { IdleFailure, protocolMismatch, ProbeFailure } from "./probe-failure.ts";
 
 type HttpSpec = NonNullable<ProbeSpec["http"]>;
@@ -53,7 +53,11 @@ async function readHead(connection: GuestConnection): Promise<Head> {
     throw protocolMismatch("HTTP");
   }
   const connectionHeader = /\nconnection:(.*)/i.exec(fields)?.[1] ?? "";
-  return { status: Number(status), isKeepAlive: minor === "1" ? !/close/i.test(connectionHeader) : /keep-alive/i.test(connectionHeader), fields };
+  return {
+    status: Number(status),
+    isKeepAlive: minor === "1" ? !/close/i.test(connectionHeader) : /keep-alive/i.test(connectionHeader),
+    fields,
+  };
 }
 
 function skipBody(connection: GuestConnection, { status, fields }: Head): Promise<void> {

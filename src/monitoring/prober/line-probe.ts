@@ -1,6 +1,6 @@
 /** Probes `tcp` and `tls`: a connection alone, the server's greeting, or a line each way. */
-import { type ProbeSpec } from "../../api/monitoring.ts";
-import { type ProbeProtocol } from "./probe-protocol.ts";
+import type { ProbeSpec } from "../../api/monitoring.ts";
+import type { ProbeProtocol } from "./probe-protocol.ts";
 import { ProbeFailure } from "./probe-failure.ts";
 
 const LINE_BYTES_MAX = 4_096;

@@ -1,6 +1,6 @@
 /** The prober's own scheduler stats, so that a starved prober is not mistaken for a slow guest. */
 import { readFileSync } from "node:fs";
-import { type ProbeResults } from "../api/prober-protocol.ts";
+import type { ProbeResults } from "../api/prober-protocol.ts";
 import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
 import { toMicroseconds } from "./stopwatch.ts";
 

@@ -5,7 +5,7 @@
 import { connect, type Socket } from "node:net";
 import { SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { hasErrorCode } from "../../lib/failure.ts";
-import { type HostPort } from "../../lib/host-port.ts";
+import type { HostPort } from "../../lib/host-port.ts";
 import { toMicroseconds } from "./stopwatch.ts";
 import { WORK } from "./probe-scheduler.ts";
 

@@ -1,6 +1,6 @@
 /** The start of a connection to PostgreSQL: TLS if the server offers it, then trust, a plain password, MD5 or SCRAM-SHA-256. */
 import { createHash } from "node:crypto";
-import { type GuestConnection } from "./guest-connection.ts";
+import type { GuestConnection } from "./guest-connection.ts";
 import {
   decodeInt32,
   encodeInt32,
@@ -10,7 +10,7 @@ import {
   readPostgresMessage,
 } from "./postgres-messages.ts";
 import { protocolMismatch, ProbeFailure } from "./probe-failure.ts";
-import { type ScramClient } from "./scram.ts";
+import type { ScramClient } from "./scram.ts";
 
 type Account = { readonly username: string; readonly password: string; readonly database: string };
 

@@ -1,5 +1,5 @@
 /** Messages of PostgreSQL's protocol 3.0: a letter, a length of four bytes that counts itself, and the body. */
-import { type GuestConnection } from "./guest-connection.ts";
+import type { GuestConnection } from "./guest-connection.ts";
 import { protocolMismatch } from "./probe-failure.ts";
 
 /** Only authentication, error, cancellation key and ReadyForQuery bodies are buffered; rows are skipped. */

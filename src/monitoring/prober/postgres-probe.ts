@@ -4,9 +4,9 @@
  * Why not pg: it buffers a message of any length that the server announces, and it exposes neither the phases of a login
  * nor its round trips.
  */
-import { type ProbeSpec } from "../../api/monitoring.ts";
-import { type ProbeProtocol, type Reply } from "./probe-protocol.ts";
-import { type GuestConnection } from "./guest-connection.ts";
+import type { ProbeSpec } from "../../api/monitoring.ts";
+import type { ProbeProtocol, Reply } from "./probe-protocol.ts";
+import type { GuestConnection } from "./guest-connection.ts";
 import { logInToPostgres } from "./postgres-login.ts";
 import { encodeInt32, encodePostgresMessage, parseSqlState, readPostgresMessage } from "./postgres-messages.ts";
 import { IdleFailure, ProbeFailure } from "./probe-failure.ts";

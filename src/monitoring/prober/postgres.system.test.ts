@@ -10,7 +10,7 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { createSecret, outline, type Probing, startProbing } from "../../../test/fixtures/monitoring/probing.ts";
-import { type ProberOptions } from "./prober.ts";
+import type { ProberOptions } from "./prober.ts";
 
 const [initdb] = globSync(["/usr/lib/postgresql/*/bin/initdb", "/usr/libexec/postgresql*/initdb"]);
 const run = promisify(execFile);

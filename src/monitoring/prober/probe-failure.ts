@@ -1,4 +1,4 @@
-import { type ProbeSample } from "../api/prober-protocol.ts";
+import type { ProbeSample } from "../api/prober-protocol.ts";
 import { Failure } from "../../lib/failure.ts";
 
 type Code = NonNullable<ProbeSample["failure"]>["code"];

@@ -1,5 +1,5 @@
-import { type GuestConnection } from "./guest-connection.ts";
-import { type ProbeFailure } from "./probe-failure.ts";
+import type { GuestConnection } from "./guest-connection.ts";
+import type { ProbeFailure } from "./probe-failure.ts";
 
 /** The entries of a Secret. Redis needs no `username`. */
 export type ProbeLogin = { readonly username: string | undefined; readonly password: string };

@@ -1,6 +1,6 @@
 /** The prober's command line. */
 import type { HostPort } from "../../lib/host-port.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { LOG_LEVEL_FLAG, type LogLevel } from "../../platform/telemetry/log.ts";
 import { HOST_PORT_VALUE, type ProgramSpec, REQUIRED_TLS_FLAGS } from "../../lib/flag-table.ts";
 import { parseFlags } from "../../platform/linux/flag-parser.ts";

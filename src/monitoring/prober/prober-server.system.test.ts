@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { type RequestListener } from "node:http";
+import type { RequestListener } from "node:http";
 import { createServer } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,7 +17,7 @@ import { PEER_SERVICES } from "../../platform/net/peer-identity.ts";
 import { ensureCaDirectory, issueCertificate } from "../../platform/net/pki.ts";
 import { KeepAliveClient, type KeepAliveClientOptions } from "../operator/prober-client.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
-import { type TlsFiles } from "../../lib/endpoint.ts";
+import type { TlsFiles } from "../../lib/endpoint.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { parseProberFlags } from "./prober-flags.ts";
 import { openProberServer } from "./prober-server.ts";
@@ -70,7 +70,8 @@ describe("the prober's server", () => {
   test("accepts the operator's assignment and responds with samples", async () => {
     const guest = await serveAsGuest(createScriptedServer((socket) => socket.write("+PONG\r\n")));
     const client = await openClient((await openServer()).port);
-    const query = async () => parseProbeResults(await client.post("/round", buildProbeAssignment(guest.port, { redis: {} })), "it");
+    const query = async () =>
+      parseProbeResults(await client.post("/round", buildProbeAssignment(guest.port, { redis: {} })), "it");
     const sample = await until("there is a sample", async () => (await query()).targets[0]?.samples[0]);
     expect([sample.failure, sample.roundTripsCount]).toEqual([undefined, 2]);
   });
@@ -212,7 +213,8 @@ describe("twinrun prober", () => {
     const [started] = (await once(child.stdout, "data")) as [Buffer];
     const client = await openClient((JSON.parse(started.toString()) as { port: number }).port);
     const guest = await serveAsGuest(createScriptedServer(() => undefined));
-    const query = async () => parseProbeResults(await client.post("/round", buildProbeAssignment(guest.port, {})), "it");
+    const query = async () =>
+      parseProbeResults(await client.post("/round", buildProbeAssignment(guest.port, {})), "it");
     const sample = await until("there is a sample", async () => (await query()).targets[0]?.samples[0]);
     expect([sample.failure?.message, guest.sockets]).toEqual([textWith("loopback"), []]);
     child.kill("SIGTERM");

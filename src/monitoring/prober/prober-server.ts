@@ -3,18 +3,18 @@
  *
  * 200: the results; 400: invalid assignment; 404: any other request; 413: the assignment is too long.
  */
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { createServer } from "node:https";
 import { InputFailure } from "../../api/checked-input.ts";
 import { parseProbeAssignment, type ProbeAssignment } from "../api/prober-protocol.ts";
-import { type HostPort } from "../../lib/host-port.ts";
+import type { HostPort } from "../../lib/host-port.ts";
 import { readBoundedBody } from "../../platform/net/bounded-body.ts";
 import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
 import { parsePeerIdentity } from "../../platform/net/peer-identity.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { admitPeers } from "../../platform/net/connection-limit.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type Prober } from "./prober.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { Prober } from "./prober.ts";
 
 type ServerOptions = {
   readonly listen: HostPort;

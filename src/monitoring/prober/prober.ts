@@ -1,5 +1,5 @@
 /** Prober: probes the assigned targets, and buffers samples until the next request (monitoring/api/prober-protocol.ts). */
-import { type ProbeSpec } from "../../api/monitoring.ts";
+import type { ProbeSpec } from "../../api/monitoring.ts";
 import { PATH_PORT, type ProbeAssignment, type ProbeResults } from "../api/prober-protocol.ts";
 import { type Log, silentLog } from "../../platform/telemetry/log.ts";
 import { decideAddressRefusal } from "./address-guard.ts";

@@ -6,7 +6,11 @@ import { createServer as createTlsServer } from "node:tls";
 import { beforeAll, describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
-import { createScriptedServer, fakePostgresResponse, POSTGRES_READY } from "../../../test/fixtures/monitoring/fake-services.ts";
+import {
+  createScriptedServer,
+  fakePostgresResponse,
+  POSTGRES_READY,
+} from "../../../test/fixtures/monitoring/fake-services.ts";
 import { createSecret, outline, serveAsGuest, startProbing } from "../../../test/fixtures/monitoring/probing.ts";
 import { encodeInt32, encodePostgresMessage } from "./postgres-messages.ts";
 
@@ -26,7 +30,8 @@ async function outlineProbe(port: number, probe: object, count = 2): Promise<str
 }
 
 const serverNameOf = (socket: Socket): string => String(Reflect.get(socket, "servername"));
-const respondWith = (response: string | Buffer) => serveAsGuest(createScriptedServer((socket) => socket.write(response)));
+const respondWith = (response: string | Buffer) =>
+  serveAsGuest(createScriptedServer((socket) => socket.write(response)));
 
 function flood(socket: Socket, beginning: string | Buffer, filler: string | Buffer): void {
   const write = (error?: Error | null): void => {
@@ -162,7 +167,9 @@ describe("http and https", () => {
   test.each(["end", "resetAndDestroy"] as const)(
     "a reused connection that meets its %s as a request is sent is replaced",
     async (ending) => {
-      const talker = createScriptedServer((socket, _received, turn) => (turn === 0 ? socket.write(EMPTY) : socket[ending]()));
+      const talker = createScriptedServer((socket, _received, turn) =>
+        turn === 0 ? socket.write(EMPTY) : socket[ending](),
+      );
       const { port } = await serveAsGuest(talker);
       expect(await outlineProbe(port, { http: {} })).toEqual([FIRST, "processing connect transfer, 3"]);
     },

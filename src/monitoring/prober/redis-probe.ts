@@ -1,6 +1,6 @@
 /** Probe `redis`: AUTH once for a connection if there is a Secret, then PING. */
-import { type ProbeProtocol } from "./probe-protocol.ts";
-import { type GuestConnection } from "./guest-connection.ts";
+import type { ProbeProtocol } from "./probe-protocol.ts";
+import type { GuestConnection } from "./guest-connection.ts";
 import { protocolMismatch, ProbeFailure } from "./probe-failure.ts";
 
 const LINE_BYTES_MAX = 4_096;
@@ -29,7 +29,10 @@ export function createRedisProbe(secretName: string | undefined): ProbeProtocol 
         return;
       }
       const { username, password } = login;
-      connection.startRoundTrip("login", encodeCommand(["AUTH", ...(username === undefined ? [] : [username]), password]));
+      connection.startRoundTrip(
+        "login",
+        encodeCommand(["AUTH", ...(username === undefined ? [] : [username]), password]),
+      );
       const code = await readErrorCode(connection, "+OK");
       if (code !== undefined) {
         throw new ProbeFailure("LoginFailed", `Redis refuses the login (${code}): correct the probe's Secret`);

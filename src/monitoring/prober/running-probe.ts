@@ -1,15 +1,15 @@
 /** One probe of one guest: its persistent connection, its single in-flight request, and its uncollected samples. */
 import { connect } from "node:net";
-import { type ProbeSpec } from "../../api/monitoring.ts";
+import type { ProbeSpec } from "../../api/monitoring.ts";
 import { type ProbeSample, SAMPLES_MAX } from "../api/prober-protocol.ts";
-import { type ProbeProtocol, type ProbeLogin, type Reply } from "./probe-protocol.ts";
+import type { ProbeProtocol, ProbeLogin, Reply } from "./probe-protocol.ts";
 import { GuestConnection } from "./guest-connection.ts";
 import { createHttpProbe } from "./http-probe.ts";
 import { createLineProbe } from "./line-probe.ts";
 import { createPostgresProbe } from "./postgres-probe.ts";
 import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
 import { createRedisProbe } from "./redis-probe.ts";
-import { type SecretFiles } from "./secret-files.ts";
+import type { SecretFiles } from "./secret-files.ts";
 import { type Measured, Stopwatch, toMicroseconds } from "./stopwatch.ts";
 import { WORK } from "./probe-scheduler.ts";
 
@@ -81,9 +81,7 @@ export class RunningProbe {
     const { startedAtMs } = this.#stopwatch;
     const { timeoutMs } = this.#options.timing;
     this.#deadline ??= setTimeout(
-      () => {
-        this.#abort(timedOut(this.#stopwatch, timeoutMs));
-      },
+      () => this.#abort(timedOut(this.#stopwatch, timeoutMs)),
       Math.max(0, startedAtMs + timeoutMs - performance.now()),
     );
   }
@@ -146,7 +144,8 @@ export class RunningProbe {
         return await this.#protocol.request(existing);
       } catch (error) {
         // A server may close an idle connection just as a request is sent. Clients then retry on a new one.
-        const closedWithoutResponse = error instanceof ProbeFailure && error.detail.code === "Closed" && existing.isAwaitingResponse;
+        const closedWithoutResponse =
+          error instanceof ProbeFailure && error.detail.code === "Closed" && existing.isAwaitingResponse;
         const isStale = closedWithoutResponse || error instanceof IdleFailure;
         if (!isStale || this.#isClosed) {
           throw error;

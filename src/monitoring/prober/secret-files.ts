@@ -1,7 +1,7 @@
 /** The logins of probes: DIRECTORY/SECRET/username and DIRECTORY/SECRET/password, as Kubernetes mounts Secrets. */
 import { closeSync, constants, openSync, readSync } from "node:fs";
 import { join } from "node:path";
-import { type ProbeLogin } from "./probe-protocol.ts";
+import type { ProbeLogin } from "./probe-protocol.ts";
 import { ProbeFailure } from "./probe-failure.ts";
 
 const ENTRY_BYTES_MAX = 1_024;

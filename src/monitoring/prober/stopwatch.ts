@@ -1,4 +1,4 @@
-import { type ProbePhase, type ProbeSample } from "../api/prober-protocol.ts";
+import type { ProbePhase, ProbeSample } from "../api/prober-protocol.ts";
 
 /** A sample before it is sent. `endedAtMs` is of `performance.now()`. */
 export type Measured = Omit<ProbeSample, "ageMs"> & { readonly endedAtMs: number };

@@ -3,10 +3,10 @@
  * because an Alertmanager loses its alerts on restart. A webhook gets each change once. Failed deliveries are retried
  * until accepted.
  */
-import { type WatchdogConfig } from "../api/watchdog-config.ts";
+import type { WatchdogConfig } from "../api/watchdog-config.ts";
 import { type Alert, encodeAlert, encodeSilence, encodeTest, parseAlert } from "./core/alerts.ts";
-import { type QueuedNotification } from "./core/notification-queue.ts";
-import { type Incident } from "./core/watch-state.ts";
+import type { QueuedNotification } from "./core/notification-queue.ts";
+import type { Incident } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { sendWebRequest, readTargetUrl, WebFailure } from "../../platform/net/web-request.ts";
 

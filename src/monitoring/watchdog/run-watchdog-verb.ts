@@ -2,13 +2,13 @@
  * Watchdog subcommands, run on the watchdog's host or by `kubectl twinrun` in its pod. They need no running watchdog:
  * the state file has the open incidents, and the configuration has the receivers.
  */
-import { type WatchdogConfig } from "../api/watchdog-config.ts";
+import type { WatchdogConfig } from "../api/watchdog-config.ts";
 import { buildIncidentReport, findStaleness, formatIncidents } from "./core/incident-report.ts";
 import { Failure } from "../../lib/failure.ts";
-import { type Palette } from "../../lib/colors.ts";
+import type { Palette } from "../../lib/colors.ts";
 import { type DeliveryOutcome, deliverTest, silence } from "./delivery.ts";
 import { readWatchFile, type StoredWatch } from "./watch-file.ts";
-import { type WatchdogCommand } from "./watchdog-command.ts";
+import type { WatchdogCommand } from "./watchdog-command.ts";
 import { startWatch } from "./core/watch-state.ts";
 import { listKnownSubjects } from "./core/known-subjects.ts";
 

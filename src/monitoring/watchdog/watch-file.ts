@@ -7,8 +7,8 @@ import { existsSync, mkdirSync, readFileSync, renameSync, statSync } from "node:
 import { join } from "node:path";
 import { z } from "zod";
 import { replaceFileSync } from "../../platform/linux/atomic-file.ts";
-import { type QueuedNotification } from "./core/notification-queue.ts";
-import { type WatchState } from "./core/watch-state.ts";
+import type { QueuedNotification } from "./core/notification-queue.ts";
+import type { WatchState } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
 
 export type WatchRecord = {

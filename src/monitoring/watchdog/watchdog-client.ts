@@ -3,8 +3,8 @@
  * after a change. An unresponsive watchdog blocks nothing; it only shows in the log, in a metric and in `doctor`.
  */
 import { request } from "node:https";
-import { type Endpoint } from "../../lib/endpoint.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Endpoint } from "../../lib/endpoint.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { parsePeerIdentity } from "../../platform/net/peer-identity.ts";
 import { assertPeer, type TlsCredentials } from "../../platform/net/tls.ts";
 
@@ -32,9 +32,7 @@ export class WatchdogClient {
 
   constructor(options: WatchdogClientOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => {
-      this.#poll();
-    }, POLL_INTERVAL_MS);
+    this.#timer = setInterval(() => this.#poll(), POLL_INTERVAL_MS);
     this.#poll();
   }
 

@@ -1,5 +1,5 @@
 /** The watchdog's own Prometheus metrics. */
-import { type WatchState } from "./core/watch-state.ts";
+import type { WatchState } from "./core/watch-state.ts";
 import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
 export class WatchdogMetrics {

@@ -6,15 +6,15 @@
  *
  * 204: accepted; 400: invalid; 403: forbidden for this certificate; 413: too long.
  */
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { createServer } from "node:https";
 import { TLSSocket } from "node:tls";
 import { WATCHDOG_REPORT_BYTES_MAX, parseWatchdogReport, type WatchdogReport } from "../api/watchdog-report.ts";
 import { type HttpsListener, listenHttps } from "../../platform/net/https-listener.ts";
-import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
+import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { readPeerIdentity, type TlsCredentials } from "../../platform/net/tls.ts";
 import { limitConnections } from "../../platform/net/connection-limit.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 export type ReportReceiver = {
   receiveReport(source: string, report: WatchdogReport): void;

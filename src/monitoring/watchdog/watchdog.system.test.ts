@@ -8,11 +8,11 @@ import {
   planAlertmanager,
   STRICT_ROUTE,
 } from "../../../test/fixtures/monitoring/real-alertmanager.ts";
-import { type ServerProcess } from "../../../test/fixtures/server-process.ts";
+import type { ServerProcess } from "../../../test/fixtures/server-process.ts";
 import { waitToSee, WebReceiver } from "../../../test/fixtures/monitoring/web-receiver.ts";
 import { parseWatchdogConfig, type WatchdogConfig } from "../api/watchdog-config.ts";
 import { WATCHDOG_REPORT_BYTES_MAX, parseWatchdogReport } from "../api/watchdog-report.ts";
-import { type Alert } from "./core/alerts.ts";
+import type { Alert } from "./core/alerts.ts";
 import { present } from "../../lib/assert.ts";
 import { ensureCaDirectory, issueCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
@@ -72,7 +72,10 @@ class FakeNodes {
   }
 
   #report(node: string, report: object): void {
-    this.#watchdog.receiveReport(`node/${node}`, present(parseWatchdogReport(JSON.stringify(report)), "the news are valid"));
+    this.#watchdog.receiveReport(
+      `node/${node}`,
+      present(parseWatchdogReport(JSON.stringify(report)), "the news are valid"),
+    );
   }
 
   close(): void {
@@ -159,7 +162,9 @@ test(
       receiver.close();
     });
     const reported = hook.posts.flatMap(({ body }) => JSON.parse(body) as readonly Alert[]);
-    expect(reported.map(({ labels, annotations }) => [labels["incident"], annotations["summary"]?.split(" ")[0]])).toEqual([
+    expect(
+      reported.map(({ labels, annotations }) => [labels["incident"], annotations["summary"]?.split(" ")[0]]),
+    ).toEqual([
       ["node/web", "Its"],
       ["node/web", "Resolved"],
     ]);

@@ -5,7 +5,7 @@
  * external service, which alerts people when the watchdog dies or reports that it cannot deliver.
  */
 import { parseWatchdogReport, type WatchdogReport } from "../api/watchdog-report.ts";
-import { type WatchdogConfig } from "../api/watchdog-config.ts";
+import type { WatchdogConfig } from "../api/watchdog-config.ts";
 import { enqueueNotifications, markDelivered, type QueuedNotification } from "./core/notification-queue.ts";
 import {
   adoptIncidents,
@@ -16,13 +16,13 @@ import {
   type WatchState,
 } from "./core/watch-state.ts";
 import { present } from "../../lib/assert.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { deliverNotifications, findOpenIncidents } from "./delivery.ts";
 import { preserveUnreadable, readWatchFile, type StoredWatch, writeWatchFile } from "./watch-file.ts";
 import { WatchdogMetrics } from "./watchdog-metrics.ts";
 import { sendWebRequest } from "../../platform/net/web-request.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
-import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 
 export type WatchdogTiming = {
   readonly stepMs: number;
@@ -95,12 +95,8 @@ export class Watchdog {
       this.#notifications = [...this.#notifications, ...adopted.map((incident) => ({ incident, isTaken: true }))];
     }
     this.#save();
-    this.#repeat(stepMs, () => {
-      this.#step({ tag: "timePassed" });
-    });
-    this.#repeat(resendMs, () => {
-      this.#deliver();
-    });
+    this.#repeat(stepMs, () => this.#step({ tag: "timePassed" }));
+    this.#repeat(resendMs, () => this.#deliver());
     this.#deliver();
     const { outside } = this.#config;
     if (outside !== undefined) {
@@ -145,7 +141,8 @@ export class Watchdog {
     this.#notifications = enqueueNotifications(this.#notifications, step, nowMs);
     for (const { tag, incident } of step.effects) {
       const { subject, code, severity, notice: notification } = incident;
-      const message = tag === "opened" ? `${notification.users} ${notification.failed}` : `resolved: ${notification.failed}`;
+      const message =
+        tag === "opened" ? `${notification.users} ${notification.failed}` : `resolved: ${notification.failed}`;
       this.#log[tag === "opened" ? "warn" : "info"]({ incident: subject, code, severity }, message);
     }
     if (step.effects.length > 0 || elapsedSince(this.#savedAtMs, nowMs) >= SAVE_INTERVAL_MS) {
@@ -167,7 +164,8 @@ export class Watchdog {
       this.#unreadable = [];
       writeWatchFile(this.#config.stateDirectory, { version: 1, state: this.#state, notices: this.#notifications });
     } catch (error) {
-      const message = "cannot save the open incidents: free space in stateDirectory, and give this user write permission";
+      const message =
+        "cannot save the open incidents: free space in stateDirectory, and give this user write permission";
       this.#log.error({ error, path: this.#config.stateDirectory }, message);
     }
   }

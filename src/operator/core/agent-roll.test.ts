@@ -156,7 +156,9 @@ describe("an agent with a successor beside it is replaced", () => {
 
   test("also without one, if that could not be scheduled for a minute", () => {
     expect(plan([...old, successor("b")], [], surging)).toEqual(awaited("a"));
-    expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_SCHEDULING_MS })).toEqual(replaced("a"));
+    expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_SCHEDULING_MS })).toEqual(
+      replaced("a"),
+    );
   });
 
   test("not while its successor is being deleted: that one was scheduled, so the next will be", () => {
@@ -178,7 +180,9 @@ describe("between releases whose engines are incompatible", () => {
 
   test("the outdated agent of a guest is replaced next, also where the guest runs, whatever is copied elsewhere", () => {
     const agents = [agent("a", { isOutdated: false }), agent("b"), agent("c")];
-    expect(plan(agents, [pair("web", "b a", divided), pair("db", "a d", { isRedundant: false })])).toEqual(replaced("b"));
+    expect(plan(agents, [pair("web", "b a", divided), pair("db", "a d", { isRedundant: false })])).toEqual(
+      replaced("b"),
+    );
     expect(plan(agents, [pair("web", "a c", divided)])).toEqual(replaced("c"));
     expect(plan(agents, [pair("web", "a c", divided)], { isQuorumChanging: true })).toEqual(replaced("c"));
   });
@@ -194,7 +198,9 @@ describe("between releases whose engines are incompatible", () => {
     const agents = [agent("a", { isOutdated: false }), agent("b")];
     const alone = pair("db", "b c", { isRedundant: false });
     expect(plan(agents, [pair("web", "b a", divided), alone])).toMatchObject({ tag: "wait" });
-    expect(plan(agents, [pair("web", "b a", { ...divided, failoverBlocker: "a response from the quorum" })]).tag).toBe("wait");
+    expect(plan(agents, [pair("web", "b a", { ...divided, failoverBlocker: "a response from the quorum" })]).tag).toBe(
+      "wait",
+    );
     expect(plan(agents, [pair("web", "b a", { ...divided, primary: undefined })]).tag).toBe("wait");
   });
 

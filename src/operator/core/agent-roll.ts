@@ -12,7 +12,7 @@
  * Waiting would leave it unprotected forever, so the outdated agent is replaced next. The guest keeps running, and the
  * new agent adopts it.
  */
-import { type PairSummary } from "../../cluster/core/objects/pair-summary.ts";
+import type { PairSummary } from "../../cluster/core/objects/pair-summary.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type AgentPod = {
@@ -78,7 +78,9 @@ export function planAgentRoll(view: AgentRollView): AgentRoll {
     !isOutdated && outdated.some((old) => old.node === node);
   const unsettled = view.agents.filter((agent) => !isWaiting(agent) && !isSettled(agent, view.nowMs));
   const prepared = outdated.filter((agent) => isSuccessorPrepared(agent, view));
-  const mismatched = sortByGuests(prepared, view).find(({ node }) => resolvesProtocolMismatch(node, unsettled, view.pairs));
+  const mismatched = sortByGuests(prepared, view).find(({ node }) =>
+    resolvesProtocolMismatch(node, unsettled, view.pairs),
+  );
   if (mismatched !== undefined) {
     return replace(mismatched);
   }
@@ -118,11 +120,19 @@ function awaitSuccessors(
  * node need not have settled if it has reported every guest that the two nodes share: only its report reveals a
  * mismatch.
  */
-function resolvesProtocolMismatch(node: string, unsettled: readonly AgentPod[], pairs: readonly PairSummary[]): boolean {
+function resolvesProtocolMismatch(
+  node: string,
+  unsettled: readonly AgentPod[],
+  pairs: readonly PairSummary[],
+): boolean {
   const own = pairs.filter(({ nodes }) => nodes.includes(node));
   const isReported = ({ hasProtocolSkew, nodes }: PairSummary): boolean =>
     hasProtocolSkew || !unsettled.some((agent) => nodes.includes(agent.node));
-  return own.some(({ hasProtocolSkew }) => hasProtocolSkew) && own.every(isReported) && findPrerequisite(node, pairs) === undefined;
+  return (
+    own.some(({ hasProtocolSkew }) => hasProtocolSkew) &&
+    own.every(isReported) &&
+    findPrerequisite(node, pairs) === undefined
+  );
 }
 
 /** Whether a pod is being replaced by another one, or was a moment ago. One that does not get ready for a minute is neither. */
@@ -148,12 +158,16 @@ function sortByGuests(agents: readonly AgentPod[], { pairs }: AgentRollView): re
 function chooseAmong(outdated: readonly AgentPod[], view: AgentRollView): AgentRoll {
   const { pairs, nowMs, lastStepMs, outOfServiceNodes } = view;
   const ordered = sortByGuests(outdated, view);
-  const resyncing = pairs.find(({ isRedundant, nodes }) => !isRedundant && !nodes.some((node) => outOfServiceNodes.has(node)));
+  const resyncing = pairs.find(
+    ({ isRedundant, nodes }) => !isRedundant && !nodes.some((node) => outOfServiceNodes.has(node)),
+  );
   if (resyncing !== undefined && elapsedSince(lastStepMs, nowMs) < ROLLOUT_TIMEOUT_MS) {
     return { tag: "wait", until: `${resyncing.guest} is in sync` };
   }
   const first = ordered.find(({ node }) => findPrerequisite(node, pairs) === undefined);
-  return first === undefined ? { tag: "wait", until: findPrerequisite(ordered[0]?.node ?? "", pairs) ?? "" } : replace(first);
+  return first === undefined
+    ? { tag: "wait", until: findPrerequisite(ordered[0]?.node ?? "", pairs) ?? "" }
+    : replace(first);
 }
 
 /** Finds an unmet prerequisite for replacing the agent, without which a guest would be paused or unreachable. */

@@ -11,19 +11,24 @@ import {
   planReservation,
   planVmRestore,
 } from "../../cluster/core/sides/adoption.ts";
-import { type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
+import type { Vmi } from "../../cluster/core/objects/cluster-objects.ts";
 import { decideLiveStart, findPreviousRestartNeeded } from "../../live-protection/core/plan/live-start.ts";
 import { viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { listSaturatedLinks } from "../../cluster/core/objects/link-capacity.ts";
-import { encodeNewPair, type Placed, describePortExhaustion, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import {
+  encodeNewPair,
+  type Placed,
+  describePortExhaustion,
+  type GuestContext,
+} from "../../cluster/core/pair/pair-spec.ts";
 import { listOwnQuorums, listQuorumsOf } from "../../cluster/core/pair/pair-quorum.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
 import { listFaults } from "../../cluster/core/guest/pair-view.ts";
 import { planLeftoverCleanup } from "../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../cluster/core/pair/placement.ts";
 import { encodePlacementInput } from "../../cluster/core/pair/placement-input.ts";
-import { type Action, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
-import { type Findings } from "./plan-findings.ts";
+import type { Action, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { Findings } from "./plan-findings.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "../../cluster/core/pair/volume-affinity.ts";
 
 export type PartialPlan = {

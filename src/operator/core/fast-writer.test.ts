@@ -5,7 +5,7 @@ import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts
 import { buildGuestPair } from "../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../api/guest-pair.ts";
 import { viewPair } from "../../cluster/core/guest/pair-view.ts";
-import { type Observed } from "../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../cluster/core/guest/plan-types.ts";
 import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");

@@ -1,11 +1,11 @@
 /** Fault reporting for a guest: the condition, events, the fix for isolation, and the response to a clear request. */
-import { type FaultStatus } from "../../api/fault.ts";
-import { type ComponentsReason } from "../../api/conditions.ts";
-import { type ProtectedVm } from "../../api/protected-vm.ts";
+import type { FaultStatus } from "../../api/fault.ts";
+import type { ComponentsReason } from "../../api/conditions.ts";
+import type { ProtectedVm } from "../../api/protected-vm.ts";
 import { requestAnnotations } from "../../api/requests.ts";
 import { matchesClearRequest, listCountedIncidents } from "../../cluster/core/faults/component-faults.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
-import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import type { Action, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 
 /** The message of a condition is limited to this length, because it is not the place for every detail. */
 const MESSAGE_MAX = 4_096;
@@ -22,7 +22,10 @@ export function formatIsolation(record: FaultStatus, { metadata, spec }: Protect
   return `${formatComponent(record)} ${summary}: ${record.remedy}; then kubectl twinrun faults clear ${name} -n ${namespace}`;
 }
 
-export function evaluateComponents(faults: readonly FaultStatus[], protectedVm: ProtectedVm): Verdict<ComponentsReason> {
+export function evaluateComponents(
+  faults: readonly FaultStatus[],
+  protectedVm: ProtectedVm,
+): Verdict<ComponentsReason> {
   const isolated = faults.filter(({ state }) => state === "Isolated");
   if (isolated.length > 0) {
     const message = isolated.map((record) => formatIsolation(record, protectedVm)).join("; ");

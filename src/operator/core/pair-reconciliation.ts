@@ -1,8 +1,14 @@
 /** Reconciliation plan for a ProtectedVM that has a GuestPair: roles, instances, planned moves and garbage collection. */
 import { isTerminating, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
-import { findUnmanagedVmi, mayHaveGuest, mayRestart, planAdoption, describeRestartNeeded } from "../../cluster/core/sides/adoption.ts";
-import { type PartialPlan } from "./creation.ts";
-import { type GuestSource } from "../../cluster/core/guest/guest-source.ts";
+import {
+  findUnmanagedVmi,
+  mayHaveGuest,
+  mayRestart,
+  planAdoption,
+  describeRestartNeeded,
+} from "../../cluster/core/sides/adoption.ts";
+import type { PartialPlan } from "./creation.ts";
+import type { GuestSource } from "../../cluster/core/guest/guest-source.ts";
 import { shouldAvoidStandby } from "../../cluster/core/pair/degraded-nodes.ts";
 import { findGroupSwitchoverReason, type Group, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts";
@@ -11,7 +17,12 @@ import { findMisplacement } from "../../cluster/core/pair/misplacement.ts";
 import { noWork, planWork, type WorkPlan } from "../../cluster/core/pair/planned-work.ts";
 import { type PlannedSwitchover, planRoles } from "../../cluster/core/pair/pair-roles.ts";
 import { encodePair, isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
-import { isCurrentStandbyInSync, isSwitchingOver, type PairView, type PairSide } from "../../cluster/core/guest/pair-view.ts";
+import {
+  isCurrentStandbyInSync,
+  isSwitchingOver,
+  type PairView,
+  type PairSide,
+} from "../../cluster/core/guest/pair-view.ts";
 import { planClaimNotes } from "../../cluster/core/sides/owner-volumes.ts";
 import { planPairTeardown } from "../../cluster/core/sides/rebound-volume.ts";
 import {
@@ -21,12 +32,12 @@ import {
   type Observed,
   type PlannedEvent,
 } from "../../cluster/core/guest/plan-types.ts";
-import { type Findings } from "./plan-findings.ts";
+import type { Findings } from "./plan-findings.ts";
 import { planSideInstance } from "../../cluster/core/sides/side-instance.ts";
-import { type SidePlan } from "../../cluster/core/sides/side-template.ts";
+import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
 import { type NamespaceMove, planNamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
-import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
@@ -120,7 +131,9 @@ function planSide(subject: GuestContext, view: PairView, side: PairSide): SidePl
 function planRestart(subject: GuestContext, view: PairView, unmanagedVmi: Vmi): SidePlan {
   const preparation = planAdoption(subject, view);
   if (view.notes.running !== undefined) {
-    const deletions = isTerminating(unmanagedVmi) ? [] : [deleteInstance(unmanagedVmi, "the VM has migrated to its other replica")];
+    const deletions = isTerminating(unmanagedVmi)
+      ? []
+      : [deleteInstance(unmanagedVmi, "the VM has migrated to its other replica")];
     return {
       actions: [...preparation, ...deletions],
       waitsFor: `the end of ${unmanagedVmi.metadata.name}, which the VM has left`,
@@ -203,7 +216,10 @@ function planRenewal({ request }: WorkPlan): {
     return { actions: [], events: [] };
   }
   const message = `${request.reason}: it is recreated and resynced`;
-  return { actions: [deleteInstance(request.vmi, request.reason)], events: [{ type: "Normal", reason: "Renewing", message }] };
+  return {
+    actions: [deleteInstance(request.vmi, request.reason)],
+    events: [{ type: "Normal", reason: "Renewing", message }],
+  };
 }
 
 /** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are in sync. */

@@ -5,8 +5,8 @@ import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts
 import { buildGuestPair, buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../api/guest-pair.ts";
 import { parseProtectedVm } from "../../api/protected-vm.ts";
-import { type GuestState } from "../../replication/core/assignment.ts";
-import { type Observed } from "../../cluster/core/guest/plan-types.ts";
+import type { GuestState } from "../../replication/core/assignment.ts";
+import type { Observed } from "../../cluster/core/guest/plan-types.ts";
 import { viewPair } from "../../cluster/core/guest/pair-view.ts";
 import { planStatus } from "./protected-vm-status.ts";
 

@@ -1,9 +1,9 @@
 /** Findings of a reconciliation plan, from which the status of a ProtectedVM is derived. */
-import { type ReadyReason, type StalledReason } from "../../api/conditions.ts";
-import { type FaultStatus } from "../../api/fault.ts";
-import { type ProtectedVmStatus, type RecoveryStatus } from "../../api/protected-vm.ts";
-import { type PairView } from "../../cluster/core/guest/pair-view.ts";
-import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import type { ReadyReason, StalledReason } from "../../api/conditions.ts";
+import type { FaultStatus } from "../../api/fault.ts";
+import type { ProtectedVmStatus, RecoveryStatus } from "../../api/protected-vm.ts";
+import type { PairView } from "../../cluster/core/guest/pair-view.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 
 export type Findings = {
   readonly guest: string;

@@ -6,11 +6,11 @@ import {
   type ProtectedVmReason,
   type ReadyReason,
 } from "../../api/conditions.ts";
-import { type FaultStatus } from "../../api/fault.ts";
-import { type HardwareFault } from "../../api/hardware-fault.ts";
-import { type ProtectedVmSpec, type ProtectedVmStatus } from "../../api/protected-vm.ts";
+import type { FaultStatus } from "../../api/fault.ts";
+import type { HardwareFault } from "../../api/hardware-fault.ts";
+import type { ProtectedVmSpec, ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { isSameJson, readText } from "../../lib/json-merge.ts";
-import { type PairReport } from "../../cluster/core/objects/cluster-objects.ts";
+import type { PairReport } from "../../cluster/core/objects/cluster-objects.ts";
 import { evaluateComponents, listFaultEvents } from "./fault-report.ts";
 import { addHardwareVerdict, listHardwareEvents } from "../../monitoring/hardware/core/hardware-report.ts";
 import { listLiveEvents, reportMoved } from "../../live-protection/core/plan/live-status.ts";
@@ -19,17 +19,18 @@ import { reportMonitoring } from "../../monitoring/core/monitoring-report.ts";
 import { encodeGroup, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { evaluatePlacement } from "../../cluster/core/pair/misplacement.ts";
 import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
-import { type EventReason, type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { EventReason, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { recordRoleChange } from "./role-history.ts";
 import { findRoundTrip, isTooFar } from "./split-sites.ts";
 import { PLANNED } from "../../cluster/core/faults/takeover-track.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
-import { type RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
+import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
-import { type Findings } from "./plan-findings.ts";
+import type { Findings } from "./plan-findings.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 type Verdicts = {
   readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet" | "Running">]: Verdict<
@@ -60,16 +61,16 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const quorum = observed.pair === undefined ? previous?.quorum : observed.pair.spec.quorum;
   const monitoring = reportMonitoring(observed);
   const status: ProtectedVmStatus = {
-    ...(generation === undefined ? {} : { observedGeneration: generation }),
+    ...omitUndefined({ observedGeneration: generation }),
     conditions: encodeConditions(
       { previous: previous?.conditions, generation, nowMs },
       { ...verdicts, ...encodeRecoveryVerdict(recovery), ...monitoring.verdicts, Running: running },
     ),
     operatorNamespace: observed.settings.namespace,
     guest,
-    ...(quorum === undefined ? {} : { quorum }),
+    ...omitUndefined({ quorum }),
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
-    ...(groupStatus === undefined ? {} : { group: groupStatus }),
+    ...omitUndefined({ group: groupStatus }),
     ...encodeLiveProtection(observed, findings),
     ...encodeRecovery(observed, findings),
     ...encodeFaultLists(faults, hardwareFaults),
@@ -180,7 +181,7 @@ function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefine
     ...encodeRoles(view),
     ...(report === undefined ? {} : encodeReport(report)),
     ...encodeVerification(report?.verification, previous?.verification, report?.reportedAt),
-    ...(lastFailover === undefined ? {} : { lastFailover }),
+    ...omitUndefined({ lastFailover }),
   };
 }
 
@@ -189,9 +190,7 @@ function encodeRoles({ primary, standby, term }: PairView): Pick<PairStatus, "te
   return {
     ...(term === 0 ? {} : { term }),
     ...(primary === undefined ? {} : { primary: encodeSide(primary) }),
-    ...(standby === undefined
-      ? {}
-      : { standby: { ...encodeSide(standby), ...(lagMs === undefined ? {} : { lagMs }) } }),
+    ...(standby === undefined ? {} : { standby: { ...encodeSide(standby), ...omitUndefined({ lagMs }) } }),
   };
 }
 
@@ -206,7 +205,7 @@ export function encodeVerification(
   const timeOf = (known: Verification): number => Date.parse(known?.last?.at ?? "") || 0;
   const isMisdated = timeOf(reported) > 0 && isFromFuture(timeOf(previous), Date.parse(reportedAt));
   const last = timeOf(reported) < timeOf(previous) && !isMisdated ? previous?.last : reported?.last;
-  const verification = { ...reported, ...(last === undefined ? {} : { last }) };
+  const verification = { ...reported, ...omitUndefined({ last }) };
   return Object.keys(verification).length === 0 ? {} : { verification };
 }
 
@@ -217,8 +216,7 @@ function encodeReport(
   const { resync, syncPercent, guestState } = report;
   const disks = report.disks.map(({ id, syncPercent }) => ({ name: diskNameOf(id), syncPercent }));
   return {
-    ...(guestState === undefined ? {} : { guestState }),
-    ...(checkpoint === undefined ? {} : { checkpoint }),
+    ...omitUndefined({ guestState, checkpoint }),
     disks,
     links: encodeLinks(report),
     ...(resync === undefined ? {} : { resync: { percent: syncPercent, ...resync } }),
@@ -230,7 +228,7 @@ const encodeLinks = ({ links, checkpoint }: PairReport): NonNullable<ProtectedVm
   links.map(({ name, alive, carriesData, rttMs }) => ({
     name,
     alive,
-    ...(carriesData === undefined ? {} : { carriesData }),
+    ...omitUndefined({ carriesData }),
     ...(rttMs === undefined || checkpoint === undefined ? {} : { rttMs }),
   }));
 
@@ -262,7 +260,7 @@ function encodeLastFailover({ sides }: PairView): ProtectedVmStatus["lastFailove
     return undefined;
   }
   const { cause, at, durationMs, epoch } = last;
-  return { cause, at, ...(durationMs === undefined ? {} : { durationMs }), epoch };
+  return { cause, at, ...omitUndefined({ durationMs }), epoch };
 }
 
 const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } = {

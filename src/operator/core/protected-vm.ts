@@ -12,7 +12,7 @@
  * A failover needs none of this: agents and quorum perform it, and it is only reported here. The operator provides
  * their resources: two nodes, two sets of volumes, two VMIs, and replacements for lost ones.
  */
-import { type ObjectMeta } from "../../api/object-meta.ts";
+import type { ObjectMeta } from "../../api/object-meta.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { isReserved } from "../../cluster/core/sides/adoption.ts";
 import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts";
@@ -42,9 +42,9 @@ import {
   type PlannedEvent,
 } from "../../cluster/core/guest/plan-types.ts";
 import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
-import { type Findings } from "./plan-findings.ts";
+import type { Findings } from "./plan-findings.ts";
 import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
-import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
@@ -78,7 +78,12 @@ function planMigrating(observed: Observed, migration: Migration): Plan {
   const message = `waiting for ${findings.waitsFor ?? "the end of the migration"}`;
   const deleting = isTerminating(observed.protectedVm) ? message : undefined;
   const all = { guest: identity.guest, view: undefined, faults: listFaults(observed, []), deleting, ...findings };
-  const plan = buildPlan(observed, [...planFinalizer(observed.protectedVm.metadata, identity), ...actions], all, events);
+  const plan = buildPlan(
+    observed,
+    [...planFinalizer(observed.protectedVm.metadata, identity), ...actions],
+    all,
+    events,
+  );
   return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, RECHECK_MS) };
 }
 
@@ -221,7 +226,10 @@ function handBackFindings(
   view: PairView,
   { stalled, waitsFor }: PartialPlan["findings"],
 ): Pick<Findings, "stalled" | "deleting"> {
-  return { stalled, deleting: waitsFor === undefined || view.hasShutDown ? message : `${message} (waiting for ${waitsFor})` };
+  return {
+    stalled,
+    deleting: waitsFor === undefined || view.hasShutDown ? message : `${message} (waiting for ${waitsFor})`,
+  };
 }
 
 /** `subject` is undefined if the guest's source no longer exists. */

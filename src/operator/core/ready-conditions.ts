@@ -1,12 +1,12 @@
 /** The conditions Ready, Reconciling and Stalled of a ProtectedVM, which tools that follow kstatus read. */
-import { type ProtectedVmReason, type ReadyReason, type StalledReason } from "../../api/conditions.ts";
-import { type ProtectedVmSpec } from "../../api/protected-vm.ts";
+import type { ProtectedVmReason, ReadyReason, StalledReason } from "../../api/conditions.ts";
+import type { ProtectedVmSpec } from "../../api/protected-vm.ts";
 import { hasLeft } from "../../api/failback.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
-import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
-import { type RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
+import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { decideRunning } from "./running-condition.ts";
-import { type Findings } from "./plan-findings.ts";
+import type { Findings } from "./plan-findings.ts";
 
 /** The VM has run before, but the operator has no GuestPair whose reports it can use. */
 const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [

@@ -6,7 +6,7 @@
  * No instance or volume is created or deleted before the VM is resumed. A user has to confirm, because the objects do not show
  * whether a restored claim has its data yet, nor whether the original VM still runs.
  */
-import { type StalledReason } from "../../api/conditions.ts";
+import type { StalledReason } from "../../api/conditions.ts";
 import {
   DISCARD_DISKS_ANNOTATION,
   parseOverrideRequest,
@@ -17,10 +17,10 @@ import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { findAnySource, listReplicatedDisks } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/guest/lost-pair.ts";
 import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
-import { type PairView } from "../../cluster/core/guest/pair-view.ts";
-import { type Action, type Observed } from "../../cluster/core/guest/plan-types.ts";
+import type { PairView } from "../../cluster/core/guest/pair-view.ts";
+import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
 import { pinRunningMachine } from "../../cluster/core/guest/running-twin.ts";
-import { type GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import {
@@ -42,7 +42,7 @@ import {
   planRemovalAndRestore,
 } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import { isReplicaVolume } from "../../cluster/core/sides/volumes.ts";
-import { type PartialPlan } from "./creation.ts";
+import type { PartialPlan } from "./creation.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
 
@@ -214,7 +214,11 @@ function isUntouched(subject: GuestContext, { term, notes, sides }: PairView): b
   );
 }
 
-function findMissingClaims(subject: GuestContext, { sides }: PairView, node: string | undefined): RestoreStall | undefined {
+function findMissingClaims(
+  subject: GuestContext,
+  { sides }: PairView,
+  node: string | undefined,
+): RestoreStall | undefined {
   const claims = sides.filter((side) => side.node === node).flatMap((side) => listWritableClaims(subject, side));
   const missing = claims.find(({ uid }) => uid === undefined);
   const other = sides.find((side) => side.node !== node)?.node ?? "";

@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
-import { type ProtectedVmStatus } from "../../api/protected-vm.ts";
+import type { ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { MAINTENANCE_ANNOTATION } from "../../api/requests.ts";
-import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
 import { recordRoleChange, type RoleHistoryContext } from "./role-history.ts";
 
 const side = (node: string) => ({ node, vmi: { namespace: "shop", name: `web-${node}` } });

@@ -5,10 +5,11 @@
 import { isTrue } from "../../api/conditions.ts";
 import { HISTORY_LENGTH_MAX, type ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
-import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
-import { type PairView } from "../../cluster/core/guest/pair-view.ts";
+import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 type History = NonNullable<ProtectedVmStatus["history"]>;
 type HistoryEntry = History[number];
@@ -24,7 +25,11 @@ export type RoleHistoryContext = {
 const MESSAGE_LENGTH_MAX = 256;
 
 /** The latest entry first. A guest that has never run has none. */
-export function recordRoleChange(previous: History = [], status: ProtectedVmStatus, context: RoleHistoryContext): History {
+export function recordRoleChange(
+  previous: History = [],
+  status: ProtectedVmStatus,
+  context: RoleHistoryContext,
+): History {
   const [last] = previous;
   const roles = readRoles(status);
   const isNew = last === undefined ? roles.primary !== undefined : !isSameJson(readRolesOf(last), roles);
@@ -36,7 +41,7 @@ export function recordRoleChange(previous: History = [], status: ProtectedVmStat
     at: encodeTime(context.nowMs),
     ...roles,
     says: truncate(context.eventMessage ?? readReadyMessage(status)),
-    ...(by === undefined ? {} : { by }),
+    ...omitUndefined({ by }),
   };
   return [entry, ...previous].slice(0, HISTORY_LENGTH_MAX);
 }
@@ -50,8 +55,7 @@ const readRoles = ({ primary, standby, conditions }: ProtectedVmStatus): Roles =
 });
 
 const readRolesOf = ({ primary, standby, ready }: HistoryEntry): Roles => ({
-  ...(primary === undefined ? {} : { primary }),
-  ...(standby === undefined ? {} : { standby }),
+  ...omitUndefined({ primary, standby }),
   ready,
 });
 

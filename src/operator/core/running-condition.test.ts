@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
-import { type PairView } from "../../cluster/core/guest/pair-view.ts";
+import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import { decideRunning } from "./running-condition.ts";
 
 test.each([

@@ -1,7 +1,7 @@
 /** The condition Running, which distinguishes a VM that is down, one that was stopped, and one without reports. */
-import { type ProtectedVmReason, type ReadyReason } from "../../api/conditions.ts";
+import type { ProtectedVmReason, ReadyReason } from "../../api/conditions.ts";
 import { isCold, type PairView } from "../../cluster/core/guest/pair-view.ts";
-import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 
 type Running = Verdict<ProtectedVmReason["Running"]>;

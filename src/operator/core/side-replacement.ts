@@ -3,18 +3,24 @@ import { type ClusterNode, isTerminating } from "../../cluster/core/objects/clus
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import { isDegradedSide, listDegradedNodes } from "../../cluster/core/pair/degraded-nodes.ts";
 import { listGroupReplacementNodes, viewGroup } from "../../cluster/core/pair/guest-group.ts";
-import { type Misplacement } from "../../cluster/core/pair/misplacement.ts";
+import type { Misplacement } from "../../cluster/core/pair/misplacement.ts";
 import { LOSS_GRACE_MS } from "../../cluster/core/objects/node-eligibility.ts";
-import { type WorkPlan } from "../../cluster/core/pair/planned-work.ts";
+import type { WorkPlan } from "../../cluster/core/pair/planned-work.ts";
 import { findReplaceable, ownPort, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
-import { isLost, isSideInMaintenance, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
+import {
+  isLost,
+  isSideInMaintenance,
+  type PairView,
+  peerOf,
+  type PairSide,
+} from "../../cluster/core/guest/pair-view.ts";
 import { findIsolation } from "../../cluster/core/faults/component-faults.ts";
 import { formatIsolation } from "./fault-report.ts";
 import { decideReplacement, describeMissingSitePair } from "../../cluster/core/pair/placement.ts";
 import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
 import { satisfiesPlacement } from "../../cluster/core/objects/placement-rule.ts";
-import { type Observed, type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
-import { type Findings } from "./plan-findings.ts";
+import type { Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { Findings } from "./plan-findings.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
 import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-move.ts";
 
@@ -28,12 +34,23 @@ export function findSubstitute(
   if (isMisplaced && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
     return findPlacementFor(subject, view, view.primary)?.node; // The side moves once it has become the standby.
   }
-  return findOtherPlacement(subject, view, isMisplaced ? (): boolean => misplaced.side === "standby" : isSideInMaintenance)?.node;
+  return findOtherPlacement(
+    subject,
+    view,
+    isMisplaced ? (): boolean => misplaced.side === "standby" : isSideInMaintenance,
+  )?.node;
 }
 
-export const findReplacement = (subject: GuestContext, view: PairView, { request }: WorkPlan): Replacement | undefined =>
-  findOtherPlacement(subject, view, (side) => request?.tag === "giveUp" || needsReplacement(subject.observed, view, side)) ??
-  findHealthierPlacement(subject, view);
+export const findReplacement = (
+  subject: GuestContext,
+  view: PairView,
+  { request }: WorkPlan,
+): Replacement | undefined =>
+  findOtherPlacement(
+    subject,
+    view,
+    (side) => request?.tag === "giveUp" || needsReplacement(subject.observed, view, side),
+  ) ?? findHealthierPlacement(subject, view);
 
 /** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
 function findHealthierPlacement(subject: GuestContext, view: PairView): Replacement | undefined {
@@ -79,7 +96,8 @@ function findPlacementExcluding(
     saturatedLinks: new Map(),
   });
   const node = decideReplacement(input, places, view.notes.machine, excluded);
-  const port = node === undefined ? undefined : findPort(observed, ownPort(view), [places.survivor, node.metadata.name]);
+  const port =
+    node === undefined ? undefined : findPort(observed, ownPort(view), [places.survivor, node.metadata.name]);
   const namespace = chooseReplacementNamespace(subject, view, lost);
   return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
 }
@@ -96,7 +114,8 @@ function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonl
 function needsReplacement(observed: Observed, view: PairView, side: PairSide): boolean {
   const find = (name: string): ClusterNode | undefined => observed.nodes.find(({ metadata }) => metadata.name === name);
   const place = { name: side.node, node: find(side.node) };
-  const isElsewhere = !satisfiesPlacement(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
+  const isElsewhere =
+    !satisfiesPlacement(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
   const isFaulty = findIsolation(view.faults, side.node) !== undefined;
   const isUnfit = isLost(side, observed.nowMs) || isFaulty || isSideInMaintenance(side);
   return isElsewhere || (!view.isInSync && isUnfit);

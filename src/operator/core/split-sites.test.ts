@@ -5,7 +5,7 @@ import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts
 import { buildGuestPair, buildSplitSitePair } from "../../../test/fixtures/cluster/resources.ts";
 import { type GuestPair, parseGuestPair } from "../../api/guest-pair.ts";
 import { parseSplitSitePair } from "../../api/split-site-pair.ts";
-import { type ClusterNode, type Pod } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode, Pod } from "../../cluster/core/objects/cluster-objects.ts";
 import { type ObservedSites, planSplitSiteStatus } from "./split-sites.ts";
 
 const ready = [{ type: "Ready", status: "True", lastTransitionTime: "2026-01-31T08:00:00Z" }];

@@ -2,13 +2,14 @@
  * Status of a SplitSitePair: the eligible nodes of each site, the round trip between the sites, and the state of links
  * and quorums. It is aggregated from the reports of its guests' agents and engines; nothing is measured separately.
  */
-import { type SplitSitePairConditionType, type SplitSitePairReason } from "../../api/conditions.ts";
-import { type GuestPair } from "../../api/guest-pair.ts";
-import { type SplitSitePair, type SplitSitePairStatus } from "../../api/split-site-pair.ts";
-import { type ClusterNode, type PairReport, type Pod } from "../../cluster/core/objects/cluster-objects.ts";
+import type { SplitSitePairConditionType, SplitSitePairReason } from "../../api/conditions.ts";
+import type { GuestPair } from "../../api/guest-pair.ts";
+import type { SplitSitePair, SplitSitePairStatus } from "../../api/split-site-pair.ts";
+import type { ClusterNode, PairReport, Pod } from "../../cluster/core/objects/cluster-objects.ts";
 import { readNodeState, isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import { findSite, hasLabels } from "../../cluster/core/objects/placement-rule.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export type ObservedSites = {
   /** The SplitSitePair, with defaults filled in. */
@@ -43,7 +44,7 @@ export function planSplitSiteStatus(observed: ObservedSites): SplitSitePairStatu
   };
   const { generation } = splitSitePair.metadata;
   return {
-    ...(generation === undefined ? {} : { observedGeneration: generation }),
+    ...omitUndefined({ observedGeneration: generation }),
     conditions: encodeConditions({ previous: previous?.conditions, generation, nowMs }, verdicts),
     sites,
     guestsCount: pairs.length,

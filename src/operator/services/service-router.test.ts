@@ -2,7 +2,7 @@ import { afterEach, expect, jest, test } from "@jest/globals";
 import { once } from "node:events";
 import { buildGuestPair, buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
-import { type ObjectRef } from "../../platform/kube/kube-object.ts";
+import type { ObjectRef } from "../../platform/kube/kube-object.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { STANDBY_ANNOTATION, UNPAUSED_GATE } from "./core/replica-labels.ts";
 import { ServiceRouter, type ServiceRouterOptions } from "./service-router.ts";

@@ -2,20 +2,20 @@
  * Routes the Services of VMs on the pod network to the running replica. The leader runs this with a queue of its own, so that a
  * failover does not wait for the reconciliation of other VMs.
  */
-import { type GuestPair } from "../../api/guest-pair.ts";
+import type { GuestPair } from "../../api/guest-pair.ts";
 import { hasPodNetwork } from "../../api/network-blockers.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import { isFinal } from "../../cluster/core/objects/cluster-objects.ts";
 import { cachedKinds, type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
 import { diffJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { keyOf, kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type Leadership } from "../../platform/kube/leader-election.ts";
+import type { Leadership } from "../../platform/kube/leader-election.ts";
 import { type Change, Reflector } from "../../platform/kube/reflector.ts";
 import { WorkQueue } from "../../platform/kube/work-queue.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import {
   planReplicaLabels,
   type ReplicaPod,

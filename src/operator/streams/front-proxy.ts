@@ -4,8 +4,8 @@
  *
  * Headers count only from a connection with that certificate; the server refuses every other connection before it reads a request.
  */
-import { type PeerCertificate } from "node:tls";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { PeerCertificate } from "node:tls";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { Failure } from "../../lib/failure.ts";
 

@@ -1,7 +1,7 @@
 /** Lookup of a guest's current primary in the informer caches, which every operator replica maintains. */
-import { type GuestPair } from "../../api/guest-pair.ts";
+import type { GuestPair } from "../../api/guest-pair.ts";
 import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
-import { type StreamSide } from "./core/stream-state.ts";
+import type { StreamSide } from "./core/stream-state.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { type ObjectCaches, findCachedPair } from "../../cluster/informers/object-caches.ts";
 

@@ -1,11 +1,11 @@
 /** Streams of a KubeVirt that is slow, or one of whose virt-api pods is on a lost node. */
 import { EventEmitter } from "node:events";
 import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
-import { type WebSocket } from "ws";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { WebSocket } from "ws";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { parseRefusal, timedOut } from "../../platform/kube/kube-failure.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { type StreamSide } from "./core/stream-state.ts";
+import type { StreamSide } from "./core/stream-state.ts";
 import { GuestStream } from "./guest-stream.ts";
 import { openSideStream } from "./side-stream.ts";
 

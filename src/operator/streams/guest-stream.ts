@@ -2,7 +2,7 @@
  * Console stream proxy: connects a client's WebSocket to that of the guest's primary. It runs the effects of
  * src/operator/streams/core/stream-state.ts when the primary changes or a connection drops.
  */
-import { type RawData, type WebSocket } from "ws";
+import type { RawData, WebSocket } from "ws";
 import { STREAM_CLOSES, type StreamClose, type StreamKind } from "../../api/guest-streams.ts";
 import {
   stepConsoleStream,
@@ -12,10 +12,10 @@ import {
   type StreamEvent,
   type StreamSide,
 } from "./core/stream-state.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { startKeepalive } from "../../platform/kube/keepalive.ts";
 import { truncateCloseReason, relayMessage } from "../../platform/kube/socket-relay.ts";
-import { type ClaimResult } from "./stream-claims.ts";
+import type { ClaimResult } from "./stream-claims.ts";
 
 export type GuestStreamOptions = {
   readonly kind: StreamKind;
@@ -69,18 +69,14 @@ export class GuestStream {
     });
     client.on("error", () => undefined); // A close event follows every error.
     client.on("close", () => void this.#end());
-    client.on("message", (data, isBinary) => {
-      this.#onInput(data, isBinary);
-    });
+    client.on("message", (data, isBinary) => this.#onInput(data, isBinary));
     startKeepalive(client);
     this.#attach(first.socket);
     this.#timers = [
       setInterval(() => void this.#renewClaim(), CLAIM_EVERY_MS),
       setInterval(() => void this.#checkPermission(), AUTHORIZE_EVERY_MS),
     ];
-    this.#unsubscribe = options.onSideChange(() => {
-      this.#checkSide();
-    });
+    this.#unsubscribe = options.onSideChange(() => this.#checkSide());
     // It may have changed sides while the stream was opened.
     this.#checkSide();
   }
@@ -106,9 +102,7 @@ export class GuestStream {
   #dispatch(event: StreamEvent): void {
     const { stream: state, effects } = stepConsoleStream(this.#state, event);
     this.#state = state;
-    effects.forEach((effect) => {
-      this.#perform(effect);
-    });
+    effects.forEach((effect) => this.#perform(effect));
   }
 
   #perform(effect: StreamEffect): void {
@@ -124,9 +118,7 @@ export class GuestStream {
         return;
       case "wake":
         clearTimeout(this.#wake);
-        this.#wake = setTimeout(() => {
-          this.#dispatch({ tag: "woke" });
-        }, effect.afterMs);
+        this.#wake = setTimeout(() => this.#dispatch({ tag: "woke" }), effect.afterMs);
     }
   }
 
@@ -154,9 +146,7 @@ export class GuestStream {
     const { client } = this.#options;
     this.#side = socket;
     socket.on("error", () => undefined); // A close event follows every error.
-    socket.on("message", (data) => {
-      relayMessage(data, socket, client);
-    });
+    socket.on("message", (data) => relayMessage(data, socket, client));
     socket.once("close", () => {
       if (this.#side === socket) {
         this.#side = undefined;
@@ -170,9 +160,7 @@ export class GuestStream {
     const pendingInput = this.#pendingInput;
     this.#pendingInput = [];
     this.#pendingInputBytes = 0;
-    pendingInput.forEach((data) => {
-      relayMessage(data, client, socket);
-    });
+    pendingInput.forEach((data) => relayMessage(data, client, socket));
   }
 
   /** Also cancels pending attempts: KubeVirt gives a serial console to the latest request, even to one that is obsolete. */

@@ -1,6 +1,6 @@
 /** Error responses of the aggregated API, as Kubernetes Status objects. */
-import { type ServerResponse } from "node:http";
-import { type Duplex } from "node:stream";
+import type { ServerResponse } from "node:http";
+import type { Duplex } from "node:stream";
 
 const REFUSAL_STATUSES = {
   BadRequest: 400,

@@ -1,8 +1,8 @@
 /** Client for KubeVirt's console subresources of one side's VMI. It uses the operator's own permissions. */
-import { type WebSocket } from "ws";
-import { type StreamKind } from "../../api/guest-streams.ts";
-import { type StreamSide } from "./core/stream-state.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { WebSocket } from "ws";
+import type { StreamKind } from "../../api/guest-streams.ts";
+import type { StreamSide } from "./core/stream-state.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { kindOf } from "../../platform/kube/kube-object.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";

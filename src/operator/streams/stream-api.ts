@@ -3,17 +3,17 @@
  * is opened before the client's WebSocket, so that every refusal can be an HTTP status.
  */
 import { randomUUID } from "node:crypto";
-import { type WebSocket } from "ws";
-import { type GuestStreamRequest } from "../../api/guest-streams.ts";
-import { type StreamSide } from "./core/stream-state.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type ApiUser } from "./front-proxy.ts";
-import { type PrimaryLookup, type GuestSides } from "./guest-sides.ts";
+import type { WebSocket } from "ws";
+import type { GuestStreamRequest } from "../../api/guest-streams.ts";
+import type { StreamSide } from "./core/stream-state.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { ApiUser } from "./front-proxy.ts";
+import type { PrimaryLookup, GuestSides } from "./guest-sides.ts";
 import { GuestStream } from "./guest-stream.ts";
-import { type StreamRefusal } from "./refusal.ts";
+import type { StreamRefusal } from "./refusal.ts";
 import { isVncInUse, openSideStream } from "./side-stream.ts";
-import { type StreamClaim, type StreamClaims } from "./stream-claims.ts";
+import type { StreamClaim, StreamClaims } from "./stream-claims.ts";
 import { mayOpen } from "./stream-authorization.ts";
 
 export type StreamApiOptions = {
@@ -98,7 +98,11 @@ export class StreamApi {
     return { free: () => this.#users.delete(id) };
   }
 
-  async #claim(call: StreamCall, { pair, side }: RunningGuest, reserveSlot: { readonly free: () => void }): Promise<StreamOpenResult> {
+  async #claim(
+    call: StreamCall,
+    { pair, side }: RunningGuest,
+    reserveSlot: { readonly free: () => void },
+  ): Promise<StreamOpenResult> {
     const { user, request } = call;
     const { claims } = this.#options;
     const claim: StreamClaim = {

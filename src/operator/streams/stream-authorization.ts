@@ -1,8 +1,9 @@
 /** Authorization for a guest's VNC or serial console, by RBAC on the ProtectedVM's subresource alone. */
 import { STREAM_GROUP, STREAM_VERSION, type GuestStreamRequest } from "../../api/guest-streams.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type ApiUser } from "./front-proxy.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
+import type { ApiUser } from "./front-proxy.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 type Review = KubeObject & { readonly spec: object; readonly status?: { readonly allowed?: boolean } };
 
@@ -27,7 +28,7 @@ export async function mayOpen(
     apiVersion: "authorization.k8s.io/v1",
     kind: "SubjectAccessReview",
     metadata: NAMELESS,
-    spec: { user, groups, extra, resourceAttributes, ...(uid === undefined ? {} : { uid }) },
+    spec: { user, groups, extra, resourceAttributes, ...omitUndefined({ uid }) },
   });
   return review.status?.allowed === true;
 }

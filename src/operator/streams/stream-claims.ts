@@ -5,10 +5,10 @@
  * learns by whom. The claim of a dead replica expires after 30 s by the replicas' wall clocks. With more clock skew
  * than that, the worst case is that a user is refused for longer, or disconnects another unintentionally.
  */
-import { type GuestPair } from "../../api/guest-pair.ts";
-import { type StreamKind } from "../../api/guest-streams.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
-import { type LeaseSpec } from "../../platform/kube/election-state.ts";
+import type { GuestPair } from "../../api/guest-pair.ts";
+import type { StreamKind } from "../../api/guest-streams.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
+import type { LeaseSpec } from "../../platform/kube/election-state.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { encodeMicroTime } from "../../platform/kube/micro-time.ts";

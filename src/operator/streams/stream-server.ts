@@ -2,10 +2,10 @@
  * The aggregated API `subresources.twinrun.dev` over HTTPS: API servers connect with the certificate of their front proxy, and nobody
  * else is let in. src/api/guest-streams.ts specifies the protocol.
  */
-import { type IncomingMessage, type ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { createServer, type Server } from "node:https";
-import { type AddressInfo } from "node:net";
-import { type Duplex } from "node:stream";
+import type { AddressInfo } from "node:net";
+import type { Duplex } from "node:stream";
 import { type WebSocket, WebSocketServer } from "ws";
 import {
   parseStreamRequest,
@@ -15,11 +15,11 @@ import {
   type GuestStreamRequest,
 } from "../../api/guest-streams.ts";
 import { admitPeers } from "../../platform/net/connection-limit.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type Address } from "../operator-endpoint.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { Address } from "../operator-endpoint.ts";
 import { type ApiUser, type FrontProxy, isFrontProxy, readApiUser } from "./front-proxy.ts";
 import { type StreamRefusal, refuseRequest, refuseUpgrade } from "./refusal.ts";
-import { type StreamApi } from "./stream-api.ts";
+import type { StreamApi } from "./stream-api.ts";
 
 /** The server's certificate and key in PEM. The certificate is signed by the CA that the APIService names. */
 export type StreamCertificate = { readonly cert: string | Buffer; readonly key: string | Buffer };

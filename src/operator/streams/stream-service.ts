@@ -2,14 +2,14 @@
  * Console stream service. It runs on every operator replica, and reloads its own certificate, which the leader renews,
  * and the front proxy CA, which the cluster's administrator may replace.
  */
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import { type Address } from "../operator-endpoint.ts";
+import type { Address } from "../operator-endpoint.ts";
 import { type FrontProxy, readFrontProxy } from "./front-proxy.ts";
-import { type GuestSides } from "./guest-sides.ts";
+import type { GuestSides } from "./guest-sides.ts";
 import { StreamApi } from "./stream-api.ts";
 import { StreamClaims } from "./stream-claims.ts";
 import { type StreamCertificate, StreamServer } from "./stream-server.ts";
@@ -54,9 +54,7 @@ export class StreamService {
     const server = new StreamServer(api, certificateOf(credentials), frontProxy, log);
     const port = await server.listen(address);
     log.info({ port }, "serving VNC and serial consoles");
-    const unsubscribe = credentials.onReloaded(() => {
-      server.renew(certificateOf(credentials), frontProxy);
-    });
+    const unsubscribe = credentials.onReloaded(() => server.renew(certificateOf(credentials), frontProxy));
     while (!stop.aborted) {
       await sleep(CHECK_EVERY_MS, stop);
       frontProxy = await this.#reloadFrontProxy(frontProxy, stop);

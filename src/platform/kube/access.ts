@@ -46,9 +46,7 @@ export function openKubeconfigs(paths: readonly string[], context?: string): Acc
   const signIn = new ExecCredentialProvider();
   return cacheAccess(
     () => openKubeconfig(paths, context, signIn),
-    () => {
-      signIn.invalidate();
-    },
+    () => signIn.invalidate(),
   );
 }
 

@@ -2,7 +2,7 @@
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { known, type Known } from "../../lib/known.ts";
-import { type CallOptions, type Cluster, type ListScope } from "./cluster.ts";
+import type { CallOptions, Cluster, ListScope } from "./cluster.ts";
 import { hasKubeCode, KubeFailure } from "./kube-failure.ts";
 import { kindOf, type KubeObject, type ObjectRef, type ResourceKind } from "./kube-object.ts";
 

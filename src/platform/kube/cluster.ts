@@ -5,14 +5,14 @@
  * retried. Objects are sent unchanged. Kinds that kube-object.ts does not list are looked up once through API
  * discovery.
  */
-import { type WebSocket } from "ws";
-import { type ObjectMeta } from "../../api/object-meta.ts";
+import type { WebSocket } from "ws";
+import type { ObjectMeta } from "../../api/object-meta.ts";
 import { assert } from "../../lib/assert.ts";
 import { type AccessSource, findAccess, openKubeconfigs } from "./access.ts";
 import { HttpConnection } from "./http-connection.ts";
-import { type HttpRequest } from "./http-exchange.ts";
+import type { HttpRequest } from "./http-exchange.ts";
 import { badResponse, hasKubeCode, KubeFailure, parseRefusal } from "./kube-failure.ts";
-import { type PodCommand, type PodStream } from "./pod-stream.ts";
+import type { PodCommand, PodStream } from "./pod-stream.ts";
 import {
   findKnownKind,
   type KubeObject,
@@ -358,7 +358,8 @@ export class Cluster {
 
   async #kindOf({ apiVersion, kind }: KubeObject): Promise<ResourceKind> {
     const found =
-      findKnownKind(apiVersion, kind) ?? (await this.#listKinds(apiVersion)).find((discovered) => discovered.kind === kind);
+      findKnownKind(apiVersion, kind) ??
+      (await this.#listKinds(apiVersion)).find((discovered) => discovered.kind === kind);
     if (found === undefined) {
       const message = `the server has no ${kind} in ${apiVersion}: install its CustomResourceDefinition`;
       throw new KubeFailure({ code: "NotFound", says: message }, message);

@@ -7,9 +7,9 @@
  */
 import { isJson, isSameJson, type Json, readText } from "../../lib/json-merge.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
-import { type Log } from "../telemetry/log.ts";
+import type { Log } from "../telemetry/log.ts";
 import { KubeFailure } from "./kube-failure.ts";
-import { type KubeObject } from "./kube-object.ts";
+import type { KubeObject } from "./kube-object.ts";
 
 /** `path` has the names of fields and passes through lists. With `item`, only such items of the list there are left out. */
 type Omission = {

@@ -44,7 +44,10 @@ async function fetchCredential(exec: Json, cluster: Json): Promise<Omit<CachedCr
   }
   const interactive = decideInteractive(command, readText(exec, "interactiveMode"));
   const spec = { interactive, ...(exec["provideClusterInfo"] === true ? { cluster } : {}) };
-  const pluginEnv = readObjects(exec, "env").map((each) => [readText(each, "name") ?? "", readText(each, "value") ?? ""]);
+  const pluginEnv = readObjects(exec, "env").map((each) => [
+    readText(each, "name") ?? "",
+    readText(each, "value") ?? "",
+  ]);
   const response = await runPlugin(exec, command, {
     interactive,
     env: {

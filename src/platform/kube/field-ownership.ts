@@ -3,7 +3,7 @@
  * to kubectl, so a controller could never remove a field from it again.
  */
 import { readObjects, readPath } from "../../lib/json-merge.ts";
-import { type Cluster } from "./cluster.ts";
+import type { Cluster } from "./cluster.ts";
 import { kindOf, type KubeObject } from "./kube-object.ts";
 
 /** If another manager owns `field` of the spec, transfers all of its fields to `manager` and returns true. */

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
-import { type AccessSource } from "./access.ts";
+import type { AccessSource } from "./access.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { KubeFailure } from "./kube-failure.ts";
 

@@ -16,7 +16,7 @@ import { Exchange, type HttpRequest, formatRequestLine } from "./http-exchange.t
 import { badResponse, hasKubeCode, KubeFailure } from "./kube-failure.ts";
 import { createAgent } from "../net/proxy-agent.ts";
 import { findProxy, parseProxy } from "../net/proxy.ts";
-import { type Access } from "./server-access.ts";
+import type { Access } from "./server-access.ts";
 
 export type StreamRequest = HttpRequest & { readonly idleTimeoutMs: number };
 

@@ -2,7 +2,7 @@
 import { type Agent, type ClientRequest, type IncomingHttpHeaders, request as requestHttp } from "node:http";
 import type { ClientHttp2Stream } from "node:http2";
 import { request as requestHttps } from "node:https";
-import { type Readable } from "node:stream";
+import type { Readable } from "node:stream";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { aborted, type KubeFailure, parseConnectionFailure, parseRefusal, timedOut } from "./kube-failure.ts";
 import { type Access, resolvePath } from "./server-access.ts";
@@ -27,7 +27,8 @@ const REFUSED_STREAM = 7;
 type Outgoing = ClientRequest | ClientHttp2Stream;
 type IncomingResponse = { readonly status: number; readonly headers: IncomingHttpHeaders; readonly body: Readable };
 
-export const formatRequestLine = ({ method, path }: Pick<HttpRequest, "method" | "path">): string => `${method} ${path}`;
+export const formatRequestLine = ({ method, path }: Pick<HttpRequest, "method" | "path">): string =>
+  `${method} ${path}`;
 
 export class Exchange {
   readonly #request: HttpRequest & { readonly idleTimeoutMs?: number };
@@ -132,9 +133,7 @@ export class Exchange {
         outgoing.on("error", reject).on("close", () => {
           reject(new Error("the stream was closed before the end of its response"));
         });
-        outgoing.on("response", (headers) => {
-          read({ status: headers[":status"] ?? 0, headers, body: outgoing });
-        });
+        outgoing.on("response", (headers) => read({ status: headers[":status"] ?? 0, headers, body: outgoing }));
       } else {
         outgoing.on("error", reject).on("response", (body) => {
           read({ status: body.statusCode ?? 0, headers: body.headers, body: body.on("error", reject) });

@@ -2,7 +2,7 @@
  * WebSocket keepalive. Pings so that proxies do not consider the socket idle, and terminates it after 30 s without
  * traffic, because a node that loses power does not close its connections.
  */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 
 const PING_INTERVAL_MS = 10_000;
 const IDLE_TIMEOUT_MS = 30_000;
@@ -20,7 +20,5 @@ export function startKeepalive(socket: WebSocket): void {
       socket.ping();
     }
   }, PING_INTERVAL_MS);
-  socket.once("close", () => {
-    clearInterval(timer);
-  });
+  socket.once("close", () => clearInterval(timer));
 }

@@ -3,6 +3,7 @@
  * translated only here, and the original stays in `cause`. The logged field "says" has the server's message.
  */
 import { Failure, messageOf } from "../../lib/failure.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 /** A field that failed the server's validation. */
 export type InvalidField = { readonly field: string; readonly message: string };
@@ -99,7 +100,10 @@ function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): Kub
         ),
       );
     case 404:
-      return new KubeFailure({ code: "NotFound", says }, formatMessage("install the resource or create the object first"));
+      return new KubeFailure(
+        { code: "NotFound", says },
+        formatMessage("install the resource or create the object first"),
+      );
     case 409:
       return apiStatus.reason === "AlreadyExists"
         ? new KubeFailure(
@@ -125,7 +129,7 @@ function serverError({ status, says, apiStatus, after }: ParsedRefusal, formatMe
     return new KubeFailure({ code: "Expired", says }, formatMessage("list again"));
   }
   return new KubeFailure(
-    { code: "ServerTrouble", says, status, ...(after === undefined ? {} : { retryAfterMs: after }) },
+    { code: "ServerTrouble", says, status, ...omitUndefined({ retryAfterMs: after }) },
     formatMessage("check the API server, etcd and any webhook named in the response"),
   );
 }

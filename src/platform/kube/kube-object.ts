@@ -3,7 +3,7 @@
  *
  * An {@link ObjectRef} identifies an object. Caches use its key: `namespace/name`, or `name` if it is cluster-scoped.
  */
-import { type ObjectMeta } from "../../api/object-meta.ts";
+import type { ObjectMeta } from "../../api/object-meta.ts";
 import { assert } from "../../lib/assert.ts";
 
 /** The fields that every object has. Readers of a kind add the fields that they need. */

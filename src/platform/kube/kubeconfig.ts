@@ -9,8 +9,9 @@ import { decodeText } from "../../lib/decode-text.ts";
 import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import type { Access, ServerTls } from "./server-access.ts";
 import { accessUnusable } from "./kube-failure.ts";
-import { type ExecCredentialProvider } from "./exec-credentials.ts";
+import type { ExecCredentialProvider } from "./exec-credentials.ts";
 import { parseYamlDocuments } from "./yaml-documents.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 type Entry = { readonly name: string; readonly content: Json };
 type Kubeconfig = {
@@ -107,7 +108,11 @@ function parseServer(server: string, isSecure: boolean): URL {
   return new URL(url);
 }
 
-async function addCredentials(resolved: ResolvedContext, access: Access, execProvider: ExecCredentialProvider): Promise<Access> {
+async function addCredentials(
+  resolved: ResolvedContext,
+  access: Access,
+  execProvider: ExecCredentialProvider,
+): Promise<Access> {
   const { user, cluster } = resolved;
   const staticAccess: Access = {
     ...access,
@@ -119,7 +124,10 @@ async function addCredentials(resolved: ResolvedContext, access: Access, execPro
     return staticAccess;
   }
   if (isJson(user["exec"])) {
-    const { token, certificate } = await execProvider.getCredential(user["exec"], toExecClusterInfo(cluster, staticAccess.tls));
+    const { token, certificate } = await execProvider.getCredential(
+      user["exec"],
+      toExecClusterInfo(cluster, staticAccess.tls),
+    );
     return {
       ...staticAccess,
       tls: { ...staticAccess.tls, ...certificate },
@@ -138,7 +146,7 @@ function toExecClusterInfo(cluster: Json, { ca }: ServerTls): Json {
   return {
     ...Object.fromEntries(fields.map((name) => [name, cluster[name] ?? undefined])),
     ...(ca === undefined ? {} : { "certificate-authority-data": Buffer.from(ca).toString("base64") }),
-    ...(config === undefined ? {} : { config }),
+    ...omitUndefined({ config }),
   };
 }
 
@@ -246,8 +254,7 @@ function readServerTls(cluster: Json): ServerTls {
   const ca = readPem(cluster, "certificate-authority-data", "certificate-authority");
   const servername = readText(cluster, "tls-server-name");
   return {
-    ...(ca === undefined ? {} : { ca }),
-    ...(servername === undefined ? {} : { servername }),
+    ...omitUndefined({ ca, servername }),
     ...(cluster["insecure-skip-tls-verify"] === true ? { rejectUnauthorized: false } : {}),
   };
 }
@@ -308,7 +315,9 @@ const escapeHeaderName = (key: string): string =>
   [...Buffer.from(key)]
     .map((byte) => {
       const character = String.fromCharCode(byte);
-      return /[!#$&'*+.^_`|~0-9A-Za-z-]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+      return /[!#$&'*+.^_`|~0-9A-Za-z-]/.test(character)
+        ? character
+        : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
     })
     .join("");
 

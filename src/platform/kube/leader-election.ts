@@ -176,7 +176,10 @@ export class LeaderElection {
       const options = { timeoutMs: this.#timing.retryMs };
       const lease = await cluster.read<Lease>({ kind: leases, namespace, name }, options);
       if (lease?.spec?.holderIdentity === identity) {
-        await cluster.replace<Lease>({ ...lease, spec: releaseLeaseSpec(lease.spec, encodeMicroTime(new Date())) }, options);
+        await cluster.replace<Lease>(
+          { ...lease, spec: releaseLeaseSpec(lease.spec, encodeMicroTime(new Date())) },
+          options,
+        );
       }
     } catch (error) {
       this.#log.info({ error }, "failed to release the Lease; other candidates must wait until it expires");

@@ -70,9 +70,7 @@ export class LeaseClient {
         fail(`no response within ${Math.round(timeoutMs)} ms`);
         this.#resetConnections(agent);
       });
-      sent.on("error", (error) => {
-        fail(error.message);
-      });
+      sent.on("error", (error) => fail(error.message));
       sent.on("response", (response) => {
         let responseText = "";
         response.setEncoding("utf8");
@@ -82,9 +80,7 @@ export class LeaseClient {
             fail("the response is too long");
           }
         });
-        response.on("error", (error) => {
-          fail(error.message);
-        });
+        response.on("error", (error) => fail(error.message));
         response.on("end", () => {
           stopTimer();
           resolve({ tag: "answered", status: response.statusCode ?? 0, body: parseBody(responseText) });

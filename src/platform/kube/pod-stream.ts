@@ -4,10 +4,10 @@
  * Each message is a channel number followed by data (kubernetes/enhancements 4006): 0 stdin, 1 stdout, 2 stderr, 3 the
  * final Status. In v5, a message on 255 closes the channel that it names.
  */
-import { type Agent } from "node:http";
-import { type RawData, type WebSocket } from "ws";
+import type { Agent } from "node:http";
+import type { RawData, WebSocket } from "ws";
 import { aborted, hasKubeCode, KubeFailure, parseConnectionFailure } from "./kube-failure.ts";
-import { type Access } from "./server-access.ts";
+import type { Access } from "./server-access.ts";
 import { openWebSocket, type WebSocketOptions } from "./web-socket.ts";
 
 export type PodCommand = {
@@ -37,9 +37,7 @@ export class PodStream {
     this.#socket = socket;
     this.#server = server;
     this.ended = new Promise((resolve, reject) => {
-      socket.on("message", (data) => {
-        this.#listener(data);
-      });
+      socket.on("message", (data) => this.#listener(data));
       socket.on("error", (error) => {
         this.#failure ??= parseConnectionFailure(error, server);
       });
@@ -143,13 +141,19 @@ export class PodStream {
     const { status, message = "" } = parseStatus(text);
     if (status !== "Success") {
       const details = this.#errors.trim() === "" ? message : `${message} (${this.#errors.trim()})`;
-      this.#failure ??= new KubeFailure({ code: "BadAnswer", reason: details }, `the command in the pod failed: ${details}`);
+      this.#failure ??= new KubeFailure(
+        { code: "BadAnswer", reason: details },
+        `the command in the pod failed: ${details}`,
+      );
     }
   }
 
   #connectionLost(code: number): KubeFailure {
     const message = `the connection to the pod was lost (${code})`;
-    return new KubeFailure({ code: "Unreachable", reason: message }, `${message}; check that the pod and the API server run`);
+    return new KubeFailure(
+      { code: "Unreachable", reason: message },
+      `${message}; check that the pod and the API server run`,
+    );
   }
 }
 

@@ -8,7 +8,13 @@ const run = (...events: readonly ReflectorEvent[]): Progress =>
 const error = new Error("broken");
 const listed: ReflectorEvent = { tag: "listed", resourceVersion: "5" };
 const listFailed: ReflectorEvent = { tag: "failed", error, isExpired: false };
-const closed: ReflectorEvent = { tag: "watchFailed", error, suspicion: "none", resourceVersion: "5", madeProgress: false };
+const closed: ReflectorEvent = {
+  tag: "watchFailed",
+  error,
+  suspicion: "none",
+  resourceVersion: "5",
+  madeProgress: false,
+};
 const failing: ReflectorEvent = { ...closed, suspicion: "some" };
 const expired: ReflectorEvent = { ...closed, suspicion: "certainty" };
 const ended: ReflectorEvent = { tag: "watchEnded", resourceVersion: "9", madeProgress: true };

@@ -1,5 +1,5 @@
 /** The address of an API server, and the credentials to use there. */
-import { type SecureContext } from "node:tls";
+import type { SecureContext } from "node:tls";
 import type { SharedSessions } from "./shared-sessions.ts";
 
 export type ServerTls = {

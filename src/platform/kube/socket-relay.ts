@@ -1,5 +1,5 @@
 /** WebSocket relay helpers. */
-import { type RawData, type WebSocket } from "ws";
+import type { RawData, WebSocket } from "ws";
 
 /** The buffered amount at which the sender is paused. */
 const BUFFERED_BYTES_MAX = 1024 * 1024;

@@ -1,5 +1,5 @@
 /** WebSocket client for the API server's streaming subresources. */
-import { type Agent } from "node:http";
+import type { Agent } from "node:http";
 import { WebSocket } from "ws";
 import { aborted, type KubeFailure, parseConnectionFailure, parseRefusal, timedOut } from "./kube-failure.ts";
 import { type Access, resolvePath } from "./server-access.ts";
@@ -50,9 +50,7 @@ export function openWebSocket(
       reject(failure);
       socket.terminate();
     };
-    const abort = (): void => {
-      fail(aborted(request));
-    };
+    const abort = (): void => fail(aborted(request));
     signal?.addEventListener("abort", abort);
     socket.on("error", (error) => {
       const isTimeout = error.message.includes("handshake has timed out");
@@ -61,9 +59,7 @@ export function openWebSocket(
     socket.on("unexpected-response", (_sent, response) => {
       let body = "";
       response.setEncoding("utf8").on("data", (part: string) => (body = (body + part).slice(0, REFUSAL_LENGTH_MAX)));
-      response.on("close", () => {
-        fail(parseRefusal({ request, status: response.statusCode ?? 0, body }));
-      });
+      response.on("close", () => fail(parseRefusal({ request, status: response.statusCode ?? 0, body })));
     });
     socket.once("open", () => {
       socket.pause();

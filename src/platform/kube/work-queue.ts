@@ -104,9 +104,7 @@ export class WorkQueue {
     const dueAtMs = this.#runs.size < this.#workerCount ? this.#state.nextDueAtMs() : undefined;
     if (dueAtMs !== undefined) {
       const inMs = Math.min(timerMsMax, Math.max(0, dueAtMs - this.#clock.nowMs()));
-      this.#timer = setTimeout(() => {
-        this.#advance();
-      }, Math.ceil(inMs));
+      this.#timer = setTimeout(() => this.#advance(), Math.ceil(inMs));
     }
   }
 

@@ -8,7 +8,7 @@
  */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Log } from "../telemetry/log.ts";
+import type { Log } from "../telemetry/log.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 
 export type ProcessIdentity = {

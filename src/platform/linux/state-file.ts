@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
-import { type Log } from "../telemetry/log.ts";
+import type { Log } from "../telemetry/log.ts";
 import { replaceFileSync } from "./atomic-file.ts";
 
 export function writeStateFile(path: string, value: unknown): void {

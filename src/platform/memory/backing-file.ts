@@ -7,7 +7,7 @@
  */
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, statfsSync, statSync } from "node:fs";
 import { pinDescriptor } from "../linux/pinned-path.ts";
-import { type RamBlock } from "./ram-blocks.ts";
+import type { RamBlock } from "./ram-blocks.ts";
 
 export type BackingFile = { readonly fd: number; readonly offset: number };
 /** `private` blocks without a file are zero where nothing is mapped; private ones with a file are not. */

@@ -5,14 +5,14 @@
  * address space would allocate it. The standby writes zeros only where there may be data.
  */
 import { readSync } from "node:fs";
-import { type Backing, type BackingFile } from "./backing-file.ts";
-import { type PageCopy } from "./page-copy.ts";
-import { type PageFill } from "./page-fill.ts";
+import type { Backing, BackingFile } from "./backing-file.ts";
+import type { PageCopy } from "./page-copy.ts";
+import type { PageFill } from "./page-fill.ts";
 import { PageRuns } from "./page-runs.ts";
 import { listMapped } from "./populated-pages.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
 import { punchHole, findData } from "./sparse-file.ts";
-import { type Steps } from "./cooperative-yield.ts";
+import type { Steps } from "./cooperative-yield.ts";
 
 /** The minimum run length for punching a hole instead of writing zeros. */
 const HOLE_PAGES_MIN = 16;

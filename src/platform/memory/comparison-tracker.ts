@@ -6,7 +6,7 @@ import { Failure } from "../../lib/failure.ts";
 import { PageCopy } from "./page-copy.ts";
 import { PageRuns } from "./page-runs.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
-import { type Tracker } from "./tracker.ts";
+import type { Tracker } from "./tracker.ts";
 
 export class ComparisonFailure extends Failure<{
   readonly code: "GuestTooLarge";

@@ -68,9 +68,7 @@ export class StepQueue {
   #advance(): void {
     this.#runStep();
     if (this.#tasks.length > 0) {
-      setImmediate(() => {
-        this.#advance();
-      });
+      setImmediate(() => this.#advance());
     }
   }
 

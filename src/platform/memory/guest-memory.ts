@@ -5,18 +5,18 @@
  * paused. While it runs they serve the initial sync, which a later paused scan completes.
  */
 import { messageOf } from "../../lib/failure.ts";
-import { type Log } from "../telemetry/log.ts";
+import type { Log } from "../telemetry/log.ts";
 import { type Backing, closeBacking, openBacking } from "./backing-file.ts";
 import { BulkCopy } from "./bulk-copy.ts";
 import { type Steps, runStepsSync, runCooperatively } from "./cooperative-yield.ts";
 import { isDirtyLogBusy } from "./dirty-log.ts";
 import { PageCopy } from "./page-copy.ts";
 import { PageFill } from "./page-fill.ts";
-import { type PageRuns } from "./page-runs.ts";
+import type { PageRuns } from "./page-runs.ts";
 import { listPopulated } from "./populated-pages.ts";
 import { PAGE_BYTES, planLayout, type PlacedBlock, type RamBlock } from "./ram-blocks.ts";
 import { findData } from "./sparse-file.ts";
-import { type GuestActivity, type Tracker, type TrackingMethod } from "./tracker.ts";
+import type { GuestActivity, Tracker, TrackingMethod } from "./tracker.ts";
 import { createTracker, type TrackerOptions, TRACKING_METHODS, TrackingFailure } from "./tracker-choice.ts";
 
 export type GuestMemoryOptions = TrackerOptions & {

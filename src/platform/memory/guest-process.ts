@@ -114,9 +114,7 @@ class OpenProcess implements GuestProcess {
     this.pid = pid;
     this.#pidfd = pidfd;
     this.startTime = startTime;
-    this.#watcher = watchReadable(pidfd, () => {
-      this.#onExited();
-    });
+    this.#watcher = watchReadable(pidfd, () => this.#onExited());
     this.#watcher.unref();
   }
 
@@ -183,9 +181,7 @@ class OpenProcess implements GuestProcess {
   #waitForThreads(): void {
     const tids = readTids(this.pid);
     this.#threads = tids.slice(0, 2).flatMap((tid) => {
-      const thread = watchThread(tid, () => {
-        this.#pollFast();
-      });
+      const thread = watchThread(tid, () => this.#pollFast());
       return thread === undefined ? [] : [thread];
     });
     if (this.#threads.length < 2) {

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { findMissedWrites, type HugePageRules, readHugePageRules } from "./huge-pages.ts";
-import { type TrackingMethod } from "./tracker.ts";
+import type { TrackingMethod } from "./tracker.ts";
 
 const old: HugePageRules = { reportsUnmapped: false, areAllowed: true };
 const mapping = { address: 0n, bytes: 2 ** 30, shared: true, isNeverHuge: false };

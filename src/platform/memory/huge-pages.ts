@@ -10,8 +10,8 @@
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { mmap, munmap } from "./libc.ts";
 import { PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
-import { type RecordedMapping } from "./ram-blocks.ts";
-import { type TrackingMethod } from "./tracker.ts";
+import type { RecordedMapping } from "./ram-blocks.ts";
+import type { TrackingMethod } from "./tracker.ts";
 import { openOwnUserfaultfd, registerUserfaultRange } from "./userfaultfd.ts";
 
 export type HugePageRules = {

@@ -51,9 +51,7 @@ async function probeShim(shimPath: string): Promise<NodeReport["shim"]> {
   try {
     await once(child, "spawn");
     await once(child.stdout, "data", { signal: AbortSignal.timeout(START_TIMEOUT_MS) });
-    return attempt(() => {
-      attachTo(child.pid ?? 0, shimPath);
-    });
+    return attempt(() => attachTo(child.pid ?? 0, shimPath));
   } finally {
     child.kill("SIGKILL");
   }

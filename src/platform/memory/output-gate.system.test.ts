@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { failureWith, varying } from "../../../test/fixtures/messages.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Failure } from "../../lib/failure.ts";
+import type { Failure } from "../../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { openShim, type Shim } from "./shim.ts";
 import {

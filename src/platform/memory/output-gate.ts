@@ -101,9 +101,7 @@ export class OutputGate {
     }
     this.#head = this.#load(WORD.head);
     this.#marked = this.#head;
-    this.#watcher = watchReadable(wakeFd, () => {
-      this.#readWake();
-    });
+    this.#watcher = watchReadable(wakeFd, () => this.#readWake());
     this.#watcher.unref();
   }
 

@@ -8,7 +8,7 @@
 import { countSetBits, countTrailingZeros } from "../../lib/bits.ts";
 import { Failure } from "../../lib/failure.ts";
 import { addressOf, processVmReadv, processVmWritev, systemCallFailure } from "./libc.ts";
-import { type PageRuns } from "./page-runs.ts";
+import type { PageRuns } from "./page-runs.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
 
 export class PageCopyFailure extends Failure<{

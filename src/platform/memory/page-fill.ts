@@ -8,7 +8,7 @@
  */
 import { constants } from "node:os";
 import { readErrno } from "./libc.ts";
-import { type RamBlock } from "./ram-blocks.ts";
+import type { RamBlock } from "./ram-blocks.ts";
 import { UffdCopyRequest, registerUserfaultRange } from "./userfaultfd.ts";
 
 export class PageFill {

@@ -7,11 +7,11 @@
  * zeros (bulk-copy.ts).
  */
 import { closeSync, openSync, readSync } from "node:fs";
-import { type Backing, type BackingFile } from "./backing-file.ts";
-import { type PageRuns } from "./page-runs.ts";
+import type { Backing, BackingFile } from "./backing-file.ts";
+import type { PageRuns } from "./page-runs.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
 import { findData } from "./sparse-file.ts";
-import { type Steps } from "./cooperative-yield.ts";
+import type { Steps } from "./cooperative-yield.ts";
 
 /** 256 KiB. */
 export const UNIT_PAGES = 64;

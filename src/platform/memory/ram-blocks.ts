@@ -92,7 +92,9 @@ export function placeRamBlocks(
   blocks: readonly DescribedBlock[],
   mappings: readonly RecordedMapping[],
 ): readonly PlacedBlock[] {
-  const reported = blocks.flatMap(({ name, bytes, address }) => (address === undefined ? [] : [{ name, bytes, address }]));
+  const reported = blocks.flatMap(({ name, bytes, address }) =>
+    address === undefined ? [] : [{ name, bytes, address }],
+  );
   const placed = reported.length === blocks.length ? reported : planRamBlocks(blocks, mappings);
   const constant = new Set(blocks.filter(({ isConstant }) => isConstant).map(({ name }) => name));
   return placed.filter(({ name }) => !constant.has(name));

@@ -5,7 +5,7 @@
  * the first access to every page would cause a VM exit. So with KVM the scan finds the pages first, and then protects a
  * few per call.
  */
-import { type PageRuns } from "./page-runs.ts";
+import type { PageRuns } from "./page-runs.ts";
 import { CHECK_WPASYNC, PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
 

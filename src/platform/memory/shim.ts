@@ -12,7 +12,7 @@ import { reopenDescriptor } from "../linux/pinned-files.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { flock, openDuplicate, openMapping, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
-import { type RecordedMapping } from "./ram-blocks.ts";
+import type { RecordedMapping } from "./ram-blocks.ts";
 import { explainMissingShim } from "./missing-shim.ts";
 import * as layout from "./shim-layout.ts";
 
@@ -91,9 +91,7 @@ export function openShim(pid: number): Shim {
     const mappings = readMappings(pid, mapping.bytes);
     const wakeFd = openDuplicate(pidfd, words[WORD.wakeFd] as number);
     const gate = new OutputGate({ pid, pidfd, wakeFd, memory: mapping.bytes, ringOffset, ringBytes });
-    opened.defer(() => {
-      gate.close();
-    });
+    opened.defer(() => gate.close());
     return new OpenShim({ gate, mappings, userfaultfd, words, resources: opened.move() });
   } finally {
     opened.dispose();

@@ -11,9 +11,9 @@ import { closeSync, existsSync, openSync, readFileSync, readSync, writeFileSync 
 import { dirname } from "node:path";
 import { type Backing, isSwapBacked } from "./backing-file.ts";
 import { addressOf } from "./libc.ts";
-import { type PageRuns } from "./page-runs.ts";
+import type { PageRuns } from "./page-runs.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
-import { type GuestActivity, type Tracker } from "./tracker.ts";
+import type { GuestActivity, Tracker } from "./tracker.ts";
 
 const CHUNK_PAGES = 65_536;
 /** Bit 55 of an entry, seen in the upper half. */

@@ -4,8 +4,8 @@
  * Contract of a scan: it adds every page written since the last scan (it may add more) and starts watching those again. While
  * the guest runs, a page written during the scan is in this scan or in the next one, never in none.
  */
-import { type PageRuns } from "./page-runs.ts";
-import { type Steps } from "./cooperative-yield.ts";
+import type { PageRuns } from "./page-runs.ts";
+import type { Steps } from "./cooperative-yield.ts";
 
 export type TrackingMethod = "dirtyLog" | "userfaultfd" | "softDirty" | "comparison";
 export type GuestActivity = "stopped" | "running";

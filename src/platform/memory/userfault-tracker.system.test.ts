@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { PageRuns } from "./page-runs.ts";
-import { type RamBlock } from "./ram-blocks.ts";
+import type { RamBlock } from "./ram-blocks.ts";
 import { openShim, type Shim } from "./shim.ts";
 import { UserfaultTracker } from "./userfault-tracker.ts";
 

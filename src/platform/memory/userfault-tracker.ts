@@ -9,11 +9,11 @@
 import { closeSync, openSync } from "node:fs";
 import { type Steps, runStepsSync } from "./cooperative-yield.ts";
 import { check } from "./libc.ts";
-import { type PageRuns } from "./page-runs.ts";
+import type { PageRuns } from "./page-runs.ts";
 import { PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
-import { type RamBlock } from "./ram-blocks.ts";
+import type { RamBlock } from "./ram-blocks.ts";
 import { RangeScan } from "./range-scan.ts";
-import { type Tracker } from "./tracker.ts";
+import type { Tracker } from "./tracker.ts";
 import { registerUserfaultRange } from "./userfaultfd.ts";
 
 /** Bytes per startup step. Protecting it for the first time takes about 15 ms. */
@@ -39,7 +39,11 @@ export class UserfaultTracker implements Tracker {
 
   *start(): Steps {
     for (const { name, address, bytes } of this.#blocks) {
-      check(registerUserfaultRange(this.#userfaultfd, address, bytes), `UFFDIO_REGISTER of ${name}`, "use another tracker");
+      check(
+        registerUserfaultRange(this.#userfaultfd, address, bytes),
+        `UFFDIO_REGISTER of ${name}`,
+        "use another tracker",
+      );
     }
     for (const { address, bytes } of this.#blocks) {
       for (let from = address; from < address + bytes; from += STEP_BYTES) {

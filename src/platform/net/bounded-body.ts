@@ -1,4 +1,4 @@
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 
 /** Reads an HTTP body as text. Resolves to undefined as soon as it exceeds `bytesMax`, and rejects if it is truncated. */
 export function readBoundedBody(message: IncomingMessage, bytesMax: number): Promise<string | undefined> {
@@ -14,8 +14,6 @@ export function readBoundedBody(message: IncomingMessage, bytesMax: number): Pro
         parts.push(part);
       }
     });
-    message.on("error", reject).on("end", () => {
-      resolve(Buffer.concat(parts).toString("utf8"));
-    });
+    message.on("error", reject).on("end", () => resolve(Buffer.concat(parts).toString("utf8")));
   });
 }

@@ -18,7 +18,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { type TlsFiles } from "../../lib/endpoint.ts";
+import type { TlsFiles } from "../../lib/endpoint.ts";
 import { syncPathSync } from "../linux/atomic-file.ts";
 
 export type StoredCertificate = { readonly certPem: string; readonly keyPem: string; readonly caPem: string };

@@ -1,5 +1,5 @@
 /** The expiry of certificates for Prometheus. */
-import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 import { MetricsRegistry } from "../telemetry/metrics.ts";
 
 export function formatCertificateMetrics(certificates: readonly CertificateExpiry[]): string {

@@ -1,11 +1,11 @@
 /** Certificates other than a process's own: those in other files, and those that its servers present. */
 import { readFile } from "node:fs/promises";
-import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
-import { type Endpoint, type TlsFiles } from "../../lib/endpoint.ts";
-import { type CertificateSource } from "./certificate-watch.ts";
+import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import type { Endpoint, TlsFiles } from "../../lib/endpoint.ts";
+import type { CertificateSource } from "./certificate-watch.ts";
 import { readExpiries } from "./certificate.ts";
 import { NetFailure } from "./net-failure.ts";
-import { type PeerService } from "./peer-identity.ts";
+import type { PeerService } from "./peer-identity.ts";
 import { connectSecurely } from "./secure-connect.ts";
 import { TlsCredentials } from "./tls.ts";
 

@@ -9,7 +9,7 @@ import {
   listExpiring,
   mergeExpiries,
 } from "../../lib/certificate-expiry.ts";
-import { type Log } from "../telemetry/log.ts";
+import type { Log } from "../telemetry/log.ts";
 import { formatCertificateMetrics } from "./certificate-metrics.ts";
 
 /** Certificates that take I/O to read. `key` identifies the source between checks. */

@@ -1,7 +1,7 @@
 /** X.509 certificate parsing, for renewal decisions. */
 import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
 import { parsePeerIdentity, type PeerIdentity } from "./peer-identity.ts";
-import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 
 export type CertificateInfo = {
   /** Identifies this certificate. */

@@ -2,9 +2,9 @@
  * Bounds a server's connections without refusing new ones. With Node's `maxConnections`, anybody who can reach the port can fill it
  * with idle connections and shut out every peer.
  */
-import { type EventEmitter } from "node:events";
-import { type Socket } from "node:net";
-import { type TLSSocket } from "node:tls";
+import type { EventEmitter } from "node:events";
+import type { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 
 /** A real peer authenticates within milliseconds. */

@@ -78,18 +78,10 @@ export class FrameConnection<Frame> {
     this.remote = { host: plainHost(socket.remoteAddress), port: socket.remotePort ?? 0 };
     socket.setNoDelay(true);
     socket.setTimeout(0);
-    socket.on("data", (chunk: Buffer) => {
-      this.#onData(chunk);
-    });
-    socket.on("end", () => {
-      this.#finish(this.#endedByPeer());
-    });
-    socket.on("error", (error) => {
-      this.#finish({ tag: "failed", failure: parseNetFailure(error, this.remote) });
-    });
-    socket.on("close", () => {
-      this.#finish(this.#endedByPeer());
-    });
+    socket.on("data", (chunk: Buffer) => this.#onData(chunk));
+    socket.on("end", () => this.#finish(this.#endedByPeer()));
+    socket.on("error", (error) => this.#finish({ tag: "failed", failure: parseNetFailure(error, this.remote) }));
+    socket.on("close", () => this.#finish(this.#endedByPeer()));
     if (socket.destroyed) {
       this.#finish(this.#endedByPeer());
     }
@@ -160,9 +152,7 @@ export class FrameConnection<Frame> {
       return;
     }
     this.#isClosing = true;
-    const finish = (): void => {
-      this.#finish({ tag: "closedHere" });
-    };
+    const finish = (): void => this.#finish({ tag: "closedHere" });
     setTimeout(finish, CLOSE_GRACE_MS).unref();
     if (this.#backlogBytes === 0) {
       this.#end();
@@ -256,9 +246,7 @@ export class FrameConnection<Frame> {
   }
 
   #end(): void {
-    this.#socket.end(() => {
-      this.#finish({ tag: "closedHere" });
-    });
+    this.#socket.end(() => this.#finish({ tag: "closedHere" }));
   }
 
   #endedByPeer(): ClosedReason {

@@ -1,8 +1,8 @@
 /** HTTPS listener that reloads renewed certificates. */
-import { type Server } from "node:https";
-import { type AddressInfo } from "node:net";
-import { type Endpoint } from "../../lib/endpoint.ts";
-import { type TlsCredentials } from "./tls.ts";
+import type { Server } from "node:https";
+import type { AddressInfo } from "node:net";
+import type { Endpoint } from "../../lib/endpoint.ts";
+import type { TlsCredentials } from "./tls.ts";
 
 /** `close` also ends the connections that are open. */
 export type HttpsListener = { readonly port: number; readonly close: () => Promise<void> };
@@ -26,9 +26,7 @@ export async function listenHttps(
     close: () => {
       unsubscribe();
       const closed = new Promise<void>((resolve) => {
-        server.close(() => {
-          resolve();
-        });
+        server.close(() => resolve());
       });
       server.closeAllConnections();
       return closed;

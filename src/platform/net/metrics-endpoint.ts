@@ -1,6 +1,6 @@
 /** Prometheus endpoint (`GET /metrics`) over mutual TLS, for monitors and for clients with the server's own identity. */
 import { createServer } from "node:https";
-import { type Endpoint } from "../../lib/endpoint.ts";
+import type { Endpoint } from "../../lib/endpoint.ts";
 import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
 import { admitPeers } from "./connection-limit.ts";
 import { type HttpsListener, listenHttps } from "./https-listener.ts";

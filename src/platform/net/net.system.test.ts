@@ -11,7 +11,7 @@ import { connect as connectTls, type TLSSocket } from "node:tls";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { present } from "../../lib/assert.ts";
-import { type ClosedReason, type FrameConnection, type FrameSource } from "./frame-connection.ts";
+import type { ClosedReason, FrameConnection, FrameSource } from "./frame-connection.ts";
 import { NetFailure } from "./net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "../../replication/engine/session/peer-links.ts";
 import { PROTOCOL_REVISION, REVISION_PROTOCOLS } from "../../replication/core/revision.ts";

@@ -8,7 +8,7 @@ import { present } from "../../lib/assert.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { certificateInFiles, certificateOfServer } from "./certificate-sources.ts";
 import { CertificateWatch } from "./certificate-watch.ts";
-import { type PeerIdentity } from "./peer-identity.ts";
+import type { PeerIdentity } from "./peer-identity.ts";
 import { renewCertificates, type RenewedCertificate } from "./pki-renewal.ts";
 import { ensureCaDirectory, filesOf, issueCertificate } from "./pki.ts";
 import { readCertificate } from "./certificate.ts";

@@ -59,11 +59,7 @@ export async function* renewCertificates(
   const isDue = validToDate.getTime() < Date.now() + options.days * DAY_SECONDS * 1_000 + CERTIFICATE_WARNING_MS;
   // An external CA is renewed by its owner.
   if (isDue && name !== undefined && subject === issuer) {
-    const { certPem } = await generateCa(
-      name,
-      Math.max(CA_DAYS, 2 * options.days) * DAY_SECONDS,
-      ca.keyPem,
-    );
+    const { certPem } = await generateCa(name, Math.max(CA_DAYS, 2 * options.days) * DAY_SECONDS, ca.keyPem);
     const others = readCertificates(ca.certPem).slice(1);
     const revoked = encodeRevocations(readRevocations(ca.certPem));
     await replaceCertificateFiles(paths, { certPem: certPem + others.map(({ pem }) => pem).join("") + revoked });

@@ -21,7 +21,7 @@ import { promisify } from "node:util";
 import { Failure } from "../../lib/failure.ts";
 import { encodePeerUri, isPeerName, type PeerIdentity } from "./peer-identity.ts";
 import { BACKDATED_MS, isNameBlocked, readRevocations } from "./revocation.ts";
-import { type TlsFiles } from "../../lib/endpoint.ts";
+import type { TlsFiles } from "../../lib/endpoint.ts";
 
 export type PkiFailureDetail =
   | { readonly code: "OpensslFailed"; readonly arguments: string }

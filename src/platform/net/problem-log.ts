@@ -1,6 +1,6 @@
 /** Rate-limited log of connection errors, so that unauthenticated clients cannot fill the disk. */
-import { type Log } from "../telemetry/log.ts";
-import { type NetFailure } from "./net-failure.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { NetFailure } from "./net-failure.ts";
 
 const PROBLEMS_PER_CODE_MAX = 10;
 const PROBLEM_WINDOW_MS = 10_000;

@@ -7,7 +7,7 @@
  *
  * Written by hand because the hook sidecar has 64 MB of memory: the usual library brings more code than all of the hook has.
  */
-import { type Failure } from "../../lib/failure.ts";
+import type { Failure } from "../../lib/failure.ts";
 
 /** A compression flag (one byte) and the length of the message (four bytes, big-endian). */
 export const GRPC_PREFIX_BYTES = 5;

@@ -9,6 +9,7 @@ import { startLateTimer } from "../telemetry/late-timer.ts";
 import { NetFailure, parseNetFailure, type Target } from "./net-failure.ts";
 import { parsePeerIdentity, type PeerIdentity, type PeerService } from "./peer-identity.ts";
 import { assertPeer, readPeerIdentity, type TlsCredentials } from "./tls.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 /** The expected server identity. Without a name, any peer of that service is accepted. */
 export type ExpectedPeer = { readonly service: PeerService; readonly name?: string | undefined };
@@ -34,7 +35,7 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
     const socket = connect({
       ...target,
       ...options.credentials.options(),
-      ...(options.localHost === undefined ? {} : { localAddress: options.localHost }),
+      ...omitUndefined({ localAddress: options.localHost }),
       ...(options.protocols === undefined ? {} : { ALPNProtocols: [...options.protocols] }),
       checkServerIdentity: (_host, certificate) => verifyPeer(certificate, expected),
     });
@@ -51,21 +52,11 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
       socket.destroy();
       reject(failure);
     };
-    const onConnected = (): void => {
-      finish(options.credentials.enforceRevocations(socket));
-    };
-    const onError = (error: unknown): void => {
-      finish(parseNetFailure(error, target));
-    };
-    const onClosed = (): void => {
-      onError(new Error("closed during the handshake"));
-    };
-    const onAbort = (): void => {
-      onError(new Error("aborted"));
-    };
-    const stopTimer = startLateTimer(timeoutMs, () => {
-      finish(timedOut(target, timeoutMs));
-    });
+    const onConnected = (): void => finish(options.credentials.enforceRevocations(socket));
+    const onError = (error: unknown): void => finish(parseNetFailure(error, target));
+    const onClosed = (): void => onError(new Error("closed during the handshake"));
+    const onAbort = (): void => onError(new Error("aborted"));
+    const stopTimer = startLateTimer(timeoutMs, () => finish(timedOut(target, timeoutMs)));
     signal?.addEventListener("abort", onAbort);
     socket.once("secureConnect", onConnected).once("error", onError).once("close", onClosed);
     if (signal?.aborted === true) {

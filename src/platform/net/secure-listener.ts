@@ -156,9 +156,7 @@ export class SecureListener {
   }
 
   #watch(server: Server, host: string): void {
-    server.on("connection", (socket: Socket) => {
-      this.#admit(socket);
-    });
+    server.on("connection", (socket: Socket) => this.#admit(socket));
     server.on("tlsClientError", (error, socket) => {
       const remote = this.#remoteOf(socket);
       const failure = this.#handshakeFailure(error, socket, remote);

@@ -57,7 +57,9 @@ export class SendQueue {
     this.#writtenBytes += bytes;
     this.#peek();
     const sent = this.#pendingCallbacks.findIndex(({ endsAtBytes }) => endsAtBytes > this.#writtenBytes);
-    return this.#pendingCallbacks.splice(0, sent < 0 ? this.#pendingCallbacks.length : sent).map(({ onSent }) => onSent);
+    return this.#pendingCallbacks
+      .splice(0, sent < 0 ? this.#pendingCallbacks.length : sent)
+      .map(({ onSent }) => onSent);
   }
 
   /** Returns the unsent rest of the current part, advancing past finished groups. */
@@ -87,7 +89,8 @@ export class SendQueue {
   }
 
   #take(available: Uint8Array): Uint8Array {
-    const pendingCallbacks = available.byteLength > this.#batchBytes ? available.subarray(0, this.#batchBytes) : available;
+    const pendingCallbacks =
+      available.byteLength > this.#batchBytes ? available.subarray(0, this.#batchBytes) : available;
     this.#dequeuedBytes += pendingCallbacks.byteLength;
     if (pendingCallbacks.byteLength === available.byteLength) {
       this.#part += 1;

@@ -1,4 +1,4 @@
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 
 /** The descriptor of a socket, for calls that Node does not offer; undefined once the socket is closed. */
 export function findDescriptor(socket: Socket): number | undefined {

@@ -17,8 +17,8 @@ import { createSecureContext, type SecureContext, type TLSSocket } from "node:tl
 import { messageOf } from "../../lib/failure.ts";
 import { NetFailure } from "./net-failure.ts";
 import { encodePeerUri, parsePeerIdentity, type PeerIdentity, type PeerService } from "./peer-identity.ts";
-import { type TlsFiles } from "../../lib/endpoint.ts";
-import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
+import type { TlsFiles } from "../../lib/endpoint.ts";
+import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 import { readExpiries } from "./certificate.ts";
 import { isRevoked, readRevocations, type RevocableCertificate, type Revocation } from "./revocation.ts";
 

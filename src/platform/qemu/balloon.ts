@@ -1,6 +1,6 @@
 /** Memory statistics from the guest's balloon driver. They require a polling interval on the balloon device. */
-import { type MachineDevice } from "./machine.ts";
-import { type QmpClient } from "./qmp-client.ts";
+import type { MachineDevice } from "./machine.ts";
+import type { QmpClient } from "./qmp-client.ts";
 
 export type BalloonReading = {
   readonly availableBytes?: number | undefined;

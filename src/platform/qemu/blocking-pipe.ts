@@ -95,9 +95,7 @@ export class BlockingPipe {
 
   /** Cancels a wait for `opened`. Repeats, because the open may still be queued in libuv's pool. */
   async wake(opened: Promise<void>): Promise<void> {
-    const timer = setInterval(() => {
-      this.wakeOnce();
-    }, WAKE_AGAIN_MS);
+    const timer = setInterval(() => this.wakeOnce(), WAKE_AGAIN_MS);
     this.wakeOnce();
     try {
       await opened;

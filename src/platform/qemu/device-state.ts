@@ -35,8 +35,8 @@ import { firstWithin } from "../telemetry/sleep.ts";
 import { GuestSleep } from "./guest-sleep.ts";
 import { BlockingPipe, BlockingPipeFailure } from "./blocking-pipe.ts";
 import { countOwnStop } from "./own-stops.ts";
-import { type PrimedCommand, type QmpClient } from "./qmp-client.ts";
-import { type QmpCommands } from "./qmp-commands.ts";
+import type { PrimedCommand, QmpClient } from "./qmp-client.ts";
+import type { QmpCommands } from "./qmp-commands.ts";
 
 export type CheckpointFailureDetail =
   | { readonly code: "CheckpointBusy" }

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { type GuestEvent, parseGuestEvent, watchGuest } from "./guest-events.ts";
 import { countOwnStop } from "./own-stops.ts";
-import { type QmpClient, type QmpEvent } from "./qmp-client.ts";
+import type { QmpClient, QmpEvent } from "./qmp-client.ts";
 
 type Case = {
   readonly event: string;

@@ -8,7 +8,7 @@
  * a RESUME by the time of the response is external, and so is a RESUME without a preceding STOP.
  */
 import { hasOwnStop, waitForOwnStops } from "./own-stops.ts";
-import { type QmpClient, type QmpEvent } from "./qmp-client.ts";
+import type { QmpClient, QmpEvent } from "./qmp-client.ts";
 
 export type GuestEvent =
   /** Another client, or QEMU itself, paused the VM. */

@@ -14,7 +14,7 @@
  * suspended.
  */
 import { sendOwnStop } from "./own-stops.ts";
-import { type QmpClient } from "./qmp-client.ts";
+import type { QmpClient } from "./qmp-client.ts";
 import { findSavedClocks, type SavedClocks } from "./saved-clock.ts";
 
 const SECTION = Buffer.from("\x0bglobalstate", "latin1");

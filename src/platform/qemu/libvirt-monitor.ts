@@ -2,10 +2,10 @@
  * QMP to a QEMU that has no monitor but libvirt's, as `virsh qemu-monitor-command` and `qemu-monitor-event` do it. libvirt marks
  * such a domain as tainted, and ignores jobs and migrations that it has not started itself.
  */
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { encodeCall, encodeXdr, LibvirtConnection, type Procedure, type XdrReader } from "./libvirt-rpc.ts";
-import { type QmpEvent } from "./qmp-client.ts";
-import { type QmpCommandName, type QmpCommands, type QmpRequest } from "./qmp-commands.ts";
+import type { QmpEvent } from "./qmp-client.ts";
+import type { QmpCommandName, QmpCommands, QmpRequest } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 
 /** From libvirt's remote_protocol.x and qemu_protocol.x. */

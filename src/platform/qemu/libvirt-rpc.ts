@@ -6,7 +6,7 @@
  * u32, then the arguments. A string is its length and its bytes, padded to four. An optional value has a u32 before it that is 0
  * or 1.
  */
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { Failure } from "../../lib/failure.ts";
 import { FrameSplitter } from "../../lib/frame-splitter.ts";
 import { connectPinned } from "../linux/pinned-files.ts";
@@ -147,9 +147,7 @@ export class LibvirtConnection {
   }
 
   #onData(chunk: Buffer): void {
-    this.#packets.push(chunk, ({ buffer }) => {
-      this.#onPacket(new XdrReader(Buffer.from(buffer)));
-    });
+    this.#packets.push(chunk, ({ buffer }) => this.#onPacket(new XdrReader(Buffer.from(buffer))));
   }
 
   #onPacket(packet: XdrReader): void {

@@ -3,7 +3,7 @@
  * the VM is already paused.
  */
 import { parseRamBlocks, readDevices } from "./machine.ts";
-import { type QmpCommander } from "./qmp-commands.ts";
+import type { QmpCommander } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 import { readMachineType } from "./standby.ts";
 

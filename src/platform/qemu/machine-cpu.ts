@@ -1,6 +1,6 @@
 /** The virtual CPU of a QEMU. QEMU does not check CPUID when it loads a state: the guest fails later, on a missing instruction. */
 import { readFileSync } from "node:fs";
-import { type QmpCommander } from "./qmp-commands.ts";
+import type { QmpCommander } from "./qmp-commands.ts";
 
 export type MachineCpu = {
   /** QEMU's model name, with the vendor, family and model number: `host` is another CPU on each host. */

@@ -14,8 +14,8 @@
  * cannot save, or disks that a raw copy does not cover. All are reported together.
  */
 import { type MachineCpu, readCpu } from "./machine-cpu.ts";
-import { type BlockDevice, type QmpCommander, type RunState } from "./qmp-commands.ts";
-import { type QmpClient } from "./qmp-client.ts";
+import type { BlockDevice, QmpCommander, RunState } from "./qmp-commands.ts";
+import type { QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 import { readMachineType } from "./standby.ts";
 
@@ -123,7 +123,10 @@ export async function readMachine(qmp: QmpClient): Promise<Machine> {
 }
 
 /** Returns all blockers. Without the shim QEMU's own queues hold the output, which adds some. */
-export function listMachineBlockers(machine: Machine, options: { readonly hasShim: boolean }): readonly MachineBlocker[] {
+export function listMachineBlockers(
+  machine: Machine,
+  options: { readonly hasShim: boolean },
+): readonly MachineBlocker[] {
   if (options.hasShim) {
     return machine.blockers;
   }
@@ -256,7 +259,10 @@ export function countModels(devices: readonly MachineDevice[]): readonly { model
   return [...new Set(models)].map((model) => ({ model, count: models.filter((other) => other === model).length }));
 }
 
-async function listDeviceBlockers(qmp: QmpClient, devices: readonly MachineDevice[]): Promise<readonly MachineBlocker[]> {
+async function listDeviceBlockers(
+  qmp: QmpClient,
+  devices: readonly MachineDevice[],
+): Promise<readonly MachineBlocker[]> {
   const blockers: MachineBlocker[] = [];
   for (const device of devices) {
     blockers.push(...evaluateDevice(device), ...(await listVhost(qmp, device.path, device.model)));
@@ -271,7 +277,8 @@ const DEVICE_RULES: readonly DeviceRule[] = [
   {
     models: /^vhost-user-|^vhost-vdpa|^vhost-scsi|^ivshmem|^pvrdma$/,
     code: "DeviceWritesMemoryFromOutside",
-    message: "another process or hardware makes untracked writes to the VM's memory; use a virtio device that QEMU emulates",
+    message:
+      "another process or hardware makes untracked writes to the VM's memory; use a virtio device that QEMU emulates",
   },
   {
     models: /^vfio-|^usb-host$|^u2f-passthru$|^vhost-vsock|^scsi-(generic|block)$/,

@@ -35,9 +35,10 @@
 import { Failure } from "../../lib/failure.ts";
 import { firstWithin } from "../telemetry/sleep.ts";
 import { sendOwnStop } from "./own-stops.ts";
-import { type QmpClient, type QmpOutcome } from "./qmp-client.ts";
-import { type QmpRequest } from "./qmp-commands.ts";
+import type { QmpClient, QmpOutcome } from "./qmp-client.ts";
+import type { QmpRequest } from "./qmp-commands.ts";
 import { ignoreRejection, QmpFailure } from "./qmp-failure.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export type MirrorOptions = {
   /** The disk's node name, or the device name of a -drive. */
@@ -94,7 +95,7 @@ export class DiskMirror {
         "node-name": names.target,
         driver: "nbd",
         server: { type: "unix", path: options.socketPath },
-        ...(options.exportName === undefined ? {} : { export: options.exportName }),
+        ...omitUndefined({ export: options.exportName }),
         "reconnect-delay": options.reconnectSeconds ?? 0,
       });
       await startJob(qmp, options);
@@ -298,9 +299,7 @@ function watchJob(qmp: QmpClient, job: string): JobWatch {
       settle("the job ended");
     }
   });
-  void qmp.closed.then((reason) => {
-    settle(`the monitor closed: ${reason}`);
-  });
+  void qmp.closed.then((reason) => settle(`the monitor closed: ${reason}`));
   return { ready, ended, gone, cancel: unsubscribe };
 }
 

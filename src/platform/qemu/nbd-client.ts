@@ -6,7 +6,7 @@
  * order, so a caller that writes to the same range twice has to wait for the first reply. QEMU carries out 16 of them
  * at a time and leaves the others in the socket.
  */
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { Failure, messageOf } from "../../lib/failure.ts";
 
 export type NbdFailureDetail = { readonly code: "NbdFailed"; readonly errno: number };
@@ -83,12 +83,8 @@ export class NbdClient {
         this.#fail(`${this.#server} sent a malformed reply: ${messageOf(error)}`);
       }
     });
-    socket.on("error", (error) => {
-      this.#fail(error.message);
-    });
-    socket.on("close", () => {
-      this.#fail(`${this.#server} closed the connection`);
-    });
+    socket.on("error", (error) => this.#fail(error.message));
+    socket.on("close", () => this.#fail(`${this.#server} closed the connection`));
   }
 
   /** Performs the handshake on `socket`, which may still be connecting. */

@@ -4,8 +4,8 @@
  * QEMU emits both before it responds to the command, so they may be ours while such a command is in flight. Pauses are
  * counted per monitor, because a checkpoint may overlap with the end of a mirror.
  */
-import { type QmpClient, type QmpOutcome } from "./qmp-client.ts";
-import { type QmpRequest } from "./qmp-commands.ts";
+import type { QmpClient, QmpOutcome } from "./qmp-client.ts";
+import type { QmpRequest } from "./qmp-commands.ts";
 
 const inFlight = new WeakMap<QmpClient, Set<Promise<void>>>();
 

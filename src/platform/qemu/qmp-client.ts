@@ -20,12 +20,12 @@
  * before, with two thread hops for each; with it the whole batch is queued at once. And `yank` out of band is the only
  * command that still works while QEMU's main loop hangs in a disk request.
  */
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { connectPinned } from "../linux/pinned-files.ts";
 import { LineSplitter } from "../net/line-splitter.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { QmpFailure } from "./qmp-failure.ts";
-import { type QmpCommandName, type QmpCommands, type QmpRequest } from "./qmp-commands.ts";
+import type { QmpCommandName, QmpCommands, QmpRequest } from "./qmp-commands.ts";
 
 export type QmpEvent = {
   readonly event: string;
@@ -87,15 +87,9 @@ export class QmpClient {
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
     });
-    socket.on("data", (chunk: Buffer) => {
-      this.#onData(chunk);
-    });
-    socket.on("error", (error) => {
-      this.#end(error.message);
-    });
-    socket.on("close", () => {
-      this.#end("QEMU closed the connection");
-    });
+    socket.on("data", (chunk: Buffer) => this.#onData(chunk));
+    socket.on("error", (error) => this.#end(error.message));
+    socket.on("close", () => this.#end("QEMU closed the connection"));
   }
 
   /** Connects, waits for the greeting and negotiates; all of it within the time given. */
@@ -132,9 +126,7 @@ export class QmpClient {
     options: { readonly timeoutMs?: number } = {},
   ): Promise<QmpCommands[Name]["returns"]> {
     return new Promise((resolve, reject) => {
-      this.#send([{ command, args } as QmpRequest], options.timeoutMs ?? COMMAND_TIMEOUT_MS, [
-        { resolve: resolve, reject },
-      ]);
+      this.#send([{ command, args } as QmpRequest], options.timeoutMs ?? COMMAND_TIMEOUT_MS, [{ resolve, reject }]);
     });
   }
 
@@ -157,7 +149,7 @@ export class QmpClient {
         this.#primedId = undefined;
         return new Promise((resolve, reject) => {
           const timeoutMs = options.timeoutMs ?? COMMAND_TIMEOUT_MS;
-          const settler = { resolve: resolve, reject };
+          const settler = { resolve, reject };
           this.#expect(id, command, timeoutMs, settler);
           this.#socket.write("}\n");
         });
@@ -178,12 +170,8 @@ export class QmpClient {
       () =>
         new Promise<QmpOutcome>((resolve) => {
           settlers.push({
-            resolve: (value) => {
-              resolve({ tag: "done", value });
-            },
-            reject: (failure) => {
-              resolve({ tag: "failed", failure });
-            },
+            resolve: (value) => resolve({ tag: "done", value }),
+            reject: (failure) => resolve({ tag: "failed", failure }),
           });
         }),
     );
@@ -205,9 +193,7 @@ export class QmpClient {
         options.timeoutMs ?? COMMAND_TIMEOUT_MS,
         [
           {
-            resolve: () => {
-              resolve();
-            },
+            resolve: () => resolve(),
             reject,
           },
         ],
@@ -246,9 +232,7 @@ export class QmpClient {
   async #negotiate(): Promise<void> {
     const greeting = await new Promise<Reply>((resolve, reject) => {
       this.#onGreeting = resolve;
-      void this.closed.then((reason) => {
-        reject(QmpFailure.unreachable(this.path, reason));
-      });
+      void this.closed.then((reason) => reject(QmpFailure.unreachable(this.path, reason)));
     });
     const version = greeting.QMP?.version?.qemu;
     if (version === undefined) {

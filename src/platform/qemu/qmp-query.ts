@@ -27,7 +27,10 @@ export async function readRunState(qmpPath: string, timeoutMs: number): Promise<
 }
 
 /** Resolves with what the command returns, or with undefined if QEMU refuses it. Rejects if there is no response. */
-export function queryMonitor(qmpPath: string, { execute, id, timeoutMs, receivedBytesMax }: QmpQuery): Promise<unknown> {
+export function queryMonitor(
+  qmpPath: string,
+  { execute, id, timeoutMs, receivedBytesMax }: QmpQuery,
+): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const socket = connectPinned(qmpPath);
     const stopTimer = startLateTimer(timeoutMs, () => {

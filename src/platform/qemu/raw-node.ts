@@ -16,7 +16,7 @@
  * Tried with QEMU 7.2 and 10.0, with virtio, SCSI and SATA disks, and virtio with an iothread.
  */
 import { Failure } from "../../lib/failure.ts";
-import { type QmpClient } from "./qmp-client.ts";
+import type { QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 
 export type RawNode = {
@@ -120,9 +120,7 @@ function watchEnd(qmp: QmpClient, job: string): JobWatch {
         }
       }
     });
-    void qmp.closed.then((closeReason) => {
-      reject(QmpFailure.closed("blockdev-mirror", closeReason));
-    });
+    void qmp.closed.then((closeReason) => reject(QmpFailure.closed("blockdev-mirror", closeReason)));
   });
   done.catch(() => undefined); // If QEMU refuses the command itself, nobody waits for `done`.
   return { done, cancel };

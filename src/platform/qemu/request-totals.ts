@@ -1,5 +1,5 @@
 /** Per-disk I/O counters since QEMU started: completed requests and their total latency. */
-import { type QmpClient } from "./qmp-client.ts";
+import type { QmpClient } from "./qmp-client.ts";
 
 export type RequestTotals = {
   /** The name of the disk's -drive, or empty if it has none. */

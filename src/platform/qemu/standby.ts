@@ -19,13 +19,13 @@
  * `-global migration.send-configuration=off`; give `machineType` where that was not set, and the section is put in:
  * after the 8 bytes of magic and version, 0x07, the length of the name as a big-endian u32, the name.
  */
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 import { Failure } from "../../lib/failure.ts";
 import { connectPinned, readPinned, removeEntry } from "../linux/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
-import { type QmpClient } from "./qmp-client.ts";
-import { type QmpCommander } from "./qmp-commands.ts";
+import type { QmpClient } from "./qmp-client.ts";
+import type { QmpCommander } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 
 export type StandbyFailureDetail =
@@ -216,9 +216,7 @@ function writeState(socket: Socket, state: Buffer, machineType: string | undefin
 function waitForLoad(qmp: QmpClient, timeoutMs: number): { readonly done: Promise<void>; readonly cancel: () => void } {
   let cancel = (): void => undefined;
   const done = new Promise<void>((resolve, reject) => {
-    const stopTimer = startLateTimer(timeoutMs, () => {
-      reject(QmpFailure.timedOut("migrate-incoming", timeoutMs));
-    });
+    const stopTimer = startLateTimer(timeoutMs, () => reject(QmpFailure.timedOut("migrate-incoming", timeoutMs)));
     const unsubscribe = qmp.onEvent(({ event, data }) => {
       if (event !== "MIGRATION") {
         return;
@@ -229,9 +227,7 @@ function waitForLoad(qmp: QmpClient, timeoutMs: number): { readonly done: Promis
         reject(QmpFailure.rejected("migrate-incoming", "GenericError", "the load failed"));
       }
     });
-    void qmp.closed.then((reason) => {
-      reject(QmpFailure.closed("migrate-incoming", reason));
-    });
+    void qmp.closed.then((reason) => reject(QmpFailure.closed("migrate-incoming", reason)));
     cancel = (): void => {
       stopTimer();
       unsubscribe();
@@ -253,9 +249,7 @@ function waitForReset(qmp: QmpClient): { readonly done: Promise<void>; readonly 
         resolve();
       }
     });
-    void qmp.closed.then((reason) => {
-      reject(QmpFailure.closed("system_reset", reason));
-    });
+    void qmp.closed.then((reason) => reject(QmpFailure.closed("system_reset", reason)));
     cancel = (): void => {
       stopTimer();
       unsubscribe();

@@ -16,7 +16,7 @@
  */
 import { removeEntry } from "../linux/pinned-files.ts";
 import { readBitmap } from "./nbd-bitmap.ts";
-import { type QmpClient } from "./qmp-client.ts";
+import type { QmpClient } from "./qmp-client.ts";
 import { ignoreRejection } from "./qmp-failure.ts";
 
 export type BitmapDisk = {

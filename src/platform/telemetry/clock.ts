@@ -39,9 +39,7 @@ export const processTime: ProcessTime = {
   nowMs: monotonicMs,
   after: (delayMs, run) => {
     const timer = setTimeout(run, delayMs);
-    return () => {
-      clearTimeout(timer);
-    };
+    return () => clearTimeout(timer);
   },
   afterReading: startLateTimer,
 };

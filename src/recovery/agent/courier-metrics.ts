@@ -1,9 +1,9 @@
 /**
  * Metrics of the recovery points sent from this node. A guest's series are removed when the node stops sending its points.
  */
-import { type RecoveryErrorReason } from "../../replication/core/journal/recovery-spec.ts";
-import { type MetricsRegistry } from "../../platform/telemetry/metrics.ts";
-import { type GuestRecovery } from "./courier-supervisor.ts";
+import type { RecoveryErrorReason } from "../../replication/core/journal/recovery-spec.ts";
+import type { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
+import type { GuestRecovery } from "./courier-supervisor.ts";
 
 /** Every reason has its series from the start, so that an alert sees it go from 0 to 1. */
 const REASONS: Readonly<Record<RecoveryErrorReason, true>> = {

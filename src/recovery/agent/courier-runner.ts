@@ -1,14 +1,14 @@
 /** Supervises one guest's courier process while its recovery points are sent from this node. */
 import { decideRestart, freshHistory } from "../../replication/core/engine-restart.ts";
-import {
-  type CourierConfig,
-  type CourierReport,
-  type FromCourier,
-  type Supersession,
-  type ToCourier,
+import type {
+  CourierConfig,
+  CourierReport,
+  FromCourier,
+  Supersession,
+  ToCourier,
 } from "../../replication/core/journal/recovery-spec.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { HelperProcess, type EngineProgram } from "../../platform/linux/helper-process.ts";
 
 type CourierProcess = HelperProcess<ToCourier, FromCourier>;
@@ -152,8 +152,6 @@ export class CourierRunner {
   }
 
   #startLater(afterMs: number): void {
-    this.#restart = setTimeout(() => {
-      this.#start();
-    }, afterMs);
+    this.#restart = setTimeout(() => this.#start(), afterMs);
   }
 }

@@ -10,7 +10,7 @@ import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/repl
 import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
 import { FakeSource } from "../../../test/fixtures/recovery/fake-source.ts";
 import { FAILBACK_POLICY } from "../../api/failback-order.ts";
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { listEnvironments } from "../../platform/linux/linux-process.ts";
 import { CourierSupervisor } from "./courier-supervisor.ts";

@@ -11,13 +11,13 @@
 import { join } from "node:path";
 import { isFailbackOrder } from "../../api/failback-order.ts";
 import { planCourierShares } from "../core/node/courier-shares.ts";
-import { type EngineReport, type FoundGuest, type GuestAssignment } from "../../replication/core/assignment.ts";
-import { type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
-import {
-  type CourierReport,
-  type RecoverySpec,
-  type Supersession,
-  type GuestLocation,
+import type { EngineReport, FoundGuest, GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GroupCutStep } from "../../replication/core/journal/group-cut.ts";
+import type {
+  CourierReport,
+  RecoverySpec,
+  Supersession,
+  GuestLocation,
 } from "../../replication/core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
 import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
@@ -115,9 +115,7 @@ export class CourierSupervisor {
           }
         });
       }, SHARE_MS),
-      setInterval(() => {
-        this.#pollAll();
-      }, POLL_INTERVAL_MS),
+      setInterval(() => this.#pollAll(), POLL_INTERVAL_MS),
     ];
   }
 
@@ -178,20 +176,27 @@ export class CourierSupervisor {
       entry.stopping = undefined;
       entry.courier ??= this.#start(guest, entry);
     } else if (entry.courier !== undefined) {
-      entry.stopping ??= setTimeout(() => {
-        this.#stop(guest);
-      }, STOP_AFTER_MS);
+      entry.stopping ??= setTimeout(() => this.#stop(guest), STOP_AFTER_MS);
     }
   }
 
   /** Undefined where no points are sent from here, unless another site runs the guest. */
   readReport(guest: string): CourierReport | undefined {
-    const { courier, failback, location = null, isVaultReachable = true, isUnknownToVault } = this.#guests.get(guest) ?? {};
+    const {
+      courier,
+      failback,
+      location = null,
+      isVaultReachable = true,
+      isUnknownToVault,
+    } = this.#guests.get(guest) ?? {};
     if (location === null) {
       return courier?.report;
     }
     if (isUnknownToVault === true) {
-      return { ...reportSuperseded(location, isVaultReachable), trouble: { reason: "Superseded", message: explainForgotten(location) } };
+      return {
+        ...reportSuperseded(location, isVaultReachable),
+        trouble: { reason: "Superseded", message: explainForgotten(location) },
+      };
     }
     return failback === undefined
       ? (courier?.report ?? reportSuperseded(location, isVaultReachable))
@@ -239,7 +244,10 @@ export class CourierSupervisor {
     }
     const disks = entry.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
     if (disks.length < entry.disks.length) {
-      return { ...site, restoreDisks: (qemu, signal) => this.#failbacks.restorePodVolumes(guest, entry, { qemu, signal }) };
+      return {
+        ...site,
+        restoreDisks: (qemu, signal) => this.#failbacks.restorePodVolumes(guest, entry, { qemu, signal }),
+      };
     }
     return (await this.#failbacks.restoreDisks(guest, entry, { point: site.returnPoint, disks })) ? undefined : site;
   }

@@ -10,7 +10,7 @@ import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { messageOf } from "../../lib/failure.ts";
 import { syncPath } from "../../platform/linux/atomic-file.ts";
-import { type GuestAssignment } from "../../replication/core/assignment.ts";
+import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { FAILBACK_MARKER } from "../core/wire/failback-marker.ts";
 
 type MarkedGuest = Pick<GuestAssignment, "guest" | "disks">;

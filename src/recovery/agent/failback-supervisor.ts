@@ -7,21 +7,17 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { type DiskAssignment, type FoundGuest, type GuestAssignment } from "../../replication/core/assignment.ts";
-import {
-  type CourierConfig,
-  type RecoverySpec,
-  type GuestLocation,
-} from "../../replication/core/journal/recovery-spec.ts";
-import { type MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
+import type { DiskAssignment, FoundGuest, GuestAssignment } from "../../replication/core/assignment.ts";
+import type { CourierConfig, RecoverySpec, GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
+import type { MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
 import { CHANGED_BLOCKS_HEADER_FILE } from "../../replication/core/journal/source-port.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
 import { openPodVolumes } from "./pod-volumes.ts";
 import { FailbackMarkers } from "./failback-markers.ts";
-import { type EngineProgram } from "../../platform/linux/helper-process.ts";
+import type { EngineProgram } from "../../platform/linux/helper-process.ts";
 
 export type CourierEnvironment = {
   readonly node: string;
@@ -221,9 +217,7 @@ export class FailbackSupervisor {
       runDirectory: join(runDirectory, guest),
       log: log.child({ guest }),
       onSuperseded: () => undefined,
-      onFailbackComplete: () => {
-        end(true);
-      },
+      onFailbackComplete: () => end(true),
       onReport: () => {
         onChanged(guest);
       },

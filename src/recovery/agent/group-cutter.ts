@@ -1,6 +1,6 @@
 /** Coordinates simultaneous snapshots (cuts) of each group's guests on this node. node/group-cut.ts decides the timing. */
 import { advanceGroupCut, type GroupCut, type GroupCutEffect, NO_GROUP_CUT } from "../core/node/group-cut.ts";
-import { type GroupCutUpdate, type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
+import type { GroupCutUpdate, GroupCutStep } from "../../replication/core/journal/group-cut.ts";
 
 export type GroupMember = {
   readonly guest: string;
@@ -38,9 +38,7 @@ export class GroupCutter {
       },
     );
     this.#groups.set(group ?? "", state);
-    effects.forEach((effect) => {
-      this.#perform(effect);
-    });
+    effects.forEach((effect) => this.#perform(effect));
   }
 
   #perform(effect: GroupCutEffect): void {

@@ -11,7 +11,7 @@ import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../test/fixtures/recovery/vault-peer.ts";
 import { filesOf } from "../../platform/net/pki.ts";
 import { encodeBlocks } from "../core/wire/vault-wire.ts";
-import { type Vault } from "../vault/vault.ts";
+import type { Vault } from "../vault/vault.ts";
 import { present } from "../../lib/assert.ts";
 
 jest.setTimeout(300_000);
@@ -98,7 +98,8 @@ test("a partial failback is not booted without the order or with Alert, and can 
   const { disk, path, guest, assignment, recovery } = await runAtVault();
   const countRefusals = (): number =>
     host.listReceived("web").filter(({ message }) => JSON.stringify(message).includes("incomplete failback")).length;
-  const requestBoot = (): Promise<void> => host.sendFromEngine("web", { tag: "guestWanted", as: "primary", fresh: true });
+  const requestBoot = (): Promise<void> =>
+    host.sendFromEngine("web", { tag: "guestWanted", as: "primary", fresh: true });
   truncateSync(path, bytes / 2);
   const calledOff = vault.moves.failBack(guest, following).catch(() => undefined);
   await host.sendFromEngine("web", { tag: "report", report: buildReport({ role: "primary" }) });

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { MAY_RUN, SHIM_LINK, SHIM_MAGIC, SHIM_VERSION, WORD } from "../../platform/memory/shim-layout.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
 import { reopenDescriptor } from "../../platform/linux/pinned-files.ts";
-import { type FoundGuest } from "../../replication/core/assignment.ts";
+import type { FoundGuest } from "../../replication/core/assignment.ts";
 import { listDescriptors } from "../../platform/linux/pod-descriptors.ts";
 
 const WORD_BYTES = Uint32Array.BYTES_PER_ELEMENT;

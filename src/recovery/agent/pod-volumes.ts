@@ -10,8 +10,8 @@ import { closeSync, fstatSync } from "node:fs";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { queryMonitor } from "../../platform/qemu/qmp-query.ts";
 import { walkInRoot } from "../../platform/linux/pinned-path.ts";
-import { type DiskAssignment, type FoundGuest } from "../../replication/core/assignment.ts";
-import { type PodFailbackOrder } from "../core/wire/pod-failback.ts";
+import type { DiskAssignment, FoundGuest } from "../../replication/core/assignment.ts";
+import type { PodFailbackOrder } from "../core/wire/pod-failback.ts";
 import { isAlive } from "../../platform/linux/linux-process.ts";
 import { isOpenIn } from "../../platform/linux/pod-descriptors.ts";
 
@@ -21,7 +21,12 @@ export type PodVolumes = Omit<PodFailbackOrder, "point"> & { readonly close: () 
 type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string } };
 
 /** The response takes a few KiB per disk. */
-const DISKS_QUERY = { execute: "query-block", id: "disks", timeoutMs: 30_000, receivedBytesMax: 4 * 1024 * 1024 } as const;
+const DISKS_QUERY = {
+  execute: "query-block",
+  id: "disks",
+  timeoutMs: 30_000,
+  receivedBytesMax: 4 * 1024 * 1024,
+} as const;
 
 /** Rejects with a user-facing message if a volume cannot be opened. */
 export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAssignment[]): Promise<PodVolumes> {

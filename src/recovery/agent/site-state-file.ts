@@ -6,8 +6,8 @@
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync, syncPathSync } from "../../platform/linux/atomic-file.ts";
-import { type GuestLocation, type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { GuestLocation, RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 type GuestRef = { readonly guest: string; readonly order: RecoverySpec };
 type StoredSite = { readonly version: 1; readonly uid: string; readonly site: GuestLocation };

@@ -2,7 +2,7 @@
  * Status reports for a superseded guest where no courier provides one: a side whose boot was refused sends no points,
  * and a failback courier reports only on the disks.
  */
-import { type CourierReport, type GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
+import type { CourierReport, GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
 
 /** `isVaultReachable`: the last query succeeded; otherwise `site` is from an earlier response. */
 export function reportSuperseded({ by, at, reason }: GuestLocation, isVaultReachable: boolean): CourierReport {
@@ -23,5 +23,10 @@ export function reportFailback(site: GuestLocation, courierReport: CourierReport
     courierReport?.trouble === undefined
       ? "its disks are being restored from the vault, and then it boots here"
       : `its disks must be restored from the vault, but ${courierReport.trouble.message}`;
-  return { ...reportSuperseded(site, true), ...courierReport, state: "copying", trouble: { reason: "Superseded", message } };
+  return {
+    ...reportSuperseded(site, true),
+    ...courierReport,
+    state: "copying",
+    trouble: { reason: "Superseded", message },
+  };
 }

@@ -24,7 +24,10 @@ const duration = (description: string) => {
     .transform((text) => parseDuration(text) ?? 0);
 };
 
-const object = <Shape extends z.core.$ZodLooseShape>(description: string, shape: Shape): z.ZodObject<Shape, z.core.$strict> =>
+const object = <Shape extends z.core.$ZodLooseShape>(
+  description: string,
+  shape: Shape,
+): z.ZodObject<Shape, z.core.$strict> =>
   z.strictObject(shape, { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : description) });
 
 /** The form that names have in certificates; see platform/net/peer-identity.ts. */

@@ -6,7 +6,7 @@
  */
 import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type DiskFrame } from "./vault-reader.ts";
+import type { DiskFrame } from "./vault-reader.ts";
 import { type DiskRun, HASH_BYTES } from "../core/wire/vault-wire.ts";
 import {
   assertTransient,

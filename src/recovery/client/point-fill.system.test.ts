@@ -46,7 +46,8 @@ function fill(change: Partial<PointFillOptions> = {}): Promise<void> {
   return fillFromPoint({
     path,
     disk: { guest: "1", point: 7, disk: 0, bytes },
-    connect: () => VaultReader.open({ target: { host: "127.0.0.1", port: vault.port }, credentials, idleTimeoutMs: 2_000 }),
+    connect: () =>
+      VaultReader.open({ target: { host: "127.0.0.1", port: vault.port }, credentials, idleTimeoutMs: 2_000 }),
     onProgress: () => undefined,
     onError: ({ message }) => errors.push(message),
     partBytes: MIB,
@@ -87,8 +88,7 @@ test("a part is requested again if the vault disconnects, stalls or sends too li
 
 test("a restarted process resumes at the saved position", async () => {
   const stop = new Error("killed");
-  script.respond = (request, usual) =>
-    request.tag === "readWanted" && request.offset === 3 * MIB ? undefined : usual;
+  script.respond = (request, usual) => (request.tag === "readWanted" && request.offset === 3 * MIB ? undefined : usual);
   const dies = (): never => {
     throw stop;
   };

@@ -4,13 +4,13 @@
  *
  * Every response is validated: the parts of a disk must arrive complete and in order. The session ends after an idle timeout.
  */
-import { type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { Failure } from "../../lib/failure.ts";
-import {
-  type GuestLocation,
-  type ClusterTest,
-  type StoredGuest,
-  type FailbackProgress,
+import type {
+  GuestLocation,
+  ClusterTest,
+  StoredGuest,
+  FailbackProgress,
 } from "../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import {
@@ -27,7 +27,7 @@ import {
 } from "../core/wire/vault-wire.ts";
 import { parseNetFailure, type Target } from "../../platform/net/net-failure.ts";
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 
 export type VaultReadFailureDetail = {
   /** `Silent` (timeout) and `Unexpected` are protocol errors. The other codes come from the vault. */

@@ -1,5 +1,5 @@
 /** Packs data from a log or a disk into wire frames: sorts it, merges adjacent runs and detects zeros. */
-import { type DiskRun } from "../core/wire/vault-wire.ts";
+import type { DiskRun } from "../core/wire/vault-wire.ts";
 
 export type DiskBlocks = { readonly disk: number; readonly offset: number; readonly data: Buffer };
 export type DiskZeros = { readonly disk: number } & DiskRun;

@@ -2,7 +2,7 @@
 import { Failure } from "../../lib/failure.ts";
 import { NetFailure } from "../../platform/net/net-failure.ts";
 import { VaultReadFailure } from "../client/vault-reader.ts";
-import { type Supersession, type RecoveryErrorReason } from "../../replication/core/journal/recovery-spec.ts";
+import type { Supersession, RecoveryErrorReason } from "../../replication/core/journal/recovery-spec.ts";
 import { RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 
 export type CourierFailureDetail =

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
+import type { PointSummary } from "../../replication/core/journal/recovery-spec.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { CourierStatus, type Now } from "./courier-status.ts";
 

@@ -1,15 +1,11 @@
 /**
  * Courier state that outlives a session: points, vault status and link timing. It is the source of the report to the agent.
  */
-import {
-  type CourierReport,
-  type PointSummary,
-  type VaultHealthSummary,
-} from "../../replication/core/journal/recovery-spec.ts";
-import { type CutRequest, type SourceSegment } from "../../replication/core/journal/source-port.ts";
+import type { CourierReport, PointSummary, VaultHealthSummary } from "../../replication/core/journal/recovery-spec.ts";
+import type { CutRequest, SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { monotonicClock } from "../../platform/telemetry/clock.ts";
-import { type FromVault } from "../core/wire/vault-wire.ts";
-import { type CourierFailure } from "./courier-failure.ts";
+import type { FromVault } from "../core/wire/vault-wire.ts";
+import type { CourierFailure } from "./courier-failure.ts";
 import {
   type Backlog,
   type CutView,
@@ -18,14 +14,18 @@ import {
   updateTransferEstimate,
   type InFlightSegment,
 } from "./cut-schedule.ts";
-import { type FrozenPointView } from "./frozen-points.ts";
+import type { FrozenPointView } from "./frozen-points.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 /** Durations use the monotonic clock, and the times of points the wall clock. */
 export type Now = { readonly monotonicMs: number; readonly wallMs: number };
 
 export const readNow = (): Now => ({ monotonicMs: monotonicClock.nowMs(), wallMs: Date.now() });
 
-type Segment = Omit<InFlightSegment, "inFlightMs"> & { readonly cutAtMs: number; readonly endedAtMs: number | undefined };
+type Segment = Omit<InFlightSegment, "inFlightMs"> & {
+  readonly cutAtMs: number;
+  readonly endedAtMs: number | undefined;
+};
 
 type VaultUpdate = Pick<Extract<FromVault, { tag: "welcome" }>, "points" | "outlook" | "nowMs">;
 
@@ -193,11 +193,9 @@ export class CourierStatus {
       ageSeconds: ageMs === null ? null : Math.round(ageMs / 100) / 10,
       backlogBytes: this.backlog.loggedBytes + this.backlog.markedBytes + this.#unsentBytes,
       sentBytes: this.#sentBytes,
-      ...(needed === undefined ? {} : { neededMiBPerSecond: needed }),
-      ...(this.#notFrozen === undefined ? {} : { notFrozen: this.#notFrozen }),
-      ...(this.#notTogether === undefined ? {} : { notTogether: this.#notTogether }),
+      ...omitUndefined({ neededMiBPerSecond: needed, notFrozen: this.#notFrozen, notTogether: this.#notTogether }),
       ...this.#vaultHealth,
-      ...(this.comparison === undefined ? {} : { comparison: this.comparison }),
+      ...omitUndefined({ comparison: this.comparison }),
       clockSkewMs: this.#clockSkewMs,
       ...this.#encodeProblem(needed),
     };

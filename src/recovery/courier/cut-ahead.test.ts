@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type CutRequest, type SourceSegment } from "../../replication/core/journal/source-port.ts";
+import type { CutRequest, SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { CutAhead } from "./cut-ahead.ts";
 
 const together: CutRequest = { togetherWithinMs: 5_000 };

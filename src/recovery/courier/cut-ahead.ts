@@ -2,8 +2,8 @@
  * Early snapshot (cut), taken before the previous point has reached the vault. The guests of a group are cut at one
  * instant, however long their transfers take.
  */
-import { type CutRequest, type SourceSegment } from "../../replication/core/journal/source-port.ts";
-import { type SourceLink } from "./source-link.ts";
+import type { CutRequest, SourceSegment } from "../../replication/core/journal/source-port.ts";
+import type { SourceLink } from "./source-link.ts";
 
 type PendingCut = { readonly request: CutRequest; readonly segment: Promise<SourceSegment> };
 

@@ -1,5 +1,11 @@
 import { expect, test } from "@jest/globals";
-import { type CutView, decideCutWaitMs, findNeededMiBPerSecond, updateTransferEstimate, type InFlightSegment } from "./cut-schedule.ts";
+import {
+  type CutView,
+  decideCutWaitMs,
+  findNeededMiBPerSecond,
+  updateTransferEstimate,
+  type InFlightSegment,
+} from "./cut-schedule.ts";
 
 const MIB = 1024 * 1024;
 const calm: CutView = {

@@ -15,13 +15,13 @@ import { present } from "../../lib/assert.ts";
 import { areUnmodified, readFileStamp } from "../../platform/linux/file-stamp.ts";
 import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from "../../platform/memory/block-device.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { type DiskFrame, type PointDiskRef, VaultReader } from "../client/vault-reader.ts";
-import {
-  type CourierConfig,
-  type FailbackTarget,
-  type GuestLocation,
-  type StoredGuest,
+import type {
+  CourierConfig,
+  FailbackTarget,
+  GuestLocation,
+  StoredGuest,
 } from "../../replication/core/journal/recovery-spec.ts";
 import { viewAtPoint } from "../core/wire/point-view.ts";
 import { type MarkedFailbackOrder, FAILBACK_MARKER } from "../core/wire/failback-marker.ts";
@@ -53,7 +53,10 @@ const decompress = promisify(zstdDecompress);
 
 type StoredDisk = StoredGuest["disks"][number];
 /** The blocks that an engine tracked as written here since the given vault points. */
-type LocalChanges = { readonly points: readonly string[]; readonly runsOf: (disk: string) => Promise<readonly DiskRun[]> };
+type LocalChanges = {
+  readonly points: readonly string[];
+  readonly runsOf: (disk: string) => Promise<readonly DiskRun[]>;
+};
 
 export class DiskFailback {
   readonly #options: DiskFailbackOptions;
@@ -167,7 +170,8 @@ export class DiskFailback {
     const path = this.#pathOf(disk);
     const local = await openForReading(path);
     const hashing = await this.#connect();
-    const requestHashes = (window: MarkedRun): Promise<Buffer> => hashing.readHashes(diskRef, window.first, window.count);
+    const requestHashes = (window: MarkedRun): Promise<Buffer> =>
+      hashing.readHashes(diskRef, window.first, window.count);
     try {
       const first = Math.floor(from / MARKED_BYTES);
       const count = Math.ceil(disk.bytes / MARKED_BYTES) - first;

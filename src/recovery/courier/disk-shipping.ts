@@ -4,14 +4,14 @@
  * Holes are not read. If the vault may already have some of the data, its hashes are prefetched and only differences are sent.
  */
 import { createHash } from "node:crypto";
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { allocateAligned, openForReading } from "../../platform/memory/block-device.ts";
 import { findData } from "../../platform/memory/sparse-file.ts";
 import { HASH_BYTES, SECTOR_BYTES } from "../core/wire/vault-wire.ts";
-import { type LoggedDisk } from "../../replication/core/journal/source-port.ts";
+import type { LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { MARKED_BYTES, type MarkedRun, splitRun } from "./marked-runs.ts";
-import { type PointStream } from "./point-stream.ts";
+import type { PointStream } from "./point-stream.ts";
 
 export type DiskShipping = {
   /** Its number among the guest's disks. */
@@ -113,7 +113,10 @@ export async function findDiffering(
 type RunWithHashes = { readonly run: MarkedRun; readonly hashes: Uint8Array | undefined };
 
 /** Requests hashes some runs ahead, to hide the link's round trip. */
-async function* prefetchHashes({ runs, requestHashes }: Pick<DiskShipping, "runs" | "requestHashes">): AsyncGenerator<RunWithHashes> {
+async function* prefetchHashes({
+  runs,
+  requestHashes,
+}: Pick<DiskShipping, "runs" | "requestHashes">): AsyncGenerator<RunWithHashes> {
   const pending: Promise<RunWithHashes>[] = [];
   let pendingGranules = 0;
   const request = async (run: MarkedRun): Promise<RunWithHashes> => ({ run, hashes: await requestHashes?.(run) });

@@ -1,14 +1,14 @@
 /** Failback courier: restores the guest's disks from the vault, reports completion, and then idles. */
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader } from "../client/vault-reader.ts";
-import {
-  type CourierConfig,
-  type CourierReport,
-  type FromCourier,
-  type FailbackTarget,
+import type {
+  CourierConfig,
+  CourierReport,
+  FromCourier,
+  FailbackTarget,
 } from "../../replication/core/journal/recovery-spec.ts";
-import { type MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
 import { DiskFailback } from "./disk-failback.ts";

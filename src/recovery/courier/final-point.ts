@@ -1,8 +1,8 @@
 /** Sends the point that an engine has left when its VM shut down. No engine runs, and the VM's disks may be gone or modified. */
 import { existsSync } from "node:fs";
 import { areUnmodified } from "../../platform/linux/file-stamp.ts";
-import { type FinalPoint } from "../../replication/core/journal/source-port.ts";
-import { type FromVault } from "../core/wire/vault-wire.ts";
+import type { FinalPoint } from "../../replication/core/journal/source-port.ts";
+import type { FromVault } from "../core/wire/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { readNow } from "./courier-status.ts";
 import { DiskAddressSpace } from "./disk-space.ts";
@@ -41,7 +41,14 @@ export async function sendFinalPoint(options: FinalPointOptions): Promise<void> 
     await shipDisks(options, "everything", stream);
     assertUnmodified(point);
   }
-  const committed = await vault.commitPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...stream.takeTotals() });
+  const committed = await vault.commitPoint({
+    tag: "pointEnd",
+    id,
+    atMs,
+    epoch: 0,
+    kind: "Crash",
+    ...stream.takeTotals(),
+  });
   status.onVaultUpdate(committed, readNow());
   status.onCommitted(id, readNow());
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
+import type { PointSummary } from "../../replication/core/journal/recovery-spec.ts";
 import { decideFreezeTimeoutMs, type FrozenPointView } from "./frozen-points.ts";
 
 const nowMs = Date.parse("2026-01-31T12:00:00Z");

@@ -2,7 +2,7 @@
  * Schedules application-consistent points. Pure. One per hour is enough for backups, and the guest cannot write while
  * its file systems are frozen.
  */
-import { type PointKind, type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
+import type { PointKind, PointSummary } from "../../replication/core/journal/recovery-spec.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type FrozenPointView = {

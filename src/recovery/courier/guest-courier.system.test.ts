@@ -8,7 +8,7 @@ import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
 import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
 import { FakeSource } from "../../../test/fixtures/recovery/fake-source.ts";
-import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import type { RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import { present } from "../../lib/assert.ts";
 
 jest.setTimeout(120_000);

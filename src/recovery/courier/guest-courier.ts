@@ -5,19 +5,19 @@
  * rebuilt from those two.
  */
 import { dirname } from "node:path";
-import {
-  type CourierConfig,
-  type FromCourier,
-  type GuestLocation,
-  type RecoverySpec,
-  type ToCourier,
+import type {
+  CourierConfig,
+  FromCourier,
+  GuestLocation,
+  RecoverySpec,
+  ToCourier,
 } from "../../replication/core/journal/recovery-spec.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { DEVICES_BYTES, DEVICES_DISK, MEMORY_DISK } from "../core/wire/saved-memory.ts";
-import { type FinalPoint, type LoggedDisk } from "../../replication/core/journal/source-port.ts";
+import type { FinalPoint, LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
 import { CourierStatus, readNow } from "./courier-status.ts";
@@ -145,9 +145,7 @@ export class GuestCourier {
       const source = final ?? (await this.#openSource(this.#status.newestPoint));
       await this.#assertNotForgotten();
       vault = await connect();
-      vault.onSite = (elsewhere): void => {
-        this.#onPlannedMove(elsewhere);
-      };
+      vault.onSite = (elsewhere): void => this.#onPlannedMove(elsewhere);
       await (source instanceof SourceLink
         ? this.#serve(await source.begun, vault, order, connect)
         : this.#sendFinal(source, vault, order));
@@ -223,9 +221,7 @@ export class GuestCourier {
     if (JSON.stringify(roundUp(begun.disks)) !== JSON.stringify(disks)) {
       throw new CourierFailure({ code: "SourceGone" }, "the VM's disks have changed");
     }
-    const close = (): void => {
-      vault.close(source.ended.reason as CourierFailure);
-    };
+    const close = (): void => vault.close(source.ended.reason as CourierFailure);
     source.ended.addEventListener("abort", close, { signal: vault.ended });
     const isKnown = begun.isKnown || source.hasCommitted;
     this.#options.log.info({ newestPoint: welcome.newestPoint, isKnown }, "sending recovery points");
@@ -255,9 +251,7 @@ export class GuestCourier {
       isKnown,
       status: this.#status,
       order: () => this.#config.order,
-      onChanged: () => {
-        this.#report();
-      },
+      onChanged: () => this.#report(),
       onCommitted: () => {
         this.#failures = undefined;
       },

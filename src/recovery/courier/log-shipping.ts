@@ -1,10 +1,10 @@
 /** Sends a segment's write log, with overlapping writes coalesced. */
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
-import { type SourceSegment } from "../../replication/core/journal/source-port.ts";
-import { type DiskAddressSpace } from "./disk-space.ts";
+import type { SourceSegment } from "../../replication/core/journal/source-port.ts";
+import type { DiskAddressSpace } from "./disk-space.ts";
 import { type LoggedWrite, type LogRead, planReads, readLoggedWrites, coalesceWrites } from "./logged-writes.ts";
-import { type PointStream } from "./point-stream.ts";
+import type { PointStream } from "./point-stream.ts";
 import { openSourceFile } from "./source-file.ts";
 
 export type LogShipping = {

@@ -4,11 +4,11 @@
  * A log may be larger than memory, so only the positions of its writes are read first, {@link WINDOW_WRITES} at a time.
  * A range that is rewritten in a later window is sent twice.
  */
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
 import { FRAME_TYPES, HEADER_BYTES, MAGIC } from "../../replication/core/frames.ts";
 import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
-import { type DiskAddressSpace } from "./disk-space.ts";
+import type { DiskAddressSpace } from "./disk-space.ts";
 
 /** A write, or what is left of one. */
 export type LoggedWrite = {
@@ -104,7 +104,11 @@ export async function coalesceWrites(writes: readonly LoggedWrite[]): Promise<re
 function takeFree(write: LoggedWrite, edges: Float64Array, next: Uint32Array): readonly LoggedWrite[] {
   const end = findEdge(edges, write.address + write.bytes);
   const parts: { from: number; to: number }[] = [];
-  for (let interval = findFree(next, findEdge(edges, write.address)); interval < end; interval = findFree(next, interval)) {
+  for (
+    let interval = findFree(next, findEdge(edges, write.address));
+    interval < end;
+    interval = findFree(next, interval)
+  ) {
     const [from = 0, to = 0] = [edges[interval], edges[interval + 1]];
     const last = parts.at(-1);
     if (last?.to === from) {
@@ -159,10 +163,7 @@ export function* planReads(writes: Iterable<LoggedWrite>): Generator<LogRead> {
   for (const { dataAt, bytes, address } of writes) {
     for (let done = 0; dataAt !== null && done < bytes; done += READ_BYTES_MAX) {
       const part = { address: address + done, bytes: Math.min(READ_BYTES_MAX, bytes - done), dataAt: dataAt + done };
-      if (
-        batch.length > 0 &&
-        (part.dataAt - endAt > GAP_BYTES_MAX || part.dataAt + part.bytes - at > READ_BYTES_MAX)
-      ) {
+      if (batch.length > 0 && (part.dataAt - endAt > GAP_BYTES_MAX || part.dataAt + part.bytes - at > READ_BYTES_MAX)) {
         yield { at, bytes: endAt - at, writes: batch };
         batch = [];
       }

@@ -3,7 +3,7 @@
  * snapshot.
  */
 import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../lib/qemu-options.ts";
-import { type SavedArgument, type SavedMachine } from "../core/wire/saved-memory.ts";
+import type { SavedArgument, SavedMachine } from "../core/wire/saved-memory.ts";
 
 /**
  * `first` is the implied key of a leading value. `keys` lists the keys sent to the vault; default: all. Paths are
@@ -71,7 +71,9 @@ export function describeMachine({ command, processor, ...machine }: DescribedQem
     const picked = rule && pickValues(parseQemuValues(value, rule.first), rule);
     return picked === undefined ? [] : [{ name: rule?.as ?? name, value: encodeQemuValues(picked) }];
   });
-  const unknown = given.map(({ name }) => name).filter((name) => ARGUMENT_RULES[name] === undefined && !WITHOUT_EFFECT.has(name));
+  const unknown = given
+    .map(({ name }) => name)
+    .filter((name) => ARGUMENT_RULES[name] === undefined && !WITHOUT_EFFECT.has(name));
   const accelerator = given.some(enablesKvm) ? "kvm" : "tcg";
   const model = parseQemuValues(retained.findLast(({ name }) => name === "cpu")?.value ?? "", "model")["model"];
   const isHostCpu = accelerator === "kvm" && (model === "host" || model === "max");

@@ -1,7 +1,7 @@
 /** Reads the engine's dirty bitmap (MarksFile in source-port.ts), of any size, as runs of granules. */
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { countBits } from "../../lib/bits.ts";
-import { type MarksFile } from "../../replication/core/journal/source-port.ts";
+import type { MarksFile } from "../../replication/core/journal/source-port.ts";
 import { openSourceFile } from "./source-file.ts";
 
 /** The size of a granule, which one mark or one hash covers. */

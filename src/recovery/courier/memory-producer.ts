@@ -5,15 +5,15 @@
  * to the first disk point cut after it is due.
  */
 import { VAULT_MEMORY_PROTOCOL } from "../core/wire/vault-wire.ts";
-import { type PointSummary } from "../../replication/core/journal/recovery-spec.ts";
-import { type SourceMemory, type SourceSegment } from "../../replication/core/journal/source-port.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { PointSummary } from "../../replication/core/journal/recovery-spec.ts";
+import type { SourceMemory, SourceSegment } from "../../replication/core/journal/source-port.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { shipMemory } from "./memory-shipping.ts";
 import { PointStream } from "./point-stream.ts";
-import { type SourceLink } from "./source-link.ts";
-import { type VaultLink } from "./vault-link.ts";
+import type { SourceLink } from "./source-link.ts";
+import type { VaultLink } from "./vault-link.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type MemoryProducerOptions = {
@@ -159,9 +159,7 @@ export class MemoryProducer {
   #awaitImage(since: string | null, vaultEnded: AbortSignal): Promise<Image> {
     const ended = AbortSignal.any([this.#options.signal, vaultEnded]);
     return new Promise((resolve, reject) => {
-      const fail = (): void => {
-        reject(ended.reason as Error);
-      };
+      const fail = (): void => reject(ended.reason as Error);
       ended.addEventListener("abort", fail, { once: true });
       this.#request = { since, resolve };
       this.#options.source.requestMemory(since);

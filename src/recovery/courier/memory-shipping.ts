@@ -15,12 +15,12 @@ import {
   MEMORY_DISK_INDEX,
   type SavedMachine,
 } from "../core/wire/saved-memory.ts";
-import { type SourceFile, type SourceMemory } from "../../replication/core/journal/source-port.ts";
+import type { SourceFile, SourceMemory } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { shipRuns, roundUpToSectors } from "./disk-shipping.ts";
 import { describeMachine } from "./machine-description.ts";
 import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
-import { type PointStream } from "./point-stream.ts";
+import type { PointStream } from "./point-stream.ts";
 
 export type MemoryShipping = {
   readonly memory: SourceMemory;

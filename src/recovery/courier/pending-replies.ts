@@ -24,8 +24,6 @@ export class PendingReplies<Reply> {
   rejectAll(failure: unknown): void {
     const waiting = this.#waiting;
     this.#waiting = [];
-    waiting.forEach(({ reject }) => {
-      reject(failure);
-    });
+    waiting.forEach(({ reject }) => reject(failure));
   }
 }

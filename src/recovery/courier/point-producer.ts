@@ -8,24 +8,25 @@
  * Logs are also sent during a copy. Otherwise the log would overflow during every long copy, and force another one.
  */
 import { randomUUID } from "node:crypto";
-import { type RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
-import { type CutRequest, type LoggedDisk, type SourceSegment } from "../../replication/core/journal/source-port.ts";
+import type { RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import type { CutRequest, LoggedDisk, SourceSegment } from "../../replication/core/journal/source-port.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type CourierStatus, readNow } from "./courier-status.ts";
-import { type CutAhead } from "./cut-ahead.ts";
+import type { CutAhead } from "./cut-ahead.ts";
 import { decideCutWaitMs, isCutUrgent } from "./cut-schedule.ts";
 import { shipDisk } from "./disk-shipping.ts";
 import { DiskAddressSpace } from "./disk-space.ts";
 import { decideFreezeTimeoutMs, decideGroupTimeoutMs } from "./frozen-points.ts";
 import { shipLog } from "./log-shipping.ts";
 import { countMarks, listRuns, type LoadedMarks, loadMarks, MARKED_BYTES } from "./marked-runs.ts";
-import { type MemoryProducer } from "./memory-producer.ts";
+import type { MemoryProducer } from "./memory-producer.ts";
 import { PointStream } from "./point-stream.ts";
-import { type ScheduledComparison } from "./scheduled-comparison.ts";
-import { type SourceLink } from "./source-link.ts";
-import { type VaultLink } from "./vault-link.ts";
+import type { ScheduledComparison } from "./scheduled-comparison.ts";
+import type { SourceLink } from "./source-link.ts";
+import type { VaultLink } from "./vault-link.ts";
 import { watchClockStep } from "../../platform/telemetry/clock.ts";
 import { CourierFailure } from "./courier-failure.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export type PointProducer = {
   readonly source: SourceLink;
@@ -231,7 +232,7 @@ async function commitPoint(
     epoch,
     kind,
     lastOf,
-    ...(group === undefined ? {} : { group }),
+    ...omitUndefined({ group }),
     ...stream.takeTotals(),
   });
   source.confirmPoint(number, id);

@@ -6,15 +6,15 @@
  */
 import { join } from "node:path";
 import { readStateFile, writeStateFile } from "../../platform/linux/state-file.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type CourierConfig } from "../../replication/core/journal/recovery-spec.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { CourierConfig } from "../../replication/core/journal/recovery-spec.ts";
 import { COMPARED_GRANULES_MAX, type LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
-import { type CourierStatus } from "./courier-status.ts";
+import type { CourierStatus } from "./courier-status.ts";
 import { findDiffering } from "./disk-shipping.ts";
 import { MARKED_BYTES } from "./marked-runs.ts";
-import { type SourceLink } from "./source-link.ts";
-import { type VaultLink } from "./vault-link.ts";
+import type { SourceLink } from "./source-link.ts";
+import type { VaultLink } from "./vault-link.ts";
 
 export type ScheduledComparisonOptions = {
   readonly config: CourierConfig;

@@ -2,11 +2,7 @@
 import { isFailbackOrder } from "../../api/failback-order.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
-import {
-  type GuestLocation,
-  type RecoverySpec,
-  type Supersession,
-} from "../../replication/core/journal/recovery-spec.ts";
+import type { GuestLocation, RecoverySpec, Supersession } from "../../replication/core/journal/recovery-spec.ts";
 
 export type SiteQuery = {
   readonly order: RecoverySpec;
@@ -38,9 +34,7 @@ export async function queryOtherSite({
   const credentials = await TlsCredentials.open(tls);
   try {
     const vault = await VaultReader.open({ target, credentials, signal, idleTimeoutMs: timeoutMs });
-    const disconnect = (): void => {
-      vault.close();
-    };
+    const disconnect = (): void => vault.close();
     signal.addEventListener("abort", disconnect);
     try {
       return await vault.findOtherSite(guest.uid, takesBack, superseded);

@@ -11,7 +11,7 @@ import {
 } from "../../replication/core/journal/source-port.ts";
 import { PendingReplies } from "./pending-replies.ts";
 import { CourierFailure } from "./courier-failure.ts";
-import { type Backlog } from "./cut-schedule.ts";
+import type { Backlog } from "./cut-schedule.ts";
 
 export type SourceHandshake = Extract<FromSource, { readonly tag: "begun" }>;
 
@@ -42,12 +42,8 @@ export class SourceLink {
   constructor(path: string, newestPoint: string | null) {
     this.newestPoint = newestPoint;
     this.#socket = createConnection(path);
-    this.#socket.on("error", (error) => {
-      this.#fail(`the VM's engine cannot be reached: ${error.message}`);
-    });
-    this.#socket.on("close", () => {
-      this.#fail("the VM's engine closed the connection");
-    });
+    this.#socket.on("error", (error) => this.#fail(`the VM's engine cannot be reached: ${error.message}`));
+    this.#socket.on("close", () => this.#fail("the VM's engine closed the connection"));
     const lines = createInterface({ input: this.#socket });
     lines.on("error", () => undefined); // The socket's own error handler reports the same error.
     lines.on("line", (line) => {

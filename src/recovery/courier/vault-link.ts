@@ -7,9 +7,9 @@
  */
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type ClosedReason, FrameConnection } from "../../platform/net/frame-connection.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
-import { type Endpoint } from "../../lib/endpoint.ts";
-import { type GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
+import type { Endpoint } from "../../lib/endpoint.ts";
+import type { GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import {
   encodeVaultMessage,
@@ -25,7 +25,7 @@ import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { PendingReplies } from "./pending-replies.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { MARKED_BYTES, type MarkedRun } from "./marked-runs.ts";
-import { type Throttle } from "../../platform/telemetry/throttle.ts";
+import type { Throttle } from "../../platform/telemetry/throttle.ts";
 
 type MessageOf<Tag extends FromVault["tag"]> = Extract<FromVault, { readonly tag: Tag }>;
 type HashRequest = { readonly run: MarkedRun; readonly hashes: Uint8Array; filledGranules: number };
@@ -69,12 +69,8 @@ export class VaultLink {
     connection.onPart = (): void => {
       this.#lastActivityAtMs = monotonicMs();
     };
-    connection.onClosed = (reason) => {
-      this.#fail(toCloseFailure(reason));
-    };
-    this.#timer = setInterval(() => {
-      this.#checkTimeouts();
-    }, CHECK_INTERVAL_MS);
+    connection.onClosed = (reason) => this.#fail(toCloseFailure(reason));
+    this.#timer = setInterval(() => this.#checkTimeouts(), CHECK_INTERVAL_MS);
   }
 
   /** Throws a NetFailure. */

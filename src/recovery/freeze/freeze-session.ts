@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure, messageOf } from "../../lib/failure.ts";
-import { type FreezeUpdate, type FreezeRequest } from "../../replication/core/journal/freeze.ts";
+import type { FreezeUpdate, FreezeRequest } from "../../replication/core/journal/freeze.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 
 /** A way to freeze the guest: its own agent, or KubeVirt's launcher. */
@@ -70,9 +70,7 @@ export class FreezeSession {
     if (before === "freezing") {
       // Report immediately: the guest is not frozen yet, and may never be.
       this.#options.report({ tag: "thawed", why: why === "" ? "they were not frozen yet" : why });
-      void this.#thaw(monotonicMs() + THAW_RETRY_MS_MAX).then(() => {
-        this.#end();
-      });
+      void this.#thaw(monotonicMs() + THAW_RETRY_MS_MAX).then(() => this.#end());
       return;
     }
     void this.#thaw(Infinity).then((wasFrozen) => {
@@ -91,9 +89,7 @@ export class FreezeSession {
 
   async #freeze(): Promise<void> {
     const { freezer, report } = this.#options;
-    this.#timer = setTimeout(() => {
-      this.thaw(`they were not frozen within ${FREEZE_MS / 1000} s`);
-    }, FREEZE_MS);
+    this.#timer = setTimeout(() => this.thaw(`they were not frozen within ${FREEZE_MS / 1000} s`), FREEZE_MS);
     try {
       await freezer.freeze();
     } catch (error) {
@@ -111,9 +107,7 @@ export class FreezeSession {
       this.#state = "frozen";
       clearTimeout(this.#timer);
       report({ tag: "frozen" });
-      this.#timer = setTimeout(() => {
-        this.thaw(`the recovery point was not taken within ${HOLD_MS / 1000} s`);
-      }, HOLD_MS);
+      this.#timer = setTimeout(() => this.thaw(`the recovery point was not taken within ${HOLD_MS / 1000} s`), HOLD_MS);
     }
   }
 

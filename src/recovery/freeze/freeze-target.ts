@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import { findGuestAgentChannel } from "../core/node/guest-agent-channel.ts";
 import { resolveInRoot } from "../../platform/linux/pinned-path.ts";
-import { type FoundGuest, type QemuOrigin } from "../../replication/core/assignment.ts";
-import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
+import type { FoundGuest, QemuOrigin } from "../../replication/core/assignment.ts";
+import type { FreezeTarget } from "../../replication/core/journal/freeze.ts";
 
 /** Where KubeVirt's launcher listens for virt-handler, in the pod. */
 const LAUNCHER_SOCKET = "/var/run/kubevirt/sockets/launcher-sock";

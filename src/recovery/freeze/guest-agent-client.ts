@@ -94,9 +94,7 @@ export class GuestAgentClient implements Freezer {
       }
     };
     socket.on("error", end);
-    socket.on("close", () => {
-      end(new Error("QEMU has closed the channel to the guest's agent"));
-    });
+    socket.on("close", () => end(new Error("QEMU has closed the channel to the guest's agent")));
     const lines = createInterface({ input: socket });
     lines.on("error", () => undefined); // These are the socket's own errors, passed on.
     lines.on("line", (line) => {

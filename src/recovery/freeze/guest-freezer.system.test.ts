@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { until } from "../../../test/fixtures/replication/agent-host.ts";
 import { FakeGuestAgent } from "../../../test/fixtures/recovery/fake-guest-agent.ts";
-import { type FreezeUpdate } from "../../replication/core/journal/freeze.ts";
+import type { FreezeUpdate } from "../../replication/core/journal/freeze.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { GuestFreezer } from "./guest-freezer.ts";
 import { listEnvironments } from "../../platform/linux/linux-process.ts";

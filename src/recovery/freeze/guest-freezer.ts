@@ -4,19 +4,14 @@
  * The helper thaws the guest on request, on timeout, and when this process dies. In case the helper itself dies, a file
  * in the guest's run directory records that the guest may be frozen, and the next process to find it thaws the guest.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { messageOf } from "../../lib/failure.ts";
 import { forkDetached } from "../../platform/linux/ipc-child.ts";
-import {
-  type FreezeUpdate,
-  type FreezeTarget,
-  type FreezeRequest,
-  type ToFreezer,
-} from "../../replication/core/journal/freeze.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { FreezeUpdate, FreezeTarget, FreezeRequest, ToFreezer } from "../../replication/core/journal/freeze.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { tryWriteStateFile, removeStateFile } from "../../platform/linux/state-file.ts";
 
 export type GuestFreezerOptions = {
@@ -104,9 +99,7 @@ export class GuestFreezer {
         this.#onSpawnError(error, mayBeFrozen);
       }
     });
-    child.on("exit", (code) => {
-      this.#onExit(code);
-    });
+    child.on("exit", (code) => this.#onExit(code));
     // Without file descriptors the child has no channel and no `send`; its error follows.
     if (child.connected) {
       child.send(command, () => undefined);
@@ -119,9 +112,7 @@ export class GuestFreezer {
     this.#options.log.error({ error }, "cannot start the process that freezes and thaws the VM");
     this.#options.onUpdate({ tag: "thawed", why: `no process could be started for it: ${messageOf(error)}` });
     if (mayBeFrozen) {
-      setTimeout(() => {
-        this.ensureThawed();
-      }, RETRY_MS).unref();
+      setTimeout(() => this.ensureThawed(), RETRY_MS).unref();
     } else {
       removeStateFile(this.#path);
     }
@@ -135,8 +126,6 @@ export class GuestFreezer {
     }
     this.#options.log.error({ code }, "the process that freezes the VM has died; another one thaws it");
     this.#options.onUpdate({ tag: "thawed", why: "the process that freezes them has died" });
-    setTimeout(() => {
-      this.ensureThawed();
-    }, RETRY_MS);
+    setTimeout(() => this.ensureThawed(), RETRY_MS);
   }
 }

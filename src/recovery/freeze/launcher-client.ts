@@ -17,7 +17,7 @@ import {
   encodeIntegerField,
   GRPC_PREFIX_BYTES,
 } from "../../platform/net/protobuf.ts";
-import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
+import type { FreezeTarget } from "../../replication/core/journal/freeze.ts";
 import { type Freezer, FreezeRefusal } from "./freeze-session.ts";
 
 /** This time is longer than Twinrun ever keeps a guest frozen. */

@@ -7,11 +7,11 @@ import {
   withoutPolicyMetrics,
 } from "../core/plan/dr-policy-status.ts";
 import { decideStatusWrite } from "../../cluster/core/objects/status-write.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { type ObjectCaches, findCachedPair } from "../../cluster/informers/object-caches.ts";
-import { type RecoveryCredentials } from "./recovery-credentials.ts";
+import type { RecoveryCredentials } from "./recovery-credentials.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
 
 export type DrPolicyReconcilerOptions = {

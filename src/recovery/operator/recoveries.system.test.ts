@@ -8,9 +8,9 @@ import { ScriptedVault } from "../../../test/fixtures/recovery/scripted-vault.ts
 import { buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
 import { parseProtectedVm, type ProtectedVm } from "../../api/protected-vm.ts";
 import { FAILBACK_SECRET } from "../../api/failback.ts";
-import { type RecoveryStep } from "../../cluster/core/guest/recovery-types.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
-import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import type { RecoveryStep } from "../../cluster/core/guest/recovery-types.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
+import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
 import { issueCertificate } from "../../platform/net/pki.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";

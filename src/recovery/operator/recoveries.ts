@@ -3,36 +3,36 @@
  * All state here is a cache that can be rebuilt.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ProtectedVm } from "../../api/protected-vm.ts";
+import type { ProtectedVm } from "../../api/protected-vm.ts";
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { type ClusterObject, type ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject, ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
 import { guestNameOf } from "../../api/guest-names.ts";
-import {
-  type ObservedRecovery,
-  type RecoveryStep,
-  type FailbackStepResult,
-  type FailbackStep,
-  type VaultQueryResult,
-  type VaultQueryStep,
+import type {
+  ObservedRecovery,
+  RecoveryStep,
+  FailbackStepResult,
+  FailbackStep,
+  VaultQueryResult,
+  VaultQueryStep,
 } from "../../cluster/core/guest/recovery-types.ts";
 import { findOpenPolicy } from "../core/plan/open-policies.ts";
 import { TEST_LABEL } from "../core/plan/recovery-names.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { isJson, type Json, readText } from "../../lib/json-merge.ts";
 import { readCertificate } from "../../platform/net/certificate.ts";
-import { type Target } from "../../platform/net/net-failure.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { Target } from "../../platform/net/net-failure.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
 import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 import { validateSiteCredentials } from "./site-secret.ts";
-import { type VaultFlags } from "./vault-flags.ts";
-import { type StoredGuest } from "../../replication/core/journal/recovery-spec.ts";
+import type { VaultFlags } from "./vault-flags.ts";
+import type { StoredGuest } from "../../replication/core/journal/recovery-spec.ts";
 import { CONSENT_ANNOTATION, mayQueryVault } from "../core/plan/recovery-consent.ts";
 
 export type RecoveriesOptions = {
@@ -135,7 +135,11 @@ export class Recoveries {
     }
   }
 
-  async #recover(step: Exclude<RecoveryStep, FailbackStep>, protectedVm: ProtectedVm, state: RecoveryState): Promise<void> {
+  async #recover(
+    step: Exclude<RecoveryStep, FailbackStep>,
+    protectedVm: ProtectedVm,
+    state: RecoveryState,
+  ): Promise<void> {
     const { cluster, namespace } = this.#options;
     switch (step.tag) {
       case "askVault":
@@ -188,7 +192,11 @@ export class Recoveries {
     }
   }
 
-  async #callVault(step: VaultQueryStep, protectedVm: ProtectedVm, state: RecoveryState): Promise<readonly StoredGuest[]> {
+  async #callVault(
+    step: VaultQueryStep,
+    protectedVm: ProtectedVm,
+    state: RecoveryState,
+  ): Promise<readonly StoredGuest[]> {
     const credentials = await this.#options.openCredentials();
     // In a planned move the vault responds only after the guest has stopped.
     const idleTimeoutMs = step.tag === "supersedeSource" && step.isPlanned ? MOVE_MS_MAX : undefined;
@@ -229,7 +237,13 @@ export class Recoveries {
       const progress = await reader.advanceFailback(request);
       return { tag: "told", id, step: asked, atMs: nowMs(), progress, vault: { host, port } };
     } catch (error) {
-      return { tag: "failed", id, step: asked, atMs: nowMs(), message: formatFailbackFailure(error, reader !== undefined) };
+      return {
+        tag: "failed",
+        id,
+        step: asked,
+        atMs: nowMs(),
+        message: formatFailbackFailure(error, reader !== undefined),
+      };
     } finally {
       reader?.close();
     }
@@ -257,7 +271,10 @@ export class Recoveries {
     return { point, atMs: nowMs() };
   }
 
-  async #reportTest({ uid, test }: ReportTestStep, { metadata }: ProtectedVm): Promise<ObservedRecovery["reportedTest"]> {
+  async #reportTest(
+    { uid, test }: ReportTestStep,
+    { metadata }: ProtectedVm,
+  ): Promise<ObservedRecovery["reportedTest"]> {
     const { nowMs = Date.now } = this.#options;
     const by = `ProtectedVM ${metadata.namespace ?? ""}/${metadata.name}`.slice(0, NAME_LENGTH_MAX);
     const isStored = await this.#tryRequest((reader) => reader.reportTest(uid, { ...test, by }));

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildDrPolicy } from "../../../test/fixtures/cluster/resources.ts";
 import { type DrPolicy, parseDrPolicy } from "../../api/dr-policy.ts";
-import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
+import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { ensureCaDirectory, issueCertificate } from "../../platform/net/pki.ts";
 import { encodeData, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 import { validateSiteCredentials } from "./site-secret.ts";
@@ -117,7 +117,9 @@ test("the agents' Secret has what is usable of every policy, and nothing of one 
 });
 
 test("at a site with a vault the agents also get the failback certificate, which belongs to no policy", async () => {
-  const { cluster, applied } = createFakeServer(new Map([["twinrun-return-tls", buildSecret("twinrun-return-tls", site)]]));
+  const { cluster, applied } = createFakeServer(
+    new Map([["twinrun-return-tls", buildSecret("twinrun-return-tls", site)]]),
+  );
   const options = { cluster, namespace: "twinrun", nowMs: Date.now, isLeader: () => true, hasVault: true };
   expect((await new RecoveryCredentials(options).reconcile([])).size).toBe(0);
   expect(applied).toEqual([entriesOf("twinrun-return")]);

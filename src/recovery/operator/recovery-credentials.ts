@@ -5,16 +5,11 @@
 import { CREDENTIAL_ENTRIES, credentialFileName, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../api/failback-order.ts";
-import { type DrPolicy } from "../../api/dr-policy.ts";
-import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import {
-  encodeData,
-  MANAGED_LABELS,
-  readSecretText,
-  type SecretObject,
-} from "../../cluster/certificates/ca-secret.ts";
+import type { DrPolicy } from "../../api/dr-policy.ts";
+import type { PolicyCredentials } from "../core/plan/dr-policy-status.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
+import { encodeData, MANAGED_LABELS, readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
 import { validateSiteCredentials } from "./site-secret.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
@@ -62,7 +57,8 @@ export class RecoveryCredentials {
       policy: metadata.name,
       name: spec.target.credentialsSecretRef.name,
     }));
-    const needsFailbackRef = this.#options.hasVault === true && !policyRefs.some(({ policy }) => policy === FAILBACK_POLICY);
+    const needsFailbackRef =
+      this.#options.hasVault === true && !policyRefs.some(({ policy }) => policy === FAILBACK_POLICY);
     const failbackRefs = needsFailbackRef ? [{ policy: FAILBACK_POLICY, name: FAILBACK_SECRET }] : [];
     const refs = [...policyRefs, ...failbackRefs];
     const desired = JSON.stringify(refs);

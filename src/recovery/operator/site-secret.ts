@@ -1,11 +1,15 @@
 /** Validates the vault credentials in a DRPolicy's Secret or the failback Secret. */
 import { CREDENTIAL_ENTRIES } from "../../api/recovery-credentials.ts";
-import { type PolicyCredentials } from "../core/plan/dr-policy-status.ts";
+import type { PolicyCredentials } from "../core/plan/dr-policy-status.ts";
 import { hasKey, isIssuedBy, readCertificate, readCertificates, readExpiries } from "../../platform/net/certificate.ts";
 import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 
 /** `secretName` is NAMESPACE/NAME of the Secret. Messages never include its content. */
-export function validateSiteCredentials(secret: SecretObject | undefined, secretName: string, nowMs: number): PolicyCredentials {
+export function validateSiteCredentials(
+  secret: SecretObject | undefined,
+  secretName: string,
+  nowMs: number,
+): PolicyCredentials {
   if (secret === undefined) {
     const message = `there is no Secret ${secretName}: create it with ${CREDENTIAL_ENTRIES.join(", ")}`;
     return { tag: "unusable", reason: "SecretNotFound", message };

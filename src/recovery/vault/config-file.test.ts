@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
-import { type VaultConfig } from "../api/vault-config.ts";
+import type { VaultConfig } from "../api/vault-config.ts";
 import { type Log, silentLog } from "../../platform/telemetry/log.ts";
 import { ConfigFile } from "./config-file.ts";
 

@@ -9,7 +9,7 @@ import {
 } from "../api/vault-config.ts";
 import { decodeText } from "../../lib/decode-text.ts";
 import { Failure } from "../../lib/failure.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 export class ConfigFileFailure extends Failure<{ readonly code: "ConfigUnreadable"; readonly path: string }> {}
 
@@ -56,8 +56,12 @@ export class ConfigFile {
       this.#stamp = stamp;
       try {
         const next = readConfig(this.#path);
-        const later = RESTART_FIELDS.filter((field) => JSON.stringify(next[field]) !== JSON.stringify(this.#config[field]));
-        const unchanged = Object.fromEntries(RESTART_FIELDS.map((field) => [field, this.#config[field]])) as Partial<VaultConfig>;
+        const later = RESTART_FIELDS.filter(
+          (field) => JSON.stringify(next[field]) !== JSON.stringify(this.#config[field]),
+        );
+        const unchanged = Object.fromEntries(
+          RESTART_FIELDS.map((field) => [field, this.#config[field]]),
+        ) as Partial<VaultConfig>;
         this.#config = { ...next, ...unchanged };
         log.info(
           { later },

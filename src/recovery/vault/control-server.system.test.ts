@@ -1,4 +1,4 @@
-import { type Server } from "node:net";
+import type { Server } from "node:net";
 import { mkdtempSync, rmSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -11,7 +11,7 @@ import { sendVaultControlRequest } from "./cli/control-client.ts";
 import { openControlServer } from "./control-server.ts";
 import { copyDiskFrames } from "./cli/disk-image.ts";
 import { VaultStoreFailure } from "./store/vault-store-failure.ts";
-import { type VaultControl } from "./vault-control.ts";
+import type { VaultControl } from "./vault-control.ts";
 
 let directory: string;
 let file: FileHandle;

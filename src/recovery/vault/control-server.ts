@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { Failure } from "../../lib/failure.ts";
 import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { encodeVaultMessage, type VaultFrameParts, type VaultRefusalCode } from "../core/wire/vault-wire.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { CONTROL_SOCKET, type ControlLine, type ControlRequest } from "./cli/control-messages.ts";
-import { type ControlOutcome, type VaultControl } from "./vault-control.ts";
+import type { ControlOutcome, VaultControl } from "./vault-control.ts";
 import { toRefusal, VaultRefusal } from "./guests/vault-refusal.ts";
 
 export class VaultAlreadyRunningFailure extends Failure<{ readonly code: "VaultRuns" }> {}
@@ -53,9 +53,7 @@ function isListening(path: string): Promise<boolean> {
       socket.destroy();
       resolve(true);
     });
-    socket.once("error", () => {
-      resolve(false);
-    });
+    socket.once("error", () => resolve(false));
   });
 }
 
@@ -66,9 +64,7 @@ async function serve(socket: Socket, control: VaultControl, log: Log): Promise<v
   });
   try {
     const request = parseRequest(await readLine(socket));
-    const onProgress = (message: string): void => {
-      sendLine(socket, { tag: "progress", says: message });
-    };
+    const onProgress = (message: string): void => sendLine(socket, { tag: "progress", says: message });
     const { result, stream } = await control.execute(request, { onProgress, signal: disconnected.signal });
     sendLine(socket, { tag: "done", result });
     if (stream !== undefined) {
@@ -102,7 +98,10 @@ async function sendFrames(socket: Socket, { frames, end }: FrameStream, log: Log
   }
 }
 
-function toErrorResponse(error: unknown, log: Log): { readonly code: VaultRefusalCode | "Failed"; readonly message: string } {
+function toErrorResponse(
+  error: unknown,
+  log: Log,
+): { readonly code: VaultRefusalCode | "Failed"; readonly message: string } {
   const refusal = toRefusal(error);
   if (refusal !== undefined) {
     return { code: refusal.detail.code, message: refusal.message };
@@ -130,9 +129,7 @@ function readLine(socket: Socket): Promise<string> {
         reject(new VaultRefusal("BadRequest", "the request is too long"));
       }
     });
-    socket.once("close", () => {
-      reject(new VaultRefusal("BadRequest", "no request was sent"));
-    });
+    socket.once("close", () => reject(new VaultRefusal("BadRequest", "no request was sent")));
   });
 }
 

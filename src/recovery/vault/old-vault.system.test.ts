@@ -9,7 +9,7 @@ import { hashDisk, readPoint } from "../../../test/fixtures/recovery/vault-write
 import type { OldVault } from "../../../test/fixtures/recovery/write-old-vault.ts";
 import { present } from "../../lib/assert.ts";
 import { encodeBlocks, encodeZeros } from "../core/wire/vault-wire.ts";
-import { type GuestStore } from "./store/guest-store.ts";
+import type { GuestStore } from "./store/guest-store.ts";
 
 const archive = new URL("../../../test/fixtures/recovery/vault-377fd027.tar.zst", import.meta.url);
 let bench: VaultBench;

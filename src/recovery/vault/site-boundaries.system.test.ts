@@ -7,7 +7,7 @@ import { type Hello, helloOf, plainMachine, VaultPeer } from "../../../test/fixt
 import { present } from "../../lib/assert.ts";
 import { type StoredGuest, MANIFEST_LENGTH_MAX } from "../../replication/core/journal/recovery-spec.ts";
 import { encodeBlocks, type GuestScope, VAULT_PROTOCOL_1 } from "../core/wire/vault-wire.ts";
-import { type Vault } from "./vault.ts";
+import type { Vault } from "./vault.ts";
 
 const GIB = 2 ** 30;
 let bench: VaultBench;

@@ -2,18 +2,18 @@
 import { statfs } from "node:fs/promises";
 import { basename } from "node:path";
 import { formatSize } from "../../lib/size.ts";
-import { type VaultFrameParts } from "../core/wire/vault-wire.ts";
+import type { VaultFrameParts } from "../core/wire/vault-wire.ts";
 import { evaluatePointFreshness } from "./guests/rpo-monitor.ts";
-import {
-  type ControlRequest,
-  type ControlResults,
-  type VaultGuestStatus,
-  type ListedRun,
-  type ReportRow,
-  type VerifiedGuest,
+import type {
+  ControlRequest,
+  ControlResults,
+  VaultGuestStatus,
+  ListedRun,
+  ReportRow,
+  VerifiedGuest,
 } from "./cli/control-messages.ts";
-import { type PlannedMove, type TestEvent } from "./guests/guest-history.ts";
-import { type GuestRunRecord } from "./guests/guest-record.ts";
+import type { PlannedMove, TestEvent } from "./guests/guest-history.ts";
+import type { GuestRunRecord } from "./guests/guest-record.ts";
 import { socketsOf } from "./guests/guest-starts.ts";
 import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
 import { dayOf, sumDays } from "./guests/rpo-days.ts";
@@ -21,11 +21,11 @@ import { openDiskExport } from "./guests/disk-export.ts";
 import { findRun, listStoredRuns } from "./guests/guest-runs.ts";
 import { formatPointDamage, isExplicitSelector, selectPoint } from "./guests/point-selection.ts";
 import { type StoredPoint, summaryOf } from "./store/stored-point.ts";
-import { type Vault } from "./vault.ts";
+import type { Vault } from "./vault.ts";
 import { chooseGroupInstant } from "./guests/group-choice.ts";
-import { type VaultGuest } from "./guests/vault-guest.ts";
+import type { VaultGuest } from "./guests/vault-guest.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
-import { type CertificateWatch } from "../../platform/net/certificate-watch.ts";
+import type { CertificateWatch } from "../../platform/net/certificate-watch.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 
 export type ControlCall = {
@@ -210,7 +210,10 @@ export class VaultControl {
     return { ...this.#describeStart(guest, run), bytes, durationSeconds };
   }
 
-  async #failBack({ guest: name, ...request }: Request<"return">, call: ControlCall): Promise<ControlResults["return"]> {
+  async #failBack(
+    { guest: name, ...request }: Request<"return">,
+    call: ControlCall,
+  ): Promise<ControlResults["return"]> {
     const guest = this.#find(name);
     const returned = await this.#vault.moves.failBack(guest, { ...request, ...call });
     return { guest: guest.name, site: guest.record.site, ...returned };

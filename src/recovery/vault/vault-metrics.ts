@@ -1,11 +1,11 @@
 /** Prometheus metrics of a vault. Those of guests are collected at scrape time. */
-import { type VaultConfig } from "../api/vault-config.ts";
+import type { VaultConfig } from "../api/vault-config.ts";
 import { type Counter, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { evaluatePointFreshness } from "./guests/rpo-monitor.ts";
 import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
 import { sumDays } from "./guests/rpo-days.ts";
-import { type GuestCopyState } from "./guests/vault-copies.ts";
-import { type VaultGuest } from "./guests/vault-guest.ts";
+import type { GuestCopyState } from "./guests/vault-copies.ts";
+import type { VaultGuest } from "./guests/vault-guest.ts";
 
 export class VaultMetrics {
   readonly receivedBytes: Counter;
@@ -45,10 +45,7 @@ export class VaultMetrics {
     const guests = new MetricsRegistry();
     const gauge = gaugesOf(guests);
     const age = gauge("twinrun_vault_guest_point_age_seconds", "Age of the latest recovery point.");
-    const rpo = gauge(
-      "twinrun_vault_guest_objective_seconds",
-      "RPO: the maximum age of the latest recovery point.",
-    );
+    const rpo = gauge("twinrun_vault_guest_objective_seconds", "RPO: the maximum age of the latest recovery point.");
     const late = gauge("twinrun_vault_guest_late", "1 while the latest recovery point is older than the RPO.");
     const outside = gauge(
       "twinrun_vault_guest_outside_objective_seconds",
@@ -101,9 +98,7 @@ function gaugesOf(
 ): (name: string, help: string) => (guest: VaultGuest, value: number) => void {
   return (name, help) => {
     const family = registry.gauge({ name, help, labelNames: ["site", "guest"] });
-    return ({ record, label: guest }, value) => {
-      family.set(value, { site: record.site, guest });
-    };
+    return ({ record, label: guest }, value) => family.set(value, { site: record.site, guest });
   };
 }
 

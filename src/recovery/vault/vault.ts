@@ -9,10 +9,10 @@
  */
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { type VaultConfig } from "../api/vault-config.ts";
-import { type PeerIdentity } from "../../platform/net/peer-identity.ts";
-import { type VaultHealthSummary } from "../../replication/core/journal/recovery-spec.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { VaultConfig } from "../api/vault-config.ts";
+import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
+import type { VaultHealthSummary } from "../../replication/core/journal/recovery-spec.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { VaultRpoMonitor } from "./guests/rpo-monitor.ts";
 import { findClusterFailback, findActiveFailback } from "./guests/cluster-failback-record.ts";
 import { ClusterFailbacks } from "./guests/cluster-failbacks.ts";
@@ -20,14 +20,14 @@ import { PointScrubber } from "./guests/scrubber.ts";
 import { GuestStarts } from "./guests/guest-starts.ts";
 import { GuestTests } from "./guests/guest-tests.ts";
 import { PlannedMoves } from "./guests/planned-moves.ts";
-import { type ReaderHost } from "./server/reader-session.ts";
-import { type StoreOptions } from "./store/guest-store.ts";
-import { type Hello } from "./guests/point-sink.ts";
+import type { ReaderHost } from "./server/reader-session.ts";
+import type { StoreOptions } from "./store/guest-store.ts";
+import type { Hello } from "./guests/point-sink.ts";
 import { VaultGuest, type VaultGuestOptions } from "./guests/vault-guest.ts";
 import { VaultCopies } from "./guests/vault-copies.ts";
 import { VaultMetrics } from "./vault-metrics.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
-import { type VaultHost } from "./server/vault-server.ts";
+import type { VaultHost } from "./server/vault-server.ts";
 import { planRetention } from "../api/retention-policy.ts";
 import { type RefusedSender, RefusedSenders } from "./guests/refused-senders.ts";
 import { assertWithinGuestQuota, shareNamespace } from "./guests/site-limits.ts";
@@ -69,9 +69,7 @@ export class Vault implements VaultHost {
       config: getConfig,
       listGuests,
       log,
-      onSent: ({ record }, bytes) => {
-        this.metrics.copiedBytes.add(bytes, { site: record.site });
-      },
+      onSent: ({ record }, bytes) => this.metrics.copiedBytes.add(bytes, { site: record.site }),
     });
     this.metrics = new VaultMetrics(getConfig, listGuests, (guest) => this.copies.stateOf(guest));
     this.#rpoMonitor = new VaultRpoMonitor(getConfig, listGuests, log);
@@ -249,7 +247,10 @@ export class Vault implements VaultHost {
         assertOperator("may fail VMs back from a cluster");
         return request.tag === "returnCalledOff"
           ? this.#hasFailback.cancel(guest, request.uid, request.unlessOvertaken)
-          : this.#hasFailback.advance(guest, { ...request, by: `${request.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
+          : this.#hasFailback.advance(guest, {
+              ...request,
+              by: `${request.by} (operator ${name})`.slice(0, BY_LENGTH_MAX),
+            });
       },
       recordRemoteStart: async (guest, { by: requester, reason, isPlanned = false }) => {
         assertOperator("may start VMs elsewhere");
@@ -268,7 +269,10 @@ export class Vault implements VaultHost {
         if (isOperator) {
           throw new VaultRefusal("NotAllowed", "only a VM's source site may confirm its failback");
         }
-        return (findActiveFailback(guest.record) === undefined ? this.moves : this.#hasFailback).confirmFailbackPoint(guest, point);
+        return (findActiveFailback(guest.record) === undefined ? this.moves : this.#hasFailback).confirmFailbackPoint(
+          guest,
+          point,
+        );
       },
     };
   }

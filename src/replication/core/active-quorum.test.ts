@@ -1,12 +1,18 @@
 import { expect, test } from "@jest/globals";
-import { type QuorumName } from "./quorum-record.ts";
+import type { QuorumName } from "./quorum-record.ts";
 import { chooseActiveQuorum, type QuorumReachability } from "./active-quorum.ts";
 
 const both: QuorumReachability = { preferred: true, alternate: true };
 const onlyAlternate: QuorumReachability = { preferred: false, alternate: true };
 const onlyPreferred: QuorumReachability = { preferred: true, alternate: false };
 
-test.each<{ when: string; present: QuorumName; sights: QuorumReachability[]; settledForMs?: number; wants: QuorumName }>([
+test.each<{
+  when: string;
+  present: QuorumName;
+  sights: QuorumReachability[];
+  settledForMs?: number;
+  wants: QuorumName;
+}>([
   { when: "both sides reach both", present: "preferred", sights: [both, both], wants: "preferred" },
   {
     when: "one side misses the preferred one",

@@ -80,8 +80,13 @@ export type QuorumReachability = { readonly [Name in QuorumName]: boolean | unde
  * Chooses the quorum that both sides can reach: the preferred one if both qualify, the current one if neither does.
  * Moves are limited to one per minute, in case a quorum flaps.
  */
-export function chooseActiveQuorum(current: QuorumName, reports: readonly QuorumReachability[], sinceMoveMs: number): QuorumName {
-  const isReachable = (quorum: QuorumName): boolean => reports.length === 2 && reports.every((report) => report[quorum] === true);
+export function chooseActiveQuorum(
+  current: QuorumName,
+  reports: readonly QuorumReachability[],
+  sinceMoveMs: number,
+): QuorumName {
+  const isReachable = (quorum: QuorumName): boolean =>
+    reports.length === 2 && reports.every((report) => report[quorum] === true);
   const isUnreachable = (quorum: QuorumName): boolean => reports.some((report) => report[quorum] === false);
   const desired = current === "alternate" && isReachable("preferred") ? "preferred" : otherQuorum(current);
   if (sinceMoveMs < MOVE_COOLDOWN_MS || !isReachable(desired)) {

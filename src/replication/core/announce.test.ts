@@ -5,7 +5,7 @@ import { present } from "../../lib/assert.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { decideQuorumRequest } from "./quorum-record.ts";
 import { step } from "./side.ts";
-import { type Effect, type Side, type SideEvent, type SideState } from "./side-state.ts";
+import type { Effect, Side, SideEvent, SideState } from "./side-state.ts";
 
 const epochs = { first: 5, captured: 7, acked: 7 };
 const inSession = { session, link: "one", mode: "FaultTolerant", isResuming: false } as const;

@@ -31,19 +31,19 @@
  * An engine exits as soon as its channel closes, because its agent is gone and the next agent starts a new engine. QEMU
  * survives both and is adopted. Its output stays buffered while there is no engine.
  */
-import { type Endpoint, type TlsFiles } from "../../lib/endpoint.ts";
-import { type EngineTotals } from "./engine-totals.ts";
-import { type Fault, type Repair } from "./faults.ts";
-import { type MigrationSpec } from "./migration-spec.ts";
-import { type Override, type QuorumName } from "./quorum-record.ts";
-import { type FreezeUpdate, type FreezeRequest } from "./journal/freeze.ts";
-import { type GroupCutUpdate, type GroupCutStep } from "./journal/group-cut.ts";
-import { type RecoverySpec } from "./journal/recovery-spec.ts";
+import type { Endpoint, TlsFiles } from "../../lib/endpoint.ts";
+import type { EngineTotals } from "./engine-totals.ts";
+import type { Fault, Repair } from "./faults.ts";
+import type { MigrationSpec } from "./migration-spec.ts";
+import type { Override, QuorumName } from "./quorum-record.ts";
+import type { FreezeUpdate, FreezeRequest } from "./journal/freeze.ts";
+import type { GroupCutUpdate, GroupCutStep } from "./journal/group-cut.ts";
+import type { RecoverySpec } from "./journal/recovery-spec.ts";
 
 /** A request to make this side the owner, with its audit fields; `term` is the latest one reported. */
 export type ForceOwnerRequest = Override;
 
-import { type AvailabilityMode } from "./messages.ts";
+import type { AvailabilityMode } from "./messages.ts";
 
 export type Link = { readonly name: string; readonly localHost: string; readonly peerHost: string };
 

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { compareLayouts } from "./machine-layout.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
-import { type CpuLayout, type MachineLayout, type Message } from "./messages.ts";
+import type { CpuLayout, MachineLayout, Message } from "./messages.ts";
 import { downgradeMessage } from "./revision.ts";
 
 const older: MachineLayout = { qemuVersion: "10.0.0", machine: "pc-q35-10.0", ramBlocks: [], disks: [], devices: [] };

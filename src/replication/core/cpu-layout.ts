@@ -1,6 +1,6 @@
 /** vCPU compatibility check between primary and standby. */
 import { isWithinTscTolerance } from "../../lib/tsc.ts";
-import { type CpuLayout } from "./messages.ts";
+import type { CpuLayout } from "./messages.ts";
 
 const CPU_FIX = "start both with the same CPU model and features, which both hosts support";
 const TSC_FIX = "start both with the same tsc-frequency, on hosts that can provide it";

@@ -6,7 +6,13 @@ const calm: { readonly end: EngineTermination; readonly history: RestartHistory 
   history: freshHistory,
 };
 
-test.each<{ when: string; end?: Partial<EngineTermination>; failuresBefore?: number; afterMs: number; failuresAfter: number }>([
+test.each<{
+  when: string;
+  end?: Partial<EngineTermination>;
+  failuresBefore?: number;
+  afterMs: number;
+  failuresAfter: number;
+}>([
   { when: "the first crash", afterMs: 50, failuresAfter: 1 },
   { when: "the second crash", failuresBefore: 1, afterMs: 100, failuresAfter: 2 },
   { when: "the seventh crash", failuresBefore: 6, afterMs: 3_200, failuresAfter: 7 },

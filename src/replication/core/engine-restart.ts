@@ -7,7 +7,7 @@
  * fault does not overload the host. An uptime of 10 s resets the count. A clean exit within a second counts as a
  * failure, so that two sides that keep fencing each other do not spin.
  */
-import { type EngineExitReason } from "./assignment.ts";
+import type { EngineExitReason } from "./assignment.ts";
 
 export type RestartHistory = { readonly failuresCount: number };
 export const freshHistory: RestartHistory = { failuresCount: 0 };
@@ -29,7 +29,8 @@ export function decideRestart(termination: EngineTermination, history: RestartHi
     return { tag: "rest" };
   }
   const failuresBefore = termination.uptimeMs >= STABLE_AFTER_MS ? 0 : history.failuresCount;
-  const isCleanExit = termination.reason === "fenced" || termination.reason === "restart" || termination.reason === "stopped";
+  const isCleanExit =
+    termination.reason === "fenced" || termination.reason === "restart" || termination.reason === "stopped";
   if (isCleanExit && termination.uptimeMs >= CLEAN_EXIT_UPTIME_MS_MIN) {
     return {
       tag: "restart",

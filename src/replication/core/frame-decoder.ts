@@ -257,7 +257,15 @@ function decodePages(payload: Payload): Frame {
   if (pages * WIRE_PAGE_BYTES !== rawBytes) {
     throw malformedFrame(tag, `${pages} pages with ${rawBytes} bytes`);
   }
-  return { tag: "pages", epoch, payloadBytes: length, ...runs, data: retainPayload(payload, dataAt), compressed, rawBytes };
+  return {
+    tag: "pages",
+    epoch,
+    payloadBytes: length,
+    ...runs,
+    data: retainPayload(payload, dataAt),
+    compressed,
+    rawBytes,
+  };
 }
 
 function decodeZeroPages(payload: Payload): Frame {

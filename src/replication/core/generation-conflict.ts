@@ -6,10 +6,10 @@
  * refusal pauses that VM.
  */
 import { formatGeneration, findPeerConflict, findRecordConflict } from "./generation.ts";
-import { type Message, type RefusalCode } from "./messages.ts";
-import { type QuorumRecord } from "./quorum-record.ts";
-import { type Side, type SideEvent } from "./side-state.ts";
-import { type Draft } from "./step.ts";
+import type { Message, RefusalCode } from "./messages.ts";
+import type { QuorumRecord } from "./quorum-record.ts";
+import type { Side, SideEvent } from "./side-state.ts";
+import type { Draft } from "./step.ts";
 
 type Hello = Extract<Message, { readonly tag: "hello" }>;
 

@@ -5,7 +5,7 @@ import { advanceAsOwner, findPeerConflict, findRecordConflict, type Generation }
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { downgradeMessage } from "./revision.ts";
-import { type Side, type Step } from "./side-state.ts";
+import type { Side, Step } from "./side-state.ts";
 import { step } from "./side.ts";
 
 /** The generation of node a, in term 2 at version 4. */

@@ -7,7 +7,7 @@
  *
  * An override that a replica has not seen yet is a person's consent to overwrite it.
  */
-import { type QuorumRecord } from "./quorum-record.ts";
+import type { QuorumRecord } from "./quorum-record.ts";
 import { aBoolean, anObject, aNumber, type ParsedBy } from "../../lib/message-parsers.ts";
 
 export type Generation = ParsedBy<typeof aGeneration>;

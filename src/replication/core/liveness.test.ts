@@ -1,5 +1,12 @@
 import { expect, test } from "@jest/globals";
-import { addLink, type Liveness, recordLinkActivity, recordLinkHeartbeat, nextLinkTimeoutMs, stepLiveness } from "./liveness.ts";
+import {
+  addLink,
+  type Liveness,
+  recordLinkActivity,
+  recordLinkHeartbeat,
+  nextLinkTimeoutMs,
+  stepLiveness,
+} from "./liveness.ts";
 
 const limits = { heartbeatMs: 60, silenceMs: 400 };
 

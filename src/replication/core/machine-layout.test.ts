@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { compareLayouts } from "./machine-layout.ts";
-import { type MachineLayout } from "./messages.ts";
+import type { MachineLayout } from "./messages.ts";
 
 const shape: MachineLayout = {
   qemuVersion: "10.0.0",

@@ -1,7 +1,7 @@
 /** Machine compatibility check between primary and standby. */
 import { findCpuDifference } from "./cpu-layout.ts";
-import { type MachineLayout, type RefusalCode } from "./messages.ts";
-import { type QuorumRecord } from "./quorum-record.ts";
+import type { MachineLayout, RefusalCode } from "./messages.ts";
+import type { QuorumRecord } from "./quorum-record.ts";
 
 export type LayoutRefusal = { readonly code: RefusalCode; readonly message: string };
 

@@ -4,7 +4,7 @@ import { failureWith } from "../../../test/fixtures/messages.ts";
 import { anyMessage, messagesByTag } from "../../../test/fixtures/replication/wire-frames.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { MessageFailure } from "../../lib/message-parsers.ts";
-import { type Message } from "./messages.ts";
+import type { Message } from "./messages.ts";
 
 const parse = (value: unknown): Message => parseMessageText(Buffer.from(JSON.stringify(value)));
 const findField = (run: () => unknown): string => {

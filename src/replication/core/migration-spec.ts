@@ -13,9 +13,9 @@
  *
  * A migrator exits when its channel closes. The next one finds the state that it left, but never resumes a copy.
  */
-import { type MigrationAbortReason } from "../../lib/migration-abort-reasons.ts";
-import { type Endpoint, type TlsFiles } from "../../lib/endpoint.ts";
-import { type Override } from "./quorum-record.ts";
+import type { MigrationAbortReason } from "../../lib/migration-abort-reasons.ts";
+import type { Endpoint, TlsFiles } from "../../lib/endpoint.ts";
+import type { Override } from "./quorum-record.ts";
 
 /** One attempt to protect a guest while it runs. */
 export type MigrationSpec = {

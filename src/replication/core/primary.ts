@@ -33,13 +33,13 @@ import { unreachable } from "../../lib/assert.ts";
 import { refuseDuringConflict } from "./generation-conflict.ts";
 import { advanceAsOwner } from "./generation.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
-import {
-  type EpochProgress,
-  type FoundGuestState,
-  type PrimarySide,
-  type LastReceived,
-  type PrimaryState,
-  type SideEvent,
+import type {
+  EpochProgress,
+  FoundGuestState,
+  PrimarySide,
+  LastReceived,
+  PrimaryState,
+  SideEvent,
 } from "./side-state.ts";
 import { Draft } from "./step.ts";
 
@@ -68,7 +68,9 @@ export function enterOwner(draft: Draft, found: FoundGuestState): Draft {
 
 /** Enters `alone`: the guest runs here, the quorum forbids a takeover, and a standby is needed. */
 export function enterAlone(draft: Draft, last: LastReceived | null): Draft {
-  return sendHelloOnAllLinks(draft.becomePrimary({ tag: "alone", last }).add({ tag: "openOutput" }, { tag: "announceGuest" }));
+  return sendHelloOnAllLinks(
+    draft.becomePrimary({ tag: "alone", last }).add({ tag: "openOutput" }, { tag: "announceGuest" }),
+  );
 }
 
 export function stepPrimary(side: PrimarySide, event: SideEvent): Draft {
@@ -392,7 +394,9 @@ function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: In<"
       return isDeclared(draft) ? reconcileMode(draft, next) : onStandbyLost(draft, next, true);
     }
     case "refused":
-      return isStillOwner(draft) ? draft.requestChange({ tag: "declareInSync", epoch: state.epochs.acked }) : fence(draft);
+      return isStillOwner(draft)
+        ? draft.requestChange({ tag: "declareInSync", epoch: state.epochs.acked })
+        : fence(draft);
     default:
       return draft.arm("retry");
   }
@@ -407,7 +411,9 @@ function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">):
     case "captured":
       return onCaptured(draft, event, state);
     case "received":
-      return onStandbyMessage(draft, event, state, (epochs) => draft.becomePrimary({ ...state, epochs, isResuming: false }));
+      return onStandbyMessage(draft, event, state, (epochs) =>
+        draft.becomePrimary({ ...state, epochs, isResuming: false }),
+      );
     case "recordRead":
       return isDeclared(draft) ? draft : onStandbyLost(draft, state, true);
     case "modeAsked":
@@ -446,7 +452,12 @@ type InSyncState = In<"protected"> | In<"handingOver">;
 type OnProgress = (epochs: EpochProgress) => Draft;
 
 /** Tracks the standby's progress. While resuming, only `resumed` on the new link is accepted. */
-function onStandbyMessage(draft: Draft, { link, message }: Received, state: InSyncState, onProgress: OnProgress): Draft {
+function onStandbyMessage(
+  draft: Draft,
+  { link, message }: Received,
+  state: InSyncState,
+  onProgress: OnProgress,
+): Draft {
   if (!state.isResuming) {
     return onAck(draft, message, state, onProgress);
   }
@@ -764,7 +775,9 @@ function onColdStartResponse(draft: Draft, event: QuorumResponseEvent): Draft {
  */
 function requestRunAlone(draft: Draft): Draft {
   const { record, peer } = draft.side;
-  return draft.requestChange(record === null || record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer });
+  return draft.requestChange(
+    record === null || record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer },
+  );
 }
 
 /** Resends the pending request, unless it is in flight or was abandoned. */

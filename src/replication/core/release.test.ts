@@ -1,9 +1,9 @@
 /** Removing protection: the owner's behaviour in each state. The other side does nothing. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
-import { type QuorumRecord } from "./quorum-record.ts";
+import type { QuorumRecord } from "./quorum-record.ts";
 import { step } from "./side.ts";
-import { type Effect, type PrimaryState, type Side, type SideEvent } from "./side-state.ts";
+import type { Effect, PrimaryState, Side, SideEvent } from "./side-state.ts";
 
 const mode = "FaultTolerant";
 const epochs = { first: 5, captured: 9, acked: 8 };
@@ -56,7 +56,10 @@ describe("an owner that releases its guest", () => {
   });
 
   test("first drops an in-sync standby: gets the quorum's permission, opens the output, then exits", () => {
-    const requested = applyEvents(sideIn({ tag: "protected", session, link: "one", mode, epochs, isResuming: false }), release);
+    const requested = applyEvents(
+      sideIn({ tag: "protected", session, link: "one", mode, epochs, isResuming: false }),
+      release,
+    );
     expect(requested.side.state).toMatchObject({
       role: "primary",
       tag: "arbitrating",

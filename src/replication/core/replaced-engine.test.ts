@@ -3,7 +3,7 @@ import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { type StandbyPosition, PROTOCOL_VERSION } from "./messages.ts";
 import { startSide, step } from "./side.ts";
-import { type Side, type SideEvent, type Step } from "./side-state.ts";
+import type { Side, SideEvent, Step } from "./side-state.ts";
 
 const shape = { qemuVersion: "10.0.0", machine: "q35", ramBlocks: [], disks: [], devices: [] };
 const held: StandbyPosition = { session, epoch: 8 };

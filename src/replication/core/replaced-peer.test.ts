@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { decideQuorumRequest, type QuorumRecord } from "./quorum-record.ts";
 import { startSide, step } from "./side.ts";
-import { type Side, type SideEvent } from "./side-state.ts";
+import type { Side, SideEvent } from "./side-state.ts";
 
 const record: QuorumRecord = {
   guest: "web",

@@ -1,9 +1,9 @@
 /** Session resumption on another link after the data link fails, without loss of protection. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, session } from "../../../test/fixtures/replication/protocol-side.ts";
-import { type Message } from "./messages.ts";
+import type { Message } from "./messages.ts";
 import { step } from "./side.ts";
-import { type Effect, type Side, type SideEvent, type SideState, type Step } from "./side-state.ts";
+import type { Effect, Side, SideEvent, SideState, Step } from "./side-state.ts";
 
 const inSession = { session, link: "one", mode: "FaultTolerant", isResuming: false } as const;
 const epochs = { first: 5, captured: 9, acked: 7 };

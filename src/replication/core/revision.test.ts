@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type Message } from "./messages.ts";
+import type { Message } from "./messages.ts";
 import { downgradeMessage, PROTOCOL_REVISION } from "./revision.ts";
 
 test.each<readonly [Message, number, Message]>([

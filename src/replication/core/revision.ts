@@ -14,7 +14,7 @@
  *   5  `cpu` in the layout of hello, and the messages probeStandby and standbyReady
  *   6  `generation` in hello and inSync; only a hello with one is refused as Diverged or PrimaryOutdated
  */
-import { type Message } from "./messages.ts";
+import type { Message } from "./messages.ts";
 import { REVISION_PREFIX } from "../../lib/alpn.ts";
 
 export const PROTOCOL_REVISION = 6;

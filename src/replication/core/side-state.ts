@@ -4,17 +4,17 @@
  * The state machine has no clock. Time enters only as `timerFired`, so that the exhaustive model can fire any armed
  * timer at any moment. liveness.ts turns heartbeats into `linkUp` and `linkDown`.
  */
-import { type Generation, type RecordConflict } from "./generation.ts";
-import {
-  type AvailabilityMode,
-  type StandbyPosition,
-  type MachineLayout,
-  type Message,
-  type RefusalCode,
-  type SessionId,
-  type SyncBasis,
+import type { Generation, RecordConflict } from "./generation.ts";
+import type {
+  AvailabilityMode,
+  StandbyPosition,
+  MachineLayout,
+  Message,
+  RefusalCode,
+  SessionId,
+  SyncBasis,
 } from "./messages.ts";
-import { type QuorumOutcome, type QuorumRecord, type QuorumRequest } from "./quorum-record.ts";
+import type { QuorumOutcome, QuorumRecord, QuorumRequest } from "./quorum-record.ts";
 
 /** The timers a side may have armed; each at most once. Durations are in timing.ts. */
 export type TimerName =

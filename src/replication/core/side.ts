@@ -29,10 +29,10 @@
 import { unreachable } from "../../lib/assert.ts";
 import { refuseDuringConflict, filterOutdatedRecord } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceToTerm, type Generation } from "./generation.ts";
-import { type QuorumRecord } from "./quorum-record.ts";
+import type { QuorumRecord } from "./quorum-record.ts";
 import { enterOwner, stepPrimary } from "./primary.ts";
 import { enterStandby, stepStandby } from "./standby.ts";
-import { type PrimarySide, type Side, type SideEvent, type StandbySide, type Step } from "./side-state.ts";
+import type { PrimarySide, Side, SideEvent, StandbySide, Step } from "./side-state.ts";
 import { Draft } from "./step.ts";
 
 export type SideIdentity = Pick<Side, "guest" | "node" | "peer" | "createsRecord" | "mode" | "nonce">;
@@ -84,7 +84,9 @@ function stepRole(side: Side, event: SideEvent): Step {
   if (!("role" in updated.state)) {
     return whileStarting(new Draft(updated), event).finish();
   }
-  return isPrimary(updated) ? stepPrimary(updated, event).finish() : stepStandby(updated as StandbySide, event).finish();
+  return isPrimary(updated)
+    ? stepPrimary(updated, event).finish()
+    : stepStandby(updated as StandbySide, event).finish();
 }
 
 export function isPrimary(side: Side): side is PrimarySide {

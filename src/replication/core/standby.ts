@@ -26,7 +26,7 @@ import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { compareLayouts } from "./machine-layout.ts";
 import { type StandbyPosition, type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
 import { enterAlone, pollOwnRecord } from "./primary.ts";
-import { type SideEvent, type StandbySide, type StandbyState } from "./side-state.ts";
+import type { SideEvent, StandbySide, StandbyState } from "./side-state.ts";
 import { Draft } from "./step.ts";
 
 type In<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag: Tag }>;
@@ -264,7 +264,11 @@ function whileReceiving(draft: Draft, event: SideEvent, state: In<"receiving">):
   }
 }
 
-function acceptEpoch(draft: Draft, epoch: number, from: In<"receiving"> | (In<"holding"> & { readonly link: string })): Draft {
+function acceptEpoch(
+  draft: Draft,
+  epoch: number,
+  from: In<"receiving"> | (In<"holding"> & { readonly link: string }),
+): Draft {
   const { session, link, term } = from;
   const expectsGuest = from.tag === "holding" && from.expectsGuest;
   return draft

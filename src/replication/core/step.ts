@@ -1,16 +1,7 @@
 /** Builder for one state machine step: the next state and its effects, in order. Mutations never escape the step. */
-import { type Message } from "./messages.ts";
-import { type QuorumChange } from "./quorum-record.ts";
-import {
-  type Effect,
-  type ExitReason,
-  type PrimaryState,
-  type Side,
-  type SideState,
-  type StandbyState,
-  type Step,
-  type TimerName,
-} from "./side-state.ts";
+import type { Message } from "./messages.ts";
+import type { QuorumChange } from "./quorum-record.ts";
+import type { Effect, ExitReason, PrimaryState, Side, SideState, StandbyState, Step, TimerName } from "./side-state.ts";
 
 export class Draft {
   side: Side;

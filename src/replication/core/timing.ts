@@ -18,7 +18,7 @@
  * standby last echoed. The standby therefore waits at least `graceLeasedMs` after its last contact on any link, by when
  * the lease has been expired for a quarter of the timeout. If all links timed out, this adds no delay.
  */
-import { type LostBy, type TimerName } from "./side-state.ts";
+import type { LostBy, TimerName } from "./side-state.ts";
 
 export type Timing = {
   readonly heartbeatMs: number;

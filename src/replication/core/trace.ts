@@ -11,7 +11,7 @@
 import { Failure } from "../../lib/failure.ts";
 import { parseMessageText } from "./message-codec.ts";
 import { startSide } from "./side.ts";
-import { type Effect, type Side, type SideEvent } from "./side-state.ts";
+import type { Effect, Side, SideEvent } from "./side-state.ts";
 import {
   aBoolean,
   aList,

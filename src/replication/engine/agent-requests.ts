@@ -1,10 +1,10 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
-import { type AgentMessage } from "../core/assignment.ts";
-import { type ExitReason } from "../core/side-state.ts";
+import type { AgentMessage } from "../core/assignment.ts";
+import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
 import { roleOf, stateName } from "./guest/side-predicates.ts";
-import { type EngineParts } from "./engine-parts.ts";
-import { type GuestLifecycle } from "./guest-lifecycle.ts";
+import type { EngineParts } from "./engine-parts.ts";
+import type { GuestLifecycle } from "./guest-lifecycle.ts";
 
 type EngineControl = {
   readonly report: () => void;

@@ -1,13 +1,13 @@
 /** Composition root of an engine: creates its components and connects them to each other and to the state machine. */
 import { createWriteStream, type WriteStream } from "node:fs";
-import { type EngineConfig, type EngineMessage, type FoundGuest } from "../core/assignment.ts";
-import { type Message } from "../core/messages.ts";
-import { type Side, type SideEvent } from "../core/side-state.ts";
+import type { EngineConfig, EngineMessage, FoundGuest } from "../core/assignment.ts";
+import type { Message } from "../core/messages.ts";
+import type { Side, SideEvent } from "../core/side-state.ts";
 import { planTiming, type Timing } from "../core/timing.ts";
 import { QuorumSelector } from "../quorum/client/quorum-selector.ts";
-import { type TlsCredentials } from "../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { processTime } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { GenerationStore } from "./disks/generation-store.ts";
 import { DiskHealth } from "./guest/disk-health.ts";
 import { EngineRecovery } from "./engine-recovery.ts";
@@ -16,7 +16,7 @@ import { DelayedAcknowledgements } from "./delayed-acknowledgements.ts";
 import { FaultReporter } from "./guest/fault-reporter.ts";
 import { CheckpointMeter } from "./session/checkpoint-stats.ts";
 import { openSampleLog } from "./session/sample-log.ts";
-import { type Guest } from "./guest/guest.ts";
+import type { Guest } from "./guest/guest.ts";
 import { GuestOutput } from "./guest/guest-output.ts";
 import { GuestWatch } from "./guest/guest-watch.ts";
 import { AttachedGuest } from "./guest/attached-guest.ts";
@@ -138,13 +138,9 @@ export class EngineParts {
 
   readonly #readSide = (): Side => this.machine.side;
 
-  readonly post = (event: SideEvent): void => {
-    this.machine.post(event);
-  };
+  readonly post = (event: SideEvent): void => this.machine.post(event);
 
-  readonly #sendInSession = (message: Message): void => {
-    this.links.send(linkOf(this.side) ?? "", message);
-  };
+  readonly #sendInSession = (message: Message): void => this.links.send(linkOf(this.side) ?? "", message);
 
   readonly #isOver = (): boolean => this.machine.isOver;
 
@@ -185,12 +181,8 @@ export class EngineParts {
       config: this.config,
       log: this.log,
       problems: this.problems,
-      onDeath: (why) => {
-        this.watch.onQemuLost(why);
-      },
-      onEvent: (event) => {
-        this.watch.onGuestEvent(event);
-      },
+      onDeath: (why) => this.watch.onQemuLost(why),
+      onEvent: (event) => this.watch.onGuestEvent(event),
       onRunning: () => {
         this.disks.resetLatency();
         this.recovery.watchWrites();
@@ -233,9 +225,7 @@ export class EngineParts {
       attached: this.attached,
       side: this.#readSide,
       send: this.#sendInSession,
-      onQemuHangs: (why) => {
-        this.watch.onQemuLost(why);
-      },
+      onQemuHangs: (why) => this.watch.onQemuLost(why),
     });
   }
 
@@ -268,9 +258,7 @@ export class EngineParts {
         this.timers.recordLinkLost(by);
         this.post({ tag: "linkDown", link, by });
       },
-      onEchoed: (sinceMs) => {
-        this.output.renewLease(sinceMs);
-      },
+      onEchoed: (sinceMs) => this.output.renewLease(sinceMs),
       onMessage: (link, message) => {
         if (message.tag === "welcome" && this.otherSite.isMoving) {
           return; // A guest that is moving away accepts no new standby.
@@ -337,9 +325,7 @@ export class EngineParts {
       onProblem: this.#engine.report,
       contract: () => this.config.checkpoint,
       linkShare: () => this.linkShare,
-      onGuestFailed: (why) => {
-        this.watch.onQemuUnresponsive(why);
-      },
+      onGuestFailed: (why) => this.watch.onQemuUnresponsive(why),
       verifyDevices: (guest) => this.watch.verifyDevices(guest),
     });
   }
@@ -354,9 +340,7 @@ export class EngineParts {
       log: this.log,
       faultReporter: this.#faultReporter,
       onChanged: this.#engine.report,
-      onDiskFailed: (disk, message) => {
-        this.disks.recordFault(disk, { message, isFull: false });
-      },
+      onDiskFailed: (disk, message) => this.disks.recordFault(disk, { message, isFull: false }),
     });
   }
 
@@ -366,12 +350,8 @@ export class EngineParts {
       log: this.log,
       problems: this.problems,
       output: this.output,
-      onPaused: (isStill) => {
-        this.recovery.source.setPaused(isStill);
-      },
-      leavePair: () => {
-        this.#leavePair();
-      },
+      onPaused: (isStill) => this.recovery.source.setPaused(isStill),
+      leavePair: () => this.#leavePair(),
       watch: this.watch,
       quorum: this.quorum,
       side: this.#readSide,
@@ -407,9 +387,7 @@ export class EngineParts {
       restartEngine: this.#engine.restart,
       received: () => this.sessions.lastReception,
       flushGeneration: () => this.generations.flush(),
-      onActivated: () => {
-        this.sessions.endReception();
-      },
+      onActivated: () => this.sessions.endReception(),
     });
   }
 

@@ -4,14 +4,14 @@ import { mkdtempSync, rmSync, writeFileSync, writeSync, openSync, closeSync } fr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MinimalCourier } from "../../../test/fixtures/recovery/minimal-courier.ts";
-import { type RecoverySpec } from "../core/journal/recovery-spec.ts";
+import type { RecoverySpec } from "../core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET } from "../core/journal/source-port.ts";
 import { startSide } from "../core/side.ts";
-import { type Side, type SideState } from "../core/side-state.ts";
+import type { Side, SideState } from "../core/side-state.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { PrimaryDisks } from "./disks/primary-disks.ts";
 import { EngineRecovery } from "./engine-recovery.ts";
-import { type AttachedGuest } from "./guest/attached-guest.ts";
+import type { AttachedGuest } from "./guest/attached-guest.ts";
 
 const BYTES = 10 * 64 * 1024;
 const PLACE = { id: "disk0", device: "disk0", isReadOnly: false, isResizable: false, bytesInQemu: BYTES };

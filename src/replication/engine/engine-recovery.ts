@@ -3,21 +3,21 @@
  * writes that the guest made while no engine was mirroring them.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type EngineConfig, type RecoverySourceReport } from "../core/assignment.ts";
+import type { EngineConfig, RecoverySourceReport } from "../core/assignment.ts";
 import { encodeGuestFreeze, type FrameParts } from "../core/frames.ts";
-import { type FreezeRequest } from "../core/journal/freeze.ts";
+import type { FreezeRequest } from "../core/journal/freeze.ts";
 import { FREEZE_REVISION, RECOVERY_REVISION } from "../core/revision.ts";
-import { type Side } from "../core/side-state.ts";
+import type { Side } from "../core/side-state.ts";
 import { UnmirroredWrites } from "../../platform/qemu/unmirrored-writes.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { QemuFiles } from "./disks/qemu-files.ts";
 import { FreezeRelay } from "./freeze-relay.ts";
-import { type AttachedGuest } from "./guest/attached-guest.ts";
+import type { AttachedGuest } from "./guest/attached-guest.ts";
 import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
-import { type GroupCutsOptions } from "./journal/group-cuts.ts";
+import type { GroupCutsOptions } from "./journal/group-cuts.ts";
 import { type UnseenWriteScan, qemuIdOf } from "./journal/source-disks.ts";
 import { RecoverySource } from "./journal/recovery-source.ts";
-import { type Links } from "./session/links.ts";
+import type { Links } from "./session/links.ts";
 
 export type EngineRecoveryOptions = {
   readonly config: Pick<EngineConfig, "guest" | "runDirectory">;

@@ -1,10 +1,10 @@
 /** Status report of an engine, collected from its components. */
-import { type EngineReport, type OutputMode } from "../core/assignment.ts";
+import type { EngineReport, OutputMode } from "../core/assignment.ts";
 import { isPrimary } from "../core/side.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { type EngineSnapshot, replicationStatsOf, planReport } from "./session/report.ts";
 import { linkOf, roleOf, stateName } from "./guest/side-predicates.ts";
-import { type EngineParts } from "./engine-parts.ts";
+import type { EngineParts } from "./engine-parts.ts";
 
 export function collectEngineReport(parts: EngineParts): EngineReport {
   const { gate, tracker = "none", trackersPassedOver } = parts.guest ?? {};

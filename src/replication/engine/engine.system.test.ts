@@ -8,8 +8,8 @@ import { buildAssignment } from "../../../test/fixtures/replication/guest-assign
 import { record } from "../../../test/fixtures/replication/protocol-side.ts";
 import { QuorumSelector, type SelectorConnection } from "../quorum/client/quorum-selector.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
-import { type FoundGuest } from "../core/assignment.ts";
-import { type QuorumRecord } from "../core/quorum-record.ts";
+import type { FoundGuest } from "../core/assignment.ts";
+import type { QuorumRecord } from "../core/quorum-record.ts";
 import { GenerationStore } from "./disks/generation-store.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { Engine } from "./engine.ts";
@@ -34,7 +34,12 @@ function fakeQuorum(): void {
     close: () => undefined,
   };
   quorum = preferred;
-  const options = { preferred: preferred as unknown as SelectorConnection, alternate: undefined, node: "a", nonce: "n" };
+  const options = {
+    preferred: preferred as unknown as SelectorConnection,
+    alternate: undefined,
+    node: "a",
+    nonce: "n",
+  };
   jest.spyOn(QuorumSelector, "open").mockReturnValue(new QuorumSelector(options));
 }
 

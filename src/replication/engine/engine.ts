@@ -9,8 +9,8 @@
  * engine-parts.ts creates and connects the components, and agent-requests.ts receives the agent's messages.
  */
 import { messageOf } from "../../lib/failure.ts";
-import { type AgentMessage, type EngineReport } from "../core/assignment.ts";
-import { type Message } from "../core/messages.ts";
+import type { AgentMessage, EngineReport } from "../core/assignment.ts";
+import type { Message } from "../core/messages.ts";
 import { withoutGeneration } from "../core/revision.ts";
 import {
   type ExitReason,
@@ -23,8 +23,15 @@ import {
 import { releaseOwnMemory } from "../../platform/memory/own-memory.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { limitsOf } from "./session/heartbeats.ts";
-import { type AppliedStep } from "./side-machine.ts";
-import { isAwaitingStandby, linkOf, canStandbyTakeOver, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
+import type { AppliedStep } from "./side-machine.ts";
+import {
+  isAwaitingStandby,
+  linkOf,
+  canStandbyTakeOver,
+  roleOf,
+  sessionOf,
+  stateName,
+} from "./guest/side-predicates.ts";
 import { type EngineOptions, REPORT_MS, EngineParts } from "./engine-parts.ts";
 import { AgentRequests } from "./agent-requests.ts";
 import { GuestLifecycle } from "./guest-lifecycle.ts";
@@ -58,16 +65,10 @@ export class Engine {
         this.#parts.failPoints.pass(effect.tag, this.#killGuestNow);
         runEffect(this.#performers, effect);
       },
-      onPerformed: (step) => {
-        this.#onPerformed(step);
-      },
+      onPerformed: (step) => this.#onPerformed(step),
       report: this.#report,
-      restart: (message) => {
-        this.#end("restart", message);
-      },
-      onDiskHealthChanged: () => {
-        this.#requests.updateHealth();
-      },
+      restart: (message) => this.#end("restart", message),
+      onDiskHealthChanged: () => this.#requests.updateHealth(),
     });
     this.#lifecycle = new GuestLifecycle(this.#parts, this.#end);
     this.#requests = new AgentRequests(this.#parts, this.#lifecycle, { report: this.#report, end: this.#end });
@@ -78,9 +79,7 @@ export class Engine {
     this.#parts.recovery.configure(this.#parts.config.recovery);
     this.#intervals.push(
       setInterval(() => {
-        this.#parts.attached.standbyDisks.forEach((disk) => {
-          disk.checkStall(monotonicMs());
-        });
+        this.#parts.attached.standbyDisks.forEach((disk) => disk.checkStall(monotonicMs()));
         this.#parts.standbyHealth.tick();
         this.#parts.quorum.tick();
         void this.#parts.generations.flush();
@@ -97,9 +96,7 @@ export class Engine {
       }, REPORT_MS),
     );
     this.#intervals.push(
-      setInterval(() => {
-        this.#syncDisks();
-      }, SYNC_MS),
+      setInterval(() => this.#syncDisks(), SYNC_MS),
       setInterval(() => {
         if (isAwaitingStandby(this.#parts.side) && this.#parts.otherSite.blocker === undefined) {
           this.#announceGuest();
@@ -140,18 +137,10 @@ export class Engine {
       ...this.#parts.otherSite.performers,
       ...this.#parts.sessions.performers,
       ...this.#parts.takeover.performers,
-      openLinks: ({ as }) => {
-        this.#openLinks(as);
-      },
-      closeLink: ({ link }) => {
-        this.#parts.links.closeLink(link);
-      },
-      send: ({ link, message }) => {
-        this.#send(link, message);
-      },
-      reportRefusal: ({ code, message }) => {
-        this.#parts.problems.recordRefusal(code, message);
-      },
+      openLinks: ({ as }) => this.#openLinks(as),
+      closeLink: ({ link }) => this.#parts.links.closeLink(link),
+      send: ({ link, message }) => this.#send(link, message),
+      reportRefusal: ({ code, message }) => this.#parts.problems.recordRefusal(code, message),
       startGuest: ({ as }) => {
         void this.#lifecycle.startGuest(as);
       },
@@ -171,9 +160,7 @@ export class Engine {
         }
       },
       announceGuest: this.#announceGuest,
-      exit: ({ reason, message }) => {
-        this.#end(reason, message);
-      },
+      exit: ({ reason, message }) => this.#end(reason, message),
     };
   }
 
@@ -181,9 +168,7 @@ export class Engine {
     this.#parts.problems.recordSent(message);
     if (message.tag === "ack") {
       this.#parts.standbyHealth.acknowledge(() => {
-        this.#parts.acknowledgements.pass(() => {
-          this.#parts.links.send(link, message);
-        });
+        this.#parts.acknowledgements.pass(() => this.#parts.links.send(link, message));
       });
     } else if (message.tag === "hello") {
       this.#parts.links.send(link, { ...message, shape: this.#parts.attached.completeLayout(message.shape) });
@@ -290,9 +275,7 @@ export class Engine {
     this.#parts.log.info({ reason }, message);
     this.#parts.disks.stopRetries();
     this.#parts.disks.recordStandbyFaults(this.#parts.attached.standbyDisks);
-    this.#intervals.forEach((interval) => {
-      clearInterval(interval);
-    });
+    this.#intervals.forEach((interval) => clearInterval(interval));
     this.#parts.totals.close();
     this.#parts.timers.stopAll();
     if (this.#parts.guest?.gate?.mode === "leased") {

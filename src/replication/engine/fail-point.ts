@@ -22,9 +22,7 @@ export class FailPoints {
     this.#path = join(runDirectory, "fail-point");
     if (environment["TWINRUN_FAIL_POINTS"] === "1") {
       this.#poll(); // A new engine takes its first steps before the first poll.
-      this.#timer = setInterval(() => {
-        this.#poll();
-      }, 100);
+      this.#timer = setInterval(() => this.#poll(), 100);
       this.#timer.unref();
     }
   }

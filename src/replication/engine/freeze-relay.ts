@@ -2,8 +2,8 @@
  * Relays the messages about freezing a guest (replication/core/journal/freeze.ts) between the side that makes its recovery
  * points and the side that runs it, whose agent does the freezing.
  */
-import { type FreezeUpdate, type FreezeRequest, type FreezeMessage } from "../core/journal/freeze.ts";
-import { type RecoverySource } from "./journal/recovery-source.ts";
+import type { FreezeUpdate, FreezeRequest, FreezeMessage } from "../core/journal/freeze.ts";
+import type { RecoverySource } from "./journal/recovery-source.ts";
 
 export type FreezeRelayOptions = {
   /** True if the guest runs on this side. */

@@ -1,11 +1,11 @@
 /** QEMU lifecycle in an engine: attaches to a QEMU process, requests a new one from the agent, and releases the old one. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../../lib/failure.ts";
-import { type FoundGuest } from "../core/assignment.ts";
-import { type StandbyPosition } from "../core/messages.ts";
-import { type ExitReason, type FoundGuestState } from "../core/side-state.ts";
+import type { FoundGuest } from "../core/assignment.ts";
+import type { StandbyPosition } from "../core/messages.ts";
+import type { ExitReason, FoundGuestState } from "../core/side-state.ts";
 import { readStartTime } from "../../platform/memory/guest-process.ts";
-import { type EngineParts } from "./engine-parts.ts";
+import type { EngineParts } from "./engine-parts.ts";
 
 export class GuestLifecycle {
   readonly #parts: EngineParts;

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "@jest/globals";
 import { startSide } from "../core/side.ts";
-import { type LostBy, type SideEvent } from "../core/side-state.ts";
+import type { LostBy, SideEvent } from "../core/side-state.ts";
 import { planTiming } from "../core/timing.ts";
 import { MachineTimers } from "./machine-timers.ts";
 

@@ -1,7 +1,7 @@
 /** Runs the timers of the protocol machine, at most one of each name, with the durations of replication/core/timing.ts. */
-import { type LostBy, type EffectHandlers, type Side, type SideEvent, type TimerName } from "../core/side-state.ts";
+import type { LostBy, EffectHandlers, Side, SideEvent, TimerName } from "../core/side-state.ts";
 import { type Timing, timerMs } from "../core/timing.ts";
-import { type ProcessTime } from "../../platform/telemetry/clock.ts";
+import type { ProcessTime } from "../../platform/telemetry/clock.ts";
 
 export type MachineTimersOptions = {
   readonly time: ProcessTime;
@@ -41,9 +41,7 @@ export class MachineTimers {
       });
       this.#start(timer, ms);
     },
-    stopTimer: ({ timer }) => {
-      this.#stop(timer);
-    },
+    stopTimer: ({ timer }) => this.#stop(timer),
   };
 
   /** To be called when a link is lost: how the last one was lost decides how long to wait for a sign of the peer. */
@@ -52,9 +50,7 @@ export class MachineTimers {
   }
 
   stopAll(): void {
-    [...this.#running.keys()].forEach((timer) => {
-      this.#stop(timer);
-    });
+    [...this.#running.keys()].forEach((timer) => this.#stop(timer));
   }
 
   /** Starts a timer, replacing a running one of the same name. */

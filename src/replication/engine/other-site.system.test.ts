@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { type QuorumRequest } from "../core/quorum-record.ts";
+import type { QuorumRequest } from "../core/quorum-record.ts";
 import { startSide } from "../core/side.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { OtherSite } from "./other-site.ts";

@@ -10,15 +10,15 @@
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync } from "../../platform/linux/atomic-file.ts";
-import { type AgentMessage } from "../core/assignment.ts";
-import { type QuorumRequest } from "../core/quorum-record.ts";
+import type { AgentMessage } from "../core/assignment.ts";
+import type { QuorumRequest } from "../core/quorum-record.ts";
 import { OTHER_SITE_FILE } from "../core/journal/other-site-file.ts";
-import { type EffectHandlers, type Side, type SideEvent } from "../core/side-state.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type GuestOutput } from "./guest/guest-output.ts";
-import { type GuestWatch } from "./guest/guest-watch.ts";
+import type { EffectHandlers, Side, SideEvent } from "../core/side-state.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { GuestOutput } from "./guest/guest-output.ts";
+import type { GuestWatch } from "./guest/guest-watch.ts";
 import { roleOf, stateName } from "./guest/side-predicates.ts";
-import { type QuorumRequests } from "./quorum-requests.ts";
+import type { QuorumRequests } from "./quorum-requests.ts";
 
 export type OtherSiteOptions = {
   readonly runDirectory: string;

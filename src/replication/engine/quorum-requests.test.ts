@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildSide, holding } from "../../../test/fixtures/replication/protocol-side.ts";
-import { type QuorumRecord } from "../core/quorum-record.ts";
+import type { QuorumRecord } from "../core/quorum-record.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { QuorumRequests, type QuorumRequestsOptions } from "./quorum-requests.ts";
 

@@ -1,12 +1,12 @@
 /** Quorum client of one side: sends its requests, and posts every response to the state machine as an event. */
-import { type ForceOwnerRequest } from "../core/assignment.ts";
-import { type QuorumRecord, type QuorumRequest, type QuorumName } from "../core/quorum-record.ts";
+import type { ForceOwnerRequest } from "../core/assignment.ts";
+import type { QuorumRecord, QuorumRequest, QuorumName } from "../core/quorum-record.ts";
 import { findRecordConflict, type Generation } from "../core/generation.ts";
-import { type EffectHandlers, type Side, type SideEvent } from "../core/side-state.ts";
+import type { EffectHandlers, Side, SideEvent } from "../core/side-state.ts";
 import { step } from "../core/side.ts";
-import { type QuorumReading, type RequestOutcome } from "../quorum/client/quorum-connection.ts";
-import { type QuorumSelector } from "../quorum/client/quorum-selector.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { QuorumReading, RequestOutcome } from "../quorum/client/quorum-connection.ts";
+import type { QuorumSelector } from "../quorum/client/quorum-selector.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 export type QuorumRequestsOptions = {
   readonly guest: string;

@@ -3,7 +3,7 @@
  * order before the next.
  */
 import { startSide, step } from "../core/side.ts";
-import { type Effect, type Side, type SideEvent, type Step } from "../core/side-state.ts";
+import type { Effect, Side, SideEvent, Step } from "../core/side-state.ts";
 import { encodeTraceEvent, encodeTraceHead } from "../core/trace.ts";
 
 /** One event and its result. */

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type SideEvent } from "../core/side-state.ts";
+import type { SideEvent } from "../core/side-state.ts";
 import { processTime } from "../../platform/telemetry/clock.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { GuestTakeover, type GuestTakeoverOptions } from "./takeover.ts";

@@ -8,16 +8,16 @@
  * The state machine decides when to ask, and what the response means (replication/core/standby.ts).
  */
 import { messageOf } from "../../lib/failure.ts";
-import { type ForceOwnerRequest } from "../core/assignment.ts";
-import { type QuorumRequest } from "../core/quorum-record.ts";
-import { type EffectHandlers, type SideEvent } from "../core/side-state.ts";
+import type { ForceOwnerRequest } from "../core/assignment.ts";
+import type { QuorumRequest } from "../core/quorum-record.ts";
+import type { EffectHandlers, SideEvent } from "../core/side-state.ts";
 import { pause, type ProcessTime } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type DiskHealth } from "./guest/disk-health.ts";
-import { type GuestWatch } from "./guest/guest-watch.ts";
-import { type AttachedGuest } from "./guest/attached-guest.ts";
-import { type QuorumRequests } from "./quorum-requests.ts";
-import { type Reception } from "./session/reception.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { DiskHealth } from "./guest/disk-health.ts";
+import type { GuestWatch } from "./guest/guest-watch.ts";
+import type { AttachedGuest } from "./guest/attached-guest.ts";
+import type { QuorumRequests } from "./quorum-requests.ts";
+import type { Reception } from "./session/reception.ts";
 
 export type GuestTakeoverOptions<Received> = {
   /** The QEMU that waits, and its disks. */

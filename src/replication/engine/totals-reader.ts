@@ -16,11 +16,11 @@ import {
 import { readBalloon } from "../../platform/qemu/balloon.ts";
 import { readRequestTotals } from "../../platform/qemu/request-totals.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
-import { type AttachedGuest } from "./guest/attached-guest.ts";
-import { type GuestRequests } from "./guest/disk-health.ts";
-import { type Guest } from "./guest/guest.ts";
-import { type CheckpointMeter } from "./session/checkpoint-stats.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
+import type { AttachedGuest } from "./guest/attached-guest.ts";
+import type { GuestRequests } from "./guest/disk-health.ts";
+import type { Guest } from "./guest/guest.ts";
+import type { CheckpointMeter } from "./session/checkpoint-stats.ts";
 
 export type TotalsReaderOptions = {
   /** Unique ID of this engine. */

@@ -25,4 +25,5 @@ const REMEDIES: readonly { readonly pattern: RegExp; readonly remedy: string }[]
 const DEFAULT_REMEDY =
   "check that etcd has a leader, that its addresses are correct and that it accepts the quorum's certificate";
 
-export const findEtcdRemedy = (why: string): string => REMEDIES.find(({ pattern }) => pattern.test(why))?.remedy ?? DEFAULT_REMEDY;
+export const findEtcdRemedy = (why: string): string =>
+  REMEDIES.find(({ pattern }) => pattern.test(why))?.remedy ?? DEFAULT_REMEDY;

@@ -106,9 +106,7 @@ export class EtcdStore implements RecordStore {
     this.#login = user && new EtcdLogin(user);
     this.#material = readMaterial(this.#tls);
     this.#https = createHttpsAgent(this.#material);
-    this.#reloadTimer = setInterval(() => {
-      this.#reload();
-    }, RELOAD_EVERY_MS);
+    this.#reloadTimer = setInterval(() => this.#reload(), RELOAD_EVERY_MS);
     this.#reloadTimer.unref();
   }
 
@@ -177,7 +175,10 @@ export class EtcdStore implements RecordStore {
   findBlocker(): Promise<string | undefined> {
     const nowMs = performance.now();
     if (this.#alarms === undefined || nowMs - this.#alarms.atMs > ALARMS_AGE_MS) {
-      this.#alarms = { blocker: this.#request("/v3/maintenance/alarm", { action: "GET" }).then(formatAlarms), atMs: nowMs };
+      this.#alarms = {
+        blocker: this.#request("/v3/maintenance/alarm", { action: "GET" }).then(formatAlarms),
+        atMs: nowMs,
+      };
     }
     return this.#alarms.blocker;
   }
@@ -272,7 +273,11 @@ export class EtcdStore implements RecordStore {
   async #logIn(login: EtcdLogin, url: URL, timeoutMs: number): Promise<string | undefined> {
     try {
       const response = await this.#post(url, login.encode(), timeoutMs);
-      return login.acceptResponse(response) ? undefined : response.tag === "failed" ? response.why : "etcd returned no token";
+      return login.acceptResponse(response)
+        ? undefined
+        : response.tag === "failed"
+          ? response.why
+          : "etcd returned no token";
     } catch (error) {
       return messageOf(error); // The files with the name and the password could not be read.
     }
@@ -296,12 +301,8 @@ export class EtcdStore implements RecordStore {
           ...(token === "" ? {} : { authorization: token }),
         },
       });
-      const stopTimer = startLateTimer(timeoutMs, () => {
-        fail(`no response within ${Math.round(timeoutMs)} ms`);
-      });
-      request.on("error", (error) => {
-        fail(error.message);
-      });
+      const stopTimer = startLateTimer(timeoutMs, () => fail(`no response within ${Math.round(timeoutMs)} ms`));
+      request.on("error", (error) => fail(error.message));
       request.on("response", (response) => {
         let text = "";
         response.setEncoding("utf8");
@@ -311,9 +312,7 @@ export class EtcdStore implements RecordStore {
             fail("the response is too long");
           }
         });
-        response.on("error", (error) => {
-          fail(error.message);
-        });
+        response.on("error", (error) => fail(error.message));
         response.on("end", () => {
           stopTimer();
           resolve(decodeResponse(url, response.statusCode ?? 0, text));
@@ -346,7 +345,12 @@ function decodeResponse(url: URL, status: number, text: string): Attempt {
   const why = `etcd at ${url.host}: status ${status}, ${text.slice(0, 200)}`;
   return status === EXHAUSTED_STATUS
     ? { tag: "failed", mayBeApplied: false, why, isFull: true }
-    : { tag: "failed", mayBeApplied: !REFUSED_STATUS.has(status), why, isUnauthenticated: UNAUTHENTICATED_STATUS.has(status) };
+    : {
+        tag: "failed",
+        mayBeApplied: !REFUSED_STATUS.has(status),
+        why,
+        isUnauthenticated: UNAUTHENTICATED_STATUS.has(status),
+      };
 }
 
 function formatAlarms(response: Attempt): string | undefined {

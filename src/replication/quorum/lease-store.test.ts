@@ -82,7 +82,12 @@ test.each<Case>([
     outcome: unknown,
     exists: false,
   },
-  { when: "nobody is there", behaviors: Array<RequestBehavior>(20).fill("notReached"), outcome: "StoreUnavailable", exists: false },
+  {
+    when: "nobody is there",
+    behaviors: Array<RequestBehavior>(20).fill("notReached"),
+    outcome: "StoreUnavailable",
+    exists: false,
+  },
   { when: "we may not", behaviors: [{ status: 403 }], outcome: "StoreUnavailable", exists: false },
   { when: "the server finds it wrong", behaviors: [{ status: 422 }], outcome: "StoreUnavailable", exists: false },
   {

@@ -2,7 +2,7 @@
 import { FlagFailure } from "../../lib/flag-failure.ts";
 import { LOG_LEVEL_FLAG, type LogLevel } from "../../platform/telemetry/log.ts";
 import type { EtcdOptions } from "./etcd-store.ts";
-import { type TlsFiles } from "../../lib/endpoint.ts";
+import type { TlsFiles } from "../../lib/endpoint.ts";
 import {
   type FlagValues,
   HOST_PORT_VALUE,

@@ -77,9 +77,7 @@ export class QuorumServer {
           }
         };
       },
-      onProblem: (failure, remote) => {
-        problems.write(failure, { remote });
-      },
+      onProblem: (failure, remote) => problems.write(failure, { remote }),
     });
     log.info({ hosts: listener.hosts, port: listener.port }, "quorum listens");
     return new QuorumServer(listener, callers, service);
@@ -129,9 +127,7 @@ class Caller {
     this.#connection = connection;
     this.#service = service;
     this.#log = log.child({ peer: connection.peer.name });
-    this.#idleTimer = setTimeout(() => {
-      connection.close();
-    }, idleTimeoutMs);
+    this.#idleTimer = setTimeout(() => connection.close(), idleTimeoutMs);
     connection.onFrame = (message) => {
       this.#idleTimer.refresh();
       this.#accept(message);

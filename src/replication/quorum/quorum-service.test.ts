@@ -1,7 +1,7 @@
 import { afterEach, expect, jest, test } from "@jest/globals";
 import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord, aRequest, listChangesBy } from "../../../test/fixtures/quorum/records.ts";
-import { type QuorumRequest } from "../core/quorum-record.ts";
+import type { QuorumRequest } from "../core/quorum-record.ts";
 import { parseCallMessage, QUORUM_WIRE_VERSION, type QuorumResponse } from "./client/quorum-wire.ts";
 import { LeaseStore } from "./lease-store.ts";
 import { QuorumService } from "./quorum-service.ts";

@@ -129,7 +129,9 @@ export class QuorumService {
   async #reportHealth(): Promise<QuorumResponse> {
     const isStoreHealthy = await this.isStoreHealthy();
     const why = isStoreHealthy ? await this.#store.findBlocker?.() : undefined;
-    return why === undefined ? { tag: "health", storeAnswers: isStoreHealthy } : { tag: "notDone", code: "StoreUnavailable", why };
+    return why === undefined
+      ? { tag: "health", storeAnswers: isStoreHealthy }
+      : { tag: "notDone", code: "StoreUnavailable", why };
   }
 
   /** The result is cached for half a second. */

@@ -13,7 +13,7 @@ import { QuorumConnection, type QuorumConnectionOptions } from "./client/quorum-
 import { encodeQuorumMessage, QuorumMessageDecoder } from "./client/quorum-wire.ts";
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { QuorumRecords } from "../../operator/quorum-records.ts";
 import type { QuorumRequest } from "../core/quorum-record.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
@@ -76,7 +76,11 @@ async function serve(store: RecordStore, change: Partial<QuorumServerOptions> = 
   return server;
 }
 
-function openClient(name: string, ports: readonly number[], change: Partial<QuorumConnectionOptions> = {}): QuorumConnection {
+function openClient(
+  name: string,
+  ports: readonly number[],
+  change: Partial<QuorumConnectionOptions> = {},
+): QuorumConnection {
   const connection = new QuorumConnection({
     endpoints: ports.map((port) => ({ host: "127.0.0.1", port })),
     credentials: credentialsOf(name),

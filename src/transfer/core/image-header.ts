@@ -44,9 +44,10 @@ export function parseImageHeader(start: ImageStart): ImageHeader {
   }
   const header = parseKnown(start);
   if (expectedFormat !== undefined && expectedFormat !== header.format) {
-    throw new ImageFailure("FormatRefused", `it is ${header.format} and not ${expectedFormat}: leave out --format`).withSubcode(
-      "FormatMismatch",
-    );
+    throw new ImageFailure(
+      "FormatRefused",
+      `it is ${header.format} and not ${expectedFormat}: leave out --format`,
+    ).withSubcode("FormatMismatch");
   }
   assertDiskSize(header.virtualBytes, virtualBytesMax);
   return header;
@@ -85,7 +86,12 @@ export function assertDiskSize(bytes: number, bytesMax = VIRTUAL_BYTES_MAX): voi
   }
 }
 
-type UnsupportedFormat = { readonly what: string; readonly at: number; readonly magic: string; readonly remedy: string };
+type UnsupportedFormat = {
+  readonly what: string;
+  readonly at: number;
+  readonly magic: string;
+  readonly remedy: string;
+};
 
 const unpack = "unpack it first";
 const convert = "if you trust it, convert it yourself: qemu-img convert -f FORMAT -O qcow2 FILE NEW.qcow2";

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { parseManifest } from "./ova-manifest.ts";
-import { type ImageHeader } from "./image-header.ts";
+import type { ImageHeader } from "./image-header.ts";
 import { formatImageBytes } from "./image-limits.ts";
 import { assertReport, parseContentBytes } from "./image-report.ts";
 

@@ -1,6 +1,6 @@
 /** Compares the report of qemu-img about an image with the image's header and with the limits. */
 import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
-import { type ImageHeader } from "./image-header.ts";
+import type { ImageHeader } from "./image-header.ts";
 import { ImageFailure } from "./image-failure.ts";
 import { isBomb, formatImageBytes } from "./image-limits.ts";
 
@@ -27,7 +27,10 @@ export function assertReport(info: unknown, header: ImageHeader): void {
   const size = readPath(info, "virtual-size");
   if (size !== header.virtualBytes) {
     const found = typeof size === "number" ? formatImageBytes(size) : "no size";
-    throw new ImageFailure("Damaged", `its header says ${formatImageBytes(header.virtualBytes)}, qemu-img finds ${found}`);
+    throw new ImageFailure(
+      "Damaged",
+      `its header says ${formatImageBytes(header.virtualBytes)}, qemu-img finds ${found}`,
+    );
   }
   assertIntact(info, data);
 }

@@ -14,7 +14,8 @@ const damaged = (): ImageFailure =>
   ).withSubcode("BadCompression");
 
 /** Returns how many bytes of `target` are filled. Throws Damaged, also if `target` is too small. */
-export const inflate = (compressed: Uint8Array, target: Uint8Array): number => inflateInto(compressed, target, { raw: true });
+export const inflate = (compressed: Uint8Array, target: Uint8Array): number =>
+  inflateInto(compressed, target, { raw: true });
 
 /** Like {@link inflate}, and verifies the zlib header and checksum. */
 export const inflateZlib = (compressed: Uint8Array, target: Uint8Array): number =>

@@ -1,5 +1,5 @@
 /** Detects OVF features beyond CPUs, memory, disks and NICs that the guest OS may depend on. */
-import { type OvfElement } from "./ovf-element.ts";
+import type { OvfElement } from "./ovf-element.ts";
 
 export type OvfExtra =
   | "tpm"

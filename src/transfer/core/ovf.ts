@@ -204,8 +204,12 @@ function assertPlainFile(file: OvfElement, href: string): void {
   const compression = file.attribute("compression") ?? "identity";
   const remedy = "and import that, with --name and --memory";
   if (compression !== "" && compression !== "identity") {
-    const command = compression === "gzip" ? `tar xOf FILE.ova '${href}' | gunzip > disk` : "unpack it from the archive";
-    throw new ImageFailure("FormatRefused", `${href} is compressed (${compression}): decompress it (${command}) ${remedy}`);
+    const command =
+      compression === "gzip" ? `tar xOf FILE.ova '${href}' | gunzip > disk` : "unpack it from the archive";
+    throw new ImageFailure(
+      "FormatRefused",
+      `${href} is compressed (${compression}): decompress it (${command}) ${remedy}`,
+    );
   }
   if (file.attribute("chunkSize") !== undefined) {
     const command = `tar xf FILE.ova; cat '${href}'.* > disk`;

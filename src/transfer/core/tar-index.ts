@@ -3,6 +3,7 @@
  * paths, and cannot escape the archive.
  */
 import { ImageFailure } from "./image-failure.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export const TAR_BLOCK_BYTES = 512;
 const SIZE_MAX = Number.MAX_SAFE_INTEGER;
@@ -30,7 +31,8 @@ const SKIPPED_TYPES = ["5", "g", "K"];
 
 /** Detects a tar archive. The V7 format has no magic, only a checksum. */
 export const isTar = (head: Uint8Array): boolean =>
-  head.length >= TAR_BLOCK_BYTES && (readLatin(head, 257, 5) === "ustar" || hasValidChecksum(head.subarray(0, TAR_BLOCK_BYTES)));
+  head.length >= TAR_BLOCK_BYTES &&
+  (readLatin(head, 257, 5) === "ustar" || hasValidChecksum(head.subarray(0, TAR_BLOCK_BYTES)));
 
 /** Throws an {@link ImageFailure}. */
 export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}): TarEntry {
@@ -85,7 +87,7 @@ export function parseTarExtension(tag: "pax" | "longName", content: Uint8Array):
   }
   const [name, size] = [records.get("path"), records.get("size")];
   return {
-    ...(name === undefined ? {} : { name }),
+    ...omitUndefined({ name }),
     ...(size === undefined ? {} : { bytes: assertSize(/^[0-9]{1,15}$/.test(size) ? Number(size) : -1) }),
   };
 }

@@ -1,9 +1,12 @@
 /** File access for imports: the CLI's local file system, or the files selected in the browser. */
-import { type RunningHash } from "../../lib/sha.ts";
-import { type Digest } from "../core/ova-manifest.ts";
+import type { RunningHash } from "../../lib/sha.ts";
+import type { Digest } from "../core/ova-manifest.ts";
 
 /** The location of an image: a file, or a part of one (a disk within an OVA). */
-export type ImageLocation = { readonly path: string; readonly part?: { readonly offset: number; readonly bytes: number } };
+export type ImageLocation = {
+  readonly path: string;
+  readonly part?: { readonly offset: number; readonly bytes: number };
+};
 
 export type FoundFile = {
   /** The base name. */

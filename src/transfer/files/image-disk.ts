@@ -7,8 +7,8 @@ import { HEAD_BYTES } from "../core/image-limits.ts";
 import { assertExpansionRatio } from "../core/image-report.ts";
 import { parseQcow2Layout } from "../core/qcow2-tables.ts";
 import { parseVmdkLayout, VMDK_END_BYTES } from "../core/vmdk-tables.ts";
-import { type FileSource } from "./file-source.ts";
-import { type FoundDisk } from "./image-search.ts";
+import type { FileSource } from "./file-source.ts";
+import type { FoundDisk } from "./image-search.ts";
 
 /** Extents within this many bytes of the file are read together. */
 const READ_BYTES_MAX = 8 * 2 ** 20;
@@ -156,7 +156,9 @@ export class ImageDisk {
   async #readExactly({ at, bytes }: FileRange): Promise<Uint8Array> {
     const { location, fileBytes } = this.#disk;
     const isWithin = location !== undefined && at + bytes <= fileBytes;
-    const content = isWithin ? await this.#files.read(location.path, (location.part?.offset ?? 0) + at, bytes) : undefined;
+    const content = isWithin
+      ? await this.#files.read(location.path, (location.part?.offset ?? 0) + at, bytes)
+      : undefined;
     if (content?.length !== bytes) {
       throw refuseDamaged(TRUNCATED);
     }

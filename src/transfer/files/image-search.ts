@@ -15,7 +15,7 @@ import { DISKS_MAX, HEAD_BYTES, formatImageBytes } from "../core/image-limits.ts
 import { type OvfDisk, type OvfMachine, parseOvf } from "../core/ovf.ts";
 import { isTar } from "../core/tar-index.ts";
 import { CliFailure, usageError } from "../../lib/cli-failure.ts";
-import { type FileSource, type ImageLocation } from "./file-source.ts";
+import type { FileSource, ImageLocation } from "./file-source.ts";
 import {
   verifyChecksums,
   type VerifyOptions,

@@ -3,7 +3,7 @@
  * The final file consists of these chunks and the tables between them, with no second copy.
  */
 import { encodeQcow2Start, WRITTEN_CLUSTER_BYTES } from "../core/qcow2-writer.ts";
-import { type ImageFormat } from "../core/image-header.ts";
+import type { ImageFormat } from "../core/image-header.ts";
 import { encodeGrain, listVmdkParts, type StoredClusters } from "../core/vmdk-writer.ts";
 
 export type ImageChunk = StoredClusters<Blob>;

@@ -5,7 +5,7 @@ import { MANIFEST_BYTES_MAX, OVA_FILES_MAX, OVF_BYTES_MAX } from "../core/image-
 import { type Digest, parseManifest } from "../core/ova-manifest.ts";
 import { parseTarExtension, parseTarHeader, TAR_BLOCK_BYTES, type TarExtension, tarStride } from "../core/tar-index.ts";
 import { decodeText, decodeXml } from "../../lib/decode-text.ts";
-import { type FileSource, type FoundFile, type ImageLocation } from "./file-source.ts";
+import type { FileSource, FoundFile, ImageLocation } from "./file-source.ts";
 
 export type PackageFile = { readonly name: string; readonly location: ImageLocation; readonly bytes: number };
 export type OvfPackage = {

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../test/fixtures/messages.ts";
-import { type SourceDisk } from "../files/image-search.ts";
+import type { SourceDisk } from "../files/image-search.ts";
 import { encodeOvf } from "../core/ovf-writer.ts";
 import { present } from "../../lib/assert.ts";
 import { findImages, inspectImages } from "./image-source.ts";
@@ -36,7 +36,11 @@ const sum = (content: string | Uint8Array): string => createHash("sha256").updat
 const line = (name: string, content: string | Uint8Array): string => `SHA2-256(${name})= ${sum(content)}\n`;
 
 async function inspect(path: string, printed: string[] = []): Promise<readonly SourceDisk[]> {
-  const source = await findImages([path], { expectedFormat: undefined, virtualBytesMax: undefined, configuration: undefined });
+  const source = await findImages([path], {
+    expectedFormat: undefined,
+    virtualBytesMax: undefined,
+    configuration: undefined,
+  });
   return inspectImages(source, { signal, print: (text) => printed.push(text) });
 }
 

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { open, readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
-import { type FileSource, type FoundFile } from "../files/file-source.ts";
+import type { FileSource, FoundFile } from "../files/file-source.ts";
 import {
   checkImages,
   type FoundDisk,
@@ -14,10 +14,17 @@ import {
   searchImages,
   type SourceDisk,
 } from "../files/image-search.ts";
-import { type VerifyOptions } from "../files/ova-reader.ts";
+import type { VerifyOptions } from "../files/ova-reader.ts";
 import { ImageFailure } from "../core/image-failure.ts";
 import { assertReport, parseContentBytes } from "../core/image-report.ts";
-import { queryQemuImg, assertQemuImg, encodeNode, INSPECT_LIMITS, readSecondsMax, READ_MEMORY_BYTES } from "./qemu-img.ts";
+import {
+  queryQemuImg,
+  assertQemuImg,
+  encodeNode,
+  INSPECT_LIMITS,
+  readSecondsMax,
+  READ_MEMORY_BYTES,
+} from "./qemu-img.ts";
 
 const IS_DIRECTORY = "it is a directory: name the OVF or the disks in it";
 

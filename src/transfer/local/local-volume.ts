@@ -1,7 +1,7 @@
 /** Block access to a local raw disk file. */
 import { VOLUME_BLOCK_BYTES } from "../core/volume-frames.ts";
 import { RawVolume } from "../../platform/linux/raw-volume.ts";
-import { type BlockStore } from "../steps/block-copy.ts";
+import type { BlockStore } from "../steps/block-copy.ts";
 
 export class LocalVolume implements BlockStore {
   readonly #volume: RawVolume;

@@ -4,7 +4,7 @@ import { createReadStream } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { listOvaParts, type OvaDisk } from "../core/ova-writer.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { describeOvaMachine } from "../steps/export-plan.ts";
 
 export type OvaSpec = {

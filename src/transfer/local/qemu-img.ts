@@ -1,8 +1,8 @@
 /** Runs the local qemu-img on an untrusted file, with an explicit format, no backing files, and CPU and memory limits. */
 import { spawn } from "node:child_process";
-import { type ImageLocation } from "../files/file-source.ts";
+import type { ImageLocation } from "../files/file-source.ts";
 import { ImageFailure } from "../core/image-failure.ts";
-import { type ImageFormat } from "../core/image-header.ts";
+import type { ImageFormat } from "../core/image-header.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 
 export type QemuImgRun = {
@@ -54,9 +54,7 @@ export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: 
     errors = (errors + text).slice(0, 4_096);
   });
   return new Promise((resolve, reject) => {
-    child.once("error", (cause) => {
-      reject(signal.aborted ? cause : needsQemuImg(cause));
-    });
+    child.once("error", (cause) => reject(signal.aborted ? cause : needsQemuImg(cause)));
     child.once("close", (status, killedBy) => {
       if (status === 0) {
         resolve(output);
@@ -91,7 +89,10 @@ function explainExit([verb = ""]: readonly string[], { status, killedBy, errors 
     .split("\n")
     .at(-1)
     ?.replaceAll(/json:\{[^']*\}/g, "the image");
-  return new ImageFailure("Damaged", `qemu-img ${verb} rejects it (${lastError === "" ? `status ${status}` : lastError})`);
+  return new ImageFailure(
+    "Damaged",
+    `qemu-img ${verb} rejects it (${lastError === "" ? `status ${status}` : lastError})`,
+  );
 }
 
 /** Runs qemu-img and parses its JSON. */

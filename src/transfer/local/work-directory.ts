@@ -2,7 +2,7 @@
 import { lstat, mkdir, rename, rm, stat, statfs, truncate, writeFile } from "node:fs/promises";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
-import { type SourceDisk } from "../files/image-search.ts";
+import type { SourceDisk } from "../files/image-search.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import { assertQemuImg, encodeNode, parseProgress, READ_MEMORY_BYTES, readSecondsMax, runQemuImg } from "./qemu-img.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
-import { type PodStream } from "../../platform/kube/pod-stream.ts";
+import type { PodStream } from "../../platform/kube/pod-stream.ts";
 import { VOLUME_BLOCK_BYTES } from "../core/volume-frames.ts";
 import { serveVolume } from "../volume/volume-server.ts";
 import { copyBlocks, type CopyProgress } from "./block-copy.ts";

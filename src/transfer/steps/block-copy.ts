@@ -89,7 +89,11 @@ async function copyBatch(
     const isFullBlock = bytes === VOLUME_BLOCK_BYTES;
     const zeros = isFullBlock ? BLOCK_OF_ZEROS : hashZeros(bytes);
     // If the target's last block is longer than the source's, the hashes are not comparable and the block is sent.
-    const targetHash = target.isEmpty ? zeros : isFullBlock || target.bytes === source.bytes ? targetHashes[index] : undefined;
+    const targetHash = target.isEmpty
+      ? zeros
+      : isFullBlock || target.bytes === source.bytes
+        ? targetHashes[index]
+        : undefined;
     const differs = targetHash?.equals(hash) !== true;
     if (differs) {
       await target.write(at, await source.read(at, bytes));

@@ -5,11 +5,11 @@
  * running guest is pre-copied until few changes remain, then paused, compared in full, and resumed.
  */
 import { machineNameOf } from "../../api/recover-from.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import { findObject, kinds } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
-import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { type Json, readObject, readPath } from "../../lib/json-merge.ts";
 import { valueOr } from "../../lib/known.ts";
@@ -25,7 +25,7 @@ import {
 } from "./export-plan.ts";
 import { tryReadPair, readVm } from "../../cluster/informers/guest-reading.ts";
 import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
-import { type TransferSession } from "./transfer-session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
 
 export type FoundExport = {
@@ -143,7 +143,11 @@ function copyOnce(session: TransferSession, { disk, pod, sink }: DiskCopy): Prom
 const PASSES_MAX = 4;
 const CONVERGED_BYTES = 64 * 2 ** 20;
 
-async function copyPaused(session: TransferSession, options: ExportCopyOptions, targets: readonly DiskCopy[]): Promise<void> {
+async function copyPaused(
+  session: TransferSession,
+  options: ExportCopyOptions,
+  targets: readonly DiskCopy[],
+): Promise<void> {
   const { side } = options;
   const { terminal, signal } = session;
   for (let [pass, before] = [1, Infinity]; pass < PASSES_MAX; pass += 1) {
@@ -202,7 +206,10 @@ export async function endPause(session: TransferSession, side: CurrentSide): Pro
 }
 
 /** All blocks must come from the same side, from the first to the last. */
-async function assertSameSide(session: TransferSession, { vm: { metadata, status }, side }: ExportCopyOptions): Promise<void> {
+async function assertSameSide(
+  session: TransferSession,
+  { vm: { metadata, status }, side }: ExportCopyOptions,
+): Promise<void> {
   const now = await readVm(session, metadata.namespace ?? "", metadata.name);
   const node = now.status?.primary?.node;
   if (node !== side.node || now.status?.term !== status?.term) {

@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { failureWith, type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildVmView, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
 import { sideSuffix } from "../../api/guest-names.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import {
   assertUntouched,
@@ -14,7 +14,7 @@ import {
   parseExportFormat,
 } from "./export-plan.ts";
 import { known, type Known } from "../../lib/known.ts";
-import { type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const first = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
 const second = { node: "node-b", vmi: { namespace: "twinrun-guests", name: "web-abcdef" } };

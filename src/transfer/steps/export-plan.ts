@@ -5,12 +5,17 @@ import { parseSideSuffix, sideSuffix, sideName } from "../../api/guest-names.ts"
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
-import { type OvaMachine } from "../core/ova-writer.ts";
+import type { OvaMachine } from "../core/ova-writer.ts";
 import { type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { CliFailure, usageError } from "../../lib/cli-failure.ts";
 import { type Known, valueOr } from "../../lib/known.ts";
-import { findVmCondition, isAdopted, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import {
+  findVmCondition,
+  isAdopted,
+  type GuestPairView,
+  type ProtectedVmView,
+} from "../../cluster/core/objects/vm-views.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 
 export type CurrentSide = {
@@ -40,7 +45,10 @@ export function decideCurrentSide(vm: ProtectedVmView, pair: Known<GuestPairView
   }
   if (pair.tag === "unknown") {
     const message = `the node that ${name} last ran on is recorded in its GuestPair, which you may not read (${pair.why})`;
-    throw new CliFailure("Refused", `${message}: let an administrator export it, or start it and export it with --live`);
+    throw new CliFailure(
+      "Refused",
+      `${message}: let an administrator export it, or start it and export it with --live`,
+    );
   }
   const found = findEndedSide(valueOr(pair, undefined));
   if (found === undefined) {

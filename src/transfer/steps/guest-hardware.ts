@@ -2,8 +2,8 @@
  * Selects the disk bus and NIC model of an imported VM. The guest OS depends on its existing drivers and device names,
  * so the OVF's bus is kept if KubeVirt supports it.
  */
-import { type OvfExtra } from "../core/ovf-extras.ts";
-import { type OvfMachine } from "../core/ovf.ts";
+import type { OvfExtra } from "../core/ovf-extras.ts";
+import type { OvfMachine } from "../core/ovf.ts";
 import { usageError } from "../../lib/cli-failure.ts";
 
 const BUSES = ["virtio", "sata", "scsi"] as const;

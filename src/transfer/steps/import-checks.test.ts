@@ -3,11 +3,11 @@ import { expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildObject, buildWorkload } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { KubeFailure } from "../../platform/kube/kube-failure.ts";
-import { type ResourceKind } from "../../platform/kube/kube-object.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { ResourceKind } from "../../platform/kube/kube-object.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type Session } from "../../ui/cli/shell/session.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
+import type { Session } from "../../ui/cli/shell/session.ts";
 import { assertAcceptable } from "./import-checks.ts";
 import { parseImportSpec, planImport } from "./import-plan.ts";
 
@@ -35,7 +35,13 @@ const refuse = (code: "Forbidden" | "Refused" | "AlreadyExists", message: string
   new KubeFailure({ code } as KubeFailure["detail"], message);
 
 /** "taken", or the message of the refusal. */
-async function runChecks({ flags = [], template = {}, objects = [], hidden = [], refusals = {} }: Case): Promise<string> {
+async function runChecks({
+  flags = [],
+  template = {},
+  objects = [],
+  hidden = [],
+  refusals = {},
+}: Case): Promise<string> {
   const nodes = flags.includes("--nodes") ? [] : ["--nodes", "node-a,node-b"];
   const invocation = parseCommandLine(["import", "a.qcow2", "--name", "web", "--memory", "1Gi", ...nodes, ...flags]);
   const cluster = {
@@ -137,7 +143,11 @@ test.each<Case>([
     refusals: { VirtualMachineInstance: refuse("Refused", "too many cores") },
     message: "too many cores",
   },
-  { when: "the user may not make instances", refusals: { VirtualMachineInstance: refuse("Forbidden") }, message: taken },
+  {
+    when: "the user may not make instances",
+    refusals: { VirtualMachineInstance: refuse("Forbidden") },
+    message: taken,
+  },
 ])("[import-preflight] before a disk is read: $when", async (given) => {
   expect(await runChecks(given)).toEqual(textWith(given.message));
 });

@@ -1,13 +1,13 @@
 /** Import preflight: checks that the cluster would accept the planned objects, before anything is read or copied. */
-import { type Workload } from "../../cluster/core/objects/pod-views.ts";
+import type { Workload } from "../../cluster/core/objects/pod-views.ts";
 import { listFlagValues } from "../../cluster/core/objects/workloads.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { readObject, readText } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { valueOr } from "../../lib/known.ts";
 import { tryLookup, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
-import { type TransferSession } from "./transfer-session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 import { type ImportPlan, type ImportSpec, validateImportedVm, type PlannedVolume } from "./import-plan.ts";
 import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../api/network-blockers.ts";
 import { formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
@@ -104,7 +104,9 @@ async function assertStorageClasses(session: TransferSession, requested: readonl
 
 /** Undefined for a user who may not see the operator. */
 async function findHookMode(session: TransferSession): Promise<string | undefined> {
-  const found = await tryLookup(listObjects<Workload>(session, kinds.deployment, { namespace: session.systemNamespace }));
+  const found = await tryLookup(
+    listObjects<Workload>(session, kinds.deployment, { namespace: session.systemNamespace }),
+  );
   return listFlagValues(valueOr(found, []), "operator", "hook-mode")[0];
 }
 

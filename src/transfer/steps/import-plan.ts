@@ -6,12 +6,12 @@ import { parseQuantity } from "../../lib/quantity.ts";
 import { listTemplateBlockers, formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
 import { addFileSystemOverhead } from "../../cluster/core/objects/volume-overhead.ts";
 import { parseSize } from "../../lib/size-flag.ts";
-import { type OvfMachine } from "../core/ovf.ts";
+import type { OvfMachine } from "../core/ovf.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { CliFailure, usageError } from "../../lib/cli-failure.ts";
-import { type TransferFlags } from "./transfer-session.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { TransferFlags } from "./transfer-session.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
 import { chooseHardware, type DiskBus, type NicModel, parseChoice } from "./guest-hardware.ts";
 
 /** Names the image for which a volume was made, so that no import writes over the volume of another one. */
@@ -101,7 +101,11 @@ export function parseImportSpec({ texts, numbers }: TransferFlags, inputs: Impor
     isModelGiven: nicModel !== undefined,
     storageClass: texts.get("storage-class"),
     sizeBytes: parseSize("size", texts.get("size")),
-    notes: [...describeConfiguration(machine), ...describeDroppedNics(texts.get("network"), machine), ...hardware.notes],
+    notes: [
+      ...describeConfiguration(machine),
+      ...describeDroppedNics(texts.get("network"), machine),
+      ...hardware.notes,
+    ],
   };
 }
 
@@ -189,7 +193,8 @@ function requireMemory(memory: string | undefined): string {
 /** The volume is made where the guest starts, so both nodes must be known. */
 function parseNodes(given: string | undefined, template: Json): readonly string[] {
   const fromTemplate = readPath(template, "spec", "placement", "nodes");
-  const names = given?.split(",").map((node) => node.trim()) ?? (Array.isArray(fromTemplate) ? (fromTemplate as string[]) : []);
+  const names =
+    given?.split(",").map((node) => node.trim()) ?? (Array.isArray(fromTemplate) ? (fromTemplate as string[]) : []);
   if (names.length !== 2 || names.includes("") || names[0] === names[1]) {
     throw usageError(
       `import needs --nodes A,B, two different nodes: the volumes are created on the first; found "${names.join(",")}"`,
@@ -242,10 +247,7 @@ export function planImport(options: ImportSpec, disks: readonly PlannedDisk[]): 
 
 /** Returns warnings about the planned guest's protection. Throws Refused for anything that the operator would refuse. */
 export function validateImportedVm(vm: KubeObject, hookMode: string | undefined): readonly string[] {
-  const blockers = listTemplateBlockers(
-    readObject(vm, "spec", "virtualMachineTemplate", "spec", "template"),
-    hookMode,
-  );
+  const blockers = listTemplateBlockers(readObject(vm, "spec", "virtualMachineTemplate", "spec", "template"), hookMode);
   const refusal = formatBlockers(blockers);
   if (refusal !== undefined) {
     throw new CliFailure("Refused", `the VM could not be protected: ${refusal}`);
@@ -309,14 +311,22 @@ export function planStandaloneVolume({ texts }: TransferFlags, { namespace, disk
   if (disk === undefined || disks.length > 1) {
     throw usageError(`a volume holds one disk, and ${disks.length} are given`);
   }
-  const options = { namespace, storageClass: texts.get("storage-class"), sizeBytes: parseSize("size", texts.get("size")) };
+  const options = {
+    namespace,
+    storageClass: texts.get("storage-class"),
+    sizeBytes: parseSize("size", texts.get("size")),
+  };
   return planVolume(options, disk, { disk: "disk", claim });
 }
 
 type VolumeOptions = Pick<ImportSpec, "namespace" | "storageClass" | "sizeBytes">;
 type VolumeNames = { readonly disk: string; readonly claim: string };
 
-function planVolume(options: VolumeOptions, { virtualBytes, identity }: PlannedDisk, names: VolumeNames): PlannedVolume {
+function planVolume(
+  options: VolumeOptions,
+  { virtualBytes, identity }: PlannedDisk,
+  names: VolumeNames,
+): PlannedVolume {
   const { namespace, storageClass, sizeBytes = 0 } = options;
   const { disk, claim } = names;
   const bytes = Math.ceil(Math.max(virtualBytes, sizeBytes) / MIB) * MIB;
@@ -368,7 +378,10 @@ function buildProtectedVm(options: ImportSpec, volumes: readonly PlannedVolume[]
 
 function buildDisk({ template, diskBus, isBusGiven }: ImportSpec, name: string, isFirst: boolean): Json {
   const bus = { disk: { bus: diskBus } };
-  const disk = mergeJson({ name, ...bus, ...(isFirst ? { bootOrder: 1 } : {}) }, findTemplateDisk(template, name) ?? {});
+  const disk = mergeJson(
+    { name, ...bus, ...(isFirst ? { bootOrder: 1 } : {}) },
+    findTemplateDisk(template, name) ?? {},
+  );
   return isBusGiven ? mergeJson(disk, bus) : disk;
 }
 
@@ -394,7 +407,9 @@ const interfaceName = (index: number): string => `net${index + 1}`;
 
 function buildInterfaces({ networks, nicModel, isModelGiven }: ImportSpec, fromTemplate: readonly Json[]): Json {
   if (networks === undefined) {
-    return isModelGiven && fromTemplate.length > 0 ? { interfaces: fromTemplate.map((nic) => ({ ...nic, model: nicModel })) } : {};
+    return isModelGiven && fromTemplate.length > 0
+      ? { interfaces: fromTemplate.map((nic) => ({ ...nic, model: nicModel })) }
+      : {};
   }
   const model = nicModel === "virtio" ? {} : { model: nicModel };
   const interfaces = networks.map((network, index) => ({

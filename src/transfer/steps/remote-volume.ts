@@ -1,6 +1,6 @@
 /** Volume protocol client (src/transfer/core/volume-frames.ts): block access to a volume in the cluster. */
 import { KubeFailure } from "../../platform/kube/kube-failure.ts";
-import { type PodStream } from "../../platform/kube/pod-stream.ts";
+import type { PodStream } from "../../platform/kube/pod-stream.ts";
 import {
   decodeNumber,
   encodeNumbers,
@@ -10,7 +10,7 @@ import {
   VolumeFrameDecoder,
   VolumeProtocolFailure,
 } from "../core/volume-frames.ts";
-import { type BlockStore } from "./block-copy.ts";
+import type { BlockStore } from "./block-copy.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 
 type PendingRequest = { readonly resolve: (response: VolumeFrame) => void; readonly reject: (error: Error) => void };
@@ -30,15 +30,11 @@ export class RemoteVolume implements BlockStore {
 
   private constructor(stream: PodStream) {
     this.#stream = stream;
-    stream.onOutput((part) => {
-      this.#onData(part);
-    });
+    stream.onOutput((part) => this.#onData(part));
     stream.ended
       .catch((error: unknown) => error)
       .then(
-        (error) => {
-          this.#fail(error ?? new VolumeProtocolFailure("the pod closed the connection"));
-        },
+        (error) => this.#fail(error ?? new VolumeProtocolFailure("the pod closed the connection")),
         () => undefined,
       );
   }
@@ -93,9 +89,7 @@ export class RemoteVolume implements BlockStore {
       this.#sending = this.#sending
         .then(() => this.#stream.write(encodeVolumeHeader(request)))
         .then(() => this.#stream.write(request.payload))
-        .catch((error: unknown) => {
-          this.#fail(error);
-        });
+        .catch((error: unknown) => this.#fail(error));
     });
   }
 

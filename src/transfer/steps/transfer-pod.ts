@@ -6,15 +6,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../cluster/core/objects/security-contexts.ts";
 import { readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { sha256 } from "../../lib/sha.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
-import { type PodStream } from "../../platform/kube/pod-stream.ts";
+import type { PodStream } from "../../platform/kube/pod-stream.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type PodView, type Workload } from "../../cluster/core/objects/pod-views.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
+import type { PodView, Workload } from "../../cluster/core/objects/pod-views.ts";
 import { valueOr } from "../../lib/known.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
-import { type TransferSession } from "./transfer-session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 
 export type VolumeRef = { readonly namespace: string; readonly claim: string; readonly isBlock: boolean };
 

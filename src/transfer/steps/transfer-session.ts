@@ -1,5 +1,5 @@
 /** Context of an import or export, from the CLI or from the web console, whose fields are named like the flags. */
-import { type ClusterReader } from "../../platform/kube/cluster-reader.ts";
+import type { ClusterReader } from "../../platform/kube/cluster-reader.ts";
 
 type TextFlag =
   | "name"

@@ -1,15 +1,18 @@
 /** An import that finds the DataVolume of an earlier release. CDI copies a DataVolume's annotations to its claim. */
 import { expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
-import { type ObjectRef } from "../../platform/kube/kube-object.ts";
+import type { ObjectRef } from "../../platform/kube/kube-object.ts";
 import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
 import { IMPORT_ANNOTATION, planStandaloneVolume } from "./import-plan.ts";
-import { type TransferSession } from "./transfer-session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 import { assertFillable } from "./volume-filling.ts";
 
 function check(phase: string, identity: string): Promise<void> {
   const invocation = parseCommandLine(["import", "a.qcow2", "--name", "web"]);
-  const volume = planStandaloneVolume(invocation, { namespace: "shop", disks: [{ virtualBytes: 1, identity: "same" }] });
+  const volume = planStandaloneVolume(invocation, {
+    namespace: "shop",
+    disks: [{ virtualBytes: 1, identity: "same" }],
+  });
   const cluster = {
     list: async () => ({ items: [] }),
     read: async ({ kind, name }: ObjectRef) => ({

@@ -8,17 +8,17 @@
  * The volumes are plain claims, even with CDI. Its upload cannot resume and parses the image in the cluster, and
  * without a CSI driver it does not prepare a blank DataVolume while another pod has the claim.
  */
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
-import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
+import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { readPath } from "../../lib/json-merge.ts";
 import { type BlockSource, copyBlocks, type CopyProgress } from "./block-copy.ts";
 import { decideCopy, IMPORT_ANNOTATION, IMPORTED_ANNOTATION, type PlannedVolume } from "./import-plan.ts";
 import { podNameOf, removeTransferPod, type TransferPod } from "./transfer-pod.ts";
-import { type TransferSession } from "./transfer-session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
 
 /** A disk of the import while it is sent. */

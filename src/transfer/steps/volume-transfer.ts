@@ -1,9 +1,9 @@
 /** Copies to or from a volume in the cluster, with retries that resume an interrupted transfer. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatImageBytes } from "../core/image-limits.ts";
-import { type BlockStore, type CopyProgress } from "./block-copy.ts";
+import type { BlockStore, CopyProgress } from "./block-copy.ts";
 import { RemoteVolume } from "./remote-volume.ts";
-import { type TransferSession } from "./transfer-session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 import { isTransient, openVolumeStream, startTransferPod, type TransferPod } from "./transfer-pod.ts";
 
 export type Transfer = {

@@ -1,5 +1,5 @@
 /** Volume protocol server (src/transfer/core/volume-frames.ts), which runs in the transfer pod. */
-import { type Readable, type Writable } from "node:stream";
+import type { Readable, Writable } from "node:stream";
 import { messageOf } from "../../lib/failure.ts";
 import {
   decodeNumber,

@@ -4,7 +4,7 @@
  * closed.
  */
 import { z } from "zod";
-import { type ObjectMeta } from "../../api/object-meta.ts";
+import type { ObjectMeta } from "../../api/object-meta.ts";
 
 export const CHANGE_TASK_ANNOTATION = "twinrun.dev/change";
 

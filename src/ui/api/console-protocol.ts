@@ -14,7 +14,7 @@
  * An error response is a ConsoleError. The frontend specifies kinds and object names, never a URL or a path.
  */
 import { z } from "zod";
-import { type ObjectMeta } from "../../api/object-meta.ts";
+import type { ObjectMeta } from "../../api/object-meta.ts";
 import { SITE_NAME, SITE_NAME_RULE } from "../../api/site-credentials.ts";
 
 /** CSRF protection: every request carries this header with the value 1, which other origins cannot send. */
@@ -80,7 +80,12 @@ export type ConsoleObject = { readonly apiVersion: string; readonly kind: string
 export type FeedMessage =
   | { readonly tag: "beat" }
   /** One batch of a full list. After the last batch, cached objects that were not listed are deleted. */
-  | { readonly tag: "listed"; readonly id: number; readonly objects: readonly ConsoleObject[]; readonly isLast: boolean }
+  | {
+      readonly tag: "listed";
+      readonly id: number;
+      readonly objects: readonly ConsoleObject[];
+      readonly isLast: boolean;
+    }
   | { readonly tag: "changed" | "deleted"; readonly id: number; readonly object: ConsoleObject }
   /** The API server is unreachable. The console server retries and relists. */
   | { readonly tag: "away"; readonly id: number; readonly says: string }

@@ -14,7 +14,7 @@
  * Closing the socket is equivalent to ^C in the CLI. The same request on a new socket, to any replica, resumes the transfer.
  */
 import { z } from "zod";
-import { type ConsoleError } from "./console-protocol.ts";
+import type { ConsoleError } from "./console-protocol.ts";
 
 export const TRANSFER_PATH = "/api/transfer";
 export const TRANSFER_PROTOCOL = "transfer.twinrun.dev";

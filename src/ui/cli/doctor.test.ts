@@ -1,6 +1,6 @@
 /** Doctor's checks: each case changes one thing in a healthy cluster. */
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { describe, expect, test } from "@jest/globals";
 import {
   buildClusterFacts,
@@ -19,11 +19,11 @@ import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { buildSeenFault } from "../../../test/fixtures/cluster/resources.ts";
 import { buildVmView, healthyConditions, buildCondition, nowMs } from "../../../test/fixtures/ui/vm-views.ts";
 import { checkCluster } from "../doctor/core/cluster-checks.ts";
-import { type ClusterFacts, type GuestFacts } from "../doctor/core/facts.ts";
+import type { ClusterFacts, GuestFacts } from "../doctor/core/facts.ts";
 import { type Finding, hasFailure } from "../doctor/core/findings.ts";
 import { checkGuest } from "../doctor/core/guest-checks.ts";
 import { known } from "../../lib/known.ts";
-import { type VmiView } from "../../cluster/core/objects/object-views.ts";
+import type { VmiView } from "../../cluster/core/objects/object-views.ts";
 import { checkNodes } from "../doctor/core/node-checks.ts";
 
 const calm = (level: Finding["level"]): boolean => level === "ok" || level === "note";

@@ -28,8 +28,8 @@ import { runAdvise, runSlow } from "./commands/run-slow.ts";
 import { runDescribe, runEvents, runStatus } from "./commands/run-status.ts";
 import { runVerify } from "./commands/run-verify.ts";
 import { runVersion } from "./commands/run-version.ts";
-import { type Session } from "./shell/session.ts";
-import { type Terminal } from "./shell/terminal.ts";
+import type { Session } from "./shell/session.ts";
+import type { Terminal } from "./shell/terminal.ts";
 import { CliFailure, type CliFailureCode, usageError } from "../../lib/cli-failure.ts";
 
 export type CliContext = {

@@ -2,9 +2,9 @@
  * Authentication of console users, and the credentials for their API server requests. The console has no credentials of
  * its own, so an unauthenticated user gets no access.
  */
-import { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
-import { type ConsoleClusters, type SignInRequest } from "../api/console-protocol.ts";
-import { type AccessSource } from "../../platform/kube/access.ts";
+import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";
+import type { ConsoleClusters, SignInRequest } from "../api/console-protocol.ts";
+import type { AccessSource } from "../../platform/kube/access.ts";
 import { Failure } from "../../lib/failure.ts";
 
 /** An error that is shown to the user. `status` is the HTTP status. */

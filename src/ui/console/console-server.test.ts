@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
 import { once } from "node:events";
 import { createServer, type IncomingHttpHeaders, request } from "node:http";
-import { type AddressInfo } from "node:net";
+import type { AddressInfo } from "node:net";
 import { gzipSync } from "node:zlib";
 import { WebSocket } from "ws";
 import { textWith } from "../../../test/fixtures/messages.ts";
@@ -18,7 +18,7 @@ import { feedObjects } from "./object-feed.ts";
 import { TokenAuthenticator } from "./token-authenticator.ts";
 
 const sessionKey = { current: Buffer.alloc(32, 1) };
-const page = { type: "text/html; charset=utf-8", packed: gzipSync("<html>") };
+const page = { type: "text/html; charset=utf-8", gzipped: gzipSync("<html>") };
 const files = new Map([["/index.html", page]]);
 const vm = buildVmView();
 
@@ -31,7 +31,11 @@ beforeAll(async () => {
     { name: "berlin", server: api.url, ca: undefined },
     { name: "hamburg", server: api.url, ca: undefined },
   ];
-  const authenticator = new TokenAuthenticator({ clusters, systemNamespace: "twinrun", readKey: () => sessionKey.current });
+  const authenticator = new TokenAuthenticator({
+    clusters,
+    systemNamespace: "twinrun",
+    readKey: () => sessionKey.current,
+  });
   server = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator, files, log: silentLog });
 });
 afterAll(async () => {
@@ -104,7 +108,10 @@ describe("authentication", () => {
   test("nothing is forwarded without a session, and an invalid token creates no session", async () => {
     expect((await sendRequest("/api/call", ownHeaders, change())).status).toBe(401);
     expect(api.requests).toEqual([]);
-    const { status, headers, body } = await sendRequest("/api/sign-in", ownHeaders, { cluster: "berlin", token: "wrong" });
+    const { status, headers, body } = await sendRequest("/api/sign-in", ownHeaders, {
+      cluster: "berlin",
+      token: "wrong",
+    });
     expect({ status, cookie: headers["set-cookie"] }).toEqual({ status: 401, cookie: undefined });
     expect(JSON.parse(body)).toMatchObject({ says: textWith("berlin") });
   });
@@ -123,10 +130,12 @@ describe("authentication", () => {
   test("a cross-origin request is refused, even with the cookie", async () => {
     const cookie = await signIn();
     expect((await sendRequest("/api/call", { cookie }, change())).status).toBe(403);
-    expect((await sendRequest("/api/call", { ...ownHeaders, cookie, origin: "http://another.test" }, change())).status).toBe(
-      403,
+    expect(
+      (await sendRequest("/api/call", { ...ownHeaders, cookie, origin: "http://another.test" }, change())).status,
+    ).toBe(403);
+    expect((await sendRequest("/api/call", { ...ownHeaders, cookie, host: "another.test" }, change())).status).toBe(
+      421,
     );
-    expect((await sendRequest("/api/call", { ...ownHeaders, cookie, host: "another.test" }, change())).status).toBe(421);
   });
 
   test("signing out clears the cookie", async () => {
@@ -160,7 +169,11 @@ describe("request validation", () => {
     // A name is a single path segment.
     for (const part of [`../../../..//${elsewhere}/x`, "..", ".", "a%2fb", "a\\b"]) {
       for (const field of ["name", "namespace"]) {
-        const { status, body } = await sendRequest("/api/call", { ...ownHeaders, cookie }, { ...change(), [field]: part });
+        const { status, body } = await sendRequest(
+          "/api/call",
+          { ...ownHeaders, cookie },
+          { ...change(), [field]: part },
+        );
         expect({ status, body }).toEqual({ status: 400, body: textWith(field) });
       }
     }
@@ -334,13 +347,13 @@ describe("watches", () => {
 describe("a local console", () => {
   test("admits a user with the printed URL, does not expose the credentials, and sets no cookie", async () => {
     const access = { server: api.url, tls: {}, headers: { authorization: "Bearer annas-token" } };
-    const source = { read: () => Promise.resolve(access), forget: () => undefined };
+    const source = { read: () => Promise.resolve(access), invalidate: () => undefined };
     const authenticator = new LocalAuthenticator({
       accesses: new Map([["lab", source]]),
       current: "lab",
       systemNamespace: "twinrun",
     });
-    const local = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator: authenticator, files, log: silentLog });
+    const local = await ConsoleServer.open({ host: "127.0.0.1", port: 0, authenticator, files, log: silentLog });
     const send = (path: string, headers: Headers, body: object): Promise<HttpResponse> =>
       sendRequest(path, headers, body, local.port);
     expect((await send("/api/call", ownHeaders, change("lab"))).status).toBe(401);

@@ -9,10 +9,10 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
-import { type AddressInfo } from "node:net";
-import { type Duplex } from "node:stream";
+import type { AddressInfo } from "node:net";
+import type { Duplex } from "node:stream";
 import { type WebSocket, WebSocketServer } from "ws";
-import { type z } from "zod";
+import type { z } from "zod";
 import { CONSOLE_HEADER, consoleRequests, KEY_PROTOCOL_PREFIX, type SignInRequest } from "../api/console-protocol.ts";
 import { InputFailure, parseInput } from "../../api/checked-input.ts";
 import { STREAM_CLOSES } from "../../api/guest-streams.ts";
@@ -20,7 +20,7 @@ import { TRANSFER_PATH } from "../api/transfer-protocol.ts";
 import { startKeepalive } from "../../platform/kube/keepalive.ts";
 import { Failure } from "../../lib/failure.ts";
 import { limitConnections } from "../../platform/net/connection-limit.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { proxyGuestStream, refuseStream } from "./guest-stream.ts";
 import { type PageFiles, servePage } from "./page-files.ts";
 import { runCall } from "./run-call.ts";
@@ -258,7 +258,11 @@ export class ConsoleServer {
   async #stream(client: WebSocket, request: IncomingMessage, query: URLSearchParams): Promise<void> {
     try {
       const streamRequest = parseBody(consoleRequests.streamRequest, Object.fromEntries(query));
-      await proxyGuestStream(client, this.#options.authenticator.findAccess(request, streamRequest.cluster), streamRequest);
+      await proxyGuestStream(
+        client,
+        this.#options.authenticator.findAccess(request, streamRequest.cluster),
+        streamRequest,
+      );
     } catch (error) {
       if (!(error instanceof Failure)) {
         this.#options.log.error({ error }, "a stream failed");

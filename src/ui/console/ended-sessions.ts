@@ -2,7 +2,7 @@
  * Session revocation, local to this replica. It rejects the cookie of a user who signed out here, and closes a
  * session's WebSockets when the session or its token expires.
  */
-import { type UserSession } from "./session-times.ts";
+import type { UserSession } from "./session-times.ts";
 
 /** Above this limit the oldest entry is evicted; its token has most likely expired. */
 const ENTRIES_MAX = 10_000;

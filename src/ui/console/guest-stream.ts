@@ -8,10 +8,10 @@
  * A VM's failed node may also host the operator pod or console pod of this stream, and does not close its connections.
  * So the proxy pings the operator, and sends the page an empty message as a heartbeat.
  */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { CONSOLE_HEARTBEAT_MS, type ConsoleStreamRequest, STREAM_REFUSED } from "../api/console-protocol.ts";
 import { STREAM_API_VERSION, STREAM_CLOSES, STREAM_PROTOCOL } from "../../api/guest-streams.ts";
-import { type AccessSource } from "../../platform/kube/access.ts";
+import type { AccessSource } from "../../platform/kube/access.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure, type KubeFailureCode } from "../../platform/kube/kube-failure.ts";
 import { truncateCloseReason, relayMessage } from "../../platform/kube/socket-relay.ts";
@@ -117,9 +117,7 @@ function relay(page: WebSocket, upstream: WebSocket): void {
     missedHeartbeats = 0;
     relayMessage(data, upstream, page, isBinary);
   });
-  page.on("message", (data, isBinary) => {
-    relayMessage(data, page, upstream, isBinary);
-  });
+  page.on("message", (data, isBinary) => relayMessage(data, page, upstream, isBinary));
   upstream.once("close", (code, reason) => {
     clearInterval(timer);
     page.resume();

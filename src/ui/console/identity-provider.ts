@@ -5,9 +5,9 @@
  * Discovery runs at the first sign-in, so the console starts and accepts pasted tokens even while the provider is down.
  */
 import * as openid from "openid-client";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { createProviderFetch } from "./provider-fetch.ts";
-import { type ProviderTokens } from "./session-times.ts";
+import type { ProviderTokens } from "./session-times.ts";
 import { ConsoleRefusal, refuse } from "./authenticator.ts";
 
 export type IdentityProviderOptions = {

@@ -1,9 +1,9 @@
 /** A cluster from the console's configuration, and token authentication against it. */
 import { createSecureContext } from "node:tls";
-import { type Access, type AccessSource } from "../../platform/kube/access.ts";
+import type { Access, AccessSource } from "../../platform/kube/access.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
-import { type ServerTls } from "../../platform/kube/server-access.ts";
+import type { ServerTls } from "../../platform/kube/server-access.ts";
 import { SharedSessions } from "../../platform/kube/shared-sessions.ts";
 import { refuse } from "./authenticator.ts";
 

@@ -3,14 +3,14 @@
  * stay in this process. A browser authenticates with a key, which it gets in exchange for the ticket in the URL.
  */
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 import {
   type ConsoleClusters,
   CONSOLE_KEY_HEADER,
   KEY_PROTOCOL_PREFIX,
   type SignInRequest,
 } from "../api/console-protocol.ts";
-import { type AccessSource } from "../../platform/kube/access.ts";
+import type { AccessSource } from "../../platform/kube/access.ts";
 import { noSuchCluster, refuse, type AuthResponse, type ConsoleAuthenticator } from "./authenticator.ts";
 
 export type LocalClusters = Pick<ConsoleClusters, "current" | "systemNamespace"> & {

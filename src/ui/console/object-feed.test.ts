@@ -1,5 +1,5 @@
 import { afterEach, expect, jest, test } from "@jest/globals";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { timedOut } from "../../platform/kube/kube-failure.ts";
 import { kindOf } from "../../platform/kube/kube-object.ts";
 import { ListLimiter } from "./list-limiter.ts";

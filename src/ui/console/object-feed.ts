@@ -3,10 +3,10 @@
  * is in the page, not here. An unreachable API server is retried; a refusal is final, and the page may request the
  * watch again.
  */
-import { type FeedMessage, type ConsoleObject } from "../api/console-protocol.ts";
-import { type Cluster, type ListPage, type ListScope, type WatchEvent } from "../../platform/kube/cluster.ts";
+import type { FeedMessage, ConsoleObject } from "../api/console-protocol.ts";
+import type { Cluster, ListPage, ListScope, WatchEvent } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
-import { type ResourceKind } from "../../platform/kube/kube-object.ts";
+import type { ResourceKind } from "../../platform/kube/kube-object.ts";
 import { versionSuspicionOf } from "../../platform/kube/reflector.ts";
 import {
   initialProgress,
@@ -15,8 +15,8 @@ import {
   type ReflectorEvent,
 } from "../../platform/kube/reflector-progress.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import { type ListLimiter } from "./list-limiter.ts";
-import { type PageBacklog } from "./page-backlog.ts";
+import type { ListLimiter } from "./list-limiter.ts";
+import type { PageBacklog } from "./page-backlog.ts";
 
 type Feed = {
   readonly cluster: Pick<Cluster, "listPages" | "watch">;
@@ -135,7 +135,11 @@ async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
   };
   try {
     const combinedSignal = AbortSignal.any([signal, behind.signal]);
-    await cluster.watch<ConsoleObject>(kind, { ...scope, ...WATCH_TIMEOUTS, resourceVersion: from, signal: combinedSignal }, forward);
+    await cluster.watch<ConsoleObject>(
+      kind,
+      { ...scope, ...WATCH_TIMEOUTS, resourceVersion: from, signal: combinedSignal },
+      forward,
+    );
     return { tag: "watchEnded", ...readResult() };
   } catch (error) {
     return behind.signal.aborted

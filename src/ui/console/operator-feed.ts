@@ -1,12 +1,12 @@
 /** Sends a page the operator's health whenever it changes. The Lease is polled: it changes every second, and expires silently. */
 import { API_VERSION, OPERATOR_LEASE } from "../../api/custom-resource.ts";
-import { type OperatorHealth } from "../../cluster/core/objects/operator-outage.ts";
+import type { OperatorHealth } from "../../cluster/core/objects/operator-outage.ts";
 import { OPERATOR_CHECK_MS, readOperatorHealth } from "../../cluster/informers/operator-health.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
-import { type Cluster } from "../../platform/kube/cluster.ts";
+import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import { type FeedMessage } from "../api/console-protocol.ts";
+import type { FeedMessage } from "../api/console-protocol.ts";
 
 type OperatorFeed = {
   readonly cluster: Cluster;

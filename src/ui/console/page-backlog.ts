@@ -1,5 +1,5 @@
 /** The send backlog of a tab's WebSocket. Feeds wait for a slow tab, which would otherwise fill the server's memory. */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 
 /** In addition to the kernel's socket buffer. */
 const HIGH_WATER_BYTES = 64 * 1024;

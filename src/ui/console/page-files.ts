@@ -6,7 +6,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
-import { type IncomingMessage, type ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { extname, join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { Failure } from "../../lib/failure.ts";

@@ -3,9 +3,9 @@
  * private one. Redirects are not followed, and the response size is limited.
  */
 import { once } from "node:events";
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { request } from "node:https";
-import { type CustomFetch } from "openid-client";
+import type { CustomFetch } from "openid-client";
 import { createProxyAgent } from "../../platform/net/proxy-agent.ts";
 
 const RESPONSE_BYTES_MAX = 1024 * 1024;

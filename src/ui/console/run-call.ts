@@ -1,5 +1,5 @@
 /** Executes a page's API call with the user's own credentials. */
-import { type CallRequest } from "../api/console-protocol.ts";
+import type { CallRequest } from "../api/console-protocol.ts";
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
@@ -7,7 +7,7 @@ import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import { tryLookup, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { refuse } from "./authenticator.ts";
-import { type AccessSource } from "../../platform/kube/access.ts";
+import type { AccessSource } from "../../platform/kube/access.ts";
 
 const FIELD_MANAGER = "twinrun-console";
 const TIMEOUT_MS = 20_000;
@@ -51,7 +51,8 @@ async function send(cluster: Cluster, request: Extract<CallRequest, { kind: stri
   const apiVersion = API_VERSIONS[request.kind];
   const kind = kindOf(apiVersion, request.kind);
   if (kind.namespaced !== (namespace !== undefined)) {
-    const message = namespace === undefined ? `must be given for a ${kind.kind}` : `a ${kind.kind} has none; leave it out`;
+    const message =
+      namespace === undefined ? `must be given for a ${kind.kind}` : `a ${kind.kind} has none; leave it out`;
     throw refuse(400, "WrongNamespace", `namespace: ${message}`);
   }
   switch (request.verb) {

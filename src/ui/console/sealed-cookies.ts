@@ -4,7 +4,7 @@
  * to its cookie's name and includes its expiry time.
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { refuse } from "./authenticator.ts";
 
 export type Sealable = { readonly untilMs: number };

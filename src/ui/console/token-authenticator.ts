@@ -3,16 +3,23 @@
  * cluster, or the identity provider's ID token, for all clusters that trust that provider.
  */
 import { randomUUID } from "node:crypto";
-import { type IncomingMessage } from "node:http";
-import { type ConsoleConfig } from "../api/console-config.ts";
-import { type ConsoleClusters, type SignInRequest } from "../api/console-protocol.ts";
-import { type AccessSource } from "../../platform/kube/access.ts";
-import { type IdentityProvider, type SignInSecrets } from "./identity-provider.ts";
+import type { IncomingMessage } from "node:http";
+import type { ConsoleConfig } from "../api/console-config.ts";
+import type { ConsoleClusters, SignInRequest } from "../api/console-protocol.ts";
+import type { AccessSource } from "../../platform/kube/access.ts";
+import type { IdentityProvider, SignInSecrets } from "./identity-provider.ts";
 import { type KnownCluster, createTokenAccess, TokenVerifier } from "./known-cluster.ts";
 import { openCookie, removeCookie, type Sealable, sealCookie } from "./sealed-cookies.ts";
 import { EndedSessions } from "./ended-sessions.ts";
 import { createTokenSession, planProviderSession, SESSION_MAX_MS, type UserSession } from "./session-times.ts";
-import { ConsoleRefusal, signInRequired, noSuchCluster, refuse, type AuthResponse, type ConsoleAuthenticator } from "./authenticator.ts";
+import {
+  ConsoleRefusal,
+  signInRequired,
+  noSuchCluster,
+  refuse,
+  type AuthResponse,
+  type ConsoleAuthenticator,
+} from "./authenticator.ts";
 
 type TokenAuthenticatorOptions = Pick<ConsoleConfig, "systemNamespace"> & {
   readonly clusters: readonly KnownCluster[];

@@ -1,8 +1,8 @@
 /**
  * The watch WebSocket of a tab. It multiplexes all of the tab's watches, in any cluster, with the user's own credentials.
  */
-import { type IncomingMessage } from "node:http";
-import { type WebSocket } from "ws";
+import type { IncomingMessage } from "node:http";
+import type { WebSocket } from "ws";
 import {
   CONSOLE_HEARTBEAT_MS,
   CHANGING_LABEL,
@@ -12,11 +12,11 @@ import {
   type WatchRequest,
 } from "../api/console-protocol.ts";
 import { API_VERSION } from "../../api/custom-resource.ts";
-import { type AccessSource } from "../../platform/kube/access.ts";
+import type { AccessSource } from "../../platform/kube/access.ts";
 import { Cluster, type ListScope } from "../../platform/kube/cluster.ts";
 import { kindOf, type ResourceKind } from "../../platform/kube/kube-object.ts";
 import { Failure } from "../../lib/failure.ts";
-import { type Log } from "../../platform/telemetry/log.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import { ListLimiter } from "./list-limiter.ts";
 import { feedObjects } from "./object-feed.ts";
 import { PageBacklog } from "./page-backlog.ts";
@@ -68,11 +68,14 @@ function findLimiter(cluster: string): ListLimiter {
   return limiter;
 }
 
-export function serveWatches(socket: WebSocket, request: IncomingMessage, authenticator: ConsoleAuthenticator, log: Log): void {
+export function serveWatches(
+  socket: WebSocket,
+  request: IncomingMessage,
+  authenticator: ConsoleAuthenticator,
+  log: Log,
+): void {
   const tab = new TabWatches(socket, (cluster) => authenticator.findAccess(request, cluster), log);
-  const heartbeat = setInterval(() => {
-    tab.send({ tag: "beat" });
-  }, CONSOLE_HEARTBEAT_MS);
+  const heartbeat = setInterval(() => tab.send({ tag: "beat" }), CONSOLE_HEARTBEAT_MS);
   socket.on("message", (data, isBinary) => {
     const message = isBinary ? undefined : parseWatchRequest((data as Buffer).toString());
     if (message === undefined) {
@@ -148,16 +151,20 @@ class TabWatches {
       cluster: this.#openCluster(cluster),
       id,
       signal: stopping.signal,
-      send: (message: FeedMessage): void => {
-        this.send(message);
-      },
+      send: (message: FeedMessage): void => this.send(message),
     };
     if (kind === "OperatorHealth") {
       await feedOperatorHealth({ ...feed, namespace });
       return;
     }
     const scope = findScope(kind, watch);
-    await feedObjects({ ...feed, kind: KINDS[kind].kind, scope, backlog: this.#backlog, limiter: findLimiter(cluster) });
+    await feedObjects({
+      ...feed,
+      kind: KINDS[kind].kind,
+      scope,
+      backlog: this.#backlog,
+      limiter: findLimiter(cluster),
+    });
   }
 
   #openCluster(name: string): Cluster {

@@ -3,8 +3,8 @@ import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildUsageDays } from "../../../test/fixtures/monitoring/monitored-vms.ts";
 import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { monitoring } from "../../api/monitoring.ts";
-import { type Layer, type UsageDay } from "../../api/monitoring-status.ts";
-import { type Advice } from "../../monitoring/core/slowdown/advice.ts";
+import type { Layer, UsageDay } from "../../api/monitoring-status.ts";
+import type { Advice } from "../../monitoring/core/slowdown/advice.ts";
 import { adviseVm } from "./advice-text.ts";
 
 const nowMs = Date.parse("2026-03-10T08:00:00Z");

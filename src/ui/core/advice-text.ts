@@ -1,8 +1,8 @@
 /** The advice for a protected VM, as `advise` and the console show it. */
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Advice, decideAdvice } from "../../monitoring/core/slowdown/advice.ts";
-import { type DescribedField } from "./described-fields.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { DescribedField } from "./described-fields.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
   const { metadata, spec = {}, status = {} } = vm;

@@ -1,9 +1,9 @@
 /** Agent health of a node, from the agent's pod and its latest report. */
 import { isTrue } from "../../api/conditions.ts";
 import { formatAge } from "../../lib/age.ts";
-import { type Node } from "../../cluster/core/objects/object-views.ts";
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
-import { type GuestPairView } from "../../cluster/core/objects/vm-views.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 import { componentOf } from "../../cluster/core/objects/workloads.ts";
 
 type AgentInputs = {

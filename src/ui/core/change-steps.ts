@@ -9,10 +9,10 @@ import { CHANGING_LABEL } from "../api/console-protocol.ts";
 import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
-import { type HardwareFields } from "./hardware-change.ts";
+import type { HardwareFields } from "./hardware-change.ts";
 import { pickUserAnnotations } from "./manifests.ts";
-import { type NewProtectedVm } from "./new-protection.ts";
-import { type ObjectHead } from "../../cluster/core/objects/object-views.ts";
+import type { NewProtectedVm } from "./new-protection.ts";
+import type { ObjectHead } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type ChangeStage = "begun" | "ending" | "unprotected" | "changed" | "restarting" | "protecting" | "done";

@@ -1,11 +1,11 @@
 /** Status summary of a SplitSitePair or DRPolicy: its worst condition, as a label and a sentence. */
-import { type DrPolicyConditionType, type SplitSitePairConditionType } from "../../api/conditions.ts";
+import type { DrPolicyConditionType, SplitSitePairConditionType } from "../../api/conditions.ts";
 import { type Tone, TONES, toSentence } from "./protection-summary.ts";
-import {
-  type KubeCondition,
-  type ObjectHead,
-  type DrPolicyView,
-  type SplitSitePairView,
+import type {
+  KubeCondition,
+  ObjectHead,
+  DrPolicyView,
+  SplitSitePairView,
 } from "../../cluster/core/objects/object-views.ts";
 
 export type ConditionSummary = { readonly tone: Tone; readonly word: string; readonly sentence: string };
@@ -14,20 +14,20 @@ type Rule<Type> = readonly [type: Type, bad: "True" | "False", tone: Tone, word:
 
 /** The worst first. */
 const SITE_RULES: readonly Rule<SplitSitePairConditionType>[] = [
-  ["Stalled", "True", "needsYou", "The sites overlap"],
-  ["Ready", "False", "needsYou", "A site has no node"],
-  ["QuorumReachable", "False", "needsYou", "Failover blocked"],
-  ["RoundTripWithinBound", "False", "needsYou", "Too far apart"],
-  ["LinksHealthy", "False", "needsYou", "A link is down"],
+  ["Stalled", "True", "needsAttention", "The sites overlap"],
+  ["Ready", "False", "needsAttention", "A site has no node"],
+  ["QuorumReachable", "False", "needsAttention", "Failover blocked"],
+  ["RoundTripWithinBound", "False", "needsAttention", "Too far apart"],
+  ["LinksHealthy", "False", "needsAttention", "A link is down"],
 ];
 
 const POLICY_RULES: readonly Rule<DrPolicyConditionType>[] = [
-  ["Stalled", "True", "needsYou", "Cannot be used"],
-  ["TargetReachable", "False", "needsYou", "The vault is unreachable"],
-  ["StorageSufficient", "False", "needsYou", "The vault is low on space"],
-  ["RecoveryTested", "False", "needsYou", "A test has not passed"],
-  ["CertificateExpiring", "True", "needsYou", "The certificate expires soon"],
-  ["RecoveryPointsFresh", "False", "mending", "Points are late"],
+  ["Stalled", "True", "needsAttention", "Cannot be used"],
+  ["TargetReachable", "False", "needsAttention", "The vault is unreachable"],
+  ["StorageSufficient", "False", "needsAttention", "The vault is low on space"],
+  ["RecoveryTested", "False", "needsAttention", "A test has not passed"],
+  ["CertificateExpiring", "True", "needsAttention", "The certificate expires soon"],
+  ["RecoveryPointsFresh", "False", "pending", "Points are late"],
 ];
 
 function findWorst(
@@ -35,7 +35,7 @@ function findWorst(
   rules: readonly Rule<string>[],
 ): ConditionSummary | undefined {
   if (conditions === undefined) {
-    return { tone: "mending", word: "Pending", sentence: "The operator has not seen it yet." };
+    return { tone: "pending", word: "Pending", sentence: "The operator has not seen it yet." };
   }
   const ready = conditions.find(({ type }) => type === "Ready");
   if (ready?.status === "Unknown") {

@@ -3,11 +3,11 @@
  */
 import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { matchesClearRequest } from "../../cluster/core/faults/component-faults.ts";
 import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
 import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
 
 export type ActionOffer =
@@ -106,7 +106,8 @@ export function offerClear(vm: ProtectedVmView, what: string): ActionOffer {
   };
 }
 
-const isDiscarding = ({ metadata }: ProtectedVmView): boolean => metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
+const isDiscarding = ({ metadata }: ProtectedVmView): boolean =>
+  metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
 const WAITS_FOR_CONSENT = ["LastCopy", "PairLost"];
 const MACHINE_GONE = ["VirtualMachineNotFound", "VirtualMachineReplaced"];
@@ -119,7 +120,9 @@ const hasOnlyLastCopy = (vm: ProtectedVmView): boolean =>
   (isStalledBy(vm, MACHINE_GONE) && vm.status?.term !== undefined);
 
 /** Describes the effect of a deletion on a VM that cannot simply keep running unprotected. */
-function findSpecialOutcome(vm: ProtectedVmView): { readonly explains: readonly string[]; readonly result: string } | undefined {
+function findSpecialOutcome(
+  vm: ProtectedVmView,
+): { readonly explains: readonly string[]; readonly result: string } | undefined {
   const { name, namespace = "default" } = vm.metadata;
   if (isStalledBy(vm, RESTORING) && !isDiscarding(vm)) {
     const result = "its restored objects and volumes stay";

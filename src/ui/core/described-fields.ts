@@ -2,7 +2,7 @@
 import { decideDetectionMs } from "../../api/fault-tolerance.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
-import { type Palette } from "../../lib/colors.ts";
+import type { Palette } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
 import { isStatusBehind, type SideStatusView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { findVmState } from "./vm-state.ts";
@@ -61,7 +61,10 @@ export function listPlacementFields({ spec = {}, status = {} }: ProtectedVmView)
 const formatDetection = ({ mode, failover }: NonNullable<ProtectedVmView["spec"]>): string | undefined =>
   mode && failover && `${decideDetectionMs({ mode, failover })} ms of silence`;
 
-function listGroupingFields({ spec = {}, status = {} }: Pick<ProtectedVmView, "spec" | "status">): readonly DescribedField[] {
+function listGroupingFields({
+  spec = {},
+  status = {},
+}: Pick<ProtectedVmView, "spec" | "status">): readonly DescribedField[] {
   const { placement, failover, start = { order: 0, waitSeconds: 0 } } = spec;
   return [
     ["Apart from", formatLabels(placement?.apartFrom)],

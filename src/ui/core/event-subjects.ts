@@ -1,7 +1,7 @@
 /** The objects whose events count as events of a ProtectedVM: itself, its VirtualMachine, both instances and its GuestPair. */
 import { machineNameOf } from "../../api/recover-from.ts";
-import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 type ObjectOfGuest = { readonly kind: string; readonly namespace: string; readonly name: string };
 

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { FAILBACK_ANNOTATION, type FailbackStatus } from "../../api/failback.ts";
 import { offerFailbackCancellation, offerFailback } from "./failback-request.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const build = (known?: Partial<FailbackStatus>, isRequested = false, use = "Takeover"): ProtectedVmView =>
   ({
@@ -36,11 +36,9 @@ test("following a failback ignores an earlier cancelled one, and waits through t
 
 test("a cancellation that comes too late is refused", () => {
   const { evaluate } = offerFailbackCancellation(build({ phase: "Finishing" }, true));
-  expect(["Finishing", "CalledOff", "Returned"].map((phase) => evaluate(build({ phase } as FailbackStatus)).tag)).toEqual([
-    "waiting",
-    "done",
-    "refused",
-  ]);
+  expect(
+    ["Finishing", "CalledOff", "Returned"].map((phase) => evaluate(build({ phase } as FailbackStatus)).tag),
+  ).toEqual(["waiting", "done", "refused"]);
 });
 
 test("a VM with a DRPolicy cannot start a failback, but an existing one is followed", () => {

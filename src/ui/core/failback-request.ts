@@ -1,15 +1,16 @@
 /** Failback of a recovered guest and its cancellation: confirmation prompts and progress. */
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
 import { hasLeft, FAILBACK_ANNOTATION, type FailbackStatus } from "../../api/failback.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { formatSize } from "../../lib/size.ts";
-import { type GuestChange } from "./guest-changes.ts";
-import { type WaitStep } from "./requests.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { GuestChange } from "./guest-changes.ts";
+import type { WaitStep } from "./requests.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export const findFailbackStatus = ({ status }: ProtectedVmView): FailbackStatus | undefined => status?.recovery?.return;
 
-export const hasFailbackRequest = ({ metadata }: ProtectedVmView): boolean => metadata.annotations?.[FAILBACK_ANNOTATION] === "true";
+export const hasFailbackRequest = ({ metadata }: ProtectedVmView): boolean =>
+  metadata.annotations?.[FAILBACK_ANNOTATION] === "true";
 
 const siteOf = ({ status }: ProtectedVmView): string => status?.recovery?.site ?? "its source site";
 
@@ -41,7 +42,11 @@ export function offerFailback(vm: ProtectedVmView, requester?: string): GuestCha
   };
 }
 
-function findFailbackBlocker({ metadata: { name, deletionTimestamp }, spec, status }: ProtectedVmView): string | undefined {
+function findFailbackBlocker({
+  metadata: { name, deletionTimestamp },
+  spec,
+  status,
+}: ProtectedVmView): string | undefined {
   if (spec?.recoverFrom?.use !== "Takeover") {
     return `${name} has not come from another site: only a VM created by recovery start or recovery move can fail back`;
   }
@@ -115,7 +120,9 @@ function formatFailback({ message, obstacle: blocker, crossedBytes = 0 }: Failba
 }
 
 /** Lists the fields of `describe`; empty if no failback was ever requested. */
-export function listFailbackFields(vm: ProtectedVmView): readonly (readonly [name: string, value: string | undefined])[] {
+export function listFailbackFields(
+  vm: ProtectedVmView,
+): readonly (readonly [name: string, value: string | undefined])[] {
   const failback = findFailbackStatus(vm);
   return failback === undefined
     ? []

@@ -1,10 +1,10 @@
 /** Tables and remedies of `faults`. */
-import { type FaultStatus } from "../../api/fault.ts";
+import type { FaultStatus } from "../../api/fault.ts";
 import { formatAgeOf } from "../../lib/age.ts";
-import { type Palette } from "../../lib/colors.ts";
+import type { Palette } from "../../lib/colors.ts";
 import { listAllFaults } from "../../cluster/core/faults/hardware-faults.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type Column } from "../../lib/table.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { Column } from "../../lib/table.ts";
 
 export type FaultView = { readonly vm: ProtectedVmView; readonly fault: FaultStatus };
 
@@ -24,12 +24,7 @@ const PAINTS: Readonly<Record<FaultStatus["state"], keyof Palette>> = {
   InService: "good",
 };
 
-export function listFaultColumns({
-  withNamespace,
-  withName,
-  isWide,
-  nowMs,
-}: FaultTable): readonly Column<FaultView>[] {
+export function listFaultColumns({ withNamespace, withName, isWide, nowMs }: FaultTable): readonly Column<FaultView>[] {
   const column = (head: string, cell: (fault: FaultStatus) => string): Column<FaultView> => ({
     head,
     cell: ({ fault }) => cell(fault),

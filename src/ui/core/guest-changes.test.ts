@@ -16,11 +16,9 @@ test("only a guest that is shut down is started, and only one that waits for it 
 
 test("a restart is followed until the guest runs, or is blocked by something else", () => {
   const { evaluate } = offerRestart(stalledFor("RestartNeeded"));
-  expect([stalledFor("RestartNeeded"), stalledFor("NodesMissing"), buildVmView()].map((vm) => evaluate(vm).tag)).toEqual([
-    "waiting",
-    "refused",
-    "done",
-  ]);
+  expect(
+    [stalledFor("RestartNeeded"), stalledFor("NodesMissing"), buildVmView()].map((vm) => evaluate(vm).tag),
+  ).toEqual(["waiting", "refused", "done"]);
 });
 
 test("removing the DRPolicy of a superseded VM resumes it here, so its name must be typed", () => {

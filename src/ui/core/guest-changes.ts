@@ -1,10 +1,10 @@
 /** Single-patch changes of a ProtectedVM: preconditions, confirmation prompts and progress. */
 import { ALLOW_RESTART_ANNOTATION, requestAnnotations } from "../../api/requests.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { findLongerPauseMs } from "./live-progress.ts";
-import { type WaitStep } from "./requests.ts";
+import type { WaitStep } from "./requests.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 
 export type GuestChange = {
   /** The reason why the change is not possible now. */
@@ -24,7 +24,8 @@ const encodeSpec = ({ metadata }: ProtectedVmView, spec: Json): Json => ({ metad
 
 export const isShutDown = (vm: ProtectedVmView): boolean => findVmCondition(vm, "Ready")?.reason === "NotRunning";
 
-export const awaitsRestart = (vm: ProtectedVmView): boolean => findVmCondition(vm, "Stalled")?.reason === "RestartNeeded";
+export const awaitsRestart = (vm: ProtectedVmView): boolean =>
+  findVmCondition(vm, "Stalled")?.reason === "RestartNeeded";
 
 export const isRestartAllowed = ({ metadata }: ProtectedVmView): boolean =>
   metadata.annotations?.[ALLOW_RESTART_ANNOTATION] === "true";
@@ -144,7 +145,8 @@ export function offerPolicy(vm: ProtectedVmView, policy: string | undefined): Gu
   };
 }
 
-const isSuperseded = (vm: ProtectedVmView): boolean => findVmCondition(vm, "RecoveryPointFresh")?.reason === "Superseded";
+const isSuperseded = (vm: ProtectedVmView): boolean =>
+  findVmCondition(vm, "RecoveryPointFresh")?.reason === "Superseded";
 
 /** Pausing does not change the ProtectedVM: it is a KubeVirt request on the primary's VMI. */
 export function offerPause(vm: ProtectedVmView): Omit<GuestChange, "patch"> & { readonly verb: "pause" | "unpause" } {

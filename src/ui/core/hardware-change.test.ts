@@ -72,7 +72,10 @@ test("CPUs and memory are what was asked for, wherever the spec had them, also b
 
 test("a NIC keeps its address and its model on another network, and a new one gets the model", () => {
   const fields = { "card lan": "pod", "newCard 0": "", "newCard 1": "infra/backup" };
-  expect(planHardwareChange(machine, fields).summary).toEqual([textWith("lan", "pod"), textWith("net2", "infra/backup")]);
+  expect(planHardwareChange(machine, fields).summary).toEqual([
+    textWith("lan", "pod"),
+    textWith("net2", "infra/backup"),
+  ]);
   expect(readDomain(change(fields), "devices", "interfaces")).toEqual([
     { name: "lan", masquerade: {}, model: "e1000e", macAddress: "02:00:00:00:00:01" },
     { name: "net2", bridge: {}, model: "e1000e" },
@@ -82,10 +85,7 @@ test("a NIC keeps its address and its model on another network, and a new one ge
 test("the NIC that KubeVirt adds by itself stays beside a new one, and does not come back when the last is taken out", () => {
   expect(readHardware(change({ "card lan": "" })).nics).toEqual([]);
   const bare = { ...machine, spec: { template: { spec: { domain: { memory: { guest: "1Gi" } } } } } };
-  expect(readHardware(change({ "newCard 0": "lan" }, bare)).nics.map(({ network }) => network)).toEqual([
-    "pod",
-    "lan",
-  ]);
+  expect(readHardware(change({ "newCard 0": "lan" }, bare)).nics.map(({ network }) => network)).toEqual(["pod", "lan"]);
 });
 
 test("disks grow, are detached without data loss, and are added under an unused name", () => {

@@ -102,9 +102,13 @@ export function planHardwareChange(machine: ChangedMachine, given: HardwareField
   };
   const enlarged = readHardware(machine.spec).disks.flatMap(({ name, claim = "" }) => {
     const [now = "", desired = ""] = [before[`size ${name}`], fields[`size ${name}`]];
-    return (parseQuantity(desired) ?? 0) > (parseQuantity(now) ?? Infinity) ? [{ name, claim, now, size: desired }] : [];
+    return (parseQuantity(desired) ?? 0) > (parseQuantity(now) ?? Infinity)
+      ? [{ name, claim, now, size: desired }]
+      : [];
   });
-  const parts = [size, planNics(machine, fields), planDisks(machine, fields)].filter(({ summary }) => summary.length > 0);
+  const parts = [size, planNics(machine, fields), planDisks(machine, fields)].filter(
+    ({ summary }) => summary.length > 0,
+  );
   return {
     summary: [
       ...parts.flatMap(({ summary }) => summary),
@@ -143,7 +147,10 @@ function planNics({ spec }: ChangedMachine, fields: HardwareFields): Part {
     const preserved = { ...pickText(nic, "model"), ...pickText(nic, "macAddress") };
     return desired === ""
       ? { summary: [`NIC ${name} is removed.`], items: [] }
-      : { summary: [`NIC ${name}: on ${desired} instead of ${network}.`], items: [encodeNic(name, desired, preserved)] };
+      : {
+          summary: [`NIC ${name}: on ${desired} instead of ${network}.`],
+          items: [encodeNic(name, desired, preserved)],
+        };
   });
   const networks = listFilled(fields, "newCard").map(([, network]) => network);
   const added = listFreeNames("net", networks.length, (name) => nics.some((card) => card.name === name)).map(

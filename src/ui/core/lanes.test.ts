@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
-import { type FaultStatus } from "../../api/fault.ts";
+import type { FaultStatus } from "../../api/fault.ts";
 import { type RoleHistoryEntry, buildLanes, listRoleHistory, measureProtected } from "./lanes.ts";
 
 const at = (minute: number): string => new Date(minute * 60_000).toISOString();

@@ -1,6 +1,6 @@
 /** Role timeline of a guest, with one lane per node. */
-import { type FaultStatus } from "../../api/fault.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { FaultStatus } from "../../api/fault.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 /** The roles from `at` until the next entry. */
 export type RoleHistoryEntry = {
@@ -61,7 +61,10 @@ export function buildLanes({ entries, faults }: GuestHistory, span: Span): reado
   });
 }
 
-function listPeriods(entries: readonly RoleHistoryEntry[], span: Span): readonly (Span & { readonly entry: RoleHistoryEntry })[] {
+function listPeriods(
+  entries: readonly RoleHistoryEntry[],
+  span: Span,
+): readonly (Span & { readonly entry: RoleHistoryEntry })[] {
   const sorted = entries.toSorted((one, other) => Date.parse(one.at) - Date.parse(other.at));
   return sorted
     .map((entry, index) => ({

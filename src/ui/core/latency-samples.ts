@@ -1,6 +1,6 @@
 /** Time series of a guest's added latency. The status has only the latest values, so the console collects them. */
-import { type Span } from "./lanes.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { Span } from "./lanes.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type LatencySample = { readonly atMs: number; readonly p50Ms: number; readonly p99Ms: number };
 
@@ -10,7 +10,10 @@ const SAMPLES_MAX = 720;
 const GAP_MS = 35_000;
 
 /** Undefined while output does not wait for checkpoints, even if the status still has old metrics. */
-export const findCheckpointMetrics = ({ spec, status }: ProtectedVmView): NonNullable<ProtectedVmView["status"]>["checkpoint"] =>
+export const findCheckpointMetrics = ({
+  spec,
+  status,
+}: ProtectedVmView): NonNullable<ProtectedVmView["status"]>["checkpoint"] =>
   status?.resync !== undefined || spec?.mode === "HighAvailability" ? undefined : status?.checkpoint;
 
 export const addLatencySample = (samples: readonly LatencySample[], next: LatencySample): readonly LatencySample[] =>

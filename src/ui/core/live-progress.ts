@@ -3,7 +3,7 @@ import { liveProtection, type LiveProtectionStatus, MAX_PAUSE_MS_DEFAULT } from 
 import { machineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import { formatSize } from "../../lib/size.ts";
-import { type DescribedField } from "./described-fields.ts";
+import type { DescribedField } from "./described-fields.ts";
 import { findMigration, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 /** Returns an error message unless the value is valid for spec.liveProtection.maxPauseMs. */
@@ -12,7 +12,8 @@ export function validateMaxPause(maxPauseMs: number): string | undefined {
   return expected === undefined ? undefined : `must be ${expected}`;
 }
 
-export const findMaxPauseMs = ({ spec }: ProtectedVmView): number => spec?.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT;
+export const findMaxPauseMs = ({ spec }: ProtectedVmView): number =>
+  spec?.liveProtection?.maxPauseMs ?? MAX_PAUSE_MS_DEFAULT;
 
 /** The pause in milliseconds with which a refused guest could move; undefined where no allowed pause would help. */
 export function findLongerPauseMs(vm: ProtectedVmView): number | undefined {

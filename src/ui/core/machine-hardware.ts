@@ -42,10 +42,7 @@ export function readHardware(machineSpec: Json): MachineHardware {
 }
 
 /** Builds a merge patch of the VMI's `domain`. Unchanged values keep their form, such as two sockets. */
-export function encodeGuestSize(
-  machineSpec: Json,
-  { cpus, memory }: Pick<MachineHardware, "cpus" | "memory">,
-): Json {
+export function encodeGuestSize(machineSpec: Json, { cpus, memory }: Pick<MachineHardware, "cpus" | "memory">): Json {
   const before = readHardware(machineSpec);
   // KubeVirt refuses a guest whose memory does not fit what its pod asks for.
   const resources = Object.entries(readObject(machineSpec, "template", "spec", "domain", "resources"))
@@ -59,11 +56,7 @@ export function encodeGuestSize(
 }
 
 /** The item of `interfaces` and that of `networks`. */
-export const encodeNic = (
-  name: string,
-  network: string,
-  more: Json,
-): { readonly nic: Json; readonly network: Json } =>
+export const encodeNic = (name: string, network: string, more: Json): { readonly nic: Json; readonly network: Json } =>
   network === POD_NETWORK
     ? { nic: { name, ...more, masquerade: {} }, network: { name, pod: {} } }
     : { nic: { name, ...more, bridge: {} }, network: { name, multus: { networkName: network } } };

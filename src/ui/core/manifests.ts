@@ -1,7 +1,7 @@
 /** Manifests for Git: objects without server-set fields and one-off request annotations. */
 import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
 import { CHANGING_LABEL } from "../api/console-protocol.ts";
-import { type ObjectMeta } from "../../api/object-meta.ts";
+import type { ObjectMeta } from "../../api/object-meta.ts";
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
 import {
   DISCARD_DISKS_ANNOTATION,
@@ -10,10 +10,11 @@ import {
   requestAnnotations,
   VERIFY_ANNOTATION,
 } from "../../api/requests.ts";
-import { type Json } from "../../lib/json-merge.ts";
-import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
 import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 const OMITTED_KEYS = new Set<string>([
   "kubectl.kubernetes.io/last-applied-configuration",
@@ -41,13 +42,16 @@ export const pickUserAnnotations = ({ annotations }: ObjectMeta): Texts => omitS
 /** A protected VirtualMachine is shown as its owner wrote it, and not as Twinrun has changed it. */
 export function encodeManifest(object: ClusterObject): Json {
   const { apiVersion, kind, metadata } = object;
-  const entries = Object.entries({ labels: omitSystemKeys(metadata.labels), annotations: pickUserAnnotations(metadata) });
+  const entries = Object.entries({
+    labels: omitSystemKeys(metadata.labels),
+    annotations: pickUserAnnotations(metadata),
+  });
   return {
     apiVersion,
     kind,
     metadata: {
       name: metadata.name,
-      ...(metadata.namespace === undefined ? {} : { namespace: metadata.namespace }),
+      ...omitUndefined({ namespace: metadata.namespace }),
       ...Object.fromEntries(entries.filter(([, texts]) => Object.keys(texts).length > 0)),
     },
     spec: kind === "VirtualMachine" ? readOriginalSpec(object) : object.spec,

@@ -109,7 +109,9 @@ const meanOf = (values: readonly number[]): number =>
 
 /** Puts each slot of a row as near to its target position as its neighbours allow. */
 function placeRow(row: readonly Slot[], targetOf: (slot: Slot) => number): void {
-  const targets = row.map((slot) => ({ slot, targetX: targetOf(slot) })).sort((one, other) => one.targetX - other.targetX);
+  const targets = row
+    .map((slot) => ({ slot, targetX: targetOf(slot) }))
+    .sort((one, other) => one.targetX - other.targetX);
   let end = -Infinity;
   for (const { slot, targetX } of targets) {
     slot.x = Math.max(targetX, end + GAP.x + slot.width / 2);

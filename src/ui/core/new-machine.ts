@@ -14,7 +14,7 @@ import {
   unlessEmpty,
 } from "./form-fields.ts";
 import { encodeNic, encodeDataVolume, encodeGuestSize, VM_CPUS_MAX, readItemName } from "./machine-hardware.ts";
-import { type VirtualMachineView } from "../../cluster/core/objects/object-views.ts";
+import type { VirtualMachineView } from "../../cluster/core/objects/object-views.ts";
 
 export type MachineFields = {
   readonly namespace: string;

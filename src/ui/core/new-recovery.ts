@@ -1,12 +1,13 @@
 /** New ProtectedVM from a recovery point in the local vault: object, confirmation prompt and progress. */
-import { type RecoveryStatus } from "../../api/protected-vm.ts";
+import type { RecoveryStatus } from "../../api/protected-vm.ts";
 import { type Json, readText } from "../../lib/json-merge.ts";
-import { type ConditionSummary } from "./condition-summary.ts";
+import type { ConditionSummary } from "./condition-summary.ts";
 import { toSentence } from "./protection-summary.ts";
-import { type NewProtectedVm } from "./new-protection.ts";
-import { type WaitStep } from "./requests.ts";
+import type { NewProtectedVm } from "./new-protection.ts";
+import type { WaitStep } from "./requests.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 /** `test`: boot and discard. `start`: the source site is lost. `move`: the guest still runs at its source site. */
 export type RecoveryOperation = "test" | "start" | "move";
@@ -49,11 +50,10 @@ export function encodeRecovery({
       mode,
       recoverFrom: {
         guest: guest.includes("/") ? guest : `${namespace}/${guest}`,
-        ...(uid === undefined ? {} : { uid }),
+        ...omitUndefined({ uid }),
         use: verb === "test" ? "Test" : "Takeover",
         ...(verb === "move" ? { source: "Running" } : {}),
-        ...(at === undefined ? {} : { at }),
-        ...(reason === undefined ? {} : { reason }),
+        ...omitUndefined({ at, reason }),
       },
       placement,
     },
@@ -107,13 +107,13 @@ export function evaluateRecoveryStart(vm: ProtectedVmView | undefined): WaitStep
 const RECOVERY_LABELS = {
   Test: {
     done: ["good", "Test passed"],
-    waiting: ["mending", "Being tested"],
-    refused: ["needsYou", "Test not passed"],
+    waiting: ["pending", "Being tested"],
+    refused: ["needsAttention", "Test not passed"],
   },
   Takeover: {
     done: ["good", "Runs here"],
-    waiting: ["mending", "Recovering"],
-    refused: ["needsYou", "Needs attention"],
+    waiting: ["pending", "Recovering"],
+    refused: ["needsAttention", "Needs attention"],
   },
 } as const;
 
@@ -136,7 +136,7 @@ function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryS
   const sentence = toSentence(known.obstacle ?? known.message);
   return known.phase === "Returned"
     ? { tone: "off", word: "Failed back", sentence }
-    : { tone: known.obstacle === undefined ? "mending" : "needsYou", word: "Failing back", sentence };
+    : { tone: known.obstacle === undefined ? "pending" : "needsAttention", word: "Failing back", sentence };
 }
 
 const isBeingCreated = (vm: ProtectedVmView): boolean =>
@@ -150,7 +150,10 @@ function evaluateProgress(vm: ProtectedVmView | undefined): WaitStep {
   if (stalled?.status === "True") {
     return { tag: "refused", message: `action required (${stalled.reason}): ${stalled.message}` };
   }
-  return { tag: "waiting", message: `${ready?.message ?? "waiting for the operator"}${formatFilled(vm.status?.recovery)}` };
+  return {
+    tag: "waiting",
+    message: `${ready?.message ?? "waiting for the operator"}${formatFilled(vm.status?.recovery)}`,
+  };
 }
 
 function formatFilled(recovery: Pick<RecoveryStatus, "disks"> | undefined): string {

@@ -1,11 +1,11 @@
 /** Node details: hardware from the Node object, links and faults from the status of its guests. */
-import { type FaultStatus } from "../../api/fault.ts";
+import type { FaultStatus } from "../../api/fault.ts";
 import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../api/requests.ts";
 import { formatSize } from "../../lib/size.ts";
 import { readUplinkAnnotation } from "../../cluster/core/objects/node-eligibility.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { formatHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
-import { type Node } from "../../cluster/core/objects/object-views.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { readReplicationSummary, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const HOST_MODEL_LABEL = "host-model-cpu.node.kubevirt.io/";

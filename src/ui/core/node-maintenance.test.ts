@@ -4,7 +4,7 @@ import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { encodeMaintenance } from "../../cluster/core/objects/maintenance.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
-import { type Node } from "../../cluster/core/objects/object-views.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
 import {
   decideMaintenanceStart,
   decideEvacuationStep,
@@ -14,7 +14,7 @@ import {
   evaluatePowerOff,
   type MaintenanceFacts,
 } from "./node-maintenance.ts";
-import { type GuestPairView } from "../../cluster/core/objects/vm-views.ts";
+import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 
 const since = "2026-01-31T08:30:00Z";
 const mark = encodeMaintenance({ by: "root", since, reason: "kernel", wasCordoned: false });
@@ -38,7 +38,9 @@ describe("maintenance may begin", () => {
     });
     const elsewhere = buildPairOn("far", { nodes: ["node-b", "node-c"], runsOn: "node-b", isInSync: false });
     expect(decideMaintenanceStart(facts([elsewhere]))).toMatchObject({ tag: "possible" });
-    expect(decideMaintenanceStart(facts([buildPairOn("off", { isShutDown: true })]))).toMatchObject({ tag: "possible" });
+    expect(decideMaintenanceStart(facts([buildPairOn("off", { isShutDown: true })]))).toMatchObject({
+      tag: "possible",
+    });
     expect(decideMaintenanceStart(facts([buildPairOn("new", { isNew: true })]))).toMatchObject({ tag: "possible" });
   });
 
@@ -92,7 +94,8 @@ describe("maintenance may begin", () => {
 
 describe("a node in maintenance", () => {
   const marked = { marked: "node-a" };
-  const evaluate = (pair: GuestPairView, cluster: Cluster = marked): unknown => evaluatePowerOff(facts([pair], cluster));
+  const evaluate = (pair: GuestPairView, cluster: Cluster = marked): unknown =>
+    evaluatePowerOff(facts([pair], cluster));
   const not = (...names: readonly string[]): unknown => ({
     mayBeSwitchedOff: false,
     says: textWith("node-a", "shop/web", names),

@@ -2,7 +2,7 @@
  * Node maintenance, evaluated from the Nodes and GuestPairs: preconditions, progress, and when the node can be powered
  * off. An annotation on the Node requests the evacuation, and each pair reports its completion.
  */
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { isTrue } from "../../api/conditions.ts";
 import { MAINTENANCE_ANNOTATION, SETTLED_ANNOTATION } from "../../api/requests.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
@@ -14,10 +14,10 @@ import {
 } from "../../cluster/core/objects/maintenance.ts";
 import { type PairLike, summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { formatAgeOf } from "../../lib/age.ts";
-import { type WaitStep } from "./requests.ts";
-import { type Node } from "../../cluster/core/objects/object-views.ts";
-import { type Palette } from "../../lib/colors.ts";
-import { type Column } from "../../lib/table.ts";
+import type { WaitStep } from "./requests.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
+import type { Palette } from "../../lib/colors.ts";
+import type { Column } from "../../lib/table.ts";
 
 export type MaintenanceFacts = {
   readonly node: Node;
@@ -184,7 +184,10 @@ function evaluateGuests(name: string, guests: readonly GuestOnNode[]): Maintenan
   const unsynced = guests.find(({ here, isInSync }) => here === "primary" && !isInSync);
   const lost = guests.find(({ here, runsOn }) => here !== "resting" && runsOn === undefined);
   if (unsynced !== undefined || lost !== undefined) {
-    return { tag: "refused", message: unsynced === undefined ? formatUnknownPrimary(lost?.guest ?? "") : formatOnlyCopy(name, unsynced) };
+    return {
+      tag: "refused",
+      message: unsynced === undefined ? formatUnknownPrimary(lost?.guest ?? "") : formatOnlyCopy(name, unsynced),
+    };
   }
   const blocked = guests.find(({ lacks }) => lacks !== undefined);
   return blocked === undefined
@@ -206,7 +209,8 @@ const formatOnlyCopy = (name: string, { guest, otherNode }: GuestOnNode): string
   "VM down from inside";
 const formatBlocked = (name: string, { guest, lacks = "" }: GuestOnNode): string =>
   `${guest} still needs ${name}: it has to wait for ${lacks}; see what is wrong: kubectl twinrun doctor`;
-const formatUnknownPrimary = (guest: string): string => `the primary of ${guest} is unknown: check it first (${formatStatusCommand(guest)})`;
+const formatUnknownPrimary = (guest: string): string =>
+  `the primary of ${guest} is unknown: check it first (${formatStatusCommand(guest)})`;
 
 function formatStatusCommand(guest: string): string {
   const [namespace = "", name = ""] = guest.split("/");

@@ -1,8 +1,8 @@
 /** Node summary: its primaries and standbys, and the impact of its failure. */
 import { isTrue } from "../../api/conditions.ts";
 import { findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
-import { type MachineView } from "./protection-summary.ts";
-import { type Node } from "../../cluster/core/objects/object-views.ts";
+import type { MachineView } from "./protection-summary.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { warnOfUnknown } from "./vm-state.ts";
 
 export type NodeSummary = {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type ConsoleClusters } from "../api/console-protocol.ts";
+import type { ConsoleClusters } from "../api/console-protocol.ts";
 import { listOtherClusters } from "./other-clusters.ts";
 
 const buildClusters = (signsInWith: ConsoleClusters["signsInWith"]): ConsoleClusters => ({

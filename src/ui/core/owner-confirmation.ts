@@ -1,6 +1,6 @@
 /** Confirmation prompt for forcing a guest's owner against the quorum. */
 import { listNodes, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 
 /** Returns why `node` must not own the guest. The operator may find further blockers. */
 export function findOwnerBlocker(vm: ProtectedVmView, node: string): string | undefined {

@@ -1,5 +1,5 @@
 /** Fields shared by all forms that create a ProtectedVM: mode, placement, limits and DR policy. */
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { type FieldErrors, validateCount, validateName, unlessEmpty } from "./form-fields.ts";
 import { parseLabelPairs } from "./new-protection.ts";
 import { ANY_NODES } from "./new-recovery.ts";

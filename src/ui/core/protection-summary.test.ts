@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildCondition, buildVmView, healthyConditions } from "../../../test/fixtures/ui/vm-views.ts";
 import { sortMachines, summarizeMachines, summarizeProtection, toSentence } from "./protection-summary.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
 const notReady = buildCondition("Ready", "False", "Unprotected", "no second side can be made");
@@ -29,13 +29,13 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
           : each,
       ),
     }),
-    { tone: "needsYou", word: "Failover blocked", remedy: "no replica answers" },
+    { tone: "needsAttention", word: "Failover blocked", remedy: "no replica answers" },
   ],
   [
     "a copy under way",
     buildVmView({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
     {
-      tone: "mending",
+      tone: "pending",
       sentence: "web runs on node-a alone. Resyncing to node-b: 62 %, about 74s left.",
       remedy: undefined,
     },
@@ -44,7 +44,7 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
     "a guest that waits for a person",
     buildVmView({ conditions: [notReady, stalled], status: { ...without, primary } }),
     {
-      tone: "needsYou",
+      tone: "needsAttention",
       word: "Unprotected",
       sentence: "web runs on node-a alone. If that node fails, it stops.",
       remedy: stalled.message,
@@ -58,7 +58,7 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
   [
     "a guest that cannot be protected at all",
     buildVmView({ conditions: [notReady, stalled], status: { ...without, primary: undefined } }),
-    { tone: "needsYou", word: "Unprotected" },
+    { tone: "needsAttention", word: "Unprotected" },
   ],
   [
     "a ProtectedVM that nobody has seen yet",

@@ -6,11 +6,11 @@ import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../cl
 import { explainVmState, findVmState } from "./vm-state.ts";
 
 /**
- * Severities, worst first. "down": should be running, but is not. "unknown": no current report. "needsYou":
- * unprotected, and needs user action. "mending": unprotected, and recovering automatically. "off": stopped on purpose.
+ * Severities, worst first. "down": should be running, but is not. "unknown": no current report. "needsAttention":
+ * unprotected, and needs user action. "pending": unprotected, and recovering automatically. "off": stopped on purpose.
  * "good": would survive the loss of either node.
  */
-export const TONES = ["down", "unknown", "needsYou", "mending", "off", "good"] as const;
+export const TONES = ["down", "unknown", "needsAttention", "pending", "off", "good"] as const;
 export type Tone = (typeof TONES)[number];
 
 export type ProtectionSummary = {
@@ -74,9 +74,9 @@ function describeLive(vm: ProtectedVmView, remedy: string | undefined): Descript
   const { phase, sourceNode, reason } = vm.status?.liveProtection ?? {};
   const runs = formatUnprotected(vm, sourceNode);
   if (phase === "Refused" && reason !== "SourceNotFound" && remedy !== undefined) {
-    return { tone: "needsYou", word: "Unprotected", sentence: `${runs} It cannot be protected while it runs.` };
+    return { tone: "needsAttention", word: "Unprotected", sentence: `${runs} It cannot be protected while it runs.` };
   }
-  return describeMigration(vm, runs, remedy === undefined ? "mending" : "needsYou");
+  return describeMigration(vm, runs, remedy === undefined ? "pending" : "needsAttention");
 }
 
 const formatUnprotected = ({ metadata }: ProtectedVmView, node: string | undefined): string =>
@@ -106,8 +106,8 @@ function describeGuest(vm: ProtectedVmView, remedy: string | undefined): Descrip
   }
   const alone = `${name} runs on ${node} alone.`;
   return remedy === undefined
-    ? { tone: "mending", word: "Not protected yet", sentence: `${alone}${describeResync(vm)}` }
-    : { tone: "needsYou", word: "Unprotected", sentence: `${alone} If that node fails, it stops.` };
+    ? { tone: "pending", word: "Not protected yet", sentence: `${alone}${describeResync(vm)}` }
+    : { tone: "needsAttention", word: "Unprotected", sentence: `${alone} If that node fails, it stops.` };
 }
 
 type Description = Pick<ProtectionSummary, "tone" | "word" | "sentence"> & { readonly remedy?: string | undefined };
@@ -117,7 +117,7 @@ function describeReady(vm: ProtectedVmView): Description {
   const quorum = findVmCondition(vm, "QuorumReachable");
   if (quorum?.status === "False") {
     const sentence = `${name} is running and in sync, but cannot fail over while the quorum is unreachable.`;
-    return { tone: "needsYou", word: "Failover blocked", sentence, remedy: quorum.message };
+    return { tone: "needsAttention", word: "Failover blocked", sentence, remedy: quorum.message };
   }
   const outcome =
     vm.spec?.mode === "HighAvailability"
@@ -126,14 +126,14 @@ function describeReady(vm: ProtectedVmView): Description {
   return { tone: "good", word: "Protected", sentence: `If either node fails now, ${name} ${outcome}.` };
 }
 
-function describeAbsent(vm: ProtectedVmView, needsYou: boolean): Description {
+function describeAbsent(vm: ProtectedVmView, needsAttention: boolean): Description {
   const message = findVmCondition(vm, "Ready")?.message ?? "";
   const sentence = message === "" ? `No node reports that it runs ${vm.metadata.name}.` : toSentence(message);
-  if (needsYou) {
-    return { tone: "needsYou", word: "Unprotected", sentence };
+  if (needsAttention) {
+    return { tone: "needsAttention", word: "Unprotected", sentence };
   }
   return findVmCondition(vm, "Reconciling")?.status === "True"
-    ? { tone: "mending", word: "Not protected yet", sentence }
+    ? { tone: "pending", word: "Not protected yet", sentence }
     : { tone: "off", word: "Not running", sentence };
 }
 
@@ -175,7 +175,7 @@ export function sortMachines(machines: readonly MachineView[]): readonly Machine
 export function summarizeMachines(machines: readonly MachineView[]): string {
   const count = (...tones: readonly Tone[]): number =>
     machines.filter(({ summary }) => tones.includes(summary.tone)).length;
-  const [down, unknown, unsafe] = [count("down"), count("unknown"), count("needsYou", "mending")];
+  const [down, unknown, unsafe] = [count("down"), count("unknown"), count("needsAttention", "pending")];
   const sentences = [
     ...(down === 0 ? [] : [`${down} of ${machines.length} ${down === 1 ? "is" : "are"} down.`]),
     ...(unknown === 0 ? [] : [`The state of ${unknown} of ${machines.length} is unknown.`]),

@@ -31,5 +31,7 @@ export function listQuorumUses(vms: readonly ProtectedVmView[]): readonly Quorum
       guestsCount: guests.length,
       disconnected: guests.filter((vm) => reach(vm) === "False"),
     }))
-    .toSorted((one, other) => other.disconnected.length - one.disconnected.length || (one.addresses < other.addresses ? -1 : 1));
+    .toSorted(
+      (one, other) => other.disconnected.length - one.disconnected.length || (one.addresses < other.addresses ? -1 : 1),
+    );
 }

@@ -2,7 +2,12 @@ import { expect, test } from "@jest/globals";
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../api/protected-vm.ts";
 import { proposeProtection } from "./protection-fields.ts";
-import { encodeRecoveryFields, validateRecoveryFields, proposeRecovery, type RecoveryFields } from "./recovery-fields.ts";
+import {
+  encodeRecoveryFields,
+  validateRecoveryFields,
+  proposeRecovery,
+  type RecoveryFields,
+} from "./recovery-fields.ts";
 
 const fieldsOf = (verb: string, given: Partial<RecoveryFields> = {}): RecoveryFields => ({
   ...proposeProtection(["node-a", "node-b"]),

@@ -1,7 +1,7 @@
 /** Form fields for recovering a guest from another site. */
 import { AT_HINT, isValidAt } from "../../api/recover-from.ts";
 import { type FieldErrors, validateName } from "./form-fields.ts";
-import { type NewProtectedVm } from "./new-protection.ts";
+import type { NewProtectedVm } from "./new-protection.ts";
 import { encodeRecovery, defaultRecoveredName, type RecoveryOperation } from "./new-recovery.ts";
 import {
   encodeOptions,

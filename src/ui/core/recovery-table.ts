@@ -1,14 +1,10 @@
 /** Output of `recovery points` and `recovery report`, as tables and in machine-readable form. */
-import { type ListedPoint } from "../../api/recovery-schemas.ts";
-import {
-  computeCompliancePercent,
-  type RpoSummary,
-  summarizeRpo,
-} from "../../recovery/core/plan/rpo-history.ts";
-import { type CsvRow } from "../../lib/csv.ts";
+import type { ListedPoint } from "../../api/recovery-schemas.ts";
+import { computeCompliancePercent, type RpoSummary, summarizeRpo } from "../../recovery/core/plan/rpo-history.ts";
+import type { CsvRow } from "../../lib/csv.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type Column } from "../../lib/table.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { Column } from "../../lib/table.ts";
 import { formatPointKind } from "../../replication/core/journal/recovery-spec.ts";
 import { formatRecoveryPoint } from "./recovery-text.ts";
 import { formatSize } from "../../lib/size.ts";

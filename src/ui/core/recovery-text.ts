@@ -8,7 +8,8 @@ type Recovery = NonNullable<NonNullable<ProtectedVmView["status"]>["disasterReco
 
 export const hasPolicy = ({ spec }: ProtectedVmView): boolean => spec?.disasterRecovery !== undefined;
 
-export const hasFreshPoint = (vm: ProtectedVmView): boolean => findVmCondition(vm, "RecoveryPointFresh")?.status === "True";
+export const hasFreshPoint = (vm: ProtectedVmView): boolean =>
+  findVmCondition(vm, "RecoveryPointFresh")?.status === "True";
 
 /**
  * Points are listed once a minute, so the status may miss the latest one. While the RPO is met, use the reported age;
@@ -18,7 +19,9 @@ function formatPointAge(vm: ProtectedVmView, { newestPoint, ageSeconds }: Recove
   if (newestPoint === undefined) {
     return undefined;
   }
-  return hasFreshPoint(vm) && ageSeconds !== undefined ? formatAge(1_000 * ageSeconds) : formatAgeOf(newestPoint, nowMs);
+  return hasFreshPoint(vm) && ageSeconds !== undefined
+    ? formatAge(1_000 * ageSeconds)
+    : formatAgeOf(newestPoint, nowMs);
 }
 
 /** A cell of a table: `41s`, `5m12s (late)`, `none yet`; `<none>` without a DRPolicy. */
@@ -66,7 +69,10 @@ function formatFrozen({ points = [], notFrozen }: Recovery, nowMs: number): stri
   return [made, failed].filter((part) => part !== undefined).join("; ") || undefined;
 }
 
-function formatRpoViolation(violation: NonNullable<Recovery["lapses"]>[number] | undefined, nowMs: number): string | undefined {
+function formatRpoViolation(
+  violation: NonNullable<Recovery["lapses"]>[number] | undefined,
+  nowMs: number,
+): string | undefined {
   if (violation === undefined) {
     return undefined;
   }

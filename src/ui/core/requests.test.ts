@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildVmView, healthyStatus, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
-import { type WaitStep } from "./requests.ts";
-import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import type { WaitStep } from "./requests.ts";
+import type { KubeEvent } from "../../cluster/core/objects/object-views.ts";
 import { countEvents, evaluateRequest, listNewEvents, type Request, type RequestObservation } from "./requests.ts";
 import { decideUnprotectStep, buildUnprotectConfirmation } from "./confirmations.ts";
 import { decideReady } from "../cli/commands/protection-wait.ts";
@@ -22,7 +22,9 @@ const moved = buildVmView({
 });
 
 describe("request progress", () => {
-  test.each<Partial<RequestObservation> & { readonly when: string; readonly step: WaitStep["tag"]; readonly message: Names }>([
+  test.each<
+    Partial<RequestObservation> & { readonly when: string; readonly step: WaitStep["tag"]; readonly message: Names }
+  >([
     { when: "asked", vm: requesting("switchover-to", "node-b"), step: "waiting", message: [] },
     {
       when: "under way",

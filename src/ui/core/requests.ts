@@ -75,7 +75,8 @@ export function evaluateRequest({ vm, request, newEvents, goneForMs }: RequestOb
     ? { tag: "waiting", message: "the operator has accepted the request" }
     : {
         tag: "refused",
-        message: "the operator removed the request, but the roles did not change; `kubectl twinrun events` may show why",
+        message:
+          "the operator removed the request, but the roles did not change; `kubectl twinrun events` may show why",
       };
 }
 
@@ -106,7 +107,10 @@ function formatDone({ status }: ProtectedVmView, request: Request): string {
   return request.tag === "clear" ? "the faults are cleared" : formatMoved(status, request);
 }
 
-function formatMoved(status: ProtectedVmView["status"], request: Exclude<Request, { tag: "override" | "clear" }>): string {
+function formatMoved(
+  status: ProtectedVmView["status"],
+  request: Exclude<Request, { tag: "override" | "clear" }>,
+): string {
   const node = status?.primary?.node ?? (request.tag === "switchover" ? request.to : "the other node");
   const durationMs = request.tag === "failover" ? status?.lastFailover?.durationMs : undefined;
   return `the VM runs on ${node}${durationMs === undefined ? "" : `; it was paused for ${durationMs} ms`}`;

@@ -1,5 +1,5 @@
 /** Service map: the dependency graph from `spec.monitoring.dependsOn`, with latencies. */
-import { type DependencyStatus } from "../../api/monitoring-status.ts";
+import type { DependencyStatus } from "../../api/monitoring-status.ts";
 import { toSentence } from "./protection-summary.ts";
 import {
   describeService,
@@ -9,7 +9,7 @@ import {
   type ServiceSummary,
   summarizeService,
 } from "./service-summary.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 export type MapNode = {
   readonly key: string;
@@ -30,7 +30,11 @@ export type ServiceMap = ReadonlyMap<string, MapNode>;
 type Named = Pick<MapNode, "kind" | "namespace" | "name">;
 
 const mapKeyOf = ({ kind, namespace, name }: Named): string => `${namespace}/${kind}/${name}`;
-const identifyVm = ({ metadata: { namespace = "", name } }: ProtectedVmView): Named => ({ kind: "ProtectedVM", namespace, name });
+const identifyVm = ({ metadata: { namespace = "", name } }: ProtectedVmView): Named => ({
+  kind: "ProtectedVM",
+  namespace,
+  name,
+});
 export const mapKeyOfVm = (vm: ProtectedVmView): string => mapKeyOf(identifyVm(vm));
 
 export type ServiceMapOptions = {

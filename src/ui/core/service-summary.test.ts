@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildMonitoredShop } from "../../../test/fixtures/monitoring/monitored-vms.ts";
 import { summarizeService } from "./service-summary.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const nowMs = Date.parse("2026-01-31T10:42:07Z");
 

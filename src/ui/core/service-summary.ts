@@ -2,12 +2,12 @@
  * Service health of a protected VM, as a label and a sentence. Independent of protection: a slow guest may be
  * protected, and an unprotected one fast.
  */
-import { type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
+import type { ProbeStatus, Slowdown } from "../../api/monitoring-status.ts";
 import { formatAgeOf } from "../../lib/age.ts";
 import { evaluateSlo } from "../../monitoring/core/slowdown/objective.ts";
-import { type ConditionSummary } from "./condition-summary.ts";
+import type { ConditionSummary } from "./condition-summary.ts";
 import { toSentence } from "./protection-summary.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
 
 /**
@@ -15,10 +15,10 @@ import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts
  * `NoProbes` apply to dependencies.
  */
 const SERVICE_LABELS = {
-  Failing: { tone: "needsYou", word: "Failing" },
-  Slow: { tone: "needsYou", word: "Slow" },
-  Slower: { tone: "mending", word: "Slower than usual" },
-  Missing: { tone: "needsYou", word: "Missing" },
+  Failing: { tone: "needsAttention", word: "Failing" },
+  Slow: { tone: "needsAttention", word: "Slow" },
+  Slower: { tone: "pending", word: "Slower than usual" },
+  Missing: { tone: "needsAttention", word: "Missing" },
   Stale: { tone: "off", word: "Stale" },
   Unknown: { tone: "off", word: "Not measured" },
   NoProbes: { tone: "off", word: "No probes" },
@@ -119,7 +119,8 @@ export function summarizeServices(services: readonly ServiceView[]): string {
 
 /** Example for a ProtectedVM without probes. */
 export const FIRST_PROBE = {
-  message: "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
+  message:
+    "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
   lines: [
     "spec:",
     "  monitoring:",

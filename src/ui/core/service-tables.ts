@@ -1,11 +1,11 @@
 /** The tables of `slow`: of all services, and of the probes of one. */
 import { probeKindOf, type ProbeSpec } from "../../api/monitoring.ts";
-import { type ProbeStatus } from "../../api/monitoring-status.ts";
-import { type Palette } from "../../lib/colors.ts";
+import type { ProbeStatus } from "../../api/monitoring-status.ts";
+import type { Palette } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
-import { type Column } from "../../lib/table.ts";
+import type { Column } from "../../lib/table.ts";
 import { type MapRow, formatMapNodeName, formatMapNote } from "./service-map.ts";
-import { type Tone } from "./protection-summary.ts";
+import type { Tone } from "./protection-summary.ts";
 import {
   describeService,
   findOngoingSlowdown,
@@ -14,7 +14,7 @@ import {
   type ServiceSummary,
   type ServiceView,
 } from "./service-summary.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatCauses } from "./slowdown-text.ts";
 
 const NONE = "<none>";
@@ -22,8 +22,8 @@ const NONE = "<none>";
 export const TONE_PAINTS: Readonly<Record<Tone, keyof Palette>> = {
   down: "bad",
   unknown: "doubtful",
-  needsYou: "bad",
-  mending: "doubtful",
+  needsAttention: "bad",
+  pending: "doubtful",
   off: "faint",
   good: "good",
 };

@@ -1,9 +1,9 @@
 /** Slowdown texts: latency breakdown, unmeasured layers and remedy. */
-import { type Layer, type Slowdown } from "../../api/monitoring-status.ts";
+import type { Layer, Slowdown } from "../../api/monitoring-status.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import { round } from "../../lib/round.ts";
 import { sharedMsOf } from "../../monitoring/core/slowdown/track-status.ts";
-import { type DescribedField } from "./described-fields.ts";
+import type { DescribedField } from "./described-fields.ts";
 import { toSentence } from "./protection-summary.ts";
 
 const LAYER_LABELS: Readonly<Partial<Record<string, string>>> = {

@@ -1,11 +1,17 @@
 /** Texts about the comparison of a standby with its guest. */
-import { type VerificationStatus } from "../../api/verification.ts";
+import type { VerificationStatus } from "../../api/verification.ts";
 import { formatAgeOf } from "../../lib/age.ts";
 import { formatSize } from "../../lib/size.ts";
 
 type Outcome = NonNullable<VerificationStatus["last"]>;
 
-export function formatVerifyOutcome({ comparedBytes, differingBytes, leftBytes, unknownBytes, epoch }: Outcome): string {
+export function formatVerifyOutcome({
+  comparedBytes,
+  differingBytes,
+  leftBytes,
+  unknownBytes,
+  epoch,
+}: Outcome): string {
   const compared = `${formatSize(comparedBytes)} compared up to checkpoint ${epoch}`;
   const unknown =
     unknownBytes === 0 ? "" : `; ${formatSize(unknownBytes)} could not be compared, because the VM kept writing there`;

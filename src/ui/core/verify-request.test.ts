@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildVmView, buildCondition } from "../../../test/fixtures/ui/vm-views.ts";
 import { VERIFY_ANNOTATION } from "../../api/requests.ts";
-import { type VerificationStatus } from "../../api/verification.ts";
+import type { VerificationStatus } from "../../api/verification.ts";
 import { decideVerification, findVerifyBlocker } from "./verify-request.ts";
 
 const request = "2026-01-31T08:30:00.000Z";
@@ -28,8 +28,18 @@ describe("verification result", () => {
   }>([
     { when: "nobody has heard of it", tag: "waiting", message: [] },
     { when: "only an earlier one is there", verification: { last: earlier }, tag: "waiting", message: /waiting/ },
-    { when: "it is under way", verification: { percent: 43.7, last: earlier }, tag: "waiting", message: /^43% compared/ },
-    { when: "both sides are equal", verification: { last }, tag: "done", message: /^equal: 4.5 GiB .* checkpoint 812$/ },
+    {
+      when: "it is under way",
+      verification: { percent: 43.7, last: earlier },
+      tag: "waiting",
+      message: /^43% compared/,
+    },
+    {
+      when: "both sides are equal",
+      verification: { last },
+      tag: "done",
+      message: /^equal: 4.5 GiB .* checkpoint 812$/,
+    },
     {
       when: "something differed",
       verification: { last: { ...last, differingBytes: 8192 } },

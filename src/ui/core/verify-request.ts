@@ -1,12 +1,12 @@
 /** Verification request: preconditions, patch and progress. */
 import { VERIFY_ANNOTATION } from "../../api/requests.ts";
-import { type VerificationStatus } from "../../api/verification.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { VerificationStatus } from "../../api/verification.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { toSentence } from "./protection-summary.ts";
-import { type WaitStep } from "./requests.ts";
+import type { WaitStep } from "./requests.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatVerifyOutcome } from "./verification-text.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 
 export const ONLY_DISKS_COMPARED =
   "in HighAvailability the standby has the VM's disks and not its memory: the disks are compared";
@@ -55,11 +55,16 @@ export function decideVerification(vm: ProtectedVmView | undefined, request: Pen
     return { tag: "refused", message: `not verified: ${refusal.message}` };
   }
   const superseded = explainSuperseded(vm, request);
-  return superseded === undefined ? { tag: "waiting", message: formatProgress(percent) } : { tag: "refused", message: superseded };
+  return superseded === undefined
+    ? { tag: "waiting", message: formatProgress(percent) }
+    : { tag: "refused", message: superseded };
 }
 
 /** Returns why the request will never get a result, if so. */
-function explainSuperseded({ metadata, status }: ProtectedVmView, { requestId, node }: PendingVerification): string | undefined {
+function explainSuperseded(
+  { metadata, status }: ProtectedVmView,
+  { requestId, node }: PendingVerification,
+): string | undefined {
   if (metadata.annotations?.[VERIFY_ANNOTATION] !== requestId) {
     return "another user requested a verification meanwhile; describe shows its result";
   }

@@ -30,7 +30,9 @@ function findUnreadyState(vm: ProtectedVmView): VmState {
 function inferRunningReason(vm: ProtectedVmView): string | undefined {
   const reason = findVmCondition(vm, "Ready")?.reason;
   if (reason === "NotRunning") {
-    const shouldRun = (["Reconciling", "Stalled"] as const).some((type) => findVmCondition(vm, type)?.status === "True");
+    const shouldRun = (["Reconciling", "Stalled"] as const).some(
+      (type) => findVmCondition(vm, type)?.status === "True",
+    );
     return shouldRun ? "Down" : "Stopped";
   }
   return reason === "Stalled" && vm.status?.term !== undefined ? "Down" : undefined;

@@ -1,7 +1,7 @@
 /** The files of a support bundle and their names. Nothing is read here. */
-import { type SupportBundle } from "../api/support-bundle.ts";
-import { type Json } from "../../lib/json-merge.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
+import type { SupportBundle } from "../api/support-bundle.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { encodeOutput } from "../../platform/kube/object-text.ts";
 import { redactObject, redactText } from "./redaction.ts";
 
@@ -80,9 +80,7 @@ function formatContents({ createdAt, ownVersion, collected, logs, errors }: Bund
     "",
     "objects:",
     ...counts,
-    ...(errors.length === 0
-      ? []
-      : ["", "could not be collected:", ...errors.map((error) => `  ${redactText(error)}`)]),
+    ...(errors.length === 0 ? [] : ["", "could not be collected:", ...errors.map((error) => `  ${redactText(error)}`)]),
   ];
   return `${lines.join("\n")}\n`;
 }

@@ -1,4 +1,4 @@
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { type ClusterReader, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 
 /** Doctor's access to a cluster, with the caller's permissions. */

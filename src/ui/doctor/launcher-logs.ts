@@ -1,11 +1,11 @@
 /** The end of the logs of a VM's launcher pods, where libvirt, QEMU and the hook report why they failed. */
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { valueOr } from "../../lib/known.ts";
 import { oneLine } from "../../lib/table.ts";
 import { tryLookup, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 import { redactText } from "./redaction.ts";
 
 const LIMITS = { tailLines: 25, limitBytes: 32_768 };
@@ -19,13 +19,18 @@ export async function readLauncherLogs(
   const labelSelector = `kubevirt.io=virt-launcher,${GUEST_LABEL}=${guest}`;
   const namespaces = new Set([metadata, primary?.vmi, standby?.vmi].flatMap((each) => each?.namespace ?? []));
   const lists = await Promise.all(
-    [...namespaces].map((namespace) => tryLookup(listObjects<PodView>(context, kinds.pod, { namespace, labelSelector }))),
+    [...namespaces].map((namespace) =>
+      tryLookup(listObjects<PodView>(context, kinds.pod, { namespace, labelSelector })),
+    ),
   );
   const pods = lists.flatMap((list) => valueOr(list, []));
   return (await Promise.all(pods.map((pod) => readPodLogs(context, pod)))).flat();
 }
 
-async function readPodLogs({ cluster, call }: DoctorContext, { metadata, spec = {} }: PodView): Promise<readonly string[]> {
+async function readPodLogs(
+  { cluster, call }: DoctorContext,
+  { metadata, spec = {} }: PodView,
+): Promise<readonly string[]> {
   const { namespace = "", name } = metadata;
   const { initContainers = [], containers = [] } = spec;
   const lines: string[] = [];

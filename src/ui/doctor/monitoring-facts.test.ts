@@ -7,7 +7,7 @@ import { monitoring } from "../../api/monitoring.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { known } from "../../lib/known.ts";
 import { runDoctorChecks } from "./run-checks.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 import { readClusterFacts } from "./read-facts.ts";
 import { collectBundle } from "./support-bundle.ts";
 

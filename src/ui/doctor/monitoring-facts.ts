@@ -1,11 +1,11 @@
 /** Reads the objects that a ProtectedVM's `spec.monitoring` refers to, and its probers. */
-import { type MonitoringFacts } from "./core/facts.ts";
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { MonitoringFacts } from "./core/facts.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
-import { type KubeObject } from "../../platform/kube/kube-object.ts";
-import { type Json } from "../../lib/json-merge.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { KubeObject } from "../../platform/kube/kube-object.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 
 /** Selects the pods of probers, which are in the namespaces of guests. */
 export const PROBER_POD_SELECTOR = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=prober";

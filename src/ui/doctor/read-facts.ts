@@ -1,8 +1,8 @@
 /** Reads the facts for doctor's checks. A denied read becomes an unknown fact; only an abort throws. */
 import { machineNameOf } from "../../api/recover-from.ts";
-import { type Json } from "../../lib/json-merge.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { X509Certificate } from "node:crypto";
-import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
+import type { IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
 import {
   type CertificateFact,
   type ClusterFacts,
@@ -14,20 +14,20 @@ import { componentOf } from "../../cluster/core/objects/workloads.ts";
 import { listClaims, listNetworkNames } from "./core/guest-checks.ts";
 import { known, type Known, valueOr } from "../../lib/known.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
-import {
-  type KubeVirt,
-  type Node,
-  type ServiceAccount,
-  type DrPolicyView,
-  type VirtualMachineView,
-  type VmiView,
+import type {
+  KubeVirt,
+  Node,
+  ServiceAccount,
+  DrPolicyView,
+  VirtualMachineView,
+  VmiView,
 } from "../../cluster/core/objects/object-views.ts";
-import { type Claim, type Volume } from "../../cluster/core/objects/cluster-objects.ts";
-import { type PodView, type Workload } from "../../cluster/core/objects/pod-views.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { Claim, Volume } from "../../cluster/core/objects/cluster-objects.ts";
+import type { PodView, Workload } from "../../cluster/core/objects/pod-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { tryReadPair } from "../../cluster/informers/guest-reading.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 import { readMonitoringFacts } from "./monitoring-facts.ts";
 import { readIncidents } from "./watchdog-pod.ts";
 
@@ -153,7 +153,11 @@ function parseCertificate(name: string, base64: string | undefined): readonly Ce
   }
 }
 
-export async function readGuestFacts(context: DoctorContext, facts: ClusterFacts, vm: ProtectedVmView): Promise<GuestFacts> {
+export async function readGuestFacts(
+  context: DoctorContext,
+  facts: ClusterFacts,
+  vm: ProtectedVmView,
+): Promise<GuestFacts> {
   const namespace = vm.metadata.namespace ?? "";
   const vmName = machineNameOf(vm);
   const [virtualMachine, vmis, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
@@ -194,7 +198,10 @@ async function readNamespace(
   return { object, quotas, limitRanges, claims };
 }
 
-async function readBoundVolumes(context: DoctorContext, guest: GuestFacts): Promise<NonNullable<GuestFacts["boundVolumes"]>> {
+async function readBoundVolumes(
+  context: DoctorContext,
+  guest: GuestFacts,
+): Promise<NonNullable<GuestFacts["boundVolumes"]>> {
   const users = [{ metadata: guest.vm.metadata, spec: findGuestSpec(guest) }, ...valueOr(guest.vmis, [])];
   const claims = new Map(
     users.flatMap(({ metadata: { namespace = "" }, spec = {} }) =>

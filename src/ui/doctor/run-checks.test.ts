@@ -3,15 +3,20 @@ import { expect, test } from "@jest/globals";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
-import { buildClusterFacts, buildGuestFacts, buildNode, healthyKubeVirt } from "../../../test/fixtures/ui/doctor-facts.ts";
+import {
+  buildClusterFacts,
+  buildGuestFacts,
+  buildNode,
+  healthyKubeVirt,
+} from "../../../test/fixtures/ui/doctor-facts.ts";
 import { nowMs } from "../../../test/fixtures/ui/vm-views.ts";
 import { known } from "../../lib/known.ts";
 import { checkCluster } from "./core/cluster-checks.ts";
-import { type ClusterFacts } from "./core/facts.ts";
-import { type FindingGroup } from "./core/findings.ts";
+import type { ClusterFacts } from "./core/facts.ts";
+import type { FindingGroup } from "./core/findings.ts";
 import { checkGuest } from "./core/guest-checks.ts";
 import { runDoctorChecks } from "./run-checks.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 
 const listProblems = (...groups: readonly FindingGroup[]): readonly string[] =>
   groups.flatMap(({ findings }) =>
@@ -28,7 +33,11 @@ const configuration = { developerConfiguration: { disabledFeatureGates: ["ImageV
 
 test.each<[string, Partial<ClusterFacts>, readonly string[]]>([
   ["nothing else", {}, []],
-  ["a missing feature gate", { kubevirts: known([{ ...healthyKubeVirt, spec: { configuration } }]) }, ["HookAdmission"]],
+  [
+    "a missing feature gate",
+    { kubevirts: known([{ ...healthyKubeVirt, spec: { configuration } }]) },
+    ["HookAdmission"],
+  ],
   ["a missing KubeVirt", { kubevirts: absent }, ["KubeVirt"]],
 ])("before the installation, doctor reports that once, and %s", async (_title, difference, others) => {
   const facts = buildClusterFacts({

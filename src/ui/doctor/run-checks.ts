@@ -1,13 +1,13 @@
 /** Runs doctor's checks for the CLI and the console: all of them, or those for a draft ProtectedVM. */
 import { checkCluster } from "./core/cluster-checks.ts";
-import { type ClusterFacts } from "./core/facts.ts";
+import type { ClusterFacts } from "./core/facts.ts";
 import { unknownFinding, type FindingGroup, note } from "./core/findings.ts";
 import { checkGuest } from "./core/guest-checks.ts";
 import { checkNodes } from "./core/node-checks.ts";
 import { checkPolicies } from "./core/policy-checks.ts";
 import { type Known, valueOr } from "../../lib/known.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 import { readGuestFacts } from "./read-facts.ts";
 import { readOperatorOutage } from "../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../cluster/core/objects/operator-outage.ts";

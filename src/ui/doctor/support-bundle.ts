@@ -1,24 +1,25 @@
 /** Collects a support bundle with the caller's permissions. Unreadable items are omitted and listed. */
 import { machineNameOf } from "../../api/recover-from.ts";
-import { type SupportBundle } from "../api/support-bundle.ts";
+import type { SupportBundle } from "../api/support-bundle.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { encodeReport, formatFindings } from "./core/findings.ts";
 import { listFaultColumns, listFaultViews } from "../core/fault-table.ts";
-import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { isProbed } from "../core/service-summary.ts";
 import { tryLookup, isTolerableKubeError, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
-import { type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
+import type { KubeObject, ResourceKind } from "../../platform/kube/kube-object.ts";
 import { valueOr } from "../../lib/known.ts";
 import { plainPalette } from "../../lib/colors.ts";
 import { formatTable } from "../../lib/table.ts";
 import { type Collected, type CollectedLog, listBundleFiles } from "./bundle-files.ts";
 import { runDoctorChecks } from "./run-checks.ts";
 import { isForGuest, listEvents } from "./guest-events.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 import { PROBER_POD_SELECTOR } from "./monitoring-facts.ts";
 import { TWINRUN_SELECTOR, readClusterFacts } from "./read-facts.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 export type BundleOptions = {
   readonly vms: readonly ProtectedVmView[];
@@ -67,7 +68,10 @@ export async function collectBundle(context: DoctorContext, options: BundleOptio
 }
 
 /** Secret is not among the kinds, and never will be. */
-function listQueries({ systemNamespace: namespace }: DoctorContext, vms: readonly ProtectedVmView[]): readonly ListQuery[] {
+function listQueries(
+  { systemNamespace: namespace }: DoctorContext,
+  vms: readonly ProtectedVmView[],
+): readonly ListQuery[] {
   const ours = { namespace, labelSelector: TWINRUN_SELECTOR };
   const guests = new Set(vms.flatMap(({ status }) => status?.guest ?? []));
   const keys = new Set(vms.map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`));
@@ -119,7 +123,9 @@ async function collectProbers(context: DoctorContext, vms: readonly ProtectedVmV
   namespaces.delete(context.systemNamespace);
   const collected: Collected[] = [];
   for (const namespace of namespaces) {
-    collected.push(await collect(context, { kind: kinds.pod, scope: { namespace, labelSelector: PROBER_POD_SELECTOR } }));
+    collected.push(
+      await collect(context, { kind: kinds.pod, scope: { namespace, labelSelector: PROBER_POD_SELECTOR } }),
+    );
   }
   return collected;
 }
@@ -147,7 +153,7 @@ function mergeKinds(collected: readonly Collected[]): readonly Collected[] {
     const same = collected.filter((each) => each.plural === plural);
     const missing = same.find((each) => each.missing !== undefined)?.missing;
     const objects = same.flatMap((each) => each.objects);
-    return { plural, objects, ...(missing === undefined ? {} : { missing }) };
+    return { plural, objects, ...omitUndefined({ missing }) };
   });
 }
 

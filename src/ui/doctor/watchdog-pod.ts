@@ -1,9 +1,9 @@
 /** Runs a watchdog command in its pod, which has its state file and configuration. */
-import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
+import type { IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { type PodView } from "../../cluster/core/objects/pod-views.ts";
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
 import { kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
-import { type DoctorContext } from "./doctor-context.ts";
+import type { DoctorContext } from "./doctor-context.ts";
 
 const POD_SELECTOR = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=watchdog";
 const PROGRAM = ["node", "src/main/watchdog.ts"];

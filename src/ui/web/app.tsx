@@ -1,5 +1,5 @@
 import { lazy, type ReactNode, Suspense, useCallback, useEffect, useMemo, useState } from "react";
-import { type ConsoleClusters } from "../api/console-protocol.ts";
+import type { ConsoleClusters } from "../api/console-protocol.ts";
 import { navigate, ConsoleProvider, useLocation } from "./live.tsx";
 import { LiveStore } from "./live-store.ts";
 import { MachinesPage } from "./pages/machines-page.tsx";
@@ -114,7 +114,11 @@ function findCluster(
   return { clusterName: found?.name ?? current, isSignedIn: found?.isSignedIn === true };
 }
 
-type SignedInAppProps = { readonly clusters: ConsoleClusters; readonly route: Route; readonly hasClusterInUrl: boolean };
+type SignedInAppProps = {
+  readonly clusters: ConsoleClusters;
+  readonly route: Route;
+  readonly hasClusterInUrl: boolean;
+};
 
 function SignedInApp({ clusters, route, hasClusterInUrl }: SignedInAppProps): ReactNode {
   const { cluster, page } = route;

@@ -1,6 +1,6 @@
 /** Executes the steps of ui/core/change-steps.ts. Each can be retried after a partial failure. */
 import { findChangeTask, type ChangeTask } from "../api/change-task.ts";
-import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
 import { encodeChangeTask, encodeReprotection } from "../core/change-steps.ts";
 import { type HardwareChange, planHardwareChange } from "../core/hardware-change.ts";
@@ -57,7 +57,11 @@ export async function assertNetworksCanFailOver(
 }
 
 /** Checks first for volumes that cannot grow and unsupported networks, so that protection is not removed needlessly. */
-export async function unprotectForChange(target: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
+export async function unprotectForChange(
+  target: MachineInCluster,
+  task: ChangeTask,
+  change: HardwareChange,
+): Promise<void> {
   const { name, uid } = task.protection;
   if (!allowsNetworkLoss({ metadata: task.protection })) {
     await assertNetworksCanFailOver(scopeOf(target), mergeJson(readOriginalSpec(target.machine), change.patch));
@@ -80,7 +84,10 @@ export async function applyChange(target: MachineInCluster, task: ChangeTask, ch
   await enlargeClaims(target, change, false);
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     try {
-      await patchMachine(target, { metadata: { ...metadata, resourceVersion: machine.metadata.resourceVersion }, spec });
+      await patchMachine(target, {
+        metadata: { ...metadata, resourceVersion: machine.metadata.resourceVersion },
+        spec,
+      });
       return;
     } catch (error) {
       if (!(error instanceof ServerRefusal) || error.code !== "Conflict") {
@@ -97,7 +104,11 @@ export async function applyChange(target: MachineInCluster, task: ChangeTask, ch
 /** Recomputes the patch for the current VM. Throws unless it is still the change that the user confirmed. */
 async function replan(target: MachineInCluster, current: ClusterObject, task: ChangeTask): Promise<Json> {
   const { name } = current.metadata;
-  const listed = await call<Known<readonly Json[]>>({ verb: "list", ...scopeOf(target), kind: "PersistentVolumeClaim" });
+  const listed = await call<Known<readonly Json[]>>({
+    verb: "list",
+    ...scopeOf(target),
+    kind: "PersistentVolumeClaim",
+  });
   const claims = listed.tag === "known" ? listed.value : [];
   const plan = (machine: ClusterObject): HardwareChange =>
     planHardwareChange({ name, spec: readOriginalSpec(machine), claims }, task.fields);

@@ -2,7 +2,7 @@
  * Client-side cache of all objects that the pages show, updated over one WebSocket. It reconnects automatically, and
  * each feed reports whether its data is current.
  */
-import { type ConsoleError, type FeedMessage, type ConsoleObject, type WatchRequest } from "../api/console-protocol.ts";
+import type { ConsoleError, FeedMessage, ConsoleObject, WatchRequest } from "../api/console-protocol.ts";
 import { WatchConnection } from "./watch-connection.ts";
 
 export type FeedName = Readonly<Omit<Extract<WatchRequest, { tag: "watch" }>, "tag" | "id">>;
@@ -210,7 +210,12 @@ export class LiveStore {
   #markRefused(entry: Entry, { code, says: message }: ConsoleError): void {
     const { phase, liveAtMs } = entry.feed;
     entry.pendingList = undefined;
-    this.#publish(entry, { phase: "refused", code, message, liveAtMs: phase === "live" ? this.#lastSeenAtMs : liveAtMs });
+    this.#publish(entry, {
+      phase: "refused",
+      code,
+      message,
+      liveAtMs: phase === "live" ? this.#lastSeenAtMs : liveAtMs,
+    });
   }
 
   #schedulePublish(entry: Entry): void {

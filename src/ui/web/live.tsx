@@ -10,11 +10,11 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
-import { type ConsoleClusters, type WatchedKind } from "../api/console-protocol.ts";
+import type { ConsoleClusters, WatchedKind } from "../api/console-protocol.ts";
 import { type MachineView, summarizeProtection } from "../core/protection-summary.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { present } from "../../lib/assert.ts";
-import { type Feed, type FeedName, type LiveStore } from "./live-store.ts";
+import type { Feed, FeedName, LiveStore } from "./live-store.ts";
 import { recordOpenedCluster } from "./opened-clusters.ts";
 import { type MachineAddress, type PageRef, formatRoutePath } from "./route.ts";
 import { call } from "./api-client.ts";
@@ -26,7 +26,7 @@ import {
   type OperatorHealth,
   type OperatorOutage,
 } from "../../cluster/core/objects/operator-outage.ts";
-import { type DrPolicyView, type SplitSitePairView } from "../../cluster/core/objects/object-views.ts";
+import type { DrPolicyView, SplitSitePairView } from "../../cluster/core/objects/object-views.ts";
 
 export type ConsoleState = {
   readonly store: LiveStore;
@@ -83,7 +83,8 @@ type PageLinkProps = AnchorHTMLAttributes<HTMLAnchorElement> & {
 export function PageLink({ to, cluster, query, children, ...rest }: PageLinkProps): ReactNode {
   const currentCluster = useConsole().cluster;
   const path =
-    formatRoutePath({ cluster: cluster ?? currentCluster, page: to }) + (query === undefined ? "" : `?${new URLSearchParams(query)}`);
+    formatRoutePath({ cluster: cluster ?? currentCluster, page: to }) +
+    (query === undefined ? "" : `?${new URLSearchParams(query)}`);
   const onClick = (event: MouseEvent): void => {
     if (!event.ctrlKey && !event.metaKey && !event.shiftKey && event.button === 0) {
       event.preventDefault();
@@ -224,7 +225,13 @@ const accessReviews = new Map<string, Promise<boolean>>();
 /**
  * Returns a message if the user lacks the permission; undefined if granted or not known yet. The API server enforces it.
  */
-export function useMissingPermission({ group, resource, subresource, verb, namespace }: ResourcePermission): string | undefined {
+export function useMissingPermission({
+  group,
+  resource,
+  subresource,
+  verb,
+  namespace,
+}: ResourcePermission): string | undefined {
   const { cluster } = useConsole();
   const [isAllowed, setAllowed] = useState(true);
   useEffect(() => {

@@ -23,14 +23,20 @@ import {
   offerRestart,
   offerStart,
 } from "../core/guest-changes.ts";
-import { buildVerifyConfirmation, decideVerification, encodeVerify, findVerifyBlocker, hasDiffered } from "../core/verify-request.ts";
+import {
+  buildVerifyConfirmation,
+  decideVerification,
+  encodeVerify,
+  findVerifyBlocker,
+  hasDiffered,
+} from "../core/verify-request.ts";
 import { annotationOf, evaluateRequest, type Request, type WaitStep } from "../core/requests.ts";
 import { offerFailbackCancellation, offerFailback } from "../core/failback-request.ts";
-import { type KubeEvent } from "../../cluster/core/objects/object-views.ts";
-import { type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type ResourcePermission } from "./live.tsx";
+import type { KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ResourcePermission } from "./live.tsx";
 import { call } from "./api-client.ts";
-import { type ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 
 /** The observed state after a request was sent. */
 export type OperationObservation = {
@@ -64,7 +70,11 @@ const permissionTo = (verb: ResourcePermission["verb"], vm: ProtectedVmView): Re
   namespace: namespaceOf(vm),
 });
 
-export function patchVm(cluster: string, vm: ProtectedVmView, patch: Readonly<Record<string, unknown>>): Promise<unknown> {
+export function patchVm(
+  cluster: string,
+  vm: ProtectedVmView,
+  patch: Readonly<Record<string, unknown>>,
+): Promise<unknown> {
   const { name } = vm.metadata;
   return call({ verb: "patch", cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name, patch });
 }
@@ -76,7 +86,15 @@ function requestOf(cluster: string, vm: ProtectedVmView, offer: ActionOffer, lab
   if (offer.tag === "refused") {
     const reject = (): Promise<unknown> => Promise.reject(new Error(offer.message));
     const evaluate = (): WaitStep => ({ tag: "refused", message: offer.message });
-    return { ...labels, permission, disabledReason: offer.message, confirmation: noConfirmation, send: reject, isWaiting: () => false, evaluate };
+    return {
+      ...labels,
+      permission,
+      disabledReason: offer.message,
+      confirmation: noConfirmation,
+      send: reject,
+      isWaiting: () => false,
+      evaluate,
+    };
   }
   const { request, confirmation } = offer;
   return {
@@ -152,7 +170,8 @@ const changeOf = (
   evaluate: ({ vm: current }) => (current === undefined ? GONE : evaluate(current)),
 });
 
-export const startGuest = (cluster: string, vm: ProtectedVmView): Operation => changeOf(cluster, vm, offerStart(vm), "Start");
+export const startGuest = (cluster: string, vm: ProtectedVmView): Operation =>
+  changeOf(cluster, vm, offerStart(vm), "Start");
 
 /** Without a policy no more recovery points are sent. */
 export const choosePolicy = (cluster: string, vm: ProtectedVmView, policy: string | undefined): Operation =>
@@ -166,7 +185,8 @@ export const cancelFailbackOperation = (cluster: string, vm: ProtectedVmView): O
 
 function verify(cluster: string, vm: ProtectedVmView): Operation {
   const request = { requestId: new Date().toISOString(), node: vm.status?.primary?.node };
-  const requestedAtOf = ({ metadata }: ProtectedVmView): string | undefined => metadata.annotations?.[VERIFY_ANNOTATION];
+  const requestedAtOf = ({ metadata }: ProtectedVmView): string | undefined =>
+    metadata.annotations?.[VERIFY_ANNOTATION];
   const evaluate = (current: ProtectedVmView): WaitStep => {
     // The watch event for the patch may arrive after the patch's response.
     if (requestedAtOf(current) === requestedAtOf(vm)) {

@@ -1,7 +1,7 @@
 /** Creates the objects that a form describes. */
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
-import { type NewProtectedVm } from "../core/new-protection.ts";
+import type { NewProtectedVm } from "../core/new-protection.ts";
 import { readText } from "../../lib/json-merge.ts";
 import { fetchCurrentUser } from "./current-user.ts";
 import { call } from "./api-client.ts";
@@ -18,7 +18,11 @@ export const asProtectedVm = (desired: NewProtectedVm): NewObject => ({
 });
 
 /** With `isDry` this is a server-side dry run. */
-export async function createFormObject(cluster: string, { kind, metadata, spec }: NewObject, isDry: boolean): Promise<void> {
+export async function createFormObject(
+  cluster: string,
+  { kind, metadata, spec }: NewObject,
+  isDry: boolean,
+): Promise<void> {
   const isTakeover = readText(spec, "recoverFrom", "use") === "Takeover";
   // The vault records who takes a guest over.
   const requester = isTakeover

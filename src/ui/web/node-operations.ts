@@ -1,7 +1,12 @@
 /** Starts and ends the maintenance of a node, as `kubectl twinrun maintenance` does. */
-import { decideMaintenanceStart, encodeMaintenanceStart, encodeMaintenanceEnd, type MaintenanceFacts } from "../core/node-maintenance.ts";
+import {
+  decideMaintenanceStart,
+  encodeMaintenanceStart,
+  encodeMaintenanceEnd,
+  type MaintenanceFacts,
+} from "../core/node-maintenance.ts";
 import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
-import { type Node } from "../../cluster/core/objects/object-views.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { fetchCurrentUser } from "./current-user.ts";
 import { call } from "./api-client.ts";
 

@@ -1,9 +1,9 @@
 /** Hook for a one-time server query, as opposed to a watch. */
 import { useCallback, useEffect, useMemo, useState } from "react";
-import { type CallRequest } from "../api/console-protocol.ts";
-import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
+import type { CallRequest } from "../api/console-protocol.ts";
+import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { messageOf } from "../../lib/failure.ts";
-import { type Known } from "../../lib/known.ts";
+import type { Known } from "../../lib/known.ts";
 import { useConsole } from "./live.tsx";
 import { call } from "./api-client.ts";
 

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
 
 async function run(demo: ClusterDemo): Promise<readonly Check[]> {

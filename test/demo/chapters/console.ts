@@ -14,12 +14,12 @@ import {
   WATCH_PROTOCOL,
 } from "../../../src/ui/api/console-protocol.ts";
 import { summarizeProtection } from "../../../src/ui/core/protection-summary.ts";
-import { type ProtectedVmView } from "../../../src/cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../src/cluster/core/objects/vm-views.ts";
 import { buildMachine, buildProtectedGuest, type ManifestOptions } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { WEB_IMAGES } from "../../lab/kubernetes/kubevirt/data-volumes.ts";
 import { sendLabCommand, webImageName } from "../../lab/kubernetes/lab-socket.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, inLab, runChapter } from "../cluster-demo.ts";
 import { checkSignIn, consoleNode, demoUserObjects, type ConsoleAccess, prepareConsoleAccess } from "../demo-user.ts";
 import { PowerPage } from "../power-page.ts";

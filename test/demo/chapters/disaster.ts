@@ -3,16 +3,16 @@
  * latest recovery point. The client's commit log shows how many seconds of work were lost. The first site then
  * restarts, leaves the guest paused, and gets it back through an incremental failback.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { formatSize } from "../../../src/lib/size.ts";
-import { type ControlResults } from "../../../src/recovery/vault/cli/control-messages.ts";
-import { type PlannedMove } from "../../../src/recovery/vault/guests/guest-history.ts";
-import { type CommitCount } from "../../lab/clients/committer.ts";
+import type { ControlResults } from "../../../src/recovery/vault/cli/control-messages.ts";
+import type { PlannedMove } from "../../../src/recovery/vault/guests/guest-history.ts";
+import type { CommitCount } from "../../lab/clients/committer.ts";
 import { type Cluster, createCluster, type GuestView } from "../../lab/cluster.ts";
 import { type RemoteVault, openSecondSite, configureRecovery } from "../../lab/remote-vault.ts";
 import { type Lab, withLab } from "../../lab/hosts.ts";

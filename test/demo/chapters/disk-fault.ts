@@ -3,7 +3,7 @@
  * are repaired.
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
 async function run(demo: ClusterDemo): Promise<readonly Check[]> {

@@ -20,9 +20,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { parseAllDocuments } from "yaml";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { type Check, createAbortedCheck, concludeDemo, concludeOnSignal } from "../checks.ts";
 import { Narrator } from "../narrator.ts";
 import { Shell } from "../shell.ts";
@@ -270,7 +270,8 @@ async function run(): Promise<readonly Check[]> {
   return [{ description, isMet: fault === null, observed: fault ?? "" }];
 }
 
-const cleanUp = (): Promise<void> => shell.show(`kubectl delete protectedvm ${name} ${namespaceFlag} --ignore-not-found`);
+const cleanUp = (): Promise<void> =>
+  shell.show(`kubectl delete protectedvm ${name} ${namespaceFlag} --ignore-not-found`);
 concludeOnSignal(narrator, cleanUp);
 let checks: readonly Check[];
 try {

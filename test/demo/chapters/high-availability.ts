@@ -6,8 +6,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { SerialLog } from "../../e2e/side-files.ts";
-import { type ClientFault } from "../../lab/clients/client-session.ts";
-import { type Check } from "../checks.ts";
+import type { ClientFault } from "../../lab/clients/client-session.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
 /** Measured from the power loss. */

@@ -12,7 +12,14 @@ import { withLab, type Lab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { sumVerdicts } from "../../lab/load.ts";
 import { placeGuest } from "../../lab/placement.ts";
-import { type Check, checkClients, createAbortedCheck, checkPgbench, concludeDemo, concludeOnSignal } from "../checks.ts";
+import {
+  type Check,
+  checkClients,
+  createAbortedCheck,
+  checkPgbench,
+  concludeDemo,
+  concludeOnSignal,
+} from "../checks.ts";
 import { Narrator } from "../narrator.ts";
 import { HostsScenario, type ScenarioResult } from "../hosts-scenario.ts";
 
@@ -113,7 +120,10 @@ function printResult(result: ScenarioResult, traces: TraceVerdict): void {
   );
   narrator.table("Protection overhead", [
     compare("synced request, 1 client (per s)", alone.synced.perSecond, withProtection.synced.perSecond),
-    ["  p50 latency", `${alone.synced.latency.p50Ms} ms unprotected, ${withProtection.synced.latency.p50Ms} ms protected`],
+    [
+      "  p50 latency",
+      `${alone.synced.latency.p50Ms} ms unprotected, ${withProtection.synced.latency.p50Ms} ms protected`,
+    ],
     compare("redis SET, 50 clients (per s)", alone.redis.perSecond, withProtection.redis.perSecond),
     compare("pgbench, 2 clients (tps)", alone.pgbench.tps, withProtection.pgbench.tps),
     ...result.added.map(

@@ -7,7 +7,7 @@ import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.
 import { readText } from "../../../src/lib/json-merge.ts";
 import { buildMachine } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { address, type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
 const namespaceFlag = `--namespace ${tenantNamespace}`;
@@ -32,7 +32,9 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   narrator.announce(`Protect the running VM: it migrates to ${target}, and ${source} gets the standby`);
   demo.recordIncident("live protection");
   const startedAtMs = Date.now();
-  await shell.show(`kubectl twinrun protect ${guest} ${namespaceFlag} --nodes ${source},${target} --wait --timeout 10m`);
+  await shell.show(
+    `kubectl twinrun protect ${guest} ${namespaceFlag} --nodes ${source},${target} --wait --timeout 10m`,
+  );
   const { status = {} } = await demo.readReady();
   const { phase, pauseMs } = status.liveProtection ?? {};
   demo.addRow("from the command to protected", `${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
@@ -54,5 +56,7 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   return [moved, ...(await demo.evaluate())];
 }
 
-const cleanupCommands = ["protectedvm", "vm"].map((kind) => `kubectl delete ${kind}/${guest} ${namespaceFlag} --ignore-not-found`);
+const cleanupCommands = ["protectedvm", "vm"].map(
+  (kind) => `kubectl delete ${kind}/${guest} ${namespaceFlag} --ignore-not-found`,
+);
 await runChapter(run, cleanupCommands.join(" && "));

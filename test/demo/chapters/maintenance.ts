@@ -3,7 +3,7 @@
  * only briefly without a standby.
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
 
 async function run(demo: ClusterDemo): Promise<readonly Check[]> {

@@ -12,7 +12,7 @@ import {
   shop,
 } from "../../e2e/monitored-shop.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
 
 const namespaceFlag = `--namespace ${tenantNamespace}`;

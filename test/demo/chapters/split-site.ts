@@ -3,9 +3,9 @@
  * power, then the links between the sites are cut while both are up.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { isReady, tenantNamespace } from "../../e2e/platform.ts";
-import { type Check } from "../checks.ts";
+import type { Check } from "../checks.ts";
 import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
 
 const zone = "topology.kubernetes.io/zone";

@@ -4,8 +4,8 @@
  */
 import { closeSync, fstatSync, fsyncSync, openSync, readSync, writeSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
-import { type ClusterObject } from "../../../src/cluster/core/objects/cluster-objects.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ClusterObject } from "../../../src/cluster/core/objects/cluster-objects.ts";
 import { type Json, readObjects, readText } from "../../../src/lib/json-merge.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { asRestored, RESTORE_ORDER } from "../../fixtures/cluster/restored-object.ts";

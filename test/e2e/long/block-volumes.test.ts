@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { globSync, statSync } from "node:fs";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { devicePathOf } from "../../lab/kubernetes/kubevirt/vmi.ts";

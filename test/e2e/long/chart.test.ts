@@ -240,7 +240,10 @@ function addressOf(object: Addressable | undefined): string {
 
 /** Lists `NAME=HOST:PORT` for all of Twinrun's internal listeners. */
 async function listPorts(platform: Platform, name: string): Promise<string[]> {
-  const find = async (kind: ResourceKind, isMeant: (object: Addressable) => boolean): Promise<Addressable | undefined> => {
+  const find = async (
+    kind: ResourceKind,
+    isMeant: (object: Addressable) => boolean,
+  ): Promise<Addressable | undefined> => {
     const scope = kind.namespaced ? { namespace: systemNamespace } : {};
     return (await platform.cluster.list<Addressable>(kind, scope)).items.find(isMeant);
   };

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { type Browser, type BrowserContext, type Page } from "playwright-core";
+import type { Browser, BrowserContext, Page } from "playwright-core";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
@@ -199,7 +199,9 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
       waitUntil("the page says it", isReported),
       showsScreen(),
     ];
-    const [, writtenMs, reportedMs, screenMs] = await Promise.all(steps.map((step) => step.then(() => Date.now() - atMs)));
+    const [, writtenMs, reportedMs, screenMs] = await Promise.all(
+      steps.map((step) => step.then(() => Date.now() - atMs)),
+    );
     log(
       `the status says it after ${String(writtenMs)} ms, the page after ${String(reportedMs)} ms; the screen goes on after ${String(screenMs)} ms`,
     );

@@ -4,22 +4,22 @@
  * recovers the guest under another name with `recoverFrom`, and fails it back again.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killMarked } from "../../../src/platform/linux/linux-process.ts";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { FAILBACK_SECRET } from "../../../src/api/failback.ts";
-import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Json, mergeJson, readText } from "../../../src/lib/json-merge.ts";
-import { type TlsFiles } from "../../../src/lib/endpoint.ts";
+import type { TlsFiles } from "../../../src/lib/endpoint.ts";
 import { VAULT_PORT } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { silentLog } from "../../../src/platform/telemetry/log.ts";
-import { type ControlResults } from "../../../src/recovery/vault/cli/control-messages.ts";
+import type { ControlResults } from "../../../src/recovery/vault/cli/control-messages.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
 import { accelerator } from "../../lab/accelerator.ts";
 import { startClient } from "../../lab/clients/client-process.ts";

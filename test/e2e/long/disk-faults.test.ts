@@ -7,14 +7,14 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type FaultStatus } from "../../../src/api/fault.ts";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { FaultStatus } from "../../../src/api/fault.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { UPLINKS_ANNOTATION } from "../../../src/api/requests.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { guestPorts } from "../../lab/guests.ts";
-import { type FaultyVolumes } from "../../lab/kubernetes/faulty-volumes.ts";
+import type { FaultyVolumes } from "../../lab/kubernetes/faulty-volumes.ts";
 import { forceOwner, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { diskOf } from "../side-files.ts";

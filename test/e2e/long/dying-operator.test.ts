@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isTrue } from "../../../src/api/conditions.ts";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { hookImage } from "../../lab/kubernetes/images.ts";
 import { mountToken, writeTokenKubeconfig } from "../../lab/kubernetes/service-accounts.ts";

@@ -8,7 +8,7 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, syml
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { parse } from "yaml";
-import { type Sbom } from "../../../config/release/sbom.ts";
+import type { Sbom } from "../../../config/release/sbom.ts";
 import { readVersion } from "../../../config/release/version.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Json, readText } from "../../../src/lib/json-merge.ts";

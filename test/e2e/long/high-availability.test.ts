@@ -66,7 +66,10 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   }
 
   /** Injects a fault at the primary. Every acknowledged write must be on the disk of the side that boots. */
-  async function expectBoot(what: string, inject: (context: FaultContext & { readonly id: string }) => unknown): Promise<void> {
+  async function expectBoot(
+    what: string,
+    inject: (context: FaultContext & { readonly id: string }) => unknown,
+  ): Promise<void> {
     const context = await readScene();
     const { id, standby } = context;
     const options = { host: address, connectionsCount, thinkMs: 20, stallMs: STALL_MS };

@@ -5,7 +5,7 @@
  * Every test can run by itself. A VM is reused until its guest has left its ordinary VMI.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
-import { type Json } from "../../../src/lib/json-merge.ts";
+import type { Json } from "../../../src/lib/json-merge.ts";
 import { hasOutcome } from "../../../src/replication/core/migration-spec.ts";
 import { allowFailPoints, type HaltPoint, MigrationHalt } from "../fail-points.ts";
 import {

@@ -6,7 +6,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OUTDATED_LABEL } from "../../../src/api/vmi-contract.ts";
-import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform } from "../platform.ts";
 import { rollAgents, vmis } from "../cluster-faults.ts";
@@ -64,7 +64,9 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
       await platform.lab.powerOff(primary);
       await witness.waitForReplies();
       const statusResult = await maintenance(platform, primary, "status");
-      expect(statusResult.out).toMatch(new RegExp(`^shop/${guest} +standby +${standby} +${standby} +no +nothing$`, "m"));
+      expect(statusResult.out).toMatch(
+        new RegExp(`^shop/${guest} +standby +${standby} +${standby} +no +nothing$`, "m"),
+      );
       await platform.lab.powerOn(primary);
       expect(await maintenance(platform, primary, "end")).toMatchObject({ status: 0 });
       await platform.waitUntilReady(guest);

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type Check } from "../../demo/checks.ts";
+import type { Check } from "../../demo/checks.ts";
 import { twinrunImage } from "../../lab/kubernetes/images.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import {
@@ -134,18 +134,21 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expect(await twinrun(platform, "slow", ...inNamespace)).toMatch(/^ +shop .*\n +└─ database /m);
   });
 
-  scenario("deleted probers come back under Pod Security restricted, and no guest is called slow meanwhile", async () => {
-    const label = "pod-security.kubernetes.io/enforce";
-    await kubectl(platform, "label", "namespace", tenantNamespace, `${label}=restricted`);
-    try {
-      const plain = ["run", "plain", "--image", twinrunImage, "--dry-run=server", ...inNamespace];
-      await waitUntil(async () => (await kubectl(platform, ...plain).catch(String)).includes("violates PodSecurity"));
-      await expectDeletedProbersBack();
-    } finally {
-      // The pods of the lab's KubeVirt are not made for that standard.
-      await kubectl(platform, "label", "namespace", tenantNamespace, `${label}-`);
-    }
-  });
+  scenario(
+    "deleted probers come back under Pod Security restricted, and no guest is called slow meanwhile",
+    async () => {
+      const label = "pod-security.kubernetes.io/enforce";
+      await kubectl(platform, "label", "namespace", tenantNamespace, `${label}=restricted`);
+      try {
+        const plain = ["run", "plain", "--image", twinrunImage, "--dry-run=server", ...inNamespace];
+        await waitUntil(async () => (await kubectl(platform, ...plain).catch(String)).includes("violates PodSecurity"));
+        await expectDeletedProbersBack();
+      } finally {
+        // The pods of the lab's KubeVirt are not made for that standard.
+        await kubectl(platform, "label", "namespace", tenantNamespace, `${label}-`);
+      }
+    },
+  );
 
   scenario("a slow disk is named in the condition and in a metric, and each guest has one event", async () => {
     const beforeMs = await monitored.measureOrders();

@@ -11,7 +11,7 @@ import { appendFileSync, mkdtempSync, rmSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Browser, type Locator, type Page } from "playwright-core";
+import type { Browser, Locator, Page } from "playwright-core";
 import { present } from "../../../src/lib/assert.ts";
 import { findChromium } from "../../console/console-browser.ts";
 import { launchTrusting } from "../../fixtures/ui/trusting-chromium.ts";

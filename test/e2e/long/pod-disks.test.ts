@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { defaultDiskBytes } from "../../lab/guests.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
@@ -22,7 +22,9 @@ const waitTimeoutMs = 400_000;
 const diskPaths = [overlayPathOf("disk"), emptyDiskPathOf("scratch")].map((path) => `${path}.twinrun`);
 const settingsPath = (root: string): string => {
   const directory = `${root}/var/run/kubevirt-ephemeral-disks/cloud-init-data`;
-  const file = readdirSync(directory, { recursive: true, encoding: "utf8" }).find((name) => name.endsWith("noCloud.iso"));
+  const file = readdirSync(directory, { recursive: true, encoding: "utf8" }).find((name) =>
+    name.endsWith("noCloud.iso"),
+  );
   return `${directory}/${present(file, "an ISO of cloud-init")}`;
 };
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseGuestPair } from "../../../src/api/guest-pair.ts";
-import { type ProtectedVm } from "../../../src/api/protected-vm.ts";
+import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { assert, present } from "../../../src/lib/assert.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { startClient } from "../../lab/clients/client-process.ts";

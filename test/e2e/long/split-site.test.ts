@@ -10,11 +10,11 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestPair, parseGuestPair } from "../../../src/api/guest-pair.ts";
-import { type SplitSitePairStatus } from "../../../src/api/split-site-pair.ts";
+import type { SplitSitePairStatus } from "../../../src/api/split-site-pair.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { generateCertificate } from "../../../src/platform/net/pki.ts";
-import { type ExternalHostName } from "../../lab/kubernetes/network.ts";
+import type { ExternalHostName } from "../../lab/kubernetes/network.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { forceOwner, kubectl } from "../kubectl.ts";
 import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
@@ -72,7 +72,7 @@ const note = (what: string, seen: string): void => void rows.push([what, seen]);
 describeOnCluster(import.meta.filename)("two sites", () => {
   let platform: Platform;
   let witness: ClusterWitness;
-  const directory = mkdtempSync(join(tmpdir(), "twinrun-third-place-"));
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-witness-site-"));
   const quorums: QuorumHost[] = [];
 
   async function openQuorum(name: ExternalHostName): Promise<QuorumHost> {
@@ -227,7 +227,11 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   test(
     "beyond maxRoundTripMs the pair is flagged and no further guest is placed; within it again, it is",
     async () => {
-      const far = await until("flagged", readSites, (status) => conditionOf(status, "RoundTripWithinBound") === "False");
+      const far = await until(
+        "flagged",
+        readSites,
+        (status) => conditionOf(status, "RoundTripWithinBound") === "False",
+      );
       const late = { name: "late", kind: "busybox", address: "10.77.0.67", placement } as const;
       await platform.apply(buildProtectedGuest(late));
       const stalled = await until(

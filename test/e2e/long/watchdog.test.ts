@@ -8,14 +8,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type IncidentReport } from "../../../src/monitoring/watchdog/core/incident-report.ts";
+import type { IncidentReport } from "../../../src/monitoring/watchdog/core/incident-report.ts";
 import {
   parseNotification,
   planAlertmanager,
   type ReceivedNotification,
   STRICT_ROUTE,
 } from "../../fixtures/monitoring/real-alertmanager.ts";
-import { type ServerProcess } from "../../fixtures/server-process.ts";
+import type { ServerProcess } from "../../fixtures/server-process.ts";
 import { waitToSee, WebReceiver } from "../../fixtures/monitoring/web-receiver.ts";
 import { twinrun } from "../kubectl.ts";
 import { buildDatabase, database, MonitoredShop, sloReasonOf } from "../monitored-shop.ts";

@@ -2,7 +2,14 @@
 import { expect, test, jest } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { sendGuestCommand } from "../../lab/guest-commands.ts";
-import { expectEnd, waitTimeoutMs, pressPowerButton, waitForBoots, countBoots, waitUntilOn } from "../guest-scenario.ts";
+import {
+  expectEnd,
+  waitTimeoutMs,
+  pressPowerButton,
+  waitForBoots,
+  countBoots,
+  waitUntilOn,
+} from "../guest-scenario.ts";
 import { sharePair } from "../shared-pair.ts";
 
 jest.setTimeout(3 * waitTimeoutMs);

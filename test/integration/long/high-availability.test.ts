@@ -6,7 +6,7 @@ import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cluster, quickFailover } from "../../lab/cluster.ts";
-import { type Lab } from "../../lab/hosts.ts";
+import type { Lab } from "../../lab/hosts.ts";
 import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies, type Witness } from "../../lab/load.ts";
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "../../lab/placement.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
@@ -54,7 +54,8 @@ async function findPrimary(): Promise<PairHost> {
   return view.primary;
 }
 
-const expectReplies = (clients: readonly Witness[], count = 20): Promise<void> => waitForReplies(clients, count, waitTimeoutMs);
+const expectReplies = (clients: readonly Witness[], count = 20): Promise<void> =>
+  waitForReplies(clients, count, waitTimeoutMs);
 const startClients = (): Witness[] => startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 5, stallMs: 15_000 });
 
 /** Injects a fault at the primary, and returns the host on which the guest has then booted. */

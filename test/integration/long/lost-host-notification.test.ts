@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Alert } from "../../../src/monitoring/watchdog/core/alerts.ts";
+import type { Alert } from "../../../src/monitoring/watchdog/core/alerts.ts";
 import { formatActionsTaken, formatImpact } from "../../../src/monitoring/watchdog/core/guest-impact.ts";
 import { issueCertificate } from "../../../src/platform/net/pki.ts";
 import { waitToSee } from "../../fixtures/monitoring/web-receiver.ts";

@@ -1,12 +1,12 @@
 /** Resync by changed blocks, by hash comparison and by full copy, with a rate limit and interruptions. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
-import { type EngineReport } from "../../../src/replication/core/assignment.ts";
+import type { EngineReport } from "../../../src/replication/core/assignment.ts";
 import { quickFailover } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
-import { type Lab } from "../../lab/hosts.ts";
+import type { Lab } from "../../lab/hosts.ts";
 import { waitForReplies, type Witness } from "../../lab/load.ts";
-import { type PairHost } from "../../lab/placement.ts";
+import type { PairHost } from "../../lab/placement.ts";
 import { type LoggedResync, readResyncs, touchGranules } from "../../lab/resyncs.ts";
 import { expectUnnoticed } from "../guest-scenario.ts";
 import { type Pair, sharePair } from "../shared-pair.ts";

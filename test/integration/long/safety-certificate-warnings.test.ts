@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { type PeerService } from "../../../src/platform/net/peer-identity.ts";
+import type { PeerService } from "../../../src/platform/net/peer-identity.ts";
 import { filesOf } from "../../../src/platform/net/pki.ts";
 import { findFreePort } from "../../fixtures/free-port.ts";
 import { waitToSee, WebReceiver } from "../../fixtures/monitoring/web-receiver.ts";

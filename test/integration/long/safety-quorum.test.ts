@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
-import { type Problem } from "../../lab/cluster.ts";
+import type { Problem } from "../../lab/cluster.ts";
 import { pairHosts, type PairHost } from "../../lab/placement.ts";
 import { backUpQuorum, forceOwnerOnHost, recordLost, replaceQuorumStore } from "../../lab/quorum-store.ts";
 import { waitTimeoutMs, type Scenario, runGuestScenario, waitUntilOn } from "../guest-scenario.ts";

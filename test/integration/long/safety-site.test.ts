@@ -7,10 +7,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { Random } from "../../../src/lib/random.ts";
-import {
-  type CourierConfig,
-  type CourierReport,
-  type RecoverySpec,
+import type {
+  CourierConfig,
+  CourierReport,
+  RecoverySpec,
 } from "../../../src/replication/core/journal/recovery-spec.ts";
 import { CourierChild } from "../../fixtures/recovery/courier-child.ts";
 import { FakeWan } from "../../fixtures/recovery/fake-wan.ts";

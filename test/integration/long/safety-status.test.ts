@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { maskVm } from "../../../src/cluster/core/objects/operator-outage.ts";
-import { type ProtectedVmView } from "../../../src/cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { plainPalette } from "../../../src/lib/colors.ts";
 import { run } from "../../../src/ui/cli/run.ts";
-import { type Terminal } from "../../../src/ui/cli/shell/terminal.ts";
+import type { Terminal } from "../../../src/ui/cli/shell/terminal.ts";
 import { listRoleHistory, measureProtected } from "../../../src/ui/core/lanes.ts";
 import { summarizeProtection } from "../../../src/ui/core/protection-summary.ts";
 import { summarizeVms } from "../../../src/ui/core/recovery-table.ts";
@@ -28,7 +28,9 @@ let abandoned: ProtectedVmView;
 
 async function simulate(commands: string): Promise<ProtectedVmView> {
   const scenario = new OperatorScenario();
-  await scenario.run(`node node-a; node node-b; apply db nodes=node-a,node-b; wait 10; ${commands}`.replaceAll(";", "\n"));
+  await scenario.run(
+    `node node-a; node node-b; apply db nodes=node-a,node-b; wait 10; ${commands}`.replaceAll(";", "\n"),
+  );
   return present(scenario.listProtectedVms()[0], "the ProtectedVM") as ProtectedVmView;
 }
 

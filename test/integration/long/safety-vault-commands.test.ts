@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, jest, test } from "
 import { execFile, execFileSync } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
-import { type Server } from "node:net";
+import type { Server } from "node:net";
 import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -22,9 +22,9 @@ import {
 } from "../../../src/recovery/vault/cli/vault-command.ts";
 import { openControlServer } from "../../../src/recovery/vault/control-server.ts";
 import { evaluatePointFreshness } from "../../../src/recovery/vault/guests/rpo-monitor.ts";
-import { type VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
+import type { VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
 import { VaultControl } from "../../../src/recovery/vault/vault-control.ts";
-import { type Vault } from "../../../src/recovery/vault/vault.ts";
+import type { Vault } from "../../../src/recovery/vault/vault.ts";
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, plainMachine, type VaultPeer } from "../../fixtures/recovery/vault-peer.ts";
 

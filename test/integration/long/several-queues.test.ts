@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { startWitnesses, stopWitnesses, sumVerdicts, waitForReplies } from "../../lab/load.ts";
-import { type PairHost } from "../../lab/placement.ts";
+import type { PairHost } from "../../lab/placement.ts";
 import { waitTimeoutMs, runHmp, type Scenario, runGuestScenario, waitUntilOnB } from "../guest-scenario.ts";
 
 /** Queues of virtio-net come in pairs, of which the second sends. */

@@ -25,7 +25,9 @@ beforeAll(async () => {
 }, 30 * 60_000);
 
 test("every cause affects users, and the shop stays in sync", () => {
-  expect(runs.filter(({ isNoticeable }) => isNoticeable).map(({ cause }) => cause)).toEqual(CAUSES.map(({ name }) => name));
+  expect(runs.filter(({ isNoticeable }) => isNoticeable).map(({ cause }) => cause)).toEqual(
+    CAUSES.map(({ name }) => name),
+  );
   const states = recording.entries.flatMap((entry) =>
     entry.kind === "round" ? entry.nodes.flatMap(({ guests }) => guests.filter(({ guest }) => guest === "shop")) : [],
   );

@@ -6,7 +6,7 @@ import { listAwaitedFiles } from "../../../src/replication/engine/disks/stuck-re
 import { waitForReplies } from "../../lab/load.ts";
 import { pairHosts } from "../../lab/placement.ts";
 import { type FaultyPair, shareFaultyPair } from "../faulty-pair.ts";
-import { type PairOptions } from "../shared-pair.ts";
+import type { PairOptions } from "../shared-pair.ts";
 
 const TIMEOUT_MS = 120_000;
 const TEST_MS = 3 * TIMEOUT_MS;

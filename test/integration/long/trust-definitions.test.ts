@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { GUEST_LABEL } from "../../../src/api/vmi-contract.ts";
 import { renderChart } from "../../chart/chart.ts";
 import { kubevirtCrds } from "../../chart/kubevirt-kinds.ts";
-import { type ApiResponse } from "../../lab/kubernetes/api-client.ts";
+import type { ApiResponse } from "../../lab/kubernetes/api-client.ts";
 import { type ControlPlane, startControlPlane } from "../../lab/kubernetes/control-plane.ts";
 
 const ADMISSION = "/apis/admissionregistration.k8s.io/v1";

@@ -14,7 +14,7 @@ import { openWatchdogServer } from "../../../src/monitoring/watchdog/watchdog-se
 import { OperatorEndpoint } from "../../../src/operator/operator-endpoint.ts";
 import { StreamServer } from "../../../src/operator/streams/stream-server.ts";
 import { openMetricsEndpoint } from "../../../src/platform/net/metrics-endpoint.ts";
-import { type PeerService } from "../../../src/platform/net/peer-identity.ts";
+import type { PeerService } from "../../../src/platform/net/peer-identity.ts";
 import { ensureCaDirectory, filesOf, issueCertificate } from "../../../src/platform/net/pki.ts";
 import { connectSecurely } from "../../../src/platform/net/secure-connect.ts";
 import { TlsCredentials } from "../../../src/platform/net/tls.ts";

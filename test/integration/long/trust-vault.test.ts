@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { encodeBlocks } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { socketsOf } from "../../../src/recovery/vault/guests/guest-starts.ts";
-import { type VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
+import type { VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
 import { createCopyChain } from "../../../src/recovery/vault/s3/copy-plan.ts";
 import {
   copiesDirectory,
@@ -27,7 +27,11 @@ import { silentLog } from "../../../src/platform/telemetry/log.ts";
 import { planMachine, workDirectoryOf } from "../../../src/recovery/vault/guests/machine-plan.ts";
 import { listMachineArguments } from "../../../src/recovery/vault/machine/machine-arguments.ts";
 import { loadMemory } from "../../../src/recovery/vault/machine/memory-load.ts";
-import { terminateRecoveryQemu, launchQemu, type QemuLaunch } from "../../../src/recovery/vault/machine/qemu-process.ts";
+import {
+  terminateRecoveryQemu,
+  launchQemu,
+  type QemuLaunch,
+} from "../../../src/recovery/vault/machine/qemu-process.ts";
 import { storeOf } from "../../../src/recovery/vault/guests/guest-directory.ts";
 
 jest.setTimeout(200_000);

@@ -71,7 +71,9 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   "the line between a site and the third place is cut": {
     notices: firingAndResolved("TwinrunSiteUnseen site/east"),
     happens: async (site) => {
-      expect(await failUntilNotified(site, site.sites.partitioned, ["node-a", "node-b"])).toContain(formatUnprotected(0));
+      expect(await failUntilNotified(site, site.sites.partitioned, ["node-a", "node-b"])).toContain(
+        formatUnprotected(0),
+      );
     },
   },
   "both sites are silent": {

@@ -3,7 +3,7 @@
  * `progress` four times a second, accepts `"stop"`, sends one `result` or `failed`, and exits. It also exits when the
  * channel closes.
  */
-import { type ClientSession, type ClientProgress, type ClientResult } from "./client-session.ts";
+import type { ClientSession, ClientProgress, ClientResult } from "./client-session.ts";
 
 export type ClientMessage =
   | { readonly tag: "progress"; readonly progress: ClientProgress }
@@ -13,7 +13,9 @@ export type ClientMessage =
 const PROGRESS_MS = 250;
 
 /** Entry point of a client process. `createSession` receives the parsed options. */
-export async function runClientProcess<Reply>(createSession: (options: unknown) => ClientSession<Reply>): Promise<void> {
+export async function runClientProcess<Reply>(
+  createSession: (options: unknown) => ClientSession<Reply>,
+): Promise<void> {
   const session = createSession(JSON.parse(process.argv[2] ?? "{}"));
   process.on("message", () => {
     session.stop();

@@ -1,13 +1,13 @@
 /** Client launcher: runs a client from this directory on the client host and collects its result. */
-import { type ChildProcess } from "node:child_process";
-import { type SpawnOptions } from "../hosts.ts";
-import { type BurnOptions } from "./burn.ts";
-import { type ClientMessage } from "./client-contract.ts";
-import { type ClientProgress, type ClientResult } from "./client-session.ts";
-import { type CountedOptions } from "./counted.ts";
-import { type CustomerOptions } from "./customer.ts";
-import { type LedgerOptions } from "./ledger.ts";
-import { type RedisOptions } from "./redis.ts";
+import type { ChildProcess } from "node:child_process";
+import type { SpawnOptions } from "../hosts.ts";
+import type { BurnOptions } from "./burn.ts";
+import type { ClientMessage } from "./client-contract.ts";
+import type { ClientProgress, ClientResult } from "./client-session.ts";
+import type { CountedOptions } from "./counted.ts";
+import type { CustomerOptions } from "./customer.ts";
+import type { LedgerOptions } from "./ledger.ts";
+import type { RedisOptions } from "./redis.ts";
 
 export type ClientOptions = {
   readonly burn: BurnOptions;

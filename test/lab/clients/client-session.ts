@@ -7,7 +7,7 @@
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { round, summarizeLatencies, type LatencyStats } from "./latency-stats.ts";
-import { type ExchangeResult, type ReplyConnection } from "./reply-connection.ts";
+import type { ExchangeResult, ReplyConnection } from "./reply-connection.ts";
 
 /**
  * - `lost`: a reply timed out, or acknowledged data is missing afterwards
@@ -167,7 +167,10 @@ export class ClientSession<Reply> {
   #checkLeftovers(opened: ReplyConnection<Reply>, connection: number): void {
     const number = this.#acknowledged[connection] ?? 0;
     for (const reply of opened.unsolicited) {
-      this.#recordFault(connection, number, { kind: "duplicated", detail: `unexpected reply: ${JSON.stringify(reply)}` });
+      this.#recordFault(connection, number, {
+        kind: "duplicated",
+        detail: `unexpected reply: ${JSON.stringify(reply)}`,
+      });
     }
     if (opened.broken !== undefined && !this.#faulty.has(connection)) {
       this.#recordFault(connection, number, { kind: "broken", detail: opened.broken.detail });

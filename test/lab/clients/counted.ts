@@ -4,7 +4,12 @@
  * Finally every acknowledged number must be on the disk, as read through the guest.
  */
 import { guestPorts } from "../guests.ts";
-import { ClientSession, defaultSessionOptions, type ClientSessionOptions, type ReplyVerdict } from "./client-session.ts";
+import {
+  ClientSession,
+  defaultSessionOptions,
+  type ClientSessionOptions,
+  type ReplyVerdict,
+} from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
 import { connectToGuest, ReplyConnection, parseLine } from "./reply-connection.ts";
 import { findMissingNumber, syncedRange } from "./synced-disk.ts";

@@ -4,7 +4,12 @@
  * transaction that was executed twice.
  */
 import { guestPorts } from "../guests.ts";
-import { ClientSession, defaultSessionOptions, type ClientSessionOptions, type ReplyVerdict } from "./client-session.ts";
+import {
+  ClientSession,
+  defaultSessionOptions,
+  type ClientSessionOptions,
+  type ReplyVerdict,
+} from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
 import { connectToGuest, ReplyConnection, type ReplyParser } from "./reply-connection.ts";
 

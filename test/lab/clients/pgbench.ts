@@ -7,7 +7,7 @@
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Lab } from "../hosts.ts";
+import type { Lab } from "../hosts.ts";
 import { round, summarizeLatencies, type LatencyStats } from "./latency-stats.ts";
 
 export type PgbenchOptions = {

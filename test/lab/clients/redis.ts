@@ -6,7 +6,12 @@
  * - `set` measures: each SET of a short value must return OK, and a final GET must return the last value.
  */
 import { guestPorts } from "../guests.ts";
-import { ClientSession, defaultSessionOptions, type ClientSessionOptions, type ReplyVerdict } from "./client-session.ts";
+import {
+  ClientSession,
+  defaultSessionOptions,
+  type ClientSessionOptions,
+  type ReplyVerdict,
+} from "./client-session.ts";
 import { runClientProcess } from "./client-contract.ts";
 import { connectToGuest, ReplyConnection, type ReplyParser } from "./reply-connection.ts";
 

@@ -68,7 +68,11 @@ export class ReplyConnection<Reply> {
 
   #onData(data: Buffer): void {
     this.#received = this.#received.length === 0 ? data : Buffer.concat([this.#received, data]);
-    for (let parsed = this.#parseReply(this.#received); parsed !== undefined; parsed = this.#parseReply(this.#received)) {
+    for (
+      let parsed = this.#parseReply(this.#received);
+      parsed !== undefined;
+      parsed = this.#parseReply(this.#received)
+    ) {
       this.#received = this.#received.subarray(parsed.lengthBytes);
       if (this.#waiting === undefined) {
         this.unsolicited.push(parsed.reply);

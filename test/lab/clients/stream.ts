@@ -6,7 +6,7 @@
 import { connect, createServer } from "node:net";
 import { assert } from "../../../src/lib/assert.ts";
 import { addressOf, type Lab, type NetworkName } from "../hosts.ts";
-import { type PairHost } from "../placement.ts";
+import type { PairHost } from "../placement.ts";
 
 export type StreamResult = { readonly bytes: number; readonly ms: number; readonly mebibytesPerSecond: number };
 

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, readSync } from "node:fs";
 import { syncedLayout } from "../guests.ts";
-import { type ReplyVerdict } from "./client-session.ts";
+import type { ReplyVerdict } from "./client-session.ts";
 
 export type SyncedRange = {
   /** Device name in the guest. */

@@ -1,7 +1,7 @@
 /** Minimal API server client for testing its responses: no retries or caching, and only JSON parsing. */
 import { readFileSync } from "node:fs";
 import { Agent, request } from "node:https";
-import { type Certificate } from "./certificates.ts";
+import type { Certificate } from "./certificates.ts";
 
 export type ApiRequest = {
   readonly body?: unknown;
@@ -26,9 +26,17 @@ export class ApiClient {
   }
 
   /** Resolves with any HTTP status; rejects only on transport errors. */
-  send(method: string, path: string, { body, type, accept, headers: extraHeaders }: ApiRequest = {}): Promise<ApiResponse> {
+  send(
+    method: string,
+    path: string,
+    { body, type, accept, headers: extraHeaders }: ApiRequest = {},
+  ): Promise<ApiResponse> {
     const text = body === undefined ? undefined : JSON.stringify(body);
-    const headers = { accept: accept ?? "application/json", "content-type": type ?? "application/json", ...extraHeaders };
+    const headers = {
+      accept: accept ?? "application/json",
+      "content-type": type ?? "application/json",
+      ...extraHeaders,
+    };
     return new Promise((resolve, reject) => {
       const sent = request(`${this.#url}${path}`, { method, headers, agent: this.#agent }, (response) => {
         let received = "";

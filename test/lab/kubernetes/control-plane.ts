@@ -252,7 +252,10 @@ export class ControlPlane {
     for (const [program, { exitCode, signalCode, pid }] of this.#children) {
       if (exitCode !== null || signalCode !== null || pid === undefined) {
         const output = this.#readLogTail(program);
-        throw new ControlPlaneFailure({ code: "ProgramEnded", program }, `${program} exited during startup:\n${output}`);
+        throw new ControlPlaneFailure(
+          { code: "ProgramEnded", program },
+          `${program} exited during startup:\n${output}`,
+        );
       }
     }
   }

@@ -17,7 +17,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../../src/lib/assert.ts";
 import { FaultyDisk } from "../faulty-disk.ts";
 import { runCommand } from "../hosts.ts";
-import { type LabNode } from "./node.ts";
+import type { LabNode } from "./node.ts";
 
 type FaultyVolume = { readonly node: string; readonly path: string; readonly disk: FaultyDisk };
 

@@ -92,7 +92,12 @@ export async function provideTwinrunImages(log: LogLine): Promise<readonly strin
     const etcdConfig = { Entrypoint: ["etcd"], Env: [searchPath], User: "65532:65532" };
     return [
       provideArchive(cacheDirectory, { name: "twinrun", images, layers: [base, modules, source], log }),
-      provideArchive(cacheDirectory, { name: "etcd", images: [{ name: etcdImage, config: etcdConfig }], layers: [etcd], log }),
+      provideArchive(cacheDirectory, {
+        name: "etcd",
+        images: [{ name: etcdImage, config: etcdConfig }],
+        layers: [etcd],
+        log,
+      }),
     ];
   } finally {
     await unlock();
@@ -132,7 +137,10 @@ const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "e
 const opensslConfig = "/etc/ssl/openssl.cnf";
 
 function listBaseFiles(): string[] {
-  const libraries = [...["/usr/bin/openssl", "/usr/sbin/nft"].flatMap(listRuntimeFiles), ...listRuntimeFiles(findNode()).slice(1)];
+  const libraries = [
+    ...["/usr/bin/openssl", "/usr/sbin/nft"].flatMap(listRuntimeFiles),
+    ...listRuntimeFiles(findNode()).slice(1),
+  ];
   return [...new Set([...libraries, opensslConfig])];
 }
 

@@ -1,7 +1,7 @@
 /** Client host of a lab, attached only to the guest network `lan`. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { collectOutput } from "../command-output.ts";
-import { type SpawnOptions } from "../hosts.ts";
+import type { SpawnOptions } from "../hosts.ts";
 
 export class LabClient {
   readonly #namespace: string;

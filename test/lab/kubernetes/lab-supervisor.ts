@@ -9,7 +9,7 @@ import { buildProtectedGuest, type ManifestOptions } from "../../e2e/guest-manif
 import { type Platform, startPlatform, tenantNamespace } from "../../e2e/platform.ts";
 import { writeBootDisk } from "../boot-disk.ts";
 import { volumeFaults } from "./faulty-volumes.ts";
-import { type KubernetesLab } from "./lab.ts";
+import type { KubernetesLab } from "./lab.ts";
 import { type LabResponse, LabRefusal, labDirectory, type LabFacts, socketName, webImageName } from "./lab-socket.ts";
 import { type NetworkName, networkNames } from "./network.ts";
 import { requirePrograms } from "./programs.ts";
@@ -212,7 +212,9 @@ function formatHelp(lab: KubernetesLab): string {
     `KUBECONFIG is ${lab.kubeconfigPath}. To run a client on the VM network (10.77.0.0/24): ${client} COMMAND`,
     `More commands: ${script} COMMAND`,
     "",
-    ...Object.entries(commands).map(([name, { usage, description }]) => `  ${`${name} ${usage}`.padEnd(60)} ${description}`),
+    ...Object.entries(commands).map(
+      ([name, { usage, description }]) => `  ${`${name} ${usage}`.padEnd(60)} ${description}`,
+    ),
   ].join("\n");
 }
 

@@ -5,7 +5,7 @@
  * `stop` removes everything. After kill -9 the lab's processes die with their parent, and its files are removed by the
  * next lab or by `node test/lab/hosts.ts clean`.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../../src/lib/assert.ts";

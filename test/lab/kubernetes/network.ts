@@ -94,7 +94,9 @@ export class LabNetwork {
 
   /** Routes to all pods, for hosts that are not nodes. */
   get #podRoutes(): readonly string[] {
-    return this.#nodes.map((node) => `route add ${this.addressingOf(node).podRange} via ${this.addressingOf(node).address}`);
+    return this.#nodes.map(
+      (node) => `route add ${this.addressingOf(node).podRange} via ${this.addressingOf(node).address}`,
+    );
   }
 
   get planeNamespace(): string {
@@ -142,7 +144,8 @@ export class LabNetwork {
   async setLatency(node: string, roundTripMs: number): Promise<void> {
     for (const network of delayedNetworks) {
       const port = portOf(node, network);
-      const link = this.#delayedLinks.get(port) ?? (await DelayedLink.open(`${this.#id}-switch`, port, deviceName[network]));
+      const link =
+        this.#delayedLinks.get(port) ?? (await DelayedLink.open(`${this.#id}-switch`, port, deviceName[network]));
       this.#delayedLinks.set(port, link);
       link.setDelay(roundTripMs / 2);
     }

@@ -18,7 +18,7 @@ import { Failure } from "../../../src/lib/failure.ts";
 import { collectOutput } from "../command-output.ts";
 import { type LabRecord, removeLeftovers, writeLabRecord } from "../hosts.ts";
 import { busyboxImage, copyImageStore } from "./image-store.ts";
-import { type ControlPlane } from "./control-plane.ts";
+import type { ControlPlane } from "./control-plane.ts";
 import { type NodeAddressing, podRange } from "./network.ts";
 import { requireDebianRoot, requirePrograms } from "./programs.ts";
 

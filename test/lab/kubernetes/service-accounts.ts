@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { assert } from "../../../src/lib/assert.ts";
-import { type ControlPlane } from "./control-plane.ts";
+import type { ControlPlane } from "./control-plane.ts";
 
 export type Rule = {
   readonly apiGroups: readonly string[];

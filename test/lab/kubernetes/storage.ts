@@ -8,8 +8,8 @@
 import { chmodSync, existsSync, mkdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ApiClient } from "./api-client.ts";
-import { type FaultyVolumes } from "./faulty-volumes.ts";
+import type { ApiClient } from "./api-client.ts";
+import type { FaultyVolumes } from "./faulty-volumes.ts";
 import { parseQuantity } from "./kubevirt/vmi.ts";
 import { detachLoops, runCommand } from "../hosts.ts";
 

@@ -96,6 +96,7 @@ export function listGuestOutcomes(configuration: SwitchConfiguration): string[] 
   if (violation !== undefined) {
     throw new Error([...violation.trace, violation.message].join("\n"));
   }
-  const isFinal = (outcome: string): boolean => search.findDeadlock((label) => label !== outcome, outcome) !== undefined;
+  const isFinal = (outcome: string): boolean =>
+    search.findDeadlock((label) => label !== outcome, outcome) !== undefined;
   return [...search.labelCounts.keys()].filter((outcome) => outcome !== "" && isFinal(outcome)).sort();
 }

@@ -1,6 +1,6 @@
 /** Transitions of the cutover model: the steps of all parties, and the faults. */
-import { type QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
-import { type QuorumChange, type QuorumDecision } from "../../../src/replication/core/quorum-record.ts";
+import type { QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
+import type { QuorumChange, QuorumDecision } from "../../../src/replication/core/quorum-record.ts";
 import { checkBoot, checkGuests, recordDeath } from "./checks.ts";
 import {
   abandonCall,
@@ -12,7 +12,7 @@ import {
   startMigrator,
   notify,
 } from "./shell.ts";
-import { type Request, type Role, type SwitchRules, type SwitchWorld } from "./world.ts";
+import type { Request, Role, SwitchRules, SwitchWorld } from "./world.ts";
 
 export type SwitchMove = {
   readonly description: string;
@@ -71,7 +71,12 @@ export function listSwitchSteps(world: SwitchWorld, options: ScenarioOptions): S
   }
   for (const request of world.isQuorumDown ? [] : world.strays) {
     const description = `the quorum gets a late ${request.change.tag} of the ${request.by}`;
-    moves.push({ description, isFair: false, isFault: false, change: (after, rules) => void decide(after, request, rules) });
+    moves.push({
+      description,
+      isFair: false,
+      isFault: false,
+      change: (after, rules) => void decide(after, request, rules),
+    });
   }
   return moves;
 }
@@ -84,7 +89,8 @@ export function listSwitchFaults(world: SwitchWorld, options: ScenarioOptions): 
 }
 
 function addMigratorSteps(moves: SwitchMove[], world: SwitchWorld, role: Role): void {
-  const add = (description: string, change: Change): number => moves.push({ description, isFair: true, isFault: false, change });
+  const add = (description: string, change: Change): number =>
+    moves.push({ description, isFair: true, isFault: false, change });
   const { actions, inbox, call } = world[role];
   const [action] = actions;
   if (typeof action === "string") {
@@ -157,8 +163,7 @@ function failAsUnreachable(world: SwitchWorld, role: Role): void {
 function awaitsDecision(world: SwitchWorld, role: Role): boolean {
   const { call } = world[role];
   return (
-    call?.tag === "ask" ||
-    (call?.tag === "answer" && call.event.tag === "answered" && "record" in call.event.response)
+    call?.tag === "ask" || (call?.tag === "answer" && call.event.tag === "answered" && "record" in call.event.response)
   );
 }
 
@@ -423,5 +428,8 @@ export type SwitchFault = (typeof FAULT_ROWS)[number][0];
 export const SWITCH_FAULTS: readonly SwitchFault[] = FAULT_ROWS.map(([description]) => description);
 
 const FAULTS = Object.fromEntries(
-  FAULT_ROWS.map(([description, isPossible, change]) => [description, { ...optional(description, isPossible, change), isFault: true }]),
+  FAULT_ROWS.map(([description, isPossible, change]) => [
+    description,
+    { ...optional(description, isPossible, change), isFault: true },
+  ]),
 ) as Record<SwitchFault, GuardedMove>;

@@ -17,8 +17,8 @@ import {
   type TargetStep,
 } from "../../../src/live-protection/core/switch/target.ts";
 import { decideQuorumRequest, type QuorumChange } from "../../../src/replication/core/quorum-record.ts";
-import { type SwitchFault } from "./moves.ts";
-import { type SwitchRules } from "./world.ts";
+import type { SwitchFault } from "./moves.ts";
+import type { SwitchRules } from "./world.ts";
 
 export type SwitchMutant = {
   readonly rule: string;
@@ -140,8 +140,14 @@ export const switchMutants: readonly SwitchMutant[] = [
     rules: {
       stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
         const done = stepSource(source, event);
-        return event.tag === "recordRead" && event.record !== undefined && !source.hasQemu && requestsChange(done, "runAlone")
-          ? stepSource({ ...done.source, record: event.record, phase: "freezing", failure: undefined }, { tag: "frozen" })
+        return event.tag === "recordRead" &&
+          event.record !== undefined &&
+          !source.hasQemu &&
+          requestsChange(done, "runAlone")
+          ? stepSource(
+              { ...done.source, record: event.record, phase: "freezing", failure: undefined },
+              { tag: "frozen" },
+            )
           : done;
       },
     },
@@ -153,7 +159,9 @@ export const switchMutants: readonly SwitchMutant[] = [
     rules: {
       stepTarget: (target: MigrationTarget, event: TargetEvent): TargetStep => {
         const done = stepTarget(target, event);
-        return requestsChange(done, "takeOver") ? stepTarget({ ...done.target, hasPendingRequest: false }, { tag: "granted" }) : done;
+        return requestsChange(done, "takeOver")
+          ? stepTarget({ ...done.target, hasPendingRequest: false }, { tag: "granted" })
+          : done;
       },
     },
     faults: ["the link breaks"],

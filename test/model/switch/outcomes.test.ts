@@ -1,7 +1,7 @@
 /** The exact set of possible guest outcomes after one fault at a given moment, over all interleavings. */
 import { expect, test } from "@jest/globals";
 import { listGuestOutcomes } from "./explore.ts";
-import { type SwitchFault } from "./moves.ts";
+import type { SwitchFault } from "./moves.ts";
 import { awaitsStart, type GuestOutcome, type SwitchWorld } from "./world.ts";
 
 const isDeclared = ({ record }: SwitchWorld): boolean => record?.owner === "source" && record.peerState === "InSync";

@@ -3,17 +3,9 @@
  * mutates the given world.
  */
 import { unreachable } from "../../../src/lib/assert.ts";
-import {
-  type SourceEffect,
-  type SourceEvent,
-  type SourceStep,
-} from "../../../src/live-protection/core/switch/source.ts";
-import { type QuorumEffect, type QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
-import {
-  type TargetEffect,
-  type TargetEvent,
-  type TargetStep,
-} from "../../../src/live-protection/core/switch/target.ts";
+import type { SourceEffect, SourceEvent, SourceStep } from "../../../src/live-protection/core/switch/source.ts";
+import type { QuorumEffect, QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
+import type { TargetEffect, TargetEvent, TargetStep } from "../../../src/live-protection/core/switch/target.ts";
 import { Violation } from "../search.ts";
 import { checkKill, checkOutcome } from "./checks.ts";
 import {

@@ -5,12 +5,12 @@
  * barely and the strong one clearly, and the shop stays in sync.
  */
 import { randomUUID } from "node:crypto";
-import { type Layer } from "../../../src/api/monitoring-status.ts";
-import { type FaultyDisk } from "../../lab/faulty-disk.ts";
-import { type Lab } from "../../lab/hosts.ts";
+import type { Layer } from "../../../src/api/monitoring-status.ts";
+import type { FaultyDisk } from "../../lab/faulty-disk.ts";
+import type { Lab } from "../../lab/hosts.ts";
 import { NODE_ADDRESS, runGuestAction } from "./pairs.ts";
 import { compete, confine } from "./cpu-contention.ts";
-import { type Strength } from "./recording.ts";
+import type { Strength } from "./recording.ts";
 import { type Shop, STANDBY_MIB_PER_SECOND } from "./shop.ts";
 
 type Undo = () => Promise<void> | void;

@@ -7,7 +7,7 @@
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ProbeAssignment, type ProbeResults } from "../../../src/monitoring/api/prober-protocol.ts";
+import type { ProbeAssignment, ProbeResults } from "../../../src/monitoring/api/prober-protocol.ts";
 import { assert } from "../../../src/lib/assert.ts";
 import { Prober } from "../../../src/monitoring/prober/prober.ts";
 

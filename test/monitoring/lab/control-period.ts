@@ -8,7 +8,7 @@ import { placeGuest } from "../../lab/placement.ts";
 import { startPairs } from "./pairs.ts";
 import { startBusyNeighbours } from "./cpu-contention.ts";
 import { Recorder } from "./recorder.ts";
-import { type Machine } from "./recording.ts";
+import type { Machine } from "./recording.ts";
 
 export type ControlPlan = {
   readonly path: string;

@@ -1,5 +1,5 @@
 /** CPU starvation of lab processes, by competing work on their CPU or by a cgroup limit. */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../../src/lib/assert.ts";

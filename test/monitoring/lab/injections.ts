@@ -3,11 +3,11 @@
  */
 import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
-import { type Cause } from "./causes.ts";
+import type { Cause } from "./causes.ts";
 import { TIMEOUT_MS } from "./pairs.ts";
 import { LimitedGroup, startBusyNeighbours } from "./cpu-contention.ts";
 import { Recorder } from "./recorder.ts";
-import { type Machine, type RecordedRound, type Strength } from "./recording.ts";
+import type { Machine, RecordedRound, Strength } from "./recording.ts";
 import { openShop, type Shop, USERS_PORT } from "./shop.ts";
 
 export type InjectionPlan = {

@@ -4,9 +4,9 @@ import { type Cluster, createCluster } from "../../lab/cluster.ts";
 import { queryGuest } from "../../lab/guest-commands.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { guestNetworkBits } from "../../lab/guests.ts";
-import { type Lab } from "../../lab/hosts.ts";
-import { type PlacedGuest } from "../../lab/placement.ts";
-import { type RecordedGuest } from "./recording.ts";
+import type { Lab } from "../../lab/hosts.ts";
+import type { PlacedGuest } from "../../lab/placement.ts";
+import type { RecordedGuest } from "./recording.ts";
 
 export const TIMEOUT_MS = 300_000;
 /** Host A, which runs the guests, in the guest network. It stands for the prober on that node. */

@@ -1,14 +1,14 @@
 /** Collects rounds as the operator does, from the product's prober and from both agents, and writes them to a recording. */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type NodeStats } from "../../../src/monitoring/api/node-stats.ts";
-import { type ProbeAssignment } from "../../../src/monitoring/api/prober-protocol.ts";
+import type { NodeStats } from "../../../src/monitoring/api/node-stats.ts";
+import type { ProbeAssignment } from "../../../src/monitoring/api/prober-protocol.ts";
 import { ROUND_MS } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { readAgentStats } from "../../lab/agent-client.ts";
-import { type Cluster } from "../../lab/cluster.ts";
+import type { Cluster } from "../../lab/cluster.ts";
 import { pairHosts } from "../../lab/placement.ts";
-import { type ClientsResponse, type ClientsRequest, type Service } from "./clients.ts";
+import type { ClientsResponse, ClientsRequest, Service } from "./clients.ts";
 import { type MonitoredGuest, NODE_ADDRESS } from "./pairs.ts";
 import { type GuestRound, type Machine, type Mark, type RecordedRound, RecordingWriter } from "./recording.ts";
 

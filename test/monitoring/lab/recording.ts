@@ -7,10 +7,10 @@
  */
 import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
 import { constants, createGzip, gunzipSync } from "node:zlib";
-import { type MonitoringSpec } from "../../../src/api/monitoring.ts";
-import { type Layer } from "../../../src/api/monitoring-status.ts";
-import { type NodeStats } from "../../../src/monitoring/api/node-stats.ts";
-import { type MonitoringRound, type Probed } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
+import type { MonitoringSpec } from "../../../src/api/monitoring.ts";
+import type { Layer } from "../../../src/api/monitoring-status.ts";
+import type { NodeStats } from "../../../src/monitoring/api/node-stats.ts";
+import type { MonitoringRound, Probed } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
 
 export const MACHINES = ["quiet", "busy"] as const;
 export type Machine = (typeof MACHINES)[number];

@@ -3,13 +3,13 @@ import { mkdirSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { monitoring } from "../../../src/api/monitoring.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type Cluster } from "../../lab/cluster.ts";
+import type { Cluster } from "../../lab/cluster.ts";
 import { FaultyDisk } from "../../lab/faulty-disk.ts";
 import { type GuestImage, guestPorts } from "../../lab/guests.ts";
 import { type Lab, runCommand } from "../../lab/hosts.ts";
 import { type PlacedGuest, placeGuest } from "../../lab/placement.ts";
 import { type MonitoredGuest, runGuestAction, startPairs } from "./pairs.ts";
-import { type LimitedGroup } from "./cpu-contention.ts";
+import type { LimitedGroup } from "./cpu-contention.ts";
 
 export const USERS_PORT = guestPorts.orders + 1;
 /**

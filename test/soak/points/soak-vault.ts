@@ -8,7 +8,7 @@ import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { listEnvironments } from "../../../src/platform/linux/linux-process.ts";
 import { Random } from "../../../src/lib/random.ts";
-import { type Cluster } from "../../lab/cluster.ts";
+import type { Cluster } from "../../lab/cluster.ts";
 import { type RemoteVault, configureRecovery, startRemoteVault, waitForNewPoints } from "../../lab/remote-vault.ts";
 import { pairHosts } from "../../lab/placement.ts";
 

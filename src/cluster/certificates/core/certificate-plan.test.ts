@@ -1,12 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import {
-  planCa,
-  planLeaf,
-  type CaAction,
-  type CaState,
-  type LeafAction,
-  type LeafState,
-} from "./certificate-plan.ts";
+import { planCa, planLeaf, type CaAction, type CaState, type LeafAction, type LeafState } from "./certificate-plan.ts";
 
 const dayMs = 86_400_000;
 const timing = { announceMs: dayMs, leafMs: 90 * dayMs } as const;

@@ -38,7 +38,8 @@ export type CaAction = "create" | "announceNext" | "promoteNext" | "forgetPrevio
 const isValid = ({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number): boolean =>
   !isFromFuture(notBeforeMs, nowMs) && nowMs < notAfterMs;
 
-const needsSuccessor = (validity: ValidityPeriod, nowMs: number): boolean => !isValid(validity, nowMs) || isDue(validity, nowMs);
+const needsSuccessor = (validity: ValidityPeriod, nowMs: number): boolean =>
+  !isValid(validity, nowMs) || isDue(validity, nowMs);
 
 /** Plans one step; the next step is decided when this one is done. */
 export function planCa(state: CaState, nowMs: number, timing: CaTiming): CaAction {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
+import type { FaultStatus, SeenFault } from "../../../api/fault.ts";
 import {
   COMPONENT_FAULTS_MAX,
   type FaultSide,

@@ -11,10 +11,11 @@
  *
  * Records survive the loss of an agent's records, the replacement of a side, and an operator crash.
  */
-import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
+import type { FaultStatus, SeenFault } from "../../../api/fault.ts";
 import { FAULTS } from "./fault-catalogue.ts";
 import { INCIDENT_WINDOW_MS, INCIDENTS_MAX } from "./fault-log.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** A node with a side of the guest. */
 export type FaultSide = {
@@ -103,7 +104,7 @@ function mergeReported(known: FaultStatus | undefined, seen: SeenFault): FaultSt
   const firstAt = compareTimes(seen.firstAt, known.firstAt) < 0 ? seen.firstAt : known.firstAt;
   const incidents = filterRecent([...known.incidents, ...seen.incidents]);
   const { clearedAt } = known;
-  return { ...seen, firstAt, count, incidents, ...(clearedAt === undefined ? {} : { clearedAt }) };
+  return { ...seen, firstAt, count, incidents, ...omitUndefined({ clearedAt }) };
 }
 
 /** Retains the hour before the newest incident, so that the result does not change merely because time passes. */
@@ -121,7 +122,8 @@ function resolveUnreported(record: FaultStatus, { sides, isReady, nowMs }: Fault
     return []; // No agent will ever report its recovery.
   }
   const isDone =
-    repairedAt !== undefined || (own === undefined ? isNodeFault(record) && isReady(node) : hasRecovered(record, own, sides));
+    repairedAt !== undefined ||
+    (own === undefined ? isNodeFault(record) && isReady(node) : hasRecovered(record, own, sides));
   return [isDone ? { ...record, state: "InService", repairedAt: repairedAt ?? encodeTime(nowMs) } : record];
 }
 
@@ -133,8 +135,10 @@ function hasRecovered(record: FaultStatus, own: FaultSide, sides: readonly Fault
   return sides.some((side) => (side === own) !== isNodeFault(record) && side.seen !== undefined);
 }
 
-export const matchesClearRequest = (clear: string, { node, component }: Pick<FaultStatus, "node" | "component">): boolean =>
-  clear === "all" || clear === component || clear === node || clear === `${node}/${component}`;
+export const matchesClearRequest = (
+  clear: string,
+  { node, component }: Pick<FaultStatus, "node" | "component">,
+): boolean => clear === "all" || clear === component || clear === node || clear === `${node}/${component}`;
 
 /** Clearing makes earlier incidents stop counting, so a repeated request finds nothing left to do. */
 function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: FaultsInput): FaultStatus {
@@ -143,7 +147,9 @@ function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: Fau
     return { ...withoutIsolation(record), clearedAt };
   }
   const isIsolated = findSame(previous, record)?.state === "Isolated";
-  return !isIsolated && isPlannedOutage(record, sides) && listCountedIncidents(record).length > 0 ? { ...record, clearedAt } : record;
+  return !isIsolated && isPlannedOutage(record, sides) && listCountedIncidents(record).length > 0
+    ? { ...record, clearedAt }
+    : record;
 }
 
 function isPlannedOutage(record: FaultStatus, sides: readonly FaultSide[]): boolean {
@@ -160,7 +166,8 @@ function applyMaintenance(record: FaultStatus, { sides, previous, nowMs }: Fault
 
 const isNodeFault = ({ component }: FaultStatus): boolean => component === "host" || component === "agent";
 
-const isClearable = (record: FaultStatus): boolean => record.state === "Isolated" || listCountedIncidents(record).length > 0;
+const isClearable = (record: FaultStatus): boolean =>
+  record.state === "Isolated" || listCountedIncidents(record).length > 0;
 
 /** Lists incidents that were neither cleared nor planned. */
 export const listCountedIncidents = ({ incidents, clearedAt }: FaultStatus): readonly string[] =>
@@ -175,7 +182,11 @@ const withoutIsolation = (record: FaultStatus): FaultStatus => ({
  * Decides whether a component is isolated. It stays isolated until it is cleared; all faults of the component are counted
  * together.
  */
-function evaluateIsolation(record: FaultStatus, all: readonly FaultStatus[], { previous, limit }: FaultsInput): FaultStatus {
+function evaluateIsolation(
+  record: FaultStatus,
+  all: readonly FaultStatus[],
+  { previous, limit }: FaultsInput,
+): FaultStatus {
   const componentFaults = all.filter(({ node, component }) => node === record.node && component === record.component);
   const before = findSame(previous, record);
   const wasCleared = record.clearedAt !== before?.clearedAt;

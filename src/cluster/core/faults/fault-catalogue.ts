@@ -1,5 +1,5 @@
 /** Fault catalogue: the automatic action, the remedy and the recovery condition for each kind of fault. */
-import { type FaultCode } from "../../../replication/core/faults.ts";
+import type { FaultCode } from "../../../replication/core/faults.ts";
 
 export type FaultEntry = {
   /** The automatic action, worded to apply to either side. */

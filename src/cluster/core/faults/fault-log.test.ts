@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildReport } from "../../../../test/fixtures/replication/engine-report.ts";
-import { type EngineReport } from "../../../replication/core/assignment.ts";
-import { type FaultCode } from "../../../replication/core/faults.ts";
+import type { EngineReport } from "../../../replication/core/assignment.ts";
+import type { FaultCode } from "../../../replication/core/faults.ts";
 import {
   type FaultEvent,
   type FaultRecord,

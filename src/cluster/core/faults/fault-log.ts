@@ -10,8 +10,8 @@
  * Beyond {@link FAULTS_MAX} records, the one that has been in service longest is evicted.
  */
 import { isTrue } from "../../../api/conditions.ts";
-import { type EngineReport } from "../../../replication/core/assignment.ts";
-import { type Fault, type FaultCode, type Repair } from "../../../replication/core/faults.ts";
+import type { EngineReport } from "../../../replication/core/assignment.ts";
+import type { Fault, FaultCode, Repair } from "../../../replication/core/faults.ts";
 import { FAULTS } from "./fault-catalogue.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -133,7 +133,9 @@ export function listRepairs(
   };
   return records
     .filter((record) => record.node === node && record.state === "OutOfService")
-    .filter(({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && has[recoveryConditionOf(code)])
+    .filter(
+      ({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && has[recoveryConditionOf(code)],
+    )
     .map(({ component, code }) => {
       return { tag: "repaired", node, component, code } as FaultEvent;
     });
@@ -159,7 +161,10 @@ const isWorking = ({ role, state }: EngineReport): boolean =>
  * Drops the records of nodes that no longer host a side. This agent no longer monitors them, so their faults would
  * never end. The operator tracks their recovery.
  */
-export function dropFormerNodeFaults(records: readonly FaultRecord[], sides: readonly string[]): readonly FaultRecord[] {
+export function dropFormerNodeFaults(
+  records: readonly FaultRecord[],
+  sides: readonly string[],
+): readonly FaultRecord[] {
   return records.filter(({ node }) => sides.includes(node));
 }
 

@@ -51,7 +51,8 @@ export function formatHardwarePart(part: string): string {
   return /^(memory|disk|port) /.test(name) ? `${name} in slot ${slot}` : `${name} (${slot})`;
 }
 
-export const formatHardwareSeverity = (predictsLoss: boolean): string => (predictsLoss ? "predicts a failure" : "needs attention");
+export const formatHardwareSeverity = (predictsLoss: boolean): string =>
+  predictsLoss ? "predicts a failure" : "needs attention";
 
 /** A name matches that part, with or without its slot, and all parts below it: `fan` matches all fans. */
 export const isIgnoredPart = (part: string, ignored: readonly string[]): boolean =>

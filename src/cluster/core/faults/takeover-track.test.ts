@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type EngineTransition } from "../../../replication/core/assignment.ts";
+import type { EngineTransition } from "../../../replication/core/assignment.ts";
 import { stepTakeover, type TakeoverTrack, type RecordedTakeover } from "./takeover-track.ts";
 
 type Step = readonly [from: string, to: string, cause: string];

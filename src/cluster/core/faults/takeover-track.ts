@@ -2,7 +2,7 @@
  * Takeover tracker: derives the cause and duration of a takeover from a side's state transitions. The duration runs
  * from detection until the guest resumes, and excludes the detection timeout.
  */
-import { type EngineTransition } from "../../../replication/core/assignment.ts";
+import type { EngineTransition } from "../../../replication/core/assignment.ts";
 
 export type TakeoverTrack = {
   readonly cause: string;

@@ -1,7 +1,7 @@
 /** Selection of a guest's active courier. Both sides may briefly have one, and a report may list one that has exited. */
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { isFailbackOrder } from "../../../api/failback-order.ts";
-import { type PairView } from "./pair-view.ts";
+import type { PairView } from "./pair-view.ts";
 
 type StatusSide = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[number];
 export type Courier = NonNullable<StatusSide["courier"]>;

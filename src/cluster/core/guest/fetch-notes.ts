@@ -9,13 +9,13 @@
  * source URL is `blank` from the start.
  */
 import { readText } from "../../../lib/json-merge.ts";
-import { type DataVolume } from "../objects/cluster-objects.ts";
+import type { DataVolume } from "../objects/cluster-objects.ts";
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { sideName } from "../../../api/guest-names.ts";
-import { type GuestNotes } from "../objects/guest-notes.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
 import { type GuestSource, listClaimVolumes, listWritableVolumes } from "./guest-source.ts";
-import { type PairView } from "./pair-view.ts";
-import { type Observed } from "./plan-types.ts";
+import type { PairView } from "./pair-view.ts";
+import type { Observed } from "./plan-types.ts";
 
 /** Marks a DataVolume that is imported from a URL rather than created empty. */
 export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
@@ -63,7 +63,9 @@ export function planFetchNotes(
       dataVolume === undefined ? claim !== undefined && notes.blank?.includes(disk) === true : !isFetched(dataVolume),
     )
     .map(({ disk }) => disk);
-  const blank = [...new Set([...createdEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))])];
+  const blank = [
+    ...new Set([...createdEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))]),
+  ];
   return { unfetched: unfetched.length === 0 ? undefined : unfetched, blank: blank.length === 0 ? undefined : blank };
 }
 

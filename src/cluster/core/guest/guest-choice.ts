@@ -1,9 +1,9 @@
 /** Selection of the guest name that identifies a ProtectedVM's objects. See vm-identity.ts. */
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { choosePair, newGuestName } from "../objects/vm-identity.ts";
 import { hasJustLostPair, isPairLost } from "./lost-pair.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 
 export function chooseGuestName(
   { protectedVm, previous, sameName: namesakes }: Pick<Observed, "protectedVm" | "previous" | "sameName">,

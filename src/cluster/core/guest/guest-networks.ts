@@ -1,8 +1,8 @@
 /** Validation of networks that cannot fail over with a VM. */
 import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../../api/network-blockers.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { formatBlockers } from "../objects/template-blockers.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 
 /** The problems with their fixes; undefined if there are none. `spec` is that of the VM's VMIs. */
 export function findNetworkProblem({ protectedVm, findAttachment }: Observed, spec: Json): string | undefined {

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { findAnySource, findSource, listReplicatedDisks } from "./guest-source.ts";
 
 const source = (disk: Json, volume: Json): Parameters<typeof listReplicatedDisks>[0] => ({

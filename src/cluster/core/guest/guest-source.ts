@@ -1,14 +1,14 @@
 /** Source template of a guest's VMIs, from the ProtectedVM or from an adopted VirtualMachine. */
-import { type StalledReason } from "../../../api/conditions.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
 import { findPresetBlocker } from "../../../api/guest-blockers.ts";
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { isWrittenDisk } from "../../../api/written-disk.ts";
 import { present } from "../../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
-import { type VirtualMachine } from "../objects/cluster-objects.ts";
+import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { listTemplateBlockers, formatBlockers } from "../objects/template-blockers.ts";
 import { isVmReplaced, formatVmReplaced } from "./replaced-vm.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 import { findNetworkRefusal } from "./guest-networks.ts";
 
 export type GuestSource = {

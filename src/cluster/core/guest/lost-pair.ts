@@ -4,8 +4,8 @@
  * be garbage-collected. Reconciliation therefore stalls until the pair is restored or a user discards the guest.
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
-import { type Observed } from "./plan-types.ts";
-import { type StalledReason } from "../../../api/conditions.ts";
+import type { Observed } from "./plan-types.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
 
 type PairLoss = { readonly reason: "PairLost"; readonly message: string };
 
@@ -27,7 +27,9 @@ export const hasJustLostPair = ({ pair, previous }: PairAndStatus, guest: string
 
 export function describePairLoss(observed: Observed, guest: string): PairLoss {
   const { previous, settings, claims, dataVolumes } = observed;
-  const existing = isPairLost(observed, guest) ? previous?.conditions?.find(({ type }) => type === "Stalled") : undefined;
+  const existing = isPairLost(observed, guest)
+    ? previous?.conditions?.find(({ type }) => type === "Stalled")
+    : undefined;
   const volumes = new Set(
     [...dataVolumes, ...claims].map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
   );

@@ -1,6 +1,6 @@
 /** Original spec of an adopted VirtualMachine, which is modified while the guest is protected (adoption.ts). */
 import { isJson, type Json, mergeJson } from "../../../lib/json-merge.ts";
-import { type VirtualMachine } from "../objects/cluster-objects.ts";
+import type { VirtualMachine } from "../objects/cluster-objects.ts";
 
 /** On the VirtualMachine: the merge patch for its spec that undoes the adoption. */
 export const ORIGINAL_ANNOTATION = "twinrun.dev/original";

@@ -6,7 +6,7 @@
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
 import { isFinal, type Vmi } from "../objects/cluster-objects.ts";
-import { type PairSide, type PairView } from "./pair-view.ts";
+import type { PairSide, PairView } from "./pair-view.ts";
 
 /** The frequency of the VM that runs, or the stored one while no instance shows it. */
 export const findPairTsc = ({ primary, notes }: PairView): number | undefined =>

@@ -3,10 +3,10 @@ import { buildReport } from "../../../../test/fixtures/replication/engine-report
 import { buildReportedSide } from "../../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair } from "../../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../../api/guest-pair.ts";
-import { type PairReport } from "../objects/cluster-objects.ts";
+import type { PairReport } from "../objects/cluster-objects.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
 import { type PairView, viewPair } from "./pair-view.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 import { explainStaleReport } from "./stale-report.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");

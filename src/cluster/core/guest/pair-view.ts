@@ -1,8 +1,8 @@
 /** Combined view of a guest: its two sides, their objects, and the state derived from both agents' reports. */
 import { isTrue } from "../../../api/conditions.ts";
-import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { FaultStatus, SeenFault } from "../../../api/fault.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
 import { OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
@@ -14,7 +14,7 @@ import { findUnmetSwitchoverCondition } from "../objects/switchover-precondition
 import { findMaintenance } from "../objects/maintenance.ts";
 import { isNodeReady, LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-eligibility.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type SideSlot = "first" | "second";
@@ -87,7 +87,9 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
   const primary = sides.find((side) => isPrimaryInTerm(side, term));
   const isInSync = reportsInSync(primary);
   const isNew = Math.max(term, readRecordedTerm(notes)) === 0;
-  const isStandbyTerminating = sides.some((side) => side !== primary && side.vmi !== undefined && isTerminating(side.vmi));
+  const isStandbyTerminating = sides.some(
+    (side) => side !== primary && side.vmi !== undefined && isTerminating(side.vmi),
+  );
   const hasShutDown = primary === undefined && reports.some(({ role, term: at }) => role === "ended" && at === term);
   return {
     pair,
@@ -101,7 +103,8 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
     isNew,
     hasShutDown,
     faults: listFaults(observed, sides),
-    isInTransition: primary === undefined && !isNew && !hasShutDown && sides.some((side) => isInTransition(side, observed.nowMs)),
+    isInTransition:
+      primary === undefined && !isNew && !hasShutDown && sides.some((side) => isInTransition(side, observed.nowMs)),
   };
 }
 
@@ -141,7 +144,9 @@ function isPrimaryInTerm({ report, isUnresponsive, node }: PairSide, term: numbe
 
 /** A standby that the primary is in sync with is alive, regardless of its node's conditions. */
 function findStandby(sides: readonly PairSide[], primary: PairSide, isInSync: boolean): PairSide | undefined {
-  return sides.find((side) => side !== primary && side.report?.role === "standby" && (isInSync || !side.isUnresponsive));
+  return sides.find(
+    (side) => side !== primary && side.report?.role === "standby" && (isInSync || !side.isUnresponsive),
+  );
 }
 
 /** True if the side has no running guest and boots it from disk. */
@@ -262,7 +267,11 @@ export const isSideInMaintenance = ({ state }: PairSide): boolean => findMainten
 export const isLost = ({ state }: PairSide, nowMs: number): boolean => isUnavailableFor(state, nowMs, LOSS_GRACE_MS);
 
 /** On a Ready node a future time is the end of the agent's termination grace period. Otherwise it comes from a wrong clock. */
-export const isUnavailableFor = ({ node, unavailableSinceMs: awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
+export const isUnavailableFor = (
+  { node, unavailableSinceMs: awaySinceMs }: NodeState,
+  nowMs: number,
+  ms: number,
+): boolean =>
   awaySinceMs !== undefined && (isNodeReady(node) ? nowMs - awaySinceMs : elapsedSince(awaySinceMs, nowMs)) >= ms;
 
 /** Finds what blocks a switchover to a standby that is in sync. */

@@ -1,28 +1,28 @@
 /** Input and output types of the ProtectedVM planner. See protected-vm.ts. */
-import { type DrPolicy } from "../../../api/dr-policy.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type HardwarePolicy } from "../../../api/hardware-fault.ts";
-import { type ProtectedVm, type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type SplitSitePair } from "../../../api/split-site-pair.ts";
-import { type Json } from "../../../lib/json-merge.ts";
-import {
-  type Claim,
-  type ClusterNode,
-  type ClusterObject,
-  type DataVolume,
-  type LauncherPod,
-  type ObjectName,
-  type Pod,
-  type VirtualMachine,
-  type Vmi,
-  type Volume,
+import type { DrPolicy } from "../../../api/dr-policy.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { HardwarePolicy } from "../../../api/hardware-fault.ts";
+import type { ProtectedVm, ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { SplitSitePair } from "../../../api/split-site-pair.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type {
+  Claim,
+  ClusterNode,
+  ClusterObject,
+  DataVolume,
+  LauncherPod,
+  ObjectName,
+  Pod,
+  VirtualMachine,
+  Vmi,
+  Volume,
 } from "../objects/cluster-objects.ts";
-import { type PortRange, type UsedPorts } from "../objects/engine-ports.ts";
-import { type PairTraffic } from "../objects/link-capacity.ts";
-import { type Neighbour } from "../objects/neighbours.ts";
-import { type PairSummary } from "../objects/pair-summary.ts";
-import { type ObservedRecovery, type RecoveryStep } from "./recovery-types.ts";
-import { type FindAttachment } from "../../../api/network-blockers.ts";
+import type { PortRange, UsedPorts } from "../objects/engine-ports.ts";
+import type { PairTraffic } from "../objects/link-capacity.ts";
+import type { Neighbour } from "../objects/neighbours.ts";
+import type { PairSummary } from "../objects/pair-summary.ts";
+import type { ObservedRecovery, RecoveryStep } from "./recovery-types.ts";
+import type { FindAttachment } from "../../../api/network-blockers.ts";
 
 export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { type Json, mergeJson } from "../../../lib/json-merge.ts";
-import { type VirtualMachine } from "../objects/cluster-objects.ts";
-import { type GuestSource } from "./guest-source.ts";
+import type { VirtualMachine } from "../objects/cluster-objects.ts";
+import type { GuestSource } from "./guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "./original-spec.ts";
 import { encodeRecoveredGuest } from "./recovered-guest.ts";
 

@@ -6,7 +6,7 @@
  * the UID of the VirtualMachine, or of the ProtectedVM if none is adopted. A restored guest keeps its UID from before
  * the backup.
  */
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { VM_MANIFEST_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";

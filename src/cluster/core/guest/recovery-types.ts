@@ -1,11 +1,11 @@
 /** Observed state and planned steps of a recovery from the vault. See decide/recovery. */
-import { type Json } from "../../../lib/json-merge.ts";
-import { type ObjectName } from "../objects/cluster-objects.ts";
-import {
-  type ClusterTest,
-  type StoredGuest,
-  type FailbackProgress,
-  type ClusterFailbackRequest,
+import type { Json } from "../../../lib/json-merge.ts";
+import type { ObjectName } from "../objects/cluster-objects.ts";
+import type {
+  ClusterTest,
+  StoredGuest,
+  FailbackProgress,
+  ClusterFailbackRequest,
 } from "../../../replication/core/journal/recovery-spec.ts";
 
 /** The local vault, and the settings that a pod needs to read from it. */

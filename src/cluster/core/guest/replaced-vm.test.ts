@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { isVmReplaced } from "./replaced-vm.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 
 const made = (day: number, annotations = {}) => ({
   metadata: {

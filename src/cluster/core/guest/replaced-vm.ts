@@ -2,11 +2,11 @@
  * Detection of a different VirtualMachine with the adopted one's name. Making it a side would overwrite its disks, so
  * this requires the user's confirmation.
  */
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { type ClusterObject } from "../objects/cluster-objects.ts";
+import type { ClusterObject } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
-import { type Observed } from "./plan-types.ts";
+import type { Observed } from "./plan-types.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";

@@ -1,5 +1,5 @@
 /** Replicas that report a generation ahead of the quorum's record or of their peer; see replication/core/generation.ts. */
-import { type PairView } from "./pair-view.ts";
+import type { PairView } from "./pair-view.ts";
 
 const REASONS: readonly string[] = ["RecordLost", "GenerationConflict"];
 

@@ -7,10 +7,10 @@ import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
 import { isFinal } from "../objects/cluster-objects.ts";
 import { chooseMachine } from "../objects/common-machine.ts";
-import { type GuestNotes } from "../objects/guest-notes.ts";
-import { type GuestSource } from "./guest-source.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
+import type { GuestSource } from "./guest-source.ts";
 import { findPairTsc } from "./pair-tsc.ts";
-import { type PairView } from "./pair-view.ts";
+import type { PairView } from "./pair-view.ts";
 
 /** Applies the running machine's identity and description. An adopted template may carry those of an earlier pass. */
 export function pinRunningMachine(source: GuestSource, running: GuestNotes["running"]): GuestSource {

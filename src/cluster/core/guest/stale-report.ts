@@ -3,8 +3,8 @@
  * see `isSilent` in pair-view.ts.
  */
 import { isNodeReady, type NodeState } from "../objects/node-eligibility.ts";
-import { type PairView } from "./pair-view.ts";
-import { type Observed } from "./plan-types.ts";
+import type { PairView } from "./pair-view.ts";
+import type { Observed } from "./plan-types.ts";
 
 /** A primary reports every minute; the rest allows for clock skew. */
 const REPORT_AGE_MAX_MS = 300_000;
@@ -15,8 +15,11 @@ const REPORT_AGE_MAX_MS = 300_000;
 const SETTLING_MS = 30_000;
 
 /** A report that is newer than the node's failure proves that only the kubelet has failed. */
-const hasFailedSince = ({ node, unavailableSinceMs: awaySinceMs = 0 }: NodeState, reportedMs: number, leadingSinceMs = 0): boolean =>
-  !isNodeReady(node) && awaySinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
+const hasFailedSince = (
+  { node, unavailableSinceMs: awaySinceMs = 0 }: NodeState,
+  reportedMs: number,
+  leadingSinceMs = 0,
+): boolean => !isNodeReady(node) && awaySinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
 
 /** Undefined if the report is current, or there is no primary. */
 export function explainStaleReport(

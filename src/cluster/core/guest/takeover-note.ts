@@ -2,8 +2,8 @@
  * Time at which an operator first saw the last takeover. This can be much later, because the failed node may have
  * hosted the operator.
  */
-import { type GuestNotes } from "../objects/guest-notes.ts";
-import { type PairView } from "./pair-view.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
+import type { PairView } from "./pair-view.ts";
 
 export function planTakeoverNote({ primary, notes }: PairView, nowMs: number): GuestNotes["takeover"] {
   const last = primary?.report?.lastTakeover;

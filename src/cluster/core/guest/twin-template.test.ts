@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { readObject, readObjects, readPath } from "../../../lib/json-merge.ts";
-import { type GuestSource } from "./guest-source.ts";
+import type { GuestSource } from "./guest-source.ts";
 import { encodeInstance, encodeVmi, type TwinTemplate, type TwinSide } from "./twin-template.ts";
 
 const identity = { guest: "web-0a1b2c3d", uid: "0a1b2c3d-0000-4000-8000-000000000000", name: "web", namespace: "shop" };

@@ -7,14 +7,14 @@
  */
 import { GUEST_LABEL, HOOK_LABEL, vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
-import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
-import { type ClusterObject, type ObjectName } from "../objects/cluster-objects.ts";
-import { type MachineModel } from "../objects/common-machine.ts";
+import type { ObjectMeta, OwnerReference } from "../../../api/object-meta.ts";
+import type { ClusterObject, ObjectName } from "../objects/cluster-objects.ts";
+import type { MachineModel } from "../objects/common-machine.ts";
 import { encodeOwnSidecar, HOOK_ANNOTATION, listHookSidecars, listOtherSidecars } from "../objects/hook-sidecars.ts";
 import { kubevirtUuidOf, macOf, sideName, uuidOf } from "../../../api/guest-names.ts";
 import { isMemoryPluggable, readMemorySize, readSockets } from "../objects/guest-size.ts";
-import { type GuestSource } from "./guest-source.ts";
-import { type HookMode, type GuestMetadata } from "./plan-types.ts";
+import type { GuestSource } from "./guest-source.ts";
+import type { HookMode, GuestMetadata } from "./plan-types.ts";
 import { renameReferences } from "../objects/references.ts";
 
 export type TwinTemplate = {

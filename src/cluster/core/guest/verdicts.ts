@@ -1,6 +1,7 @@
 /** Conversion of verdicts into status conditions. */
-import { type Condition } from "../../../api/conditions.ts";
+import type { Condition } from "../../../api/conditions.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type Verdict<Reason extends string = string> = {
   readonly status: Condition["status"];
@@ -26,7 +27,7 @@ export function encodeConditions(
     return {
       type,
       status,
-      ...(generation === undefined ? {} : { observedGeneration: generation }),
+      ...omitUndefined({ observedGeneration: generation }),
       lastTransitionTime: before?.status === status ? before.lastTransitionTime : now,
       reason,
       message,

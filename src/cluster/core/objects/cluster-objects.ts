@@ -5,10 +5,10 @@
  * The operator caches only these fields (cache-transforms.ts fails to compile if it misses one), so a planner that
  * needs another field must declare it here first.
  */
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type ObjectMeta } from "../../../api/object-meta.ts";
-import { type Json } from "../../../lib/json-merge.ts";
-import { type InstanceOutline } from "./instance-outline.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { InstanceOutline } from "./instance-outline.ts";
 
 export type ClusterObject = {
   readonly apiVersion: string;

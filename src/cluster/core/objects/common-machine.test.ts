@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 import { chooseMachine } from "./common-machine.ts";
 
 type Offer = { readonly models?: readonly string[]; readonly host?: string; readonly types?: readonly string[] };

@@ -5,11 +5,11 @@
  * when one node is upgraded, and host-model differs between nodes, so both are resolved to concrete values.
  */
 import { listFacts, readFact } from "../../../api/machine-facts.ts";
-import { type RunningMachine } from "../../../api/running-machine.ts";
+import type { RunningMachine } from "../../../api/running-machine.ts";
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
-import { type ClusterNode } from "./cluster-objects.ts";
-import { type InstanceOutline } from "./instance-outline.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
+import type { InstanceOutline } from "./instance-outline.ts";
 import { canProvideTsc, findTscConflict } from "./node-tsc.ts";
 
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
@@ -107,7 +107,9 @@ function chooseType(requested: string | undefined, first: ClusterNode, second: C
     return requireBoth(requested, [firstLabels, secondLabels], { kind: "machine type", nodes: [first, second] });
   }
   const family = familyOf(requested ?? defaultType(first));
-  const common = firstLabels.filter((type) => type.startsWith(family) && isVersioned(type) && secondLabels.includes(type));
+  const common = firstLabels.filter(
+    (type) => type.startsWith(family) && isVersioned(type) && secondLabels.includes(type),
+  );
   const newest = [...common].sort(byVersion).at(-1);
   return newest === undefined
     ? { tag: "none", message: `${formatNodes(first, second)} have no versioned machine type ${family}... in common` }

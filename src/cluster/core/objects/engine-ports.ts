@@ -2,7 +2,7 @@
  * Engine port allocation. A guest uses one port, the same on both nodes and unique on each. Guests on other nodes may
  * reuse it, so the range limits the guests per node, not per cluster.
  */
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 
 export type PortRange = { readonly low: number; readonly high: number };
 /** The ports that are taken on each node. */

@@ -1,5 +1,5 @@
 /** Detection of GitOps tools, which revert manual changes. */
-import { type ObjectMeta } from "../../../api/object-meta.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
 
 const TRACKING_KEYS: readonly { readonly tool: "Argo CD" | "Flux"; readonly keys: readonly string[] }[] = [
   { tool: "Argo CD", keys: ["argocd.argoproj.io/tracking-id", "argocd.argoproj.io/instance"] },

@@ -4,9 +4,9 @@
  */
 import { isJson, type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
-import { type MachineModel } from "./common-machine.ts";
+import type { MachineModel } from "./common-machine.ts";
 import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningNote } from "./migration-notes.ts";
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 
 /** The node on which a failover group was last co-located, and its members at that time. */

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 import { supportsMachine, readRunningModel, refineRunningModel } from "./common-machine.ts";
 import { outlineInstance } from "./instance-outline.ts";
 

@@ -4,7 +4,7 @@
  * revert changes.
  */
 import { isJson, type Json, readPath } from "../../../lib/json-merge.ts";
-import { type KubeVirt } from "./object-views.ts";
+import type { KubeVirt } from "./object-views.ts";
 import { findGitOpsTool } from "./gitops-tools.ts";
 
 /** `at` is below spec.configuration. */

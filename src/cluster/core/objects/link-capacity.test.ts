@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 import { type PairTraffic, listSaturatedLinks, readLinkCapacity } from "./link-capacity.ts";
 
 const use = (mibPerSecond: number, difference: Partial<PairTraffic> = {}): PairTraffic => ({

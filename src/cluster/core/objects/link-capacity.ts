@@ -9,7 +9,7 @@
  * Only initial placements are rejected. A lost side is replaced wherever possible.
  */
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 import { listNodesOf } from "./neighbours.ts";
 import { listLatestReports, type PairLike } from "./pair-summary.ts";
 

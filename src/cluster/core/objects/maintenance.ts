@@ -4,7 +4,7 @@
  */
 import { MAINTENANCE_ANNOTATION } from "../../../api/requests.ts";
 import { isJson, readPath, readText } from "../../../lib/json-merge.ts";
-import { type ClusterObject } from "./cluster-objects.ts";
+import type { ClusterObject } from "./cluster-objects.ts";
 
 export type Maintenance = {
   readonly by: string;

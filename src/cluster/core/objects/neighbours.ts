@@ -2,10 +2,10 @@
  * Other ProtectedVMs in a guest's namespace, typed loosely to tolerate version skew. Used for failover groups
  * (guest-group.ts), anti-affinity (anti-affinity.ts) and start order (start-order.ts).
  */
-import { type ObjectMeta } from "../../../api/object-meta.ts";
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type Labels } from "./placement-rule.ts";
-import { type PairLike } from "./pair-summary.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { Labels } from "./placement-rule.ts";
+import type { PairLike } from "./pair-summary.ts";
 
 export type NeighbourVm = {
   readonly metadata: ObjectMeta;

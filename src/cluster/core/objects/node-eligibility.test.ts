@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type ClusterNode, type Pod } from "./cluster-objects.ts";
+import type { ClusterNode, Pod } from "./cluster-objects.ts";
 import { LOSS_GRACE_MS, readNodeState, readUplinkAnnotation } from "./node-eligibility.ts";
 
 const bootedAt = "2026-11-27T12:00:00Z";

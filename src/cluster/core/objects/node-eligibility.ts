@@ -41,7 +41,8 @@ export const isNodeReady = (node: ClusterNode | undefined): boolean =>
   node !== undefined && findCondition(node, "Ready")?.status === "True";
 const isOn = (pod: Pod, node: string): boolean => pod.spec?.nodeName === node;
 /** True if the agent pod is ready and not terminating. */
-export const isWorkingAgent = (pod: Pod): boolean => !isTerminating(pod) && findCondition(pod, "Ready")?.status === "True";
+export const isWorkingAgent = (pod: Pod): boolean =>
+  !isTerminating(pod) && findCondition(pod, "Ready")?.status === "True";
 
 /** The first reason found why no side may be placed on a node. */
 export type NodeBlocker = "notReady" | "maintained" | "cordoned" | "notSchedulable" | "agentMissing" | "agentNotReady";

@@ -2,11 +2,11 @@
  * Hardware information on a Node: node-problem-detector's conditions and the annotation of ignored parts. The operator
  * reads them, so agents need no permission to read nodes.
  */
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { IGNORE_HARDWARE_ANNOTATION } from "../../../api/requests.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { HARDWARE_CODES, isIgnoredPart, rankHardwareFaults } from "../faults/hardware-faults.ts";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 
 /** The kernel hangs, or the firmware reports a fatal error: neither clears by itself. */
 const PREDICTIVE_CONDITIONS = ["KernelDeadlock", "CperHardwareErrorFatal"];
@@ -18,7 +18,8 @@ const OTHER_CONDITIONS = /^(Frequent|Corrupt)\w{1,80}$|^\w{1,80}(Problem|Unhealt
 const IGNORED_MAX = 32;
 
 export const isNodeProblem = ({ type, status }: { readonly type: string; readonly status: string }): boolean =>
-  status === "True" && (PREDICTIVE_CONDITIONS.includes(type) || MOUNT_CONDITIONS.includes(type) || OTHER_CONDITIONS.test(type));
+  status === "True" &&
+  (PREDICTIVE_CONDITIONS.includes(type) || MOUNT_CONDITIONS.includes(type) || OTHER_CONDITIONS.test(type));
 
 export function readIgnoredParts(node: Pick<ClusterNode, "metadata"> | undefined): readonly string[] {
   const names = (node?.metadata.annotations?.[IGNORE_HARDWARE_ANNOTATION] ?? "").split(",").map((name) => name.trim());

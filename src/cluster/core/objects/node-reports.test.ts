@@ -3,7 +3,7 @@ import { buildNode, buildPod, oldKernelReport } from "../../../../test/fixtures/
 import { NODE_PROBE_CONTAINER, type NodeReport } from "../../../api/node-report.ts";
 import { trimPod } from "../../informers/cache-transforms.ts";
 import { decidePlacement, type Placement } from "../pair/placement.ts";
-import { type Pod } from "./cluster-objects.ts";
+import type { Pod } from "./cluster-objects.ts";
 import { findNodeReport } from "./node-reports.ts";
 
 /** `report` is that of node-a. */

@@ -1,6 +1,6 @@
 /** Reads the reports of nodes (api/node-report.ts) from the pods of their agents. */
 import { NODE_PROBE_CONTAINER, type NodeReport, parseNodeReport } from "../../../api/node-report.ts";
-import { type Pod } from "./cluster-objects.ts";
+import type { Pod } from "./cluster-objects.ts";
 
 /** A node has two agents during an upgrade; the later probe counts. Agents of earlier releases have no report. */
 export function findNodeReport(node: string, agents: readonly Pod[]): NodeReport | undefined {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 import { canHostStandby, chooseMachine, refineRunningModel } from "./common-machine.ts";
 
 function node(mhz: number, isScalable = false): ClusterNode {

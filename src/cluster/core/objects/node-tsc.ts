@@ -1,7 +1,7 @@
 /** TSC frequency compatibility, based on KubeVirt's node labels. All frequencies are in Hz. */
 import { isJson, type Json, readObjects, readPath } from "../../../lib/json-merge.ts";
 import { isWithinTscTolerance, parseTscFrequency } from "../../../lib/tsc.ts";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 
 const FREQUENCY_LABEL = "cpu-timer.node.kubevirt.io/tsc-frequency";
 const SCALABLE_LABEL = "cpu-timer.node.kubevirt.io/tsc-scalable";

@@ -2,11 +2,11 @@
  * Types for the object fields that the CLI and the console display. Fields that an API server may omit are optional, so
  * that views tolerate older and newer objects.
  */
-import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
-import { type ObjectMeta } from "../../../api/object-meta.ts";
-import { type SplitSitePair, type SplitSitePairStatus } from "../../../api/split-site-pair.ts";
-import { type Json } from "../../../lib/json-merge.ts";
-import { type ClusterObject } from "./cluster-objects.ts";
+import type { DrPolicy, DrPolicyStatus } from "../../../api/dr-policy.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
+import type { SplitSitePair, SplitSitePairStatus } from "../../../api/split-site-pair.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { ClusterObject } from "./cluster-objects.ts";
 
 /** The fields that every object has. */
 export type ObjectHead = Omit<ClusterObject, "spec">;

@@ -2,10 +2,10 @@
  * Status masking during an operator outage. A dead operator cannot retract its status, so readers check its Lease and
  * show stale conditions as Unknown. The stored objects are not changed.
  */
-import { type Condition } from "../../../api/conditions.ts";
+import type { Condition } from "../../../api/conditions.ts";
 import { OPERATOR_LEASE } from "../../../api/custom-resource.ts";
-import { type DisasterRecoveryStatus } from "../../../api/recovery-schemas.ts";
-import { type ProtectedVmView } from "./vm-views.ts";
+import type { DisasterRecoveryStatus } from "../../../api/recovery-schemas.ts";
+import type { ProtectedVmView } from "./vm-views.ts";
 
 export type OperatorHealth =
   | { readonly tag: "alive" }
@@ -22,7 +22,10 @@ const REASON = "OperatorUnavailable";
 export const findOperatorNamespace = (vms: readonly ProtectedVmView[]): string | undefined =>
   vms.find(({ status }) => status?.operatorNamespace !== undefined)?.status?.operatorNamespace;
 
-export function findOperatorOutage(health: OperatorHealth, vms: readonly ProtectedVmView[]): OperatorOutage | undefined {
+export function findOperatorOutage(
+  health: OperatorHealth,
+  vms: readonly ProtectedVmView[],
+): OperatorOutage | undefined {
   if (health.tag === "expired") {
     const message = `no operator has updated the status since ${health.renewedAt}; check the pods of twinrun-operator and their nodes`;
     return { message, since: health.renewedAt };

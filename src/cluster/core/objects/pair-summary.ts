@@ -1,6 +1,6 @@
 /** Summary of a pair, for decisions about other pairs. */
-import { type GuestPairSpec, type GuestPairStatus } from "../../../api/guest-pair.ts";
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { GuestPairSpec, GuestPairStatus } from "../../../api/guest-pair.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { FIRST_RELEASE_PROTOCOL } from "../../../replication/core/messages.ts";
 import { isTerminating, type ObjectName, type PairReport, type Vmi } from "./cluster-objects.ts";
 import { isPairPending, parseNotes } from "./guest-notes.ts";
@@ -47,7 +47,8 @@ export function summarizePair(pair: PairLike, findVmi: FindVmi = () => undefined
     guest: pair.metadata.name,
     nodes: sides.map(({ node }) => node),
     primary: primary?.node,
-    isRedundant: primary === undefined ? isIdle(pair) : isInSync(primary) && !isStandbyTerminating(pair, primary.node, findVmi),
+    isRedundant:
+      primary === undefined ? isIdle(pair) : isInSync(primary) && !isStandbyTerminating(pair, primary.node, findVmi),
     hasProtocolSkew: hasProtocolSkew(pair),
     syncChangedAt: findInSync(primary ?? latest[0])?.lastTransitionTime,
     failoverBlocker: findUnmetFailoverCondition(primary),
@@ -93,7 +94,9 @@ function isIdle(pair: PairLike): boolean {
   const isMigrating = pair.spec?.liveProtection !== undefined;
   const isNew = reports.length === pair.spec?.sides?.length && reports.every(({ term }) => term === 0);
   return (
-    (isNew && !isMigrating) || isPairPending(parseNotes(pair)) || listLatestReports(pair).some(({ role }) => role === "ended")
+    (isNew && !isMigrating) ||
+    isPairPending(parseNotes(pair)) ||
+    listLatestReports(pair).some(({ role }) => role === "ended")
   );
 }
 

@@ -1,7 +1,7 @@
 /** Placement rules for a guest's sides, with the sites of a SplitSitePair resolved. */
-import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
-import { type SplitSitePair } from "../../../api/split-site-pair.ts";
-import { type ClusterNode } from "./cluster-objects.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
+import type { SplitSitePair } from "../../../api/split-site-pair.ts";
+import type { ClusterNode } from "./cluster-objects.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 export type Site = { readonly name: string; readonly nodeSelector: Labels };

@@ -1,7 +1,7 @@
 /** Types for the pod and workload fields that the CLI and the console read. */
-import { type Json } from "../../../lib/json-merge.ts";
-import { type ClusterObject, type ContainerStatus } from "./cluster-objects.ts";
-import { type KubeCondition } from "./object-views.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { ClusterObject, ContainerStatus } from "./cluster-objects.ts";
+import type { KubeCondition } from "./object-views.ts";
 
 export type Container = {
   readonly name: string;

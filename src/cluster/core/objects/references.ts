@@ -27,7 +27,9 @@ const REFERENCE_LISTS = [
 ];
 
 export function listReferences(spec: Json): readonly Reference[] {
-  const inLists = REFERENCE_LISTS.flatMap(({ list, paths }) => readObjects(spec, list).flatMap((item) => listAt(item, paths)));
+  const inLists = REFERENCE_LISTS.flatMap(({ list, paths }) =>
+    readObjects(spec, list).flatMap((item) => listAt(item, paths)),
+  );
   const found = [...inLists, ...listAt(spec, IN_SPEC)];
   return found.filter(
     ({ kind, name }, index) => found.findIndex((each) => each.kind === kind && each.name === name) === index,

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { buildVmView, buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { decideStatusWrite, type StatusWrite, withoutMetrics } from "./status-write.ts";
 
 const waitingFor = (what: string, status: "True" | "False" = "False"): Partial<ProtectedVmStatus> => ({

@@ -3,7 +3,7 @@
  * second (they change often while a side is created), and changes to metrics at most every ten seconds. The API server
  * retains every object version for a while, which matters with two thousand guests.
  */
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
@@ -28,7 +28,10 @@ export function decideStatusWrite<Status extends WithMessages>(
   next: Status,
   { withoutMetrics, nowMs }: StatusWriteContext<Status>,
 ): StatusWrite {
-  if (status === undefined || !isSameJson(withoutMetrics(withoutMessages(status)), withoutMetrics(withoutMessages(next)))) {
+  if (
+    status === undefined ||
+    !isSameJson(withoutMetrics(withoutMessages(status)), withoutMetrics(withoutMessages(next)))
+  ) {
     return { tag: "write" };
   }
   if (isSameJson(status, next)) {

@@ -16,7 +16,8 @@ const agent = pod(
   { containers: [requesting("100m", "256Mi")], initContainers: [requesting("100m", "256Mi")] },
   "agent",
 );
-const crowded = (...pods: readonly RequestingPod[]) => listNodesWithoutSurgeCapacity([node], pods.map(readPodRequests), wanted);
+const crowded = (...pods: readonly RequestingPod[]) =>
+  listNodesWithoutSurgeCapacity([node], pods.map(readPodRequests), wanted);
 
 test("capacity is counted to the last millicore and byte", () => {
   expect(crowded(agent, guest("1800m", "3584Mi"))).toEqual([]);

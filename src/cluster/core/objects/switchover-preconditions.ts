@@ -3,16 +3,21 @@
  *
  * Both functions return the unmet precondition as a phrase that follows "it waits for", or undefined.
  */
-import { type PairReport } from "./cluster-objects.ts";
+import type { PairReport } from "./cluster-objects.ts";
 
 /** Checks that the guest can survive the loss of either side, after which it is paused until the quorum agrees. */
 export function findUnmetFailoverCondition(primary: PairReport | undefined): string | undefined {
-  const isQuorumUnreachable = primary?.conditions.some(({ type, status }) => type === "QuorumReachable" && status === "False");
+  const isQuorumUnreachable = primary?.conditions.some(
+    ({ type, status }) => type === "QuorumReachable" && status === "False",
+  );
   return isQuorumUnreachable === true ? "a response from the quorum" : undefined;
 }
 
 /** Also checks that clients can reach the guest on the other node. */
-export function findUnmetSwitchoverCondition(primary: PairReport | undefined, standby: PairReport | undefined): string | undefined {
+export function findUnmetSwitchoverCondition(
+  primary: PairReport | undefined,
+  standby: PairReport | undefined,
+): string | undefined {
   const isUplinkDown = ({ component, state }: NonNullable<PairReport["faults"]>[number]): boolean =>
     component.startsWith("uplink/") && state === "OutOfService";
   const fault = standby?.faults?.find(isUplinkDown);

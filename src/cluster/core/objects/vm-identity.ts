@@ -5,10 +5,10 @@
  * The GuestPair decides, because tenants cannot write it, and because a manifest may come from Git without an id or be a copy.
  */
 import { guestNameOf, hasSideSuffix, sideSuffix } from "../../../api/guest-names.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type ObjectMeta } from "../../../api/object-meta.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { type ClusterObject } from "./cluster-objects.ts";
+import type { ClusterObject } from "./cluster-objects.ts";
 import { parseNotes } from "./guest-notes.ts";
 
 /** On a ProtectedVM: `NAMESPACE/NAME/ID`. It shows that the object was restored when its GuestPair has not arrived yet. */

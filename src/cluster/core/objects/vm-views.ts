@@ -1,11 +1,11 @@
 /** Loose ProtectedVM and GuestPair types for the CLI and the console, which must tolerate objects from other versions. */
-import { type GuestPairSpec, type GuestPairStatus } from "../../../api/guest-pair.ts";
-import { type ProtectedVmConditionType } from "../../../api/conditions.ts";
-import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
-import { type ProtectedVmSpec, type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { GuestPairSpec, GuestPairStatus } from "../../../api/guest-pair.ts";
+import type { ProtectedVmConditionType } from "../../../api/conditions.ts";
+import type { LiveProtectionStatus } from "../../../api/live-protection.ts";
+import type { ProtectedVmSpec, ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { type ClusterObject } from "./cluster-objects.ts";
-import { type KubeCondition } from "./object-views.ts";
+import type { ClusterObject } from "./cluster-objects.ts";
+import type { KubeCondition } from "./object-views.ts";
 
 export type ProtectedVmView = Omit<ClusterObject, "spec"> & {
   readonly spec?: Partial<ProtectedVmSpec>;

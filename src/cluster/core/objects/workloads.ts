@@ -1,6 +1,6 @@
 /** Helpers that read the component and flags of an installation's workloads. */
-import { type ObjectMeta } from "../../../api/object-meta.ts";
-import { type Workload } from "./pod-views.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
+import type { Workload } from "./pod-views.ts";
 
 const COMPONENT_LABEL = "app.kubernetes.io/component";
 

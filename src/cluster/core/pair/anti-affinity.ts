@@ -5,8 +5,8 @@
  */
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { compareAge, listNodesOf, type Neighbour, type NeighbourVm } from "../objects/neighbours.ts";
-import { type Labels } from "../objects/placement-rule.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Labels } from "../objects/placement-rule.ts";
+import type { Observed } from "../guest/plan-types.ts";
 
 /** The nodes to avoid, each with the ProtectedVM that is there. */
 export type AvoidedNodes = ReadonlyMap<string, string>;
@@ -20,7 +20,8 @@ export const listNodesAvoidedForOlderVms = (observed: Observed): AvoidedNodes =>
 function listOthers({ protectedVm, neighbours }: Observed): readonly Neighbour[] {
   return neighbours.filter(
     (other) =>
-      !isTerminating(other.protectedVm) && (avoids(protectedVm, other.protectedVm) || avoids(other.protectedVm, protectedVm)),
+      !isTerminating(other.protectedVm) &&
+      (avoids(protectedVm, other.protectedVm) || avoids(other.protectedVm, protectedVm)),
   );
 }
 

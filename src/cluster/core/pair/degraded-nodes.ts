@@ -5,13 +5,13 @@
  * An in-sync standby stays on a degraded node: replacing it would lose protection now, which is the worst that the
  * node's failure could do later. A standby that is not in sync moves to a healthy node, if there is one.
  */
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
-import { type GuestNotes } from "../objects/guest-notes.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
 import { EVACUATION_COOLDOWN_MS, formatHardwarePart } from "../faults/hardware-faults.ts";
 import { listSideHardware, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
-import { type RolePlan } from "./pair-roles.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import type { RolePlan } from "./pair-roles.ts";
 
 const findPrediction = (side: PairSide): HardwareFault | undefined =>
   listSideHardware(side).find(({ predictsLoss }) => predictsLoss);
@@ -30,7 +30,8 @@ export function findEvacuationReason(observed: Observed, view: PairView): string
     return undefined;
   }
   const standby = peerOf(view, primary);
-  const isEligible = standby.state.blocker === undefined && !standby.isEvacuated && !isInCooldown(observed, view, standby.node);
+  const isEligible =
+    standby.state.blocker === undefined && !standby.isEvacuated && !isInCooldown(observed, view, standby.node);
   const fault = isEligible ? findOneSidedFault(observed, primary, standby) : undefined;
   return fault && `${formatHardwarePart(fault.part)} of ${fault.node} predicts a failure (${fault.code})`;
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { listGroupReplacementNodes, planGroupNote, viewGroup } from "./guest-group.ts";
-import { type GroupNote } from "../objects/guest-notes.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { GroupNote } from "../objects/guest-notes.ts";
+import type { Observed } from "../guest/plan-types.ts";
 
 type Member = {
   readonly name: string;

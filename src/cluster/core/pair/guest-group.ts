@@ -12,13 +12,14 @@
  *
  *   together on A --one member moves to B--> scattered --the others switch over--> together on B
  */
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { type GroupNote, parseNotes } from "../objects/guest-notes.ts";
 import { compareAge, listNodesOf, type Neighbour } from "../objects/neighbours.ts";
 import { summarizePair } from "../objects/pair-summary.ts";
 import { isSideInMaintenance, type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type Member = {
   readonly guest: string;
@@ -116,7 +117,9 @@ export function findGroupSwitchoverReason(group: Group | undefined, view: PairVi
     return undefined;
   }
   const peer = peerOf(view, primary);
-  return peer.node === group.node && !isSideInMaintenance(peer) ? `its group ${group.name} is on ${group.node}` : undefined;
+  return peer.node === group.node && !isSideInMaintenance(peer)
+    ? `its group ${group.name} is on ${group.node}`
+    : undefined;
 }
 
 /** Lists the nodes that may replace a side. Undefined means any node. */
@@ -172,9 +175,9 @@ export function encodeGroup(group: Group | undefined): ProtectedVmStatus["group"
   const { name, node, members } = group;
   return {
     name,
-    ...(node === undefined ? {} : { node }),
+    ...omitUndefined({ node }),
     members: members
       .slice(0, STATUS_MEMBERS_MAX)
-      .map((member) => ({ name: member.name, ...(member.primary === undefined ? {} : { primary: member.primary }) })),
+      .map((member) => ({ name: member.name, ...omitUndefined({ primary: member.primary }) })),
   };
 }

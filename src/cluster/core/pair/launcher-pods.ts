@@ -6,9 +6,9 @@
  * leave a field of the spec outdated, and newer agents would refuse every new standby.
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { type PairView } from "../guest/pair-view.ts";
-import { type Vmi } from "../objects/cluster-objects.ts";
-import { type GuestNotes } from "../objects/guest-notes.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Vmi } from "../objects/cluster-objects.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
 
 /** An instance that KubeVirt has migrated also owns a few completed pods. */
 const PODS_MAX = 16;

@@ -1,11 +1,11 @@
 /** Detection of placement violations: the guest's group is elsewhere, or it shares a node in violation of anti-affinity. */
-import { type ProtectedVmReason } from "../../../api/conditions.ts";
+import type { ProtectedVmReason } from "../../../api/conditions.ts";
 import { type AvoidedNodes, listAvoidedNodes, listNodesAvoidedForOlderVms } from "./anti-affinity.ts";
 import { findGroupRelocationReason, type Group, describeScatteredGroup, viewGroup } from "./guest-group.ts";
 import { listNodesOf } from "../objects/neighbours.ts";
 import { type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
-import { type Verdict } from "../guest/verdicts.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import type { Verdict } from "../guest/verdicts.ts";
 
 export type Misplacement = { readonly side: "primary" | "standby"; readonly reason: string };
 
@@ -24,7 +24,10 @@ export function findMisplacement(
     return { side: "standby", reason };
   }
   const avoided = listNodesAvoidedForOlderVms(observed);
-  const [standbyConflict, primaryConflict] = [describeSharedNode(avoided, peerOf(view, primary).node), describeSharedNode(avoided, primary.node)];
+  const [standbyConflict, primaryConflict] = [
+    describeSharedNode(avoided, peerOf(view, primary).node),
+    describeSharedNode(avoided, primary.node),
+  ];
   if (standbyConflict !== undefined) {
     return { side: "standby", reason: standbyConflict };
   }
@@ -49,7 +52,9 @@ export function evaluatePlacement(
     return { status: "False", reason: "GroupScattered", message: scattered };
   }
   const avoided = listAvoidedNodes(observed);
-  const shared = view.sides.map(({ node }) => describeSharedNode(avoided, node)).find((message) => message !== undefined);
+  const shared = view.sides
+    .map(({ node }) => describeSharedNode(avoided, node))
+    .find((message) => message !== undefined);
   if (shared !== undefined) {
     const message = `${shared}: the newer VM moves when a node is available; if this persists, add an eligible node`;
     return { status: "False", reason: "NotApart", message };

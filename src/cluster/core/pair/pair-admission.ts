@@ -3,8 +3,8 @@
  * second replica only after the API server has admitted the pod of its first replica and the scheduler has placed it, and
  * only while both nodes are below their limit of replicas.
  */
-import { type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
 
 type AdmissionBlocker = { readonly tag: "noPod" } | { readonly tag: "nodeFull"; readonly message: string };

@@ -3,15 +3,15 @@
  * record. The operator only selects the desired active quorum; agents that reach both move the record
  * (replication/core/active-quorum.ts).
  */
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type SplitSitePair } from "../../../api/split-site-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { SplitSitePair } from "../../../api/split-site-pair.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import { chooseActiveQuorum, type QuorumReachability } from "../../../replication/core/active-quorum.ts";
-import { type QuorumName } from "../../../replication/core/quorum-record.ts";
-import { type PairReport } from "../objects/cluster-objects.ts";
-import { type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { QuorumName } from "../../../replication/core/quorum-record.ts";
+import type { PairReport } from "../objects/cluster-objects.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 type PairQuorum = NonNullable<GuestPair["spec"]["quorum"]>;
@@ -55,7 +55,9 @@ export function planQuorum({ splitSitePair, nowMs }: Observed, { pair, sides, no
     return { quorum: undefined, quorumAt: undefined };
   }
   const present = { ...known, ...findAlternate(known, planNewQuorum(splitSitePair)) };
-  const reachability = sides.flatMap(({ report, isUnresponsive: isSilent }) => (report === undefined || isSilent ? [] : [readReachability(report)]));
+  const reachability = sides.flatMap(({ report, isUnresponsive: isSilent }) =>
+    report === undefined || isSilent ? [] : [readReachability(report)],
+  );
   const settledForMs = notes.quorumAt === undefined ? Infinity : elapsedSince(Date.parse(notes.quorumAt), nowMs);
   const inForce = chooseActiveQuorum(present.inForce, reachability, settledForMs);
   return inForce === present.inForce

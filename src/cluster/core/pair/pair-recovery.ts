@@ -3,16 +3,16 @@
  * because an engine that stops tracking writes needs a full comparison with the vault afterwards.
  */
 import { isTrue } from "../../../api/conditions.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { FAILBACK_POLICY } from "../../../api/failback-order.ts";
 import { present } from "../../../lib/assert.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { findFailbackSpec } from "../guest/courier-view.ts";
-import { type GuestSource } from "../guest/guest-source.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { GuestSource } from "../guest/guest-source.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
-import { type GuestIdentity } from "../guest/twin-template.ts";
+import type { GuestIdentity } from "../guest/twin-template.ts";
 import { allowsNamespace } from "../../../api/dr-policy.ts";
 import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
 

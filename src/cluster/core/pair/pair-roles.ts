@@ -16,10 +16,10 @@ import {
   parseOverrideRequest,
   requestAnnotations,
 } from "../../../api/requests.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
 import { findSwitchoverBlocker, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
-import { type Action, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
+import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type Roles = GuestPair["spec"]["roles"];
@@ -51,7 +51,11 @@ export type RoleConstraints = {
 
 export type PlannedSwitchover = { readonly cause: string; readonly reason: "Evacuating" | "Following" };
 
-export function planRoles(observed: Observed, view: PairView, { handBackTo, switchover }: RoleConstraints = {}): RolePlan {
+export function planRoles(
+  observed: Observed,
+  view: PairView,
+  { handBackTo, switchover }: RoleConstraints = {},
+): RolePlan {
   const annotations = observed.protectedVm.metadata.annotations ?? {};
   const [target, lost] = [annotations[requestAnnotations.switchoverTo], annotations[requestAnnotations.failoverFrom]];
   if (annotations[requestAnnotations.forceOwner] !== undefined) {
@@ -113,7 +117,9 @@ function planHandBack(observed: Observed, view: PairView, node: string): RolePla
   const { primary, isRedundant: isWhole } = view;
   // The guest is about to be deleted, so it needs no clients on the other node.
   const unmet =
-    observed.protectedVm.spec.virtualMachineRef === undefined ? findUnmetFailoverCondition(primary?.report) : findSwitchoverBlocker(view);
+    observed.protectedVm.spec.virtualMachineRef === undefined
+      ? findUnmetFailoverCondition(primary?.report)
+      : findSwitchoverBlocker(view);
   const isPossible = primary !== undefined && primary.node !== node && isWhole && unmet === undefined;
   return isPossible ? requestSwitchover(observed, view, node) : retainRoles(view);
 }
@@ -167,7 +173,8 @@ function planOverride(observed: Observed, view: PairView, override: OverrideRequ
     return closeRequest(view, "forceOwner", { type: "Warning", reason: "OwnerForced", message }, resultAnnotations);
   }
   // The operator's own clock decides, because the clock of the requester may be wrong.
-  const isRequested = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] === encodeOverrideRequest(override);
+  const isRequested =
+    view.pair.metadata.annotations?.[requestAnnotations.forceOwner] === encodeOverrideRequest(override);
   const rolesAt = isRequested ? view.notes.rolesAt : new Date(observed.nowMs).toISOString();
   const blocker = findOverrideBlocker(view, override, isRequested && isExpired(view, observed.nowMs));
   return blocker === undefined
@@ -209,7 +216,9 @@ function planSwitchover(observed: Observed, view: PairView, target: string): Rol
     return error === undefined ? requestSwitchover(observed, view, target) : close(refused("SwitchoverRefused", error));
   }
   const blocker = validateSwitchover(view, target);
-  return blocker === undefined ? requestSwitchover(observed, view, target) : close(refused("SwitchoverRefused", blocker));
+  return blocker === undefined
+    ? requestSwitchover(observed, view, target)
+    : close(refused("SwitchoverRefused", blocker));
 }
 
 function validateSwitchover(view: PairView, target: string): string | undefined {
@@ -240,7 +249,8 @@ function findSwitchoverError({ pair, primary, notes }: PairView, nowMs: number):
   if (isObserved && report.trouble !== undefined) {
     return report.trouble;
   }
-  const isTimedOut = notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_TIMEOUT_MS;
+  const isTimedOut =
+    notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_TIMEOUT_MS;
   return isTimedOut ? `the VM did not move within ${REQUEST_TIMEOUT_MS / 1000} s; check its conditions` : undefined;
 }
 

@@ -1,6 +1,6 @@
 /** Desired GuestPair, from which both agents work. It is created once per guest and then updated only as needed. */
 import { decideDetectionMs } from "../../../api/fault-tolerance.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import {
   FULL_RESYNC_ANNOTATION,
   encodeOverrideRequest,
@@ -10,7 +10,7 @@ import {
   VERIFY_ANNOTATION,
 } from "../../../api/requests.ts";
 import { hasJson, isSameJson, readObjects } from "../../../lib/json-merge.ts";
-import { type ClusterNode } from "../objects/cluster-objects.ts";
+import type { ClusterNode } from "../objects/cluster-objects.ts";
 import { listIsolatedLinks } from "../faults/component-faults.ts";
 import { findFreePort } from "../objects/engine-ports.ts";
 import { planEvacuationNote } from "./degraded-nodes.ts";
@@ -20,13 +20,13 @@ import { sideSuffix, sideName } from "../../../api/guest-names.ts";
 import { type GuestSource, listReplicatedDisks } from "../guest/guest-source.ts";
 import { readLinkCapacity } from "../objects/link-capacity.ts";
 import { type NodeLink, pairLinks, readUplinkAnnotation } from "../objects/node-eligibility.ts";
-import { type RolePlan } from "./pair-roles.ts";
+import type { RolePlan } from "./pair-roles.ts";
 import { planNewQuorum, planQuorum } from "./pair-quorum.ts";
 import { planPairRecovery } from "./pair-recovery.ts";
 import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
-import { type Placement } from "./placement.ts";
-import { type WorkPlan } from "./planned-work.ts";
-import { type DesiredPair, type Observed } from "../guest/plan-types.ts";
+import type { Placement } from "./placement.ts";
+import type { WorkPlan } from "./planned-work.ts";
+import type { DesiredPair, Observed } from "../guest/plan-types.ts";
 import { planFetchNotes } from "../guest/fetch-notes.ts";
 import { planMachineNotes } from "../guest/running-twin.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
@@ -38,6 +38,7 @@ import { findAdmissionBlocker } from "./pair-admission.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
 import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 import { isBridged } from "../../../api/guest-blockers.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
@@ -73,7 +74,9 @@ function buildPair({ observed, source, identity }: GuestContext, fields: PairFie
   const requests = {
     ...(fields.failoverFrom === undefined ? {} : { [requestAnnotations.failoverFrom]: fields.failoverFrom }),
     ...(fields.isStartRequested ? { [requestAnnotations.start]: "true" } : {}),
-    ...(fields.override === undefined ? {} : { [requestAnnotations.forceOwner]: encodeOverrideRequest(fields.override) }),
+    ...(fields.override === undefined
+      ? {}
+      : { [requestAnnotations.forceOwner]: encodeOverrideRequest(fields.override) }),
     ...(fields.settledFor === undefined ? {} : { [SETTLED_ANNOTATION]: fields.settledFor }),
   };
   return {
@@ -94,11 +97,11 @@ function buildPair({ observed, source, identity }: GuestContext, fields: PairFie
       disks: disks.map(({ name }) => name),
       ...(podDisks.length === 0 ? {} : { podDisks }),
       port: fields.port,
-      ...(fields.quorum === undefined ? {} : { quorum: fields.quorum }),
+      ...omitUndefined({ quorum: fields.quorum }),
       checkpoint: spec.checkpoint,
       failover: { detectionTimeoutMs: decideDetectionMs(spec) },
       ...encodeRequests(metadata.annotations ?? {}),
-      ...(recovery === undefined ? {} : { recovery }),
+      ...omitUndefined({ recovery }),
     },
   };
 }
@@ -107,7 +110,7 @@ function buildPair({ observed, source, identity }: GuestContext, fields: PairFie
 function encodeRequests(annotations: Readonly<Record<string, string>>): Pick<PairSpec, "fullResync" | "verify"> {
   const fullResync = annotations[FULL_RESYNC_ANNOTATION]?.slice(0, 253);
   const verify = annotations[VERIFY_ANNOTATION]?.slice(0, 253) ?? "";
-  return { ...(fullResync === undefined ? {} : { fullResync }), ...(verify === "" ? {} : { verify }) };
+  return { ...omitUndefined({ fullResync }), ...(verify === "" ? {} : { verify }) };
 }
 
 /** Reads settings from the node's annotations, which may change at any time. */
@@ -117,7 +120,7 @@ function encodeNodeSettings({ nodes }: Observed, side: SpecSide): Pick<SpecSide,
   const linkMiBPerSecond = readLinkCapacity(node);
   return {
     ...(uplinks.length === 0 ? {} : { uplinks: [...uplinks] }),
-    ...(linkMiBPerSecond === undefined ? {} : { linkMiBPerSecond }),
+    ...omitUndefined({ linkMiBPerSecond }),
   };
 }
 

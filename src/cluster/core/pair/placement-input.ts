@@ -1,11 +1,11 @@
 /** Placement input for a new guest or a replacement side. */
-import { type FaultStatus } from "../../../api/fault.ts";
+import type { FaultStatus } from "../../../api/fault.ts";
 import { listAvoidedNodes } from "./anti-affinity.ts";
 import { findIsolation } from "../faults/component-faults.ts";
-import { type GuestContext } from "./pair-spec.ts";
-import { type PlacementInput } from "./placement.ts";
+import type { GuestContext } from "./pair-spec.ts";
+import type { PlacementInput } from "./placement.ts";
 import { type PlacementRule, resolvePlacement } from "../objects/placement-rule.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { listFullNodes } from "./pair-admission.ts";
 
 type GuestConstraints = { readonly faults: readonly FaultStatus[] } & Pick<
@@ -13,7 +13,10 @@ type GuestConstraints = { readonly faults: readonly FaultStatus[] } & Pick<
   "current" | "unreachable" | "group" | "saturatedLinks"
 >;
 
-export function encodePlacementInput({ observed, source }: GuestContext, { faults, ...constraints }: GuestConstraints): PlacementInput {
+export function encodePlacementInput(
+  { observed, source }: GuestContext,
+  { faults, ...constraints }: GuestConstraints,
+): PlacementInput {
   const { nodes, agents, load, isolatedNodes: isolatedForOthers } = observed;
   const names = nodes.map(({ metadata }) => metadata.name);
   const isolated = new Set(names.filter((name) => findIsolation(faults, name) !== undefined));

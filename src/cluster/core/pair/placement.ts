@@ -4,9 +4,9 @@
  * The choice is made once and stored in the GuestPair; later passes only validate it. The eligible nodes with the
  * fewest sides win, which spreads guests. Ties are broken by name, so the result is deterministic.
  */
-import { type StalledReason } from "../../../api/conditions.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
 import { type Json, readText } from "../../../lib/json-merge.ts";
-import { type ClusterNode, type Pod } from "../objects/cluster-objects.ts";
+import type { ClusterNode, Pod } from "../objects/cluster-objects.ts";
 import { canHostStandby, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
 import { readMemorySize } from "../objects/guest-size.ts";
 import { type NodeState, readNodeState } from "../objects/node-eligibility.ts";
@@ -79,7 +79,9 @@ function explainUnplaceable(
   eligible: readonly Candidate[],
 ): { readonly reason: StalledReason; readonly message: string } {
   const missing = formatMissingNodes(rule, candidates, eligible);
-  if (candidates.some(({ name, blocker: obstacle }) => obstacle !== undefined && obstacle === saturatedLinks.get(name))) {
+  if (
+    candidates.some(({ name, blocker: obstacle }) => obstacle !== undefined && obstacle === saturatedLinks.get(name))
+  ) {
     return { reason: "LinkFull", message: missing };
   }
   if (group === undefined) {
@@ -91,7 +93,9 @@ function explainUnplaceable(
   return { reason: "GroupElsewhere", message };
 }
 
-export const describeMissingSitePair = (pair: string): { readonly reason: StalledReason; readonly message: string } => ({
+export const describeMissingSitePair = (
+  pair: string,
+): { readonly reason: StalledReason; readonly message: string } => ({
   reason: "SplitSitePairNotFound",
   message: `there is no SplitSitePair ${pair}: create it, or reference another one in spec.placement.splitSitePairRef`,
 });
@@ -209,7 +213,11 @@ function findMemoryBlocker(node: ClusterNode | undefined, instanceSpec: Json): s
   return isInsufficient ? `its ${allocatable} of ${resource} are less than the VM's ${needed}` : undefined;
 }
 
-function formatMissingNodes(rule: PlacementRule, candidates: readonly Candidate[], eligible: readonly Candidate[]): string {
+function formatMissingNodes(
+  rule: PlacementRule,
+  candidates: readonly Candidate[],
+  eligible: readonly Candidate[],
+): string {
   const blockers = candidates.flatMap(({ name, blocker: obstacle }) =>
     obstacle === undefined ? [] : [`${name}: ${obstacle}`],
   );

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeMaintenance } from "../objects/maintenance.ts";
-import { type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
-import { type PairSummary } from "../objects/pair-summary.ts";
-import { type PairView, type PairSide } from "../guest/pair-view.ts";
+import type { ClusterNode, Vmi } from "../objects/cluster-objects.ts";
+import type { PairSummary } from "../objects/pair-summary.ts";
+import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { planWork } from "./planned-work.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Observed } from "../guest/plan-types.ts";
 
 const nowMs = Date.parse("2026-11-27T12:00:00Z");
 const at = (agoMs: number): string => new Date(nowMs - agoMs).toISOString();
@@ -87,10 +87,10 @@ function plan(given: Omit<Case, "when">) {
     substitute: given.substitute === true ? nodes[2] : undefined,
     misplaced: undefined,
   });
-  return { wish: work.request?.tag, turn: work.turnAt, says: work.message, settledFor: work.settledFor };
+  return { request: work.request?.tag, turn: work.turnAt, says: work.message, settledFor: work.settledFor };
 }
 
-const nothing = { wish: undefined, turn: undefined, says: undefined, settledFor: undefined };
+const nothing = { request: undefined, turn: undefined, says: undefined, settledFor: undefined };
 const settled = { ...nothing, settledFor: "node-b@then" };
 
 describe("maintenance", () => {
@@ -99,31 +99,31 @@ describe("maintenance", () => {
     {
       when: "the node that runs it is",
       maintained: ["node-a"],
-      is: { wish: undefined, turn: at(0), says: textWith("node-a") },
+      is: { request: undefined, turn: at(0), says: textWith("node-a") },
     },
-    { when: "it has had its turn for two seconds", maintained: ["node-a"], turnAgoMs: 2_000, is: { wish: "leave" } },
+    { when: "it has had its turn for two seconds", maintained: ["node-a"], turnAgoMs: 2_000, is: { request: "leave" } },
     {
       when: "another has waited for longer",
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "db", turnAt: at(4_000) }],
-      is: { wish: undefined, says: textWith("node-a", "db") },
+      is: { request: undefined, says: textWith("node-a", "db") },
     },
     {
       when: "another has waited for as long, and comes later by name",
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "zoo", turnAt: at(3_000) }],
-      is: { wish: "leave" },
+      is: { request: "leave" },
     },
     {
       when: "another has had its turn for too long",
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "db", turnAt: at(600_000) }],
-      is: { wish: "leave" },
+      is: { request: "leave" },
     },
-    { when: "its own turn is over", maintained: ["node-a"], turnAgoMs: 600_000, is: { wish: undefined, turn: at(0) } },
+    { when: "its own turn is over", maintained: ["node-a"], turnAgoMs: 600_000, is: { request: undefined, turn: at(0) } },
     { when: "it has no second copy", maintained: ["node-a"], isInSync: false, is: nothing },
     { when: "its second copy is about to end", maintained: ["node-a"], isGoing: true, is: nothing },
     {
@@ -152,7 +152,7 @@ describe("maintenance", () => {
       substitute: true,
       turnAgoMs: 3_000,
       others: [{}],
-      is: { wish: "giveUp", settledFor: undefined },
+      is: { request: "giveUp", settledFor: undefined },
     },
     { when: "nobody says that he runs it", maintained: ["node-b"], runsOn: undefined, is: nothing },
     {
@@ -176,26 +176,26 @@ describe("maintenance", () => {
 describe("outdated launchers", () => {
   const both = { outdated: ["node-a", "node-b"], turnAgoMs: 3_000 };
   test.each<Case & { readonly is: object }>([
-    { when: "of both sides: the standby first", ...both, is: { wish: "renew" } },
-    { when: "of the primary only: the guest moves", ...both, outdated: ["node-a"], is: { wish: "leave" } },
+    { when: "of both sides: the standby first", ...both, is: { request: "renew" } },
+    { when: "of the primary only: the guest moves", ...both, outdated: ["node-a"], is: { request: "leave" } },
     {
       when: "while another guest is not whole",
       ...both,
       others: [{ isRedundant: false }],
-      is: { wish: undefined, turn: undefined },
+      is: { request: undefined, turn: undefined },
     },
     {
       when: "though another guest has not become whole for ten minutes",
       ...both,
       others: [{ isRedundant: false, syncChangedAt: at(600_000) }],
-      is: { wish: "renew" },
+      is: { request: "renew" },
     },
     {
       when: "though another guest is not whole, whose node is lost",
       ...both,
       lost: "node-c",
       others: [{ isRedundant: false, nodes: ["node-a", "node-c"] }],
-      is: { wish: "renew" },
+      is: { request: "renew" },
     },
     {
       when: "while the quorum does not answer",
@@ -206,12 +206,12 @@ describe("outdated launchers", () => {
         says: textWith("node-b"),
       },
     },
-    { when: "of the standby, where no client can reach it", ...both, uplinkDownOn: "node-b", is: { wish: "renew" } },
+    { when: "of the standby, where no client can reach it", ...both, uplinkDownOn: "node-b", is: { request: "renew" } },
     {
       when: "during maintenance of any node",
       ...both,
       maintained: ["node-c"],
-      is: { wish: undefined, turn: undefined },
+      is: { request: undefined, turn: undefined },
     },
     {
       when: "of both sides, and the standby's is about to end: the turn is kept",

@@ -8,12 +8,12 @@
  *
  *   idle --has an unblocked request--> queued --its turn--> moved --redundant again--> idle
  */
-import { type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
+import type { ClusterNode, Vmi } from "../objects/cluster-objects.ts";
 import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
 import { findMaintenance, maintenanceIdOf } from "../objects/maintenance.ts";
-import { type PairSummary } from "../objects/pair-summary.ts";
+import type { PairSummary } from "../objects/pair-summary.ts";
 import { findEvacuationReason, shouldAvoidStandby } from "./degraded-nodes.ts";
-import { type Misplacement } from "./misplacement.ts";
+import type { Misplacement } from "./misplacement.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../objects/node-eligibility.ts";
 import {
   findSwitchoverBlocker,
@@ -24,7 +24,7 @@ import {
   peerOf,
   type PairSide,
 } from "../guest/pair-view.ts";
-import { type Action, type Observed } from "../guest/plan-types.ts";
+import type { Action, Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Time for a write to become visible to other pairs. */
@@ -81,7 +81,11 @@ export function planWork(observed: Observed, view: PairView, { substitute, mispl
   return { request: isTurn ? request : undefined, turnAt, message: `${request.reason}${after}`, settledFor };
 }
 
-function findRequest(observed: Observed, view: PairView, { substitute, misplaced, move }: WorkInput): WorkRequest | undefined {
+function findRequest(
+  observed: Observed,
+  view: PairView,
+  { substitute, misplaced, move }: WorkInput,
+): WorkRequest | undefined {
   const { primary } = view;
   if (primary === undefined || !view.isRedundant) {
     return undefined;
@@ -98,7 +102,11 @@ function findRequest(observed: Observed, view: PairView, { substitute, misplaced
 }
 
 /** Evacuating degraded hardware takes precedence, and no other request may move the guest back onto it. */
-function applyHardwarePolicy(observed: Observed, view: PairView, request: WorkRequest | undefined): WorkRequest | undefined {
+function applyHardwarePolicy(
+  observed: Observed,
+  view: PairView,
+  request: WorkRequest | undefined,
+): WorkRequest | undefined {
   const reason = findEvacuationReason(observed, view);
   if (reason !== undefined) {
     return { tag: "leave", reason, isUrgent: true };
@@ -126,18 +134,24 @@ function findRenewal(primary: PairSide, standby: PairSide): WorkRequest | undefi
 
 /** Finds what prevents the guest from being queued. */
 function findBlocker(observed: Observed, view: PairView, request: WorkRequest): string | undefined {
-  const unmet = request.tag === "leave" ? findSwitchoverBlocker(view) : findUnmetFailoverCondition(view.primary?.report);
+  const unmet =
+    request.tag === "leave" ? findSwitchoverBlocker(view) : findUnmetFailoverCondition(view.primary?.report);
   if (unmet !== undefined) {
     return `for ${unmet}`;
   }
   return request.tag === "leave" && request.isUrgent === true ? undefined : findClusterBlocker(observed, view, request);
 }
 
-function findClusterBlocker(observed: Observed, { primary, sides }: PairView, request: WorkRequest): string | undefined {
+function findClusterBlocker(
+  observed: Observed,
+  { primary, sides }: PairView,
+  request: WorkRequest,
+): string | undefined {
   const { others, nodes } = observed;
   const drainingNode = sides.find(isSideInMaintenance)?.node;
   if (drainingNode !== undefined) {
-    const isFirst = request.tag !== "giveUp" || !others.some((other) => other.primary === drainingNode && other.isRedundant);
+    const isFirst =
+      request.tag !== "giveUp" || !others.some((other) => other.primary === drainingNode && other.isRedundant);
     return isFirst || primary === undefined ? undefined : `until no VM runs on ${drainingNode} any more`;
   }
   const maintenanceNode = nodes.find((node) => findMaintenance(node) !== undefined);
@@ -149,7 +163,8 @@ function findClusterBlocker(observed: Observed, { primary, sides }: PairView, re
 }
 
 function mayRegainRedundancy({ nodes, agents, nowMs }: Observed, other: PairSummary): boolean {
-  const isLostNode = (name: string): boolean => isUnavailableFor(readNodeState(name, nodes, agents), nowMs, LOSS_GRACE_MS);
+  const isLostNode = (name: string): boolean =>
+    isUnavailableFor(readNodeState(name, nodes, agents), nowMs, LOSS_GRACE_MS);
   return !other.isRedundant && isFresh(other.syncChangedAt, nowMs) && !other.nodes.some(isLostNode);
 }
 
@@ -174,7 +189,10 @@ function holdsTurn({ nowMs }: Observed, view: PairView, substitute: ClusterNode 
 }
 
 /** Finds a maintenance that requires no move: the guest is shut down, never ran, or has only its standby on that node. */
-function findSettled({ sides, primary, hasShutDown: hasEnded, isNew }: PairView, hasMoves: boolean): string | undefined {
+function findSettled(
+  { sides, primary, hasShutDown: hasEnded, isNew }: PairView,
+  hasMoves: boolean,
+): string | undefined {
   const [side, ...more] = sides.filter(isSideInMaintenance);
   const maintenance = findMaintenance(side?.state.node);
   if (side === undefined || maintenance === undefined || more.length > 0 || hasMoves) {

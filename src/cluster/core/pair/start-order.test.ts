@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { findStartBlocker, planStartAt } from "./start-order.ts";
 
 const at = (second: number): string => new Date(Date.UTC(2026, 10, 27, 12, 0, second)).toISOString();

@@ -9,9 +9,9 @@ import { isTrue } from "../../../api/conditions.ts";
 import { findCondition, isTerminating, type Pod } from "../objects/cluster-objects.ts";
 import { isWorkingAgent } from "../objects/node-eligibility.ts";
 import { listLatestReports } from "../objects/pair-summary.ts";
-import { type Neighbour, type NeighbourVm } from "../objects/neighbours.ts";
+import type { Neighbour, NeighbourVm } from "../objects/neighbours.ts";
 import { isColdState, type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Returns the start of the wait, or undefined if the guest is running, shut down or first in order. */
@@ -46,7 +46,9 @@ function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boole
   if (pair === undefined) {
     return isStalled(protectedVm);
   }
-  const reports = listLatestReports(pair).filter(({ node, reportedAt }) => isFromCurrentAgent(observed.agents, node, reportedAt));
+  const reports = listLatestReports(pair).filter(({ node, reportedAt }) =>
+    isFromCurrentAgent(observed.agents, node, reportedAt),
+  );
   if (reports.some(({ role }) => role === "ended" || role === "released")) {
     return true;
   }

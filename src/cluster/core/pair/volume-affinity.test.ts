@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type Json } from "../../../lib/json-merge.ts";
-import { type Claim, type ClusterNode } from "../objects/cluster-objects.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { Claim, ClusterNode } from "../objects/cluster-objects.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { findLastNode, findUnreachable, SELECTED_NODE_ANNOTATION } from "./volume-affinity.ts";
 
 const nodeOf = (name: string, labels: Readonly<Record<string, string>> = {}): ClusterNode => ({

@@ -5,9 +5,9 @@
  * https://kubernetes.io/docs/concepts/storage/persistent-volumes/#node-affinity
  */
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
-import { type Claim, type ClusterNode } from "../objects/cluster-objects.ts";
+import type { Claim, ClusterNode } from "../objects/cluster-objects.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { Observed } from "../guest/plan-types.ts";
 
 /** The scheduler writes this annotation on a claim whose volume is provisioned on the node of its first pod. */
 export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";

@@ -2,9 +2,9 @@ import { describe, expect, test } from "@jest/globals";
 import { readObjects, readPath } from "../../../lib/json-merge.ts";
 import { findAnySource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
-import { type PairSide, type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { planAdoptedInstance, planVmRestore } from "./adoption.ts";
 
 /** Returns the patch that restores a VirtualMachine with this `original` annotation. */

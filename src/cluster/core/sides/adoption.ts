@@ -13,10 +13,10 @@ import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { diffJson, isJson, isSameJson, type Json, mergeJson, readObject, readText } from "../../../lib/json-merge.ts";
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
-import { type GuestSource } from "../guest/guest-source.ts";
+import type { GuestSource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
-import { type PairView, type PairSide } from "../guest/pair-view.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { buildTwinTemplate, encodeTwinSide, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/twin-template.ts";
@@ -75,7 +75,9 @@ export function planReservation(
   const reserving = planAutoStartDisabled(virtualMachine, nowMs);
   if (unmanaged !== undefined) {
     const reason = "it is not running and must be started with Twinrun's hook";
-    const deletions = isTerminating(unmanaged) ? [] : [deleteInstance(unmanaged, reason, unmanaged.metadata.resourceVersion)];
+    const deletions = isTerminating(unmanaged)
+      ? []
+      : [deleteInstance(unmanaged, reason, unmanaged.metadata.resourceVersion)];
     return {
       actions: [...reserving, ...deletions],
       waitsFor: `the deletion of ${unmanaged.metadata.name}, which is not running`,

@@ -2,9 +2,9 @@
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { hasSideSuffix } from "../../../api/guest-names.ts";
 import { hasFetchFailed } from "../guest/fetch-notes.ts";
-import { type PairSide, type PairView } from "../guest/pair-view.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { deleteInstance, type Observed } from "../guest/plan-types.ts";
-import { type SidePlan } from "./side-template.ts";
+import type { SidePlan } from "./side-template.ts";
 import { deleteVolume } from "./volumes.ts";
 
 /** Returns undefined unless an import was abandoned. The side's VMI is deleted first, because it holds the claim. */

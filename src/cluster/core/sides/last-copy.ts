@@ -4,11 +4,11 @@
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { isVmReplaced } from "../guest/replaced-vm.ts";
-import { type PairView } from "../guest/pair-view.ts";
-import { type Observed } from "../guest/plan-types.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { readRecordedTerm } from "../objects/guest-notes.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { listWritableClaims } from "./owner-volumes.ts";
 import { listOwnedVolumes } from "./volumes.ts";
 import { findGenerationConflict } from "../guest/replica-conflict.ts";

@@ -16,8 +16,8 @@ import { isSideInMaintenance, type PairSide, type PairView, peerOf } from "../gu
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { isFinal, isTerminating, REVISION_LABEL, VERSION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
 import { isNodeReady } from "../objects/node-eligibility.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
-import { type WorkRequest } from "../pair/planned-work.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import type { WorkRequest } from "../pair/planned-work.ts";
 import { planSideInstance } from "./side-instance.ts";
 
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */

@@ -5,9 +5,9 @@
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { hasJson } from "../../../lib/json-merge.ts";
 import { type Claim, type DataVolume, isTerminating, type Vmi } from "../objects/cluster-objects.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
-import { type PairSide } from "../guest/pair-view.ts";
-import { type Action, type Observed } from "../guest/plan-types.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import type { PairSide } from "../guest/pair-view.ts";
+import type { Action, Observed } from "../guest/plan-types.ts";
 import { encodeGuestMetadata } from "../guest/twin-template.ts";
 import { listSideVolumes } from "./volumes.ts";
 
@@ -48,7 +48,10 @@ function listOwnVolumes({ observed, source, identity }: GuestContext, side: Pair
 const findVolume = (observed: Observed, name: Parameters<Observed["findClaim"]>[0]): DataVolume | Claim | undefined =>
   observed.findDataVolume(name) ?? observed.findClaim(name);
 
-function planPatch(object: Vmi | DataVolume | Claim, desired: ReturnType<typeof encodeGuestMetadata>): readonly Action[] {
+function planPatch(
+  object: Vmi | DataVolume | Claim,
+  desired: ReturnType<typeof encodeGuestMetadata>,
+): readonly Action[] {
   const { namespace = "", name, labels = {}, annotations = {} } = object.metadata;
   if (isTerminating(object) || hasJson({ labels, annotations }, desired)) {
     return [];

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type PairSide, type PairView } from "../guest/pair-view.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 
 const spec = {

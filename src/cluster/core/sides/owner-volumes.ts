@@ -4,17 +4,20 @@
  * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
 import { isTerminating } from "../objects/cluster-objects.ts";
-import { type GuestNotes } from "../objects/guest-notes.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { readText } from "../../../lib/json-merge.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "./volumes.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
 type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
 
-export function listWritableClaims({ observed, source, identity }: GuestContext, side: PairSide): readonly WritableClaim[] {
+export function listWritableClaims(
+  { observed, source, identity }: GuestContext,
+  side: PairSide,
+): readonly WritableClaim[] {
   const written = listWritableVolumes(source).map((volume) => readText(volume, "name"));
   return listSideVolumes(source, side, identity.namespace)
     .filter(({ volume }) => written.includes(volume))
@@ -26,7 +29,11 @@ export function listWritableClaims({ observed, source, identity }: GuestContext,
 }
 
 /** Records the claims of each side that is known to hold the guest's data, starting with the first sync or migration. */
-export function planClaimNotes(context: GuestContext, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
+export function planClaimNotes(
+  context: GuestContext,
+  view: PairView,
+  sides: readonly PairSide[],
+): GuestNotes["claims"] {
   const { notes, primary } = view;
   if (notes.inSyncTerm === undefined && !view.isInSync && notes.running === undefined) {
     return undefined;
@@ -73,7 +80,8 @@ export function findLostVolume(context: GuestContext, view: PairView, side: Pair
 export const formatForceOwnerCommand = ({ name, namespace }: GuestContext["identity"], node: string): string =>
   `kubectl twinrun failover ${name} -n ${namespace} --force-owner ${node} --reason TEXT --i-know-the-other-side-is-down`;
 
-const hadNoClaim = (recorded: object | undefined): boolean => recorded !== undefined && Object.keys(recorded).length === 0;
+const hadNoClaim = (recorded: object | undefined): boolean =>
+  recorded !== undefined && Object.keys(recorded).length === 0;
 
 /** True if a user has accepted this side's disks with an override. The override expires with the next sync. */
 const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>

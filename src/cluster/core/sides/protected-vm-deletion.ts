@@ -14,7 +14,15 @@
  * Each pass deletes one object, and the next pass waits until it is gone.
  */
 import { DISCARD_DISKS_ANNOTATION, requestAnnotations, parseOverrideRequest } from "../../../api/requests.ts";
-import { isUnmanagedVmi, isMarkedForHalt, mayHaveGuest, planHalt, planNoRestart, planVmRestore, isReserved } from "./adoption.ts";
+import {
+  isUnmanagedVmi,
+  isMarkedForHalt,
+  mayHaveGuest,
+  planHalt,
+  planNoRestart,
+  planVmRestore,
+  isReserved,
+} from "./adoption.ts";
 import { isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../guest/courier-view.ts";
@@ -25,10 +33,10 @@ import { LOSS_GRACE_MS, readNodeState } from "../objects/node-eligibility.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
-import { type StalledReason } from "../../../api/conditions.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
 import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, describeLastCopy } from "./last-copy.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
@@ -89,7 +97,9 @@ function planLastCopy(observed: Observed, view: PairView, context: GuestContext 
   }
   // A user who names the owner repairs the record.
   const forced = parseOverrideRequest(observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
-  return forced === undefined ? awaitConsent(observed, reason) : { tag: "handBack", node: forced.node, message: reason };
+  return forced === undefined
+    ? awaitConsent(observed, reason)
+    : { tag: "handBack", node: forced.node, message: reason };
 }
 
 /** The VirtualMachine must not boot from disks that are stale, or that KubeVirt recreates. */
@@ -144,7 +154,7 @@ function planSuperseded(observed: Observed, view: PairView): DeletionStep {
     machine === undefined ? "" : `; VirtualMachine ${machine.metadata.name} is released as Halted, with stale disks`;
   const message = `${reason}, so it is stopped here${vmDetail}`;
   const actions = halting.length === 0 ? [deletePair(view)] : halting;
-  return { tag: "remove", actions, message, events: [{ type: "Warning", reason: "Superseded", message: message }] };
+  return { tag: "remove", actions, message, events: [{ type: "Warning", reason: "Superseded", message }] };
 }
 
 /**
@@ -187,7 +197,10 @@ export const isDiscarded = ({ protectedVm }: Observed): boolean =>
 function mayDiscard(observed: Observed): boolean {
   const { virtualMachine, vmis } = observed;
   const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
-  return isDiscarded(observed) || (objects.every((object) => isTerminating(object)) && listRetainedClaims(observed).length === 0);
+  return (
+    isDiscarded(observed) ||
+    (objects.every((object) => isTerminating(object)) && listRetainedClaims(observed).length === 0)
+  );
 }
 
 function planHandBackToVm(observed: Observed, guest: string, view: PairView): DeletionStep {
@@ -316,7 +329,9 @@ export function planRemovalAndRestore(observed: Observed, guest: string): Remova
   // A copied or half-restored ProtectedVM must not release the VirtualMachine of another guest, which would boot stale disks.
   const isAdopted = (readAdoptingGuest(observed.virtualMachine) ?? guest) === guest;
   const restoring =
-    isAdopted || (isMarkedForHalt(observed) && observed.conflictingVms.length === 0) ? planVmRestore(observed, guest) : [];
+    isAdopted || (isMarkedForHalt(observed) && observed.conflictingVms.length === 0)
+      ? planVmRestore(observed, guest)
+      : [];
   const { actions, message } = planRemoval(observed, guest);
   return { tag: "remove", actions: [...restoring, ...actions], message };
 }

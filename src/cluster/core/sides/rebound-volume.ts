@@ -8,8 +8,8 @@
  */
 import { isReserved, planReservationRenewal } from "./adoption.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
-import { type PairView, type PairSide } from "../guest/pair-view.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { deletePair, isUnstarted, planObjectCleanup } from "./protected-vm-deletion.ts";
 import { type Action, deleteInstance } from "../guest/plan-types.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-affinity.ts";
@@ -17,7 +17,10 @@ import { readRecordedTerm } from "../objects/guest-notes.ts";
 
 type Step = { readonly actions: readonly Action[]; readonly waitsFor: string };
 
-function findMisplacedVolume({ observed, source }: GuestContext, { isOrigin, state, vmi }: PairSide): string | undefined {
+function findMisplacedVolume(
+  { observed, source }: GuestContext,
+  { isOrigin, state, vmi }: PairSide,
+): string | undefined {
   const isPlaced = vmi?.status?.nodeName !== undefined;
   const claims = isOrigin && !isPlaced ? listOriginalClaims(observed, source) : [];
   return state.node === undefined ? undefined : findUnreachable(observed, claims, state.node);

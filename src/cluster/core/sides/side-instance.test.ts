@@ -2,8 +2,8 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeOwnSidecar, HOOK_ANNOTATION } from "../objects/hook-sidecars.ts";
-import { type PairSide, type PairView } from "../guest/pair-view.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { planSideInstance } from "./side-instance.ts";
 
 const hookImage = "registry.example/twinrun-hook:2";

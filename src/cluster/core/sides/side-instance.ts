@@ -16,12 +16,18 @@ import { readText } from "../../../lib/json-merge.ts";
 import { findIsolation } from "../faults/component-faults.ts";
 import { sideName } from "../../../api/guest-names.ts";
 import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { isSwitchingOver, type PairView, peerOf, type PairSide } from "../guest/pair-view.ts";
 import { findTscMismatch } from "../guest/pair-tsc.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { listReferences } from "../objects/references.ts";
-import { buildTwinTemplate, encodeTwinSide, type MissingVmi, type SidePlan, type StalledProblem } from "./side-template.ts";
+import {
+  buildTwinTemplate,
+  encodeTwinSide,
+  type MissingVmi,
+  type SidePlan,
+  type StalledProblem,
+} from "./side-template.ts";
 import { findStartBlocker } from "../pair/start-order.ts";
 import { PLANNED } from "../faults/takeover-track.ts";
 import { encodeGuestMetadata, encodeVmi } from "../guest/twin-template.ts";
@@ -196,7 +202,11 @@ function planMissing(context: GuestContext, view: PairView, missing: MissingVmi)
   };
 }
 
-const findCreationBlocker = (context: GuestContext, view: PairView, { side, shape }: MissingVmi): SidePlan | undefined =>
+const findCreationBlocker = (
+  context: GuestContext,
+  view: PairView,
+  { side, shape }: MissingVmi,
+): SidePlan | undefined =>
   (shape === "standby" ? findStandbyBlocker : findBootBlocker)(context, view, side) ??
   findRefusedSidecar(context, side);
 

@@ -1,10 +1,10 @@
 /** Inputs for a side's VMI: the guest's shared template and the per-side settings. */
-import { type StalledReason } from "../../../api/conditions.ts";
-import { type VmiShape } from "../../../api/vmi-contract.ts";
-import { type GuestContext } from "../pair/pair-spec.ts";
-import { type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action } from "../guest/plan-types.ts";
-import { type TwinTemplate, type TwinSide } from "../guest/twin-template.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
+import type { VmiShape } from "../../../api/vmi-contract.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import type { PairView, PairSide } from "../guest/pair-view.ts";
+import type { Action } from "../guest/plan-types.ts";
+import type { TwinTemplate, TwinSide } from "../guest/twin-template.ts";
 
 /** A problem that needs user action. */
 export type StalledProblem = { readonly reason: StalledReason; readonly message: string };

@@ -1,6 +1,6 @@
 /** VMI start failures, read from the launcher pod's status. KubeVirt itself reports only image pull errors. */
 import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
-import { type ContainerStatus, type LauncherPod, type Vmi } from "../objects/cluster-objects.ts";
+import type { ContainerStatus, LauncherPod, Vmi } from "../objects/cluster-objects.ts";
 
 export type StartFailure = {
   readonly message: string;

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type PairView } from "../guest/pair-view.ts";
+import type { PairView } from "../guest/pair-view.ts";
 import { planThaw } from "./thaw.ts";
 
 const takenOverAtMs = Date.parse("2026-11-28T02:00:00Z");

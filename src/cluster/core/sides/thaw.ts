@@ -8,8 +8,8 @@
  * The window starts when an operator first saw the takeover, because the failed node may have hosted the operator or
  * the API server.
  */
-import { type PairView } from "../guest/pair-view.ts";
-import { type Action, type PlannedEvent } from "../guest/plan-types.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Action, PlannedEvent } from "../guest/plan-types.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 

@@ -19,8 +19,8 @@ function planReceiver(
     status: { capacity: { storage: "2Gi" } },
   };
   const side = (name: string, isOrigin: boolean): Json => ({
-    place: isOrigin ? "first" : "second",
-    mark: name,
+    slot: isOrigin ? "first" : "second",
+    suffix: name,
     isOrigin,
     vmiName: { namespace: isOrigin ? "shop" : "twinrun-guests", name },
   });

@@ -3,7 +3,7 @@
  * dataVolumeTemplates. The other side gets empty volumes of the same size, which the initial sync fills. CD-ROMs and
  * read-only disks are not replicated, so that side imports them if it can (cluster/core/objects/fetched-disks.ts).
  */
-import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readPath, readText } from "../../../lib/json-merge.ts";
@@ -18,8 +18,8 @@ import { hasSideSuffix, sideName, parseSideSuffix } from "../../../api/guest-nam
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { FETCHED_ANNOTATION } from "../guest/fetch-notes.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
-import { type PairSide } from "../guest/pair-view.ts";
-import { type Action, type Observed } from "../guest/plan-types.ts";
+import type { PairSide } from "../guest/pair-view.ts";
+import type { Action, Observed } from "../guest/plan-types.ts";
 import { encodeGuestMetadata, type GuestIdentity } from "../guest/twin-template.ts";
 import { isCreatedFor } from "../objects/vm-identity.ts";
 
@@ -225,7 +225,9 @@ function encodeClaimSpec({ storage, size, sourceClaim }: ReplicaVolume): Json {
     accessModes: storage.accessModes,
     volumeMode: readPath(sourceClaim.spec, "volumeMode") ?? "Filesystem",
     resources: { requests: { storage: size } },
-    ...(storage.storageClassName === undefined ? readClass(sourceClaim) : { storageClassName: storage.storageClassName }),
+    ...(storage.storageClassName === undefined
+      ? readClass(sourceClaim)
+      : { storageClassName: storage.storageClassName }),
   };
 }
 
@@ -267,7 +269,10 @@ function encodeClaim(replica: ReplicaVolume, identity: GuestIdentity): ClusterOb
  */
 export function planVolumeGarbage(observed: Observed, sides: readonly PairSide[]): readonly Action[] {
   const isInUse = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
-    sides.some(({ vmiName, suffix: fetchedAnnotation }) => vmiName.namespace === namespace && hasSideSuffix(name, fetchedAnnotation));
+    sides.some(
+      ({ vmiName, suffix: fetchedAnnotation }) =>
+        vmiName.namespace === namespace && hasSideSuffix(name, fetchedAnnotation),
+    );
   return listOwnedVolumes(observed)
     .filter((object) => !isInUse(object) && object.metadata.deletionTimestamp === undefined)
     .map((object) => deleteVolume(object));

@@ -2,11 +2,11 @@
 import { MAX_PAUSE_MS_MAX, type SideLiveProtection } from "../../../api/live-protection.ts";
 import { isFinal, isTerminating, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { fingerprintDevices } from "../../../cluster/core/objects/instance-outline.ts";
-import { type LiveProtectionBlocker, type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
+import type { LiveProtectionBlocker, AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { hasFetchFailed } from "../../../cluster/core/guest/fetch-notes.ts";
-import { type GuestSource } from "../../../cluster/core/guest/guest-source.ts";
+import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { isLost, isSideInMaintenance } from "../../../cluster/core/guest/pair-view.ts";
-import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { mayRestart } from "../../../cluster/core/sides/adoption.ts";
 import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
 import { findLiveBlocker } from "./live-blockers.ts";
@@ -155,7 +155,11 @@ export function findOverdue({ nowMs }: Observed, { note }: Migration, waitsFor: 
 }
 
 /** Evaluates an attempt that has definitely left the guest on the source. */
-export function decideNextStep(observed: Observed, migration: Migration, source: GuestSource | undefined): AttemptFailure {
+export function decideNextStep(
+  observed: Observed,
+  migration: Migration,
+  source: GuestSource | undefined,
+): AttemptFailure {
   const withdrawal = findWithdrawal(observed, migration, source);
   if (withdrawal !== undefined || migration.instance === undefined) {
     return withdrawal ?? SOURCE_ENDED;

@@ -3,10 +3,10 @@ import { isTrue } from "../../../api/conditions.ts";
 import { listGuestBlockers } from "../../../api/guest-blockers.ts";
 import { isWrittenDisk } from "../../../api/written-disk.ts";
 import { readObjects, readText } from "../../../lib/json-merge.ts";
-import { type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { listFetchedDisks } from "../../../cluster/core/objects/fetched-disks.ts";
 import { type InstanceOutline, readPluggableParts } from "../../../cluster/core/objects/instance-outline.ts";
-import { type LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
+import type { LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
 import { type GuestSource, listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import { findFormerGuest } from "../../../cluster/core/sides/released-vmi.ts";
 
@@ -44,7 +44,10 @@ const SIZES = ["sockets", "threadsPerSocket", "memoryBytes"] as const;
 const differs = (message: string): LiveProtectionBlocker => ({ reason: "InstanceDiffers", message });
 
 /** The other side is made from the template, so the guest would lose or gain whatever differs. */
-function findDifference({ spec, virtualMachine }: GuestSource, outline: InstanceOutline): LiveProtectionBlocker | undefined {
+function findDifference(
+  { spec, virtualMachine }: GuestSource,
+  outline: InstanceOutline,
+): LiveProtectionBlocker | undefined {
   const desired = readPluggableParts(spec);
   const device =
     formatMismatch("volume", outline.volumes, desired.volumes) ??

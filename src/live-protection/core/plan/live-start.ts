@@ -12,10 +12,15 @@ import { isTerminating, type VirtualMachine, type Vmi } from "../../../cluster/c
 import { type MachineModel, readRunningModel } from "../../../cluster/core/objects/common-machine.ts";
 import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { fingerprintDevices } from "../../../cluster/core/objects/instance-outline.ts";
-import { type LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
+import type { LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
 import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
-import { type DesiredPair, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { encodeNewPair, type Placed, describePortExhaustion, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import type { DesiredPair, Observed } from "../../../cluster/core/guest/plan-types.ts";
+import {
+  encodeNewPair,
+  type Placed,
+  describePortExhaustion,
+  type GuestContext,
+} from "../../../cluster/core/pair/pair-spec.ts";
 import { decidePlacement, decideReplacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
 import { planManualStrategy } from "../../../cluster/core/sides/adoption.ts";
 import { planLeftoverCleanup } from "../../../cluster/core/sides/rebound-volume.ts";
@@ -49,7 +54,10 @@ export function decideLiveStart(subject: GuestContext, unmanagedVmi: Vmi, input:
   }
   const pair = encodeNewPair(subject, placement);
   if (pair === undefined) {
-    return { tag: "refused", findings: { stalled: describePortExhaustion(subject, placement), liveProtection: undefined } };
+    return {
+      tag: "refused",
+      findings: { stalled: describePortExhaustion(subject, placement), liveProtection: undefined },
+    };
   }
   const leftovers = planLeftoverCleanup(subject);
   if (leftovers !== undefined) {
@@ -67,7 +75,10 @@ export function decideLiveStart(subject: GuestContext, unmanagedVmi: Vmi, input:
 }
 
 /** Protection requested under a release without live protection implies no consent to migrate. A spec change does. */
-export function findPreviousRestartNeeded({ previous, protectedVm }: Observed, { metadata }: Vmi): LiveFindings["stalled"] {
+export function findPreviousRestartNeeded(
+  { previous, protectedVm }: Observed,
+  { metadata }: Vmi,
+): LiveFindings["stalled"] {
   const { liveProtection, observedGeneration, conditions = [] } = previous ?? {};
   const hasWaited = conditions.some(({ type, reason }) => type === "Stalled" && reason === "RestartNeeded");
   const message =

@@ -1,13 +1,13 @@
 /** Migration status of a ProtectedVM: status.liveProtection, the condition Stalled, and events. */
-import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
+import type { LiveProtectionStatus } from "../../../api/live-protection.ts";
 import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
-import { type ObjectMeta } from "../../../api/object-meta.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
-import { type LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { type StalledProblem } from "../../../cluster/core/sides/side-template.ts";
-import { type Migration } from "./migration-view.ts";
+import type { LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { StalledProblem } from "../../../cluster/core/sides/side-template.ts";
+import type { Migration } from "./migration-view.ts";
 
 export type LiveFindings = {
   /** Undefined where the guest is not protected while it runs. */

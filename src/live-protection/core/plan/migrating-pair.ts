@@ -2,9 +2,9 @@
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { encodeNotes, type GuestNotes, NOTES_ANNOTATION } from "../../../cluster/core/objects/guest-notes.ts";
-import { type MigrationNote } from "../../../cluster/core/objects/migration-notes.ts";
-import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, type DesiredPair, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { MigrationNote } from "../../../cluster/core/objects/migration-notes.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Action, DesiredPair, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { isApplied } from "../../../cluster/core/pair/pair-spec.ts";
 import { encodeMacAddresses } from "../../../api/mac-addresses.ts";

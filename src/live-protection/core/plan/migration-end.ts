@@ -3,15 +3,15 @@
  * because its notes record the reason, so an operator that restarts meanwhile can resume.
  */
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
+import type { AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
 import { planVmRestore } from "../../../cluster/core/sides/adoption.ts";
 import { deletePair, planObjectCleanup } from "../../../cluster/core/sides/protected-vm-deletion.ts";
 import { encodeLiveStatus, type LivePlan, attemptFieldsOf, reportPreparing, reportRefusal } from "./live-status.ts";
 import { encodeAttempt, planMigratingPair } from "./migrating-pair.ts";
-import { type Migration } from "./migration-view.ts";
+import type { Migration } from "./migration-view.ts";
 
 export type MigrationContext = {
   readonly observed: Observed;
@@ -28,7 +28,8 @@ export function planRetry({ observed, identity, migration }: MigrationContext, {
     running: { ...view.notes.running, description: undefined },
     migration: encodeAttempt(observed, note, note.number + 1),
   };
-  const deletions = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, "the next attempt needs a new one")];
+  const deletions =
+    vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, "the next attempt needs a new one")];
   const waitsFor = `another attempt, because ${message}`;
   const status = { phase: "Preparing", ...attemptFieldsOf(migration), message: `waiting for ${waitsFor}` } as const;
   return {
@@ -39,7 +40,10 @@ export function planRetry({ observed, identity, migration }: MigrationContext, {
 }
 
 /** Nothing is removed before `end` is in the notes. */
-export function planMigrationTeardown({ observed, identity, migration }: MigrationContext, end: AttemptFailure): LivePlan {
+export function planMigrationTeardown(
+  { observed, identity, migration }: MigrationContext,
+  end: AttemptFailure,
+): LivePlan {
   const { view, note } = migration;
   const about = { instanceUid: note.instanceUid, attempt: note.number };
   const findings =
@@ -58,6 +62,7 @@ export function planMigrationTeardown({ observed, identity, migration }: Migrati
     deletePair(view, why),
   ];
   // A VirtualMachine that is still to be protected keeps Manual, or KubeVirt would start it without the hook.
-  const restoreActions = end.sequel === "refuse" || isTerminating(observed.protectedVm) ? planVmRestore(observed, guest) : [];
+  const restoreActions =
+    end.sequel === "refuse" || isTerminating(observed.protectedVm) ? planVmRestore(observed, guest) : [];
   return { actions: [...restoreActions, ...(planObjectCleanup(observed, why)?.actions ?? rest)], findings, events: [] };
 }

@@ -8,20 +8,27 @@
  * The agents and the quorum decide between moved and stayed. Until they have, the operator only asks: a frozen source needs its
  * migrator and the record, and the target's instance may be all that is left of the guest.
  */
-import { type SideLiveProtection } from "../../../api/live-protection.ts";
+import type { SideLiveProtection } from "../../../api/live-protection.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { LOSS_GRACE_MS } from "../../../cluster/core/objects/node-eligibility.ts";
-import { type GuestSource } from "../../../cluster/core/guest/guest-source.ts";
+import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { isLost } from "../../../cluster/core/guest/pair-view.ts";
 import { type Action, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { findUnmanagedVmi, planAdoption, planManualStrategy } from "../../../cluster/core/sides/adoption.ts";
-import { type SidePlan } from "../../../cluster/core/sides/side-template.ts";
+import type { SidePlan } from "../../../cluster/core/sides/side-template.ts";
 import { encodeLiveStatus, type LiveFindings, type LivePlan, attemptFieldsOf, reportMoved } from "./live-status.ts";
 import { planMigratingPair } from "./migrating-pair.ts";
 import { type MigrationContext, planMigrationTeardown, planRetry } from "./migration-end.ts";
 import { type RequestResponses, planResponses, planLateResponses } from "./migration-requests.ts";
 import { decideDescription, planTargetInstance } from "./migration-target.ts";
-import { hasMoved, hasStayed, isSideUnavailable, isOwnedElsewhere, hasTargetFullCopy, type Migration } from "./migration-view.ts";
+import {
+  hasMoved,
+  hasStayed,
+  isSideUnavailable,
+  isOwnedElsewhere,
+  hasTargetFullCopy,
+  type Migration,
+} from "./migration-view.ts";
 import { decideNextStep, findCancellation, findOverdue } from "./attempt-failures.ts";
 import { planLauncherPods } from "../../../cluster/core/pair/launcher-pods.ts";
 
@@ -51,7 +58,10 @@ function addLateResponses({ observed, identity, migration }: MigrationContext, p
   }
   const { view, note } = migration;
   const { actions, events, override, rolesAt } = responses;
-  const pairUpdates = planMigratingPair(identity, view, { notes: { ...view.notes, rolesAt, migration: note }, override });
+  const pairUpdates = planMigratingPair(identity, view, {
+    notes: { ...view.notes, rolesAt, migration: note },
+    override,
+  });
   return { ...plan, actions: [...actions, ...pairUpdates, ...plan.actions], events: [...events, ...plan.events] };
 }
 
@@ -67,7 +77,8 @@ function planArrival({ observed, identity, migration }: MigrationContext, source
     return { actions: [], findings, events: [] };
   }
   const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
-  const isSecond = unmanagedVmi !== undefined && unmanagedVmi.metadata.uid !== note.instanceUid && !isTerminating(unmanagedVmi);
+  const isSecond =
+    unmanagedVmi !== undefined && unmanagedVmi.metadata.uid !== note.instanceUid && !isTerminating(unmanagedVmi);
   const deletions = isSecond ? [deleteInstance(unmanagedVmi, `the VM runs on ${target.node}`)] : [];
   return { actions: [...planAdoption({ observed, source, identity }, view), ...deletions], findings, events: [] };
 }
@@ -92,7 +103,11 @@ function planAttempt(
     migration: { ...note, callOff },
   };
   return {
-    actions: [...enforceManualStrategy(given), ...planMigratingPair(identity, view, { notes, override }), ...target.actions],
+    actions: [
+      ...enforceManualStrategy(given),
+      ...planMigratingPair(identity, view, { notes, override }),
+      ...target.actions,
+    ],
     findings: reportAttempt(given, callOff === undefined ? target : cancellationPlan(migration, callOff.message)),
     events: [],
   };
@@ -108,7 +123,10 @@ function planTarget({ observed, identity, migration }: MigrationContext, source:
 }
 
 /** A GitOps tool or a user may restore the previous runStrategy. */
-function enforceManualStrategy({ observed: { virtualMachine }, migration: { instance } }: MigrationContext): readonly Action[] {
+function enforceManualStrategy({
+  observed: { virtualMachine },
+  migration: { instance },
+}: MigrationContext): readonly Action[] {
   const isStopped = virtualMachine?.spec?.["runStrategy"] === "Halted";
   return virtualMachine === undefined || instance === undefined || isStopped ? [] : planManualStrategy(virtualMachine);
 }
@@ -140,7 +158,10 @@ const formatOwnedElsewhere = ({ target }: Migration): string =>
   `${target.node} to run the VM, because the quorum's record gives it to that node (OwnedElsewhere); its copy is kept`;
 
 /** The text has no numbers, so that conditions change only with the phase. */
-function formatAwaited({ source, target, sourceReport, targetReport }: Migration, { waitsFor }: SidePlan): string | undefined {
+function formatAwaited(
+  { source, target, sourceReport, targetReport }: Migration,
+  { waitsFor }: SidePlan,
+): string | undefined {
   if (isSideUnavailable(source)) {
     return `node ${source.node}, which ran the VM: ${source.state.blocker ?? "it is unavailable"}`;
   }

@@ -1,6 +1,6 @@
 /** User requests during a migration. Only a quorum override is accepted, and only during the switch. */
 import { LAST_OVERRIDE_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
-import { type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { planRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
 import { isSideUnavailable, isOwnedElsewhere, hasTargetFullCopy, type Migration } from "./migration-view.ts";
 

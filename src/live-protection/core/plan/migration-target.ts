@@ -2,16 +2,19 @@
 import { listFacts, readFact } from "../../../api/machine-facts.ts";
 import { parseRunningMachine, type RunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
 import { supportsMachine, refineRunningModel } from "../../../cluster/core/objects/common-machine.ts";
-import { type GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
-import { type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
-import { type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
+import type { AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { planMetadataRepair } from "../../../cluster/core/sides/object-labels.ts";
 import { planSideInstance } from "../../../cluster/core/sides/side-instance.ts";
-import { type SidePlan } from "../../../cluster/core/sides/side-template.ts";
+import type { SidePlan } from "../../../cluster/core/sides/side-template.ts";
 import { noTargetBlocker } from "./live-start.ts";
 import { supportsMigration, type Migration } from "./migration-view.ts";
 
-export type Description = { readonly notes?: Pick<GuestNotes, "machine" | "running">; readonly failure?: AttemptFailure };
+export type Description = {
+  readonly notes?: Pick<GuestNotes, "machine" | "running">;
+  readonly failure?: AttemptFailure;
+};
 
 /** Records the description that the source reported; empty if there is none or it is already recorded. */
 export function decideDescription({ view: { notes }, source, target, sourceReport }: Migration): Description {

@@ -1,7 +1,7 @@
 /** View of a migration, built from the pair's notes and the agents' reports. */
-import { type SideLiveProtection } from "../../../api/live-protection.ts";
+import type { SideLiveProtection } from "../../../api/live-protection.ts";
 import { isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type MigrationNote, type AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
+import type { MigrationNote, AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { isLost, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 
 export type Migration = {
@@ -65,7 +65,8 @@ export function hasMoved(migration: Migration): boolean {
 export function hasArrived(migration: Migration): boolean {
   const { view, source, target, sourceReport } = migration;
   const hasRun = view.primary === target || view.hasShutDown;
-  const isSourceDone = sourceReport?.phase === "Moved" || (hasRun && (isSideUnavailable(source) || isOwnedElsewhere(migration)));
+  const isSourceDone =
+    sourceReport?.phase === "Moved" || (hasRun && (isSideUnavailable(source) || isOwnedElsewhere(migration)));
   const isAttached = [view.primary !== undefined, view.hasShutDown, isSideUnavailable(target)].includes(true);
   return hasMoved(migration) && view.term > 0 && isSourceDone && isAttached;
 }

@@ -1,7 +1,14 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
-import { choosePauseMs, type CopySample, type CopyTrack, evaluateConvergence, estimateProgress, trackCopy } from "./progress.ts";
+import {
+  choosePauseMs,
+  type CopySample,
+  type CopyTrack,
+  evaluateConvergence,
+  estimateProgress,
+  trackCopy,
+} from "./progress.ts";
 
 const MIB = 2 ** 20;
 const totalBytes = 1_000 * MIB;
@@ -18,7 +25,12 @@ function follow(seconds: number, sampleAt: (second: number) => Omit<CopySample, 
     pausesMs.push(choosePauseMs(track, 300));
   }
   const last = present(track, "a track");
-  return { second: last.last.atMs / 1_000, verdict: evaluateConvergence(last), progress: estimateProgress(last), pausesMs };
+  return {
+    second: last.last.atMs / 1_000,
+    verdict: evaluateConvergence(last),
+    progress: estimateProgress(last),
+    pausesMs,
+  };
 }
 
 test("the estimate is what is left at the speed of the last seconds", () => {

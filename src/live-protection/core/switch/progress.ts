@@ -4,7 +4,7 @@
  * QEMU sends memory in passes, each with what the guest has changed during the one before. The copy ends only if the passes get
  * shorter. Disks are copied in one sweep that goes back for what was written, so what is left of them has to shrink.
  */
-import { type MigrationReport, type MigrationAbort } from "../../../replication/core/migration-spec.ts";
+import type { MigrationReport, MigrationAbort } from "../../../replication/core/migration-spec.ts";
 
 /** One poll of QEMU. Sizes are in bytes. */
 export type CopySample = {
@@ -84,7 +84,10 @@ export function estimateProgress({
   };
 }
 
-const measureSinceProgress = ({ last, lastProgress }: CopyTrack): { readonly passes: number; readonly waitedMs: number } => ({
+const measureSinceProgress = ({
+  last,
+  lastProgress,
+}: CopyTrack): { readonly passes: number; readonly waitedMs: number } => ({
   passes: last.pass - lastProgress.pass,
   waitedMs: last.atMs - lastProgress.atMs,
 });

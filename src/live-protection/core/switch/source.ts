@@ -10,8 +10,8 @@
  * A migrator that finds the source frozen, or gone, begins in `settling`. One that finds a copy begun restores the source.
  */
 import { unreachable } from "../../../lib/assert.ts";
-import { type QuorumChange, type QuorumOutcome, type QuorumRecord } from "../../../replication/core/quorum-record.ts";
-import { type MigrationAbort } from "../../../replication/core/migration-spec.ts";
+import type { QuorumChange, QuorumOutcome, QuorumRecord } from "../../../replication/core/quorum-record.ts";
+import type { MigrationAbort } from "../../../replication/core/migration-spec.ts";
 import {
   requestRecordChange,
   findHandOverChange,
@@ -71,8 +71,14 @@ export type SourceEffect =
 export type SourceStep = { readonly source: MigrationSource; readonly effects: readonly SourceEffect[] };
 
 const INTERRUPTED: MigrationAbort = { reason: "Interrupted", message: "the agent of the VM's node was restarted" };
-const UNDECIDED: MigrationAbort = { reason: "Interrupted", message: "the quorum did not give the VM to the other node" };
-const HANDED_BACK: MigrationAbort = { reason: "TargetLost", message: "the QEMU of the other node ended before it ran the VM" };
+const UNDECIDED: MigrationAbort = {
+  reason: "Interrupted",
+  message: "the quorum did not give the VM to the other node",
+};
+const HANDED_BACK: MigrationAbort = {
+  reason: "TargetLost",
+  message: "the QEMU of the other node ended before it ran the VM",
+};
 const GONE: MigrationAbort = { reason: "SourceNotFound", message: "the VMI has no QEMU on its node" };
 
 export function startSource(identity: SwitchIdentity, found: FoundSource): SourceStep {
@@ -126,7 +132,8 @@ const transition = (source: MigrationSource, phase: SourcePhase, ...effects: rea
   effects,
 });
 
-const restore = (source: MigrationSource): SourceStep => transition(source, "restoring", { tag: "hangUp" }, { tag: "restore" });
+const restore = (source: MigrationSource): SourceStep =>
+  transition(source, "restoring", { tag: "hangUp" }, { tag: "restore" });
 
 const endStayed = (source: MigrationSource): SourceStep =>
   transition(source, "ended", { tag: "endStayed", failure: source.failure ?? UNDECIDED });
@@ -145,7 +152,9 @@ function whileClaiming(source: MigrationSource, event: SourceEvent): SourceStep 
   if (event.tag === "answered" && event.response.tag === "granted") {
     return transition({ ...source, record: event.response.record }, "copying", { tag: "copy" });
   }
-  return event.tag === "answered" || event.tag === "recordUnread" ? transition(source, "claiming", READ_LATER) : unchanged(source);
+  return event.tag === "answered" || event.tag === "recordUnread"
+    ? transition(source, "claiming", READ_LATER)
+    : unchanged(source);
 }
 
 function claim(source: MigrationSource, record: QuorumRecord | undefined): SourceStep {
@@ -167,7 +176,11 @@ function whileCopying(source: MigrationSource, event: SourceEvent): SourceStep {
     return transition(source, "freezing", { tag: "freeze" });
   }
   return event.tag === "frozen" && source.phase === "freezing"
-    ? transition(source, "declaring", requestRecordChange(source.identity, source.record, { tag: "declareInSync", epoch: 0 }))
+    ? transition(
+        source,
+        "declaring",
+        requestRecordChange(source.identity, source.record, { tag: "declareInSync", epoch: 0 }),
+      )
     : unchanged(source);
 }
 
@@ -179,7 +192,11 @@ function onDeclared(source: MigrationSource, response: QuorumOutcome): SourceSte
     return transition(source, "settling", { tag: "hangUp" }, READ_NOW);
   }
   const { record } = response;
-  return transition({ ...source, record }, "handingOver", requestRecordChange(source.identity, record, findHandOverChange(record)));
+  return transition(
+    { ...source, record },
+    "handingOver",
+    requestRecordChange(source.identity, record, findHandOverChange(record)),
+  );
 }
 
 function whileFrozen(source: MigrationSource, event: SourceEvent): SourceStep {
@@ -197,7 +214,12 @@ function whileFrozen(source: MigrationSource, event: SourceEvent): SourceStep {
 
 function onHandedOver(source: MigrationSource, response: QuorumOutcome): SourceStep {
   return response.tag === "granted"
-    ? transition({ ...source, record: response.record, failure: HANDED_BACK }, "settling", { tag: "tellGranted" }, READ_LATER)
+    ? transition(
+        { ...source, record: response.record, failure: HANDED_BACK },
+        "settling",
+        { tag: "tellGranted" },
+        READ_LATER,
+      )
     : transition(source, "settling", { tag: "hangUp" }, READ_NOW);
 }
 
@@ -213,7 +235,9 @@ function settle(source: MigrationSource, record: QuorumRecord | undefined): Sour
     return hasQemu ? transition(source, "settling", READ_LATER) : endStayed(source);
   }
   if (record.owner !== identity.node) {
-    return isPastMigration(record) ? transition(source, "ended", { tag: "endMoved" }) : transition(source, "settling", READ_LATER);
+    return isPastMigration(record)
+      ? transition(source, "ended", { tag: "endMoved" })
+      : transition(source, "settling", READ_LATER);
   }
   // With the source's QEMU gone, only the target still has the guest's memory.
   const prefersTarget = !hasQemu && record.peerState === "InSync";

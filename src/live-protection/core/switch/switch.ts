@@ -10,11 +10,11 @@
  * A state machine has one quorum request in flight at a time, and gets exactly one response. After an inconclusive
  * response it rereads the record, and decides on that alone.
  */
-import {
-  type QuorumChange,
-  type QuorumOutcome,
-  type QuorumRecord,
-  type QuorumRequest,
+import type {
+  QuorumChange,
+  QuorumOutcome,
+  QuorumRecord,
+  QuorumRequest,
 } from "../../../replication/core/quorum-record.ts";
 
 export type SwitchIdentity = {

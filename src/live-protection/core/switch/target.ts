@@ -13,7 +13,7 @@
  * lets the guest run ahead from `loaded` on, as a primary does between two checkpoints: it warms up while the quorum is asked.
  */
 import { unreachable } from "../../../lib/assert.ts";
-import { type QuorumRecord } from "../../../replication/core/quorum-record.ts";
+import type { QuorumRecord } from "../../../replication/core/quorum-record.ts";
 import {
   requestRecordChange,
   findHandOverChange,
@@ -76,7 +76,14 @@ export type TargetEffect =
 export type TargetStep = { readonly target: MigrationTarget; readonly effects: readonly TargetEffect[] };
 
 export function startTarget(identity: SwitchIdentity, stage: TargetStage, hasQemu: boolean): TargetStep {
-  const target = { identity, phase: "looking", hasQemu, isLinked: false, hasPendingRequest: false, cancellation: "no" } as const;
+  const target = {
+    identity,
+    phase: "looking",
+    hasQemu,
+    isLinked: false,
+    hasPendingRequest: false,
+    cancellation: "no",
+  } as const;
   switch (stage) {
     case "none":
       return sendRequest(target, READ_NOW);
@@ -193,7 +200,9 @@ function whileHolding(target: MigrationTarget, event: TargetEvent): TargetStep {
     case "recordRead":
       return decideOn(target, event.record);
     case "answered":
-      return event.response.tag === "granted" ? decideOn(target, event.response.record) : sendRequest(target, READ_LATER);
+      return event.response.tag === "granted"
+        ? decideOn(target, event.response.record)
+        : sendRequest(target, READ_LATER);
     case "recordUnread":
       return sendRequest(target, READ_LATER);
     case "qemuDied":
@@ -216,7 +225,9 @@ const start = (target: MigrationTarget): TargetStep => ({
 function decideOn(target: MigrationTarget, record: QuorumRecord | undefined): TargetStep {
   const { identity, hasQemu, isLinked, cancellation } = target;
   if (record?.owner === identity.node) {
-    return hasQemu ? start(target) : sendRequest(target, requestRecordChange(identity, record, findHandOverChange(record)));
+    return hasQemu
+      ? start(target)
+      : sendRequest(target, requestRecordChange(identity, record, findHandOverChange(record)));
   }
   if (record?.peerState === "InSync" && record.peer === identity.node && hasQemu) {
     return sendRequest(target, isLinked ? READ_LATER : requestRecordChange(identity, record, { tag: "takeOver" }));

@@ -1,9 +1,9 @@
 /** Builds one guest's round from the responses of its prober and its two nodes. Only its assigned targets are used. */
-import { type NodeStats } from "../../api/node-stats.ts";
+import type { NodeStats } from "../../api/node-stats.ts";
 import { type ProbeAssignment, type ProbeResults, type ProbeSample, SAMPLES_MAX } from "../../api/prober-protocol.ts";
 import { isSameJson, readObjects, readPath } from "../../../lib/json-merge.ts";
-import { type MeasuredSide, type MonitoringRound } from "../slowdown/monitoring-round.ts";
-import { type ProbedGuest, type ProbedSide } from "./probed-guest.ts";
+import type { MeasuredSide, MonitoringRound } from "../slowdown/monitoring-round.ts";
+import type { ProbedGuest, ProbedSide } from "./probed-guest.ts";
 import { formatProbeTargetId, formatServiceTargetId, type ProbeSource } from "./round-plan.ts";
 import { listServices, type ServiceAddress } from "./service-address.ts";
 
@@ -91,7 +91,9 @@ function encodeProbed({ guest, source, response, findService }: GuestResponses):
   const find = (id: string): readonly ProbeSample[] => targets.find((target) => target.id === id)?.samples ?? [];
   const services = listServices(guest).filter((name) => !("problem" in findService(name)));
   return {
-    probes: Object.fromEntries((guest.spec.probes ?? []).map(({ name }) => [name, find(formatProbeTargetId(guest, name))])),
+    probes: Object.fromEntries(
+      (guest.spec.probes ?? []).map(({ name }) => [name, find(formatProbeTargetId(guest, name))]),
+    ),
     services: Object.fromEntries(services.map((name) => [name, find(formatServiceTargetId(name))])),
     pathMs: paths.find(({ address }) => address === source.path)?.roundTripsMs ?? [],
     own,

@@ -1,10 +1,10 @@
 /** Monitoring view of a guest with probes: its nodes, network and address. */
 import { isTrue } from "../../../api/conditions.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type MonitoringSpec } from "../../../api/monitoring.ts";
-import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
-import { type ObjectMeta } from "../../../api/object-meta.ts";
-import { type ProtectedVm } from "../../../api/protected-vm.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { MonitoringSpec } from "../../../api/monitoring.ts";
+import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
+import type { ProtectedVm } from "../../../api/protected-vm.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import {

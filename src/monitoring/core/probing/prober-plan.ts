@@ -49,7 +49,9 @@ export function planProbers({ desired, pods, attempts, findNode, nowMs }: Prober
   };
   return {
     create: desired.filter((each) => isDue(each) && !pods.some(({ metadata }) => metadata.name === each.name)),
-    remove: pods.filter((pod) => pod.metadata.name.startsWith(PROBER_PREFIX) && !isTerminating(pod) && shouldDelete(pod)),
+    remove: pods.filter(
+      (pod) => pod.metadata.name.startsWith(PROBER_PREFIX) && !isTerminating(pod) && shouldDelete(pod),
+    ),
   };
 }
 
@@ -85,7 +87,8 @@ export function listProberStates(facts: ProberFacts): readonly ProberState[] {
   });
 }
 
-const formatDescribeHint = ({ namespace, name }: DesiredProber): string => `see kubectl describe pod ${name} -n ${namespace}`;
+const formatDescribeHint = ({ namespace, name }: DesiredProber): string =>
+  `see kubectl describe pod ${name} -n ${namespace}`;
 
 /** Network setup errors appear only in the pod's events, which the operator has no permission to read. */
 function formatStarting(desired: DesiredProber): string {

@@ -6,14 +6,14 @@
  * everything is garbage collected with the last of them, and `kubectl drain` finds a controller. The chart's policy
  * prober-pods.yaml rejects other specs.
  */
-import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
+import type { ObjectMeta, OwnerReference } from "../../../api/object-meta.ts";
 import { CONTAINER_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
 import { PROBER_PORT } from "../../api/prober-protocol.ts";
-import { type ProberSettings } from "../../api/prober-settings.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { ProberSettings } from "../../api/prober-settings.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { sha256 } from "../../../lib/sha.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type ProbedGuest } from "./probed-guest.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ProbedGuest } from "./probed-guest.ts";
 
 export const PROBER_SECRET = "twinrun-prober-tls";
 export const PROBER_PREFIX = "twinrun-prober-";

@@ -3,7 +3,7 @@ import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildShopNode, viewShop } from "../../../../test/fixtures/monitoring/probed-shop.ts";
 import { parseProbeAssignment, parseProbeResults, SAMPLES_MAX } from "../../api/prober-protocol.ts";
 import { filterAssigned, sortDependenciesFirst } from "./guest-round.ts";
-import { type ProbedGuest } from "./probed-guest.ts";
+import type { ProbedGuest } from "./probed-guest.ts";
 import { planProbing, type ReadyProber } from "./round-plan.ts";
 import { findServiceAddress } from "./service-address.ts";
 

@@ -1,9 +1,9 @@
 /** Plan of one round: an assignment for each prober, and the guests whose stats are requested from each node. */
-import { type ProbeSpec } from "../../../api/monitoring.ts";
+import type { ProbeSpec } from "../../../api/monitoring.ts";
 import { type ProbeAssignment, TARGETS_MAX } from "../../api/prober-protocol.ts";
-import { type ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type ProbedGuest } from "./probed-guest.ts";
-import { type ProberState } from "./prober-plan.ts";
+import type { ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ProbedGuest } from "./probed-guest.ts";
+import type { ProberState } from "./prober-plan.ts";
 import { listServices, type ServiceAddress } from "./service-address.ts";
 
 export type ReadyProber = Extract<ProberState, { tag: "ready" }>;

@@ -3,7 +3,7 @@
  * controls.
  */
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
-import { type ProbedGuest } from "./probed-guest.ts";
+import type { ProbedGuest } from "./probed-guest.ts";
 
 export type ServiceAddress = { readonly address: string; readonly port: number } | { readonly problem: string };
 

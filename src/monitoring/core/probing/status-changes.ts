@@ -1,8 +1,8 @@
 /** Rate limit for writing a guest's findings to its status, and the events for them. */
-import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
+import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
-import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { type MonitorEffect } from "../slowdown/guest-monitor.ts";
+import type { PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { MonitorEffect } from "../slowdown/guest-monitor.ts";
 
 const STATE_CHANGE_INTERVAL_MS = 10_000;
 /**
@@ -33,7 +33,12 @@ const pickStates = ({ probes, dependencies, slowdown, target }: MonitoringStatus
     trouble: problem,
     figures: [latencyMs !== undefined, healthyMs !== undefined],
   })),
-  dependencies: dependencies?.map(({ kind, name, state, trouble: problem }) => ({ kind, name, state, trouble: problem })),
+  dependencies: dependencies?.map(({ kind, name, state, trouble: problem }) => ({
+    kind,
+    name,
+    state,
+    trouble: problem,
+  })),
   slowdown: slowdown && [
     slowdown.since,
     slowdown.until,

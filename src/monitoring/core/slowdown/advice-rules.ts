@@ -1,6 +1,6 @@
 /** Advice rules for advice.ts. Each reports its evidence, the change to make, and the impact on protection. */
 import { type MonitoringSpec, probeKindOf, type ProbeSpec } from "../../../api/monitoring.ts";
-import { type Layer, type MonitoringStatus, type UsageDay } from "../../../api/monitoring-status.ts";
+import type { Layer, MonitoringStatus, UsageDay } from "../../../api/monitoring-status.ts";
 import { round } from "../../../lib/round.ts";
 import { usageDayOf } from "./usage.ts";
 

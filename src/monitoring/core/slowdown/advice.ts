@@ -2,8 +2,14 @@
  * Sizing and placement advice for a guest, from the daily usage (usage.ts). It needs two weeks of data and gives one
  * step at a time.
  */
-import { type UsageDay } from "../../../api/monitoring-status.ts";
-import { ADVICE_RULES, type AdviceStep, type AdvisedGuest, countQuietMonthEnds, formatPeakUsage } from "./advice-rules.ts";
+import type { UsageDay } from "../../../api/monitoring-status.ts";
+import {
+  ADVICE_RULES,
+  type AdviceStep,
+  type AdvisedGuest,
+  countQuietMonthEnds,
+  formatPeakUsage,
+} from "./advice-rules.ts";
 import { usageDayOf } from "./usage.ts";
 
 /** Two weeks have every day of the week twice. */
@@ -33,7 +39,9 @@ export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
   }
   const evidence = { guest, all, recent: complete.slice(0, ADVICE_DAYS) };
   const [step, ...later] = ADVICE_RULES.flatMap((rule) => rule(evidence) ?? []);
-  return step === undefined ? { tag: "fits", says: formatFit(guest, all) } : { tag: "step", says: step.says, step, later };
+  return step === undefined
+    ? { tag: "fits", says: formatFit(guest, all) }
+    : { tag: "step", says: step.says, step, later };
 }
 
 /** Usage at a different size does not apply to the current size. `days` are ordered latest first. */

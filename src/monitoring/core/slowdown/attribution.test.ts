@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { ABLATIONS } from "../../../../test/monitoring/layer-ablation.ts";
 import { type Alter, type Conditions, SyntheticGuest } from "../../../../test/monitoring/synthetic-guest.ts";
-import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
+import type { Layer, Slowdown } from "../../../api/monitoring-status.ts";
 
 type Options = ConstructorParameters<typeof SyntheticGuest>[0];
 
@@ -112,7 +112,11 @@ describe("the verdict", () => {
   test("names what changed within a minute of the onset, as facts", () => {
     const edited: Alter = (round) => ({ ...round, changes: ["the spec was edited"] });
     const guest = new SyntheticGuest().run(60).run(5, {}, edited).run(120).run(20, { resyncsCount: 1 });
-    const { causes, changes, says: message } = guest.run(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
+    const {
+      causes,
+      changes,
+      says: message,
+    } = guest.run(600, { ...SLOW_DISK, resyncsCount: 1, runningCount: 2 }).slowdown;
     expect(causes).toEqual(["Disk"]);
     expect(changes).toEqual([textWith("10:43 UTC", "node-a"), textWith("10:43 UTC", "node-a")]);
     expect(message).toEqual(textWith("10:43 UTC", "node-a"));

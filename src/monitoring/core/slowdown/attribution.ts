@@ -8,7 +8,7 @@
 import { type Layer, LAYERS } from "../../../api/monitoring-status.ts";
 import { chargeCheckpoints } from "./checkpoint-time.ts";
 import { chargeDisks, insideMsOf, usualDiskMsOf } from "./disk-time.ts";
-import { type LayerCosts } from "./layer-costs.ts";
+import type { LayerCosts } from "./layer-costs.ts";
 import { hidesOwnWork, layerOfOwnWork, worksMore } from "./own-work.ts";
 import {
   chargeEngineWait,

@@ -1,6 +1,6 @@
 /** Latency from checkpoints: longer output buffering and longer guest pauses. */
 import { insideMsOf, splitDiskRequests } from "./disk-time.ts";
-import { type CheckpointCosts } from "./layer-costs.ts";
+import type { CheckpointCosts } from "./layer-costs.ts";
 import { pagesFactorOf } from "./own-work.ts";
 import { chargeEngineWait, chargeQemuWait, slowdownFactorOf, starvedMsOf } from "./cpu-wait-time.ts";
 import { chargeLink, claimBacklog, isRemainderDueToLink } from "./standby-time.ts";

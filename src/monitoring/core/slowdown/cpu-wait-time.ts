@@ -1,7 +1,7 @@
 /** Latency from run queue waits: a thread is runnable but has no CPU. */
-import { type Layer } from "../../../api/monitoring-status.ts";
-import { type ThreadLoad } from "./layer-costs.ts";
-import { type SideRole } from "./layer-rates.ts";
+import type { Layer } from "../../../api/monitoring-status.ts";
+import type { ThreadLoad } from "./layer-costs.ts";
+import type { SideRole } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { layerOfOwnWork, pagesFactorOf, worksMore } from "./own-work.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
@@ -66,7 +66,9 @@ function layerOfEngineWait(comparison: Comparison): Layer | undefined {
     return undefined;
   }
   const byNode = 1 + (slowdownFactorOf(now.vcpus, before.vcpus) - 1) * (1 - limitedPartOf(comparison));
-  return byNode ** 2 >= slowdownFactorOf(now.primary.engine, before.primary.engine) ? layerOfContention(comparison) : "Engine";
+  return byNode ** 2 >= slowdownFactorOf(now.primary.engine, before.primary.engine)
+    ? layerOfContention(comparison)
+    : "Engine";
 }
 
 export function chargeEngineWait(comparison: Comparison, role: SideRole, ms: number): TimePart {

@@ -1,5 +1,5 @@
 /** Latency from the guest's disk requests. */
-import { type LayerCosts } from "./layer-costs.ts";
+import type { LayerCosts } from "./layer-costs.ts";
 import { chargeEngineWait, chargeQemuWait, slowdownFactorOf } from "./cpu-wait-time.ts";
 import { sumOf } from "./request-window.ts";
 import { chargeLink } from "./standby-time.ts";
@@ -46,7 +46,11 @@ function claimForThreads(comparison: Comparison, usualMs: number): readonly Time
   }
   return [
     ...chargeQemuWait(comparison, usualMs * (slowdownFactorOf(now.mainLoop, before.mainLoop) - 1)),
-    chargeEngineWait(comparison, "primary", usualMs * (slowdownFactorOf(now.primary.engine, before.primary.engine) - 1)),
+    chargeEngineWait(
+      comparison,
+      "primary",
+      usualMs * (slowdownFactorOf(now.primary.engine, before.primary.engine) - 1),
+    ),
   ];
 }
 

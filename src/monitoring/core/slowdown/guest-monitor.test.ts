@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type Alter, SyntheticGuest } from "../../../../test/monitoring/synthetic-guest.ts";
-import { type MonitoringRound } from "./monitoring-round.ts";
+import type { MonitoringRound } from "./monitoring-round.ts";
 import { evaluateSlo } from "./objective.ts";
 
 const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
@@ -233,7 +233,7 @@ describe("a probe that fails", () => {
     const guest = healthyGuest().run(120, REFUSED);
     const message = "probe shop fails: port 80 refuses connections; start the service";
     expect(guest.effects).toEqual([{ tag: "probeFailed", probe: "shop", message }]);
-    expect(evaluateSlo(guest.status)).toEqual({ status: "False", reason: "Failing", message: message });
+    expect(evaluateSlo(guest.status)).toEqual({ status: "False", reason: "Failing", message });
     expect([guest.run(15).tags, guest.state]).toEqual([["probeFailed", "probeRecovered"], "Met"]);
   });
 
@@ -265,7 +265,8 @@ describe("a probe that fails", () => {
 
   test("once for ten seconds is a spike; continued timeouts are a slowdown too", () => {
     const timedOut = responding([{ ...hanging, ms: 10_000, isPending: false }]);
-    const stall = (guest: SyntheticGuest): SyntheticGuest => guest.run(5, {}, responding([hanging])).run(5, {}, timedOut);
+    const stall = (guest: SyntheticGuest): SyntheticGuest =>
+      guest.run(5, {}, responding([hanging])).run(5, {}, timedOut);
     expect(stall(healthyGuest()).run(60).tags).toEqual([]);
     expect(stall(stall(healthyGuest())).tags).toEqual(["probeFailed", "slowdownBegan"]);
   });

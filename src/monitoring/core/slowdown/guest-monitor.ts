@@ -1,8 +1,8 @@
 /** Monitor state of one guest, and its transition in each round. The state's size is bounded. */
-import { type ProbeSpec } from "../../../api/monitoring.ts";
-import { type DependencyStatus, type MonitoringStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import type { ProbeSpec } from "../../../api/monitoring.ts";
+import type { DependencyStatus, MonitoringStatus, Slowdown } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
-import { type MonitoringRound } from "./monitoring-round.ts";
+import type { MonitoringRound } from "./monitoring-round.ts";
 import { isTrackSlow, type ProbeTrack, REBASELINE_AFTER_MS } from "./probe-track.ts";
 import { watchProbe } from "./probe-watch.ts";
 import { gradeSlowness } from "./request-window.ts";
@@ -10,6 +10,7 @@ import { readRound, type RoundReading } from "./round-reading.ts";
 import { describeDependency, describeProtectedVm, entryOf } from "./slow-dependency.ts";
 import { findSlowdown, type SlowdownContext } from "./slowdown-finding.ts";
 import { resumeTrack } from "./track-status.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type KnownProbe = {
   /** The probe's serialized request; undefined after a leader change. */
@@ -162,7 +163,7 @@ export function stepMonitor(
   const status = {
     at: encodeTime(round.atMs),
     probes: watched.map((one) => one.status),
-    ...(slowdown === undefined ? {} : { slowdown }),
+    ...omitUndefined({ slowdown }),
     ...(dependencies.length === 0 ? {} : { dependencies }),
   };
   return { monitor: { reading, probes, services, slowdown }, status, effects };

@@ -1,6 +1,6 @@
 /** Cost of each layer in a window, in the layer's own unit. Undefined means not measured. */
-import { type LayerRates, type SideRole } from "./layer-rates.ts";
-import { type RequestWindow } from "./request-window.ts";
+import type { LayerRates, SideRole } from "./layer-rates.ts";
+import type { RequestWindow } from "./request-window.ts";
 
 /** Fractions of time that a thread spent running and waiting for a CPU. */
 export type ThreadLoad = { readonly run: number; readonly wait: number };

@@ -1,5 +1,5 @@
 /** The agents' totals as rates, so that rounds of any length can be averaged. An unknown value has no entry. */
-import { type SideStats } from "../../api/node-stats.ts";
+import type { SideStats } from "../../api/node-stats.ts";
 import { type MeasuredSide, ROUND_MS } from "./monitoring-round.ts";
 
 /** Increase per millisecond, by names such as `primary/engine/wait`; or a momentary value, such as `primary/rtt`. */
@@ -89,9 +89,7 @@ export function measureRates(
   if (spanMs <= 0 || spanMs > SPAN_MS_MAX) {
     return new Map();
   }
-  const rates = collect(role, (record) => {
-    recordGauges(measured, record);
-  });
+  const rates = collect(role, (record) => recordGauges(measured, record));
   for (const [name, total] of now.totals) {
     const growth = total - (before.totals.get(name) ?? Infinity);
     if (growth >= 0) {

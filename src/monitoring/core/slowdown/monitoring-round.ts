@@ -1,8 +1,8 @@
 /** Monitoring data of one guest in one round. The operator collects a round every few seconds, and so do recordings. */
-import { type MonitoringSpec } from "../../../api/monitoring.ts";
-import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
-import { type NodeStats, type SideStats } from "../../api/node-stats.ts";
-import { type ProbeResults, type ProbeSample } from "../../api/prober-protocol.ts";
+import type { MonitoringSpec } from "../../../api/monitoring.ts";
+import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
+import type { NodeStats, SideStats } from "../../api/node-stats.ts";
+import type { ProbeResults, ProbeSample } from "../../api/prober-protocol.ts";
 
 export const ROUND_MS = 5_000;
 

@@ -1,5 +1,5 @@
 /** The condition ObjectiveMet of a ProtectedVM, from what its probes found. */
-import { type MonitoringStatus, type ProbeStatus } from "../../../api/monitoring-status.ts";
+import type { MonitoringStatus, ProbeStatus } from "../../../api/monitoring-status.ts";
 
 type ObjectiveVerdict = {
   readonly status: "True" | "False" | "Unknown";

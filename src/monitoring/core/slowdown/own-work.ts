@@ -1,6 +1,6 @@
 /** Detection of increased load in the guest itself: more computation, or more dirty memory. */
-import { type Layer } from "../../../api/monitoring-status.ts";
-import { type Comparison } from "./time-parts.ts";
+import type { Layer } from "../../../api/monitoring-status.ts";
+import type { Comparison } from "./time-parts.ts";
 
 /**
  * Factor by which a checkpoint's pages have grown because the guest dirties more. Less frequent checkpoints also have

@@ -1,8 +1,8 @@
 /** State of one probe: its last rounds, its healthy window, and whether it is slow, late or failing. */
-import { type ProbeSpec } from "../../../api/monitoring.ts";
-import { type ProbeSample } from "../../api/prober-protocol.ts";
+import type { ProbeSpec } from "../../../api/monitoring.ts";
+import type { ProbeSample } from "../../api/prober-protocol.ts";
 import { HEALTHY_ROUNDS_MIN, type HealthyWindow, learnRound, startHealthy } from "./healthy-window.ts";
-import { type LayerRates } from "./layer-rates.ts";
+import type { LayerRates } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { emptyTally, type RequestTally, tallyRound } from "./request-tally.ts";
 import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
@@ -80,7 +80,8 @@ export function restartTrack(track: ProbeTrack): ProbeTrack {
 function recordFailures(track: ProbeTrack, { atMs, samples, objective }: TrackInput): ProbeTrack {
   const failures = samples.filter(({ failure }) => failure !== undefined);
   const lastSuccessIndex = samples.findLastIndex(({ failure }) => failure === undefined);
-  const failedInARowCount = samples.length - 1 - lastSuccessIndex + (lastSuccessIndex < 0 ? track.failedInARowCount : 0);
+  const failedInARowCount =
+    samples.length - 1 - lastSuccessIndex + (lastSuccessIndex < 0 ? track.failedInARowCount : 0);
   const counted = { atMs, count: samples.length, badCount: failures.length };
   const failed = tallyRound(track.failed, counted, objective?.percent ?? DEFAULT_SUCCESS_PERCENT);
   return {

@@ -1,7 +1,7 @@
 /** Per-round evaluation of one probe or Service: whether its samples count, and its resulting status. */
-import { type ProbeSpec } from "../../../api/monitoring.ts";
-import { type ProbeStatus } from "../../../api/monitoring-status.ts";
-import { type ProbeSample } from "../../api/prober-protocol.ts";
+import type { ProbeSpec } from "../../../api/monitoring.ts";
+import type { ProbeStatus } from "../../../api/monitoring-status.ts";
+import type { ProbeSample } from "../../api/prober-protocol.ts";
 import {
   SLOWDOWN_EXPIRY_MS,
   freshTrack,
@@ -12,7 +12,7 @@ import {
   stepTrack,
 } from "./probe-track.ts";
 import { emptyTally } from "./request-tally.ts";
-import { type RoundReading } from "./round-reading.ts";
+import type { RoundReading } from "./round-reading.ts";
 import { listSuspects } from "./slowness.ts";
 import { describeTrack } from "./track-status.ts";
 

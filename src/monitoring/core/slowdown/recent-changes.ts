@@ -1,5 +1,5 @@
 /** Log of recent changes around a guest. A slowdown lists them as facts, never as its cause. */
-import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
+import type { MeasuredSide, MonitoringRound } from "./monitoring-round.ts";
 
 export type RecordedChange = { readonly atMs: number; readonly message: string };
 type Sides = Pick<MonitoringRound, "primary" | "standby" | "isInSync">;
@@ -53,7 +53,11 @@ export function recordChanges(
 }
 
 /** Adds to `listed` what changed within a minute of the onset, such as `At 10:41 UTC a resync began on node-a`. */
-export function listChangesNearOnset(listed: readonly string[], recorded: readonly RecordedChange[], sinceMs: number): string[] {
+export function listChangesNearOnset(
+  listed: readonly string[],
+  recorded: readonly RecordedChange[],
+  sinceMs: number,
+): string[] {
   const near = recorded
     .filter(({ atMs }) => Math.abs(atMs - sinceMs) <= NEAR_MS)
     .toSorted((one, other) => Math.abs(one.atMs - sinceMs) - Math.abs(other.atMs - sinceMs))

@@ -1,16 +1,17 @@
 /** Dependency analysis: the status of a guest's dependencies, and which of them may have slowed it down. */
-import {
-  type DependencyStatus,
-  type Layer,
-  type MonitoringStatus,
-  type ProbeStatus,
-  type Slowdown,
+import type {
+  DependencyStatus,
+  Layer,
+  MonitoringStatus,
+  ProbeStatus,
+  Slowdown,
 } from "../../../api/monitoring-status.ts";
 import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
-import { type ProbeTrack } from "./probe-track.ts";
+import type { ProbeTrack } from "./probe-track.ts";
 import { gradeSlowness } from "./request-window.ts";
 import { isSlower, latestMsOf } from "./track-status.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type SlowDependency = {
   /** The dependency, then what that one waits for, and so on. */
@@ -162,7 +163,6 @@ export function describeDependency(
     kind,
     name,
     state,
-    ...(latencyMs === undefined ? {} : { latencyMs }),
-    ...(problem === undefined ? {} : { trouble: problem }),
+    ...omitUndefined({ latencyMs, trouble: problem }),
   };
 }

@@ -1,13 +1,13 @@
 /** Diagnosis of a slowdown in one round: the most affected probe, its shares, the message and the remedy. */
-import { type ProbeSpec } from "../../../api/monitoring.ts";
-import { type DependencyStatus, type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
+import type { ProbeSpec } from "../../../api/monitoring.ts";
+import type { DependencyStatus, Layer, Slowdown } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { type Attribution, attributeSlowdown, listUnmeasured } from "./attribution.ts";
-import { type HealthyWindow } from "./healthy-window.ts";
+import type { HealthyWindow } from "./healthy-window.ts";
 import { idealCostsOf, measureCosts } from "./layer-costs.ts";
-import { type MonitoringRound } from "./monitoring-round.ts";
+import type { MonitoringRound } from "./monitoring-round.ts";
 import { dropPastBurst } from "./node-bursts.ts";
-import { type ProbeTrack } from "./probe-track.ts";
+import type { ProbeTrack } from "./probe-track.ts";
 import { listChangesNearOnset, type RecordedChange } from "./recent-changes.ts";
 import {
   gradeSlowness,
@@ -23,6 +23,7 @@ import { formatShareSubject, formatSlowdownMessage } from "./slowdown-messages.t
 import { isElevated, isSlowRound } from "./slowness.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 import { sharedMsOf, toTenths } from "./track-status.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
 
@@ -157,7 +158,7 @@ function explain(
     ...roundTimes(evidence, listShares(attribution, round, dependency), attribution.unexplainedMs),
     causes,
     ...listFacts(missing, listChangesNearOnset(ongoing?.changes ?? [], recorded, sinceMs)),
-    ...(remedy === undefined ? {} : { remedy }),
+    ...omitUndefined({ remedy }),
   };
   const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
   return { ...finding, says: formatSlowdownMessage(round.name, finding, objective) };

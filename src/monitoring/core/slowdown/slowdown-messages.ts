@@ -1,8 +1,8 @@
 /** User-facing messages for a slowdown. */
-import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
-import { type LayerShare } from "./attribution.ts";
-import { type SideRole } from "./layer-rates.ts";
-import { type MonitoringRound } from "./monitoring-round.ts";
+import type { Layer, Slowdown } from "../../../api/monitoring-status.ts";
+import type { LayerShare } from "./attribution.ts";
+import type { SideRole } from "./layer-rates.ts";
+import type { MonitoringRound } from "./monitoring-round.ts";
 import { formatUtcMinute } from "./recent-changes.ts";
 import { entryOf } from "./slow-dependency.ts";
 import { sharedMsOf } from "./track-status.ts";

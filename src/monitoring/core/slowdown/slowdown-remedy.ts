@@ -1,9 +1,9 @@
 /** Remedies for a slowdown. A switchover is offered only if the standby's own stats show that it would help. */
-import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
-import { type LayerShare } from "./attribution.ts";
-import { type LayerCosts } from "./layer-costs.ts";
-import { type MonitoringRound } from "./monitoring-round.ts";
-import { type SlowDependency } from "./slow-dependency.ts";
+import type { Layer, Slowdown } from "../../../api/monitoring-status.ts";
+import type { LayerShare } from "./attribution.ts";
+import type { LayerCosts } from "./layer-costs.ts";
+import type { MonitoringRound } from "./monitoring-round.ts";
+import type { SlowDependency } from "./slow-dependency.ts";
 import { formatShareSubject, nodeNameOf, formatLatencyMs } from "./slowdown-messages.ts";
 
 type Remedy = NonNullable<Slowdown["remedy"]>;

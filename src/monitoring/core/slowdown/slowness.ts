@@ -2,7 +2,7 @@
  * Slowdown detection: finds when a probe becomes slower than its baseline, and when it recovers. Rounds are given
  * oldest first.
  */
-import { type HealthyWindow } from "./healthy-window.ts";
+import type { HealthyWindow } from "./healthy-window.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { mayBeBurst } from "./node-bursts.ts";
 import { gradeSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";

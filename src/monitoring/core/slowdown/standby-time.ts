@@ -1,6 +1,6 @@
 /** Attribution of a late acknowledgement to the standby's engine, its disk, or the link. */
-import { type Layer } from "../../../api/monitoring-status.ts";
-import { type LayerCosts } from "./layer-costs.ts";
+import type { Layer } from "../../../api/monitoring-status.ts";
+import type { LayerCosts } from "./layer-costs.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
 
 function countResyncs({ primary, standby }: LayerCosts): number | undefined {

@@ -1,7 +1,7 @@
 /** The arithmetic of attribution: extra milliseconds, and the layers that they belong to. */
-import { type Layer } from "../../../api/monitoring-status.ts";
-import { type LayerCosts } from "./layer-costs.ts";
-import { type SideRole } from "./layer-rates.ts";
+import type { Layer } from "../../../api/monitoring-status.ts";
+import type { LayerCosts } from "./layer-costs.ts";
+import type { SideRole } from "./layer-rates.ts";
 import { sumOf } from "./request-window.ts";
 
 export type TimePart = {

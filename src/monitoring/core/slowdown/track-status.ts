@@ -1,10 +1,11 @@
 /** Conversion of a probe's state to its status, and back for a new operator leader. */
-import { type ProbeSpec } from "../../../api/monitoring.ts";
-import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import type { ProbeSpec } from "../../../api/monitoring.ts";
+import type { ProbeStatus, Slowdown } from "../../../api/monitoring-status.ts";
 import { HEALTHY_ROUNDS_MIN, startHealthy } from "./healthy-window.ts";
 import { freshTrack, type ProbeTrack } from "./probe-track.ts";
 import { countBad, countRequests } from "./request-tally.ts";
 import { gradeSlowness, poolRequests, trimmedMeanOf } from "./request-window.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** Measured milliseconds and percentages are only accurate to a tenth. */
 export const toTenths = (value: number): number => Math.round(10 * value) / 10;
@@ -29,8 +30,7 @@ function describeStats(track: ProbeTrack, objective: ProbeSpec["objective"]): Pa
   const roundTripsCount = track.recent.at(-1)?.roundTripsCount;
   return {
     ...(latencyMs === undefined ? {} : { latencyMs: toTenths(latencyMs) }),
-    ...(withinPercent === undefined ? {} : { withinPercent }),
-    ...(roundTripsCount === undefined ? {} : { roundTripsCount }),
+    ...omitUndefined({ withinPercent, roundTripsCount }),
   };
 }
 
@@ -51,7 +51,10 @@ export function describeTrack(
   return { ...measured, ...evaluateResponses(track, objective) };
 }
 
-function evaluateResponses(track: ProbeTrack, objective: ProbeSpec["objective"]): Pick<ProbeStatus, "state" | "trouble"> {
+function evaluateResponses(
+  track: ProbeTrack,
+  objective: ProbeSpec["objective"],
+): Pick<ProbeStatus, "state" | "trouble"> {
   // One or two failures are too few to call a probe failing, but without any response it is not in time either.
   if (track.recent.length === 0 && track.failedInARowCount > 0) {
     return { state: "Unknown", trouble: `its first requests have failed: ${track.lastFailure ?? "no response"}` };

@@ -1,7 +1,7 @@
 /** Resource usage of a guest between two rounds. */
-import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
-import { type SideStats } from "../../api/node-stats.ts";
-import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
+import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
+import type { SideStats } from "../../api/node-stats.ts";
+import type { MeasuredSide, MonitoringRound } from "./monitoring-round.ts";
 
 /** The kernel adds to a thread's times only now and then, so a shorter window is mostly noise. */
 export const WINDOW_MS_MIN = 1_000;

@@ -6,8 +6,9 @@
  */
 import { type Layer, type MonitoringStatus, USAGE_DAYS_MAX, type UsageDay } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
-import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
+import type { MeasuredSide, MonitoringRound } from "./monitoring-round.ts";
 import { missesSloDueToBuffering, measureUsage, type UsageWindow, WINDOW_MS_MIN } from "./usage-window.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -90,7 +91,7 @@ const startDay = (day: string, { vcpusCount, limitCores }: UsageWindow): UsageDa
   day,
   minutesCount: 0,
   vcpusCount,
-  ...(limitCores === undefined ? {} : { limitCores }),
+  ...omitUndefined({ limitCores }),
   busiestHourVcpus: 0,
   busySeconds: 0,
   throttledSeconds: 0,

@@ -1,9 +1,9 @@
 /** Condition and events for the hardware of a guest's nodes. */
-import { type ComponentsReason } from "../../../api/conditions.ts";
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { ComponentsReason } from "../../../api/conditions.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { formatHardwareFault, formatHardwarePart } from "../../../cluster/core/faults/hardware-faults.ts";
-import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 
 const LISTED_MAX = 3;
 

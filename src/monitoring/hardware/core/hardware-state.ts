@@ -6,7 +6,7 @@
  * A part that could not be read keeps its state. A part that is no longer listed was removed, and its fault ends;
  * but a failing disk may have dropped off the bus, so its fault stays until another disk has its name or slot.
  */
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import {
   HARDWARE_CODES,

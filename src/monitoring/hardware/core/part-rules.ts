@@ -1,5 +1,5 @@
 /** Hardware fault thresholds, each with its rationale. Documented in docs/reference/hardware-thresholds.md. */
-import { type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
+import type { HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";
 import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
 
 export type PartSymptom = { readonly code: HardwareCode; readonly message: string };
@@ -48,7 +48,9 @@ export function evaluatePart(reading: MeasuredPart, history: PartHistory): PartS
     case "fan":
       return evaluateFan(reading, history);
     case "power":
-      return history.wasHealthy && !reading.hasInput ? { code: "PowerSupplyLost", message: "it has no input" } : undefined;
+      return history.wasHealthy && !reading.hasInput
+        ? { code: "PowerSupplyLost", message: "it has no input" }
+        : undefined;
     case "ups":
       return reading.isDischarging ? { code: "OnBattery", message: "the server runs on its battery" } : undefined;
   }

@@ -1,6 +1,6 @@
 /** Parser for the output of `smartctl --json --info --health --attributes` for an ATA, SCSI or NVMe disk. */
 import { readObjects, readPath, readText } from "../../../lib/json-merge.ts";
-import { type SmartHealth } from "./part-readings.ts";
+import type { SmartHealth } from "./part-readings.ts";
 
 /** The bits of the Critical Warning of NVMe. Bit 1 is temperature, which is transient and is evaluated from the disk's sensor. */
 const NVME_WARNINGS = [

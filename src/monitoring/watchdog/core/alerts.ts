@@ -6,7 +6,7 @@
  * recovery. Unless `details` is set, only names, codes, times and Twinrun's own fixed messages are sent.
  */
 import { INCIDENT_CODES } from "./problem.ts";
-import { type Incident } from "./watch-state.ts";
+import type { Incident } from "./watch-state.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 
 export type Alert = {

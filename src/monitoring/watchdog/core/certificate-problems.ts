@@ -5,8 +5,8 @@ import {
   formatExpiries,
   listExpiring,
 } from "../../../lib/certificate-expiry.ts";
-import { type WatchProblem } from "./problem.ts";
-import { type WatchSource } from "./watched-nodes.ts";
+import type { WatchProblem } from "./problem.ts";
+import type { WatchSource } from "./watched-nodes.ts";
 
 const CRITICAL_MS = 7 * 86_400_000;
 
@@ -30,6 +30,14 @@ export function evaluateCertificates(
   };
   const severity = first.expiresAtMs - nowMs <= CRITICAL_MS ? "critical" : "warning";
   return [
-    { subject: "certificates", code: "CertificateExpiring", severity, labels: {}, sinceMs: nowMs, waitMs: 0, notice: notification },
+    {
+      subject: "certificates",
+      code: "CertificateExpiring",
+      severity,
+      labels: {},
+      sinceMs: nowMs,
+      waitMs: 0,
+      notice: notification,
+    },
   ];
 }

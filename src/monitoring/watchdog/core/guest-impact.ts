@@ -1,5 +1,5 @@
 /** Impact of silent nodes on their guests, which is the first thing that a notification states. */
-import { type WatchedNode } from "./watched-nodes.ts";
+import type { WatchedNode } from "./watched-nodes.ts";
 
 export type GuestImpact = {
   readonly all: readonly string[];
@@ -14,7 +14,11 @@ export type GuestImpact = {
 export function assessGuestImpact(lost: readonly WatchedNode[], nodes: readonly WatchedNode[]): GuestImpact {
   const present = nodes.filter(({ isSilent }) => !isSilent);
   const all = sortUniqueNames(
-    lost.flatMap(({ news: report }) => [...(report?.runs ?? []), ...(report?.runsAlone ?? []), ...(report?.standsBy ?? [])]),
+    lost.flatMap(({ news: report }) => [
+      ...(report?.runs ?? []),
+      ...(report?.runsAlone ?? []),
+      ...(report?.standsBy ?? []),
+    ]),
   );
   const ended = new Set(present.flatMap(({ news: report }) => report?.ended ?? []));
   const unprotected = new Set(present.flatMap(({ news: report }) => report?.runsAlone ?? []));
@@ -63,8 +67,12 @@ export function formatImpact({ all, down, unprotected }: GuestImpact): string {
 export function formatActionsTaken({ all, down, unprotected, nodes }: GuestImpact): string {
   const running = all.filter((guest) => !down.includes(guest));
   const parts = [
-    running.length === 0 ? "" : `${formatNameList(running)} ${running.length === 1 ? "runs" : "run"} on ${formatNameList(nodes)}`,
-    unprotected.length === 0 ? "" : `${formatVmCount(unprotected.length)} without protection until another node has a replica`,
+    running.length === 0
+      ? ""
+      : `${formatNameList(running)} ${running.length === 1 ? "runs" : "run"} on ${formatNameList(nodes)}`,
+    unprotected.length === 0
+      ? ""
+      : `${formatVmCount(unprotected.length)} without protection until another node has a replica`,
     down.length === 0 ? "" : `no node runs ${formatNameList(down)}`,
   ].filter((part) => part !== "");
   return parts.length === 0 ? "no action was needed" : parts.join("; ");

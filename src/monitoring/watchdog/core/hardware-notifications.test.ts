@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { IGNORE_HARDWARE_ANNOTATION } from "../../../api/requests.ts";
 import { parseWatchdogReport } from "../../api/watchdog-report.ts";
 import { HARDWARE_CODES, type HardwareCode } from "../../../cluster/core/faults/hardware-faults.ts";

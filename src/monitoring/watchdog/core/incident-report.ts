@@ -1,8 +1,8 @@
 /** Output of the `incidents` command: an object for scripts, and a table followed by remedies for people. */
 import { formatAge } from "../../../lib/age.ts";
 import { type Column, formatTable } from "../../../lib/table.ts";
-import { type Palette } from "../../../lib/colors.ts";
-import { type Incident, type WatchState } from "./watch-state.ts";
+import type { Palette } from "../../../lib/colors.ts";
+import type { Incident, WatchState } from "./watch-state.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 
 export type IncidentView = {
@@ -42,7 +42,14 @@ export function buildIncidentReport(state: WatchState, writtenAtMs: number): Inc
   };
 }
 
-function toIncidentView({ subject, code, severity, startedAtMs, endedAtMs, notice: notification }: Incident): IncidentView {
+function toIncidentView({
+  subject,
+  code,
+  severity,
+  startedAtMs,
+  endedAtMs,
+  notice: notification,
+}: Incident): IncidentView {
   const { users, failed, done, remedy } = notification;
   return {
     incident: subject,

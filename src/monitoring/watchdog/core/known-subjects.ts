@@ -1,6 +1,6 @@
 /** Subjects that can be acknowledged: incidents and, ahead of maintenance, anything that the watchdog monitors. */
-import { type WatchState } from "./watch-state.ts";
-import { type WatchedSites } from "./watched-nodes.ts";
+import type { WatchState } from "./watch-state.ts";
+import type { WatchedSites } from "./watched-nodes.ts";
 
 export function listKnownSubjects(state: WatchState, sites: WatchedSites = {}): readonly string[] {
   const { incidents, past, sources, everRan } = state;

@@ -2,11 +2,11 @@
  * Guests under live protection. No engine runs such a guest yet, so the agents of both sides report it as standing by.
  * Only the operator knows that its original VMI runs it.
  */
-import { type ReportedMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
+import type { ReportedMigration, WatchdogReport } from "../../api/watchdog-report.ts";
 // With `import { type }` Node would load the module, and the watchdog would keep the schemas of custom resources in its memory.
 import type { PairLike } from "../../../cluster/core/objects/pair-summary.ts";
-import { type NotificationText } from "./problem.ts";
-import { type WatchedNode } from "./watched-nodes.ts";
+import type { NotificationText } from "./problem.ts";
+import type { WatchedNode } from "./watched-nodes.ts";
 
 /** Undefined if no original VMI has the guest: it is not being migrated, it has moved, or that VMI has ended. */
 export function findReportedMigration({ metadata, spec, status }: PairLike): ReportedMigration | undefined {

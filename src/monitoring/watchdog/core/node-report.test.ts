@@ -46,7 +46,9 @@ test("an agent reports which guests run here, whether they are protected, and ea
 });
 
 test("the report of a node with a thousand guests fits the limit, and is marked as truncated", () => {
-  const guests = Array.from({ length: 1_000 }, (_, index) => reportOf(`${"a-long-name-".repeat(4)}${index}`, { faults }));
+  const guests = Array.from({ length: 1_000 }, (_, index) =>
+    reportOf(`${"a-long-name-".repeat(4)}${index}`, { faults }),
+  );
   const text = encodeNodeReport({ guests, peers: [], isLeaving: false });
   expect(Buffer.byteLength(text)).toBeLessThanOrEqual(WATCHDOG_REPORT_BYTES_MAX);
   expect(parseWatchdogReport(text)?.isCutOff).toBe(true);

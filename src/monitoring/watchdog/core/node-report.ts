@@ -1,11 +1,11 @@
 /** An agent's report to the watchdog, built from the state of its guests and peers. */
-import { type HardwareFault } from "../../../api/hardware-fault.ts";
+import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { WATCHDOG_REPORT_BYTES_MAX, type ReportedFault, type WatchdogReport } from "../../api/watchdog-report.ts";
-import { type EngineReport } from "../../../replication/core/assignment.ts";
-import { type FaultRecord } from "../../../cluster/core/faults/fault-log.ts";
+import type { EngineReport } from "../../../replication/core/assignment.ts";
+import type { FaultRecord } from "../../../cluster/core/faults/fault-log.ts";
 import { rankHardwareFaults, toFaultRecord } from "../../../cluster/core/faults/hardware-faults.ts";
 import { countReportBytes } from "./report-size.ts";
-import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
+import type { CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
 export type ReportedGuest = {
   readonly guest: string;
@@ -94,17 +94,15 @@ const findStatus = (report: EngineReport | null, type: string): string | undefin
 function listOpenFaults(guests: readonly ReportedGuest[]): ReportedFault[] {
   const open = guests.flatMap(({ faults }) => faults).filter(({ state }) => state === "OutOfService");
   const byKey = new Map(open.map((fault) => [`${fault.node} ${fault.component} ${fault.code}`, fault]));
-  return [...byKey.values()]
-    .slice(0, FAULTS_MAX)
-    .map(({ node, component, code, firstAt, message, done, remedy }) => ({
-      node,
-      component,
-      code,
-      firstAt,
-      message: message.slice(0, 256),
-      done,
-      remedy,
-    }));
+  return [...byKey.values()].slice(0, FAULTS_MAX).map(({ node, component, code, firstAt, message, done, remedy }) => ({
+    node,
+    component,
+    code,
+    firstAt,
+    message: message.slice(0, 256),
+    done,
+    remedy,
+  }));
 }
 
 export function toReportedFault(fault: HardwareFault): ReportedFault {

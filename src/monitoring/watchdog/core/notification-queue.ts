@@ -1,5 +1,5 @@
 /** Notification queue: the incidents that still need delivery, and when each entry expires. */
-import { type Incident, type WatchStep } from "./watch-state.ts";
+import type { Incident, WatchStep } from "./watch-state.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** An incident and its delivery state. */
@@ -37,7 +37,10 @@ export function enqueueNotifications(
 }
 
 /** Marks the entries of `delivered` as accepted by all receivers. Those that have changed since stay pending. */
-export function markDelivered(notifications: readonly QueuedNotification[], delivered: readonly QueuedNotification[]): readonly QueuedNotification[] {
+export function markDelivered(
+  notifications: readonly QueuedNotification[],
+  delivered: readonly QueuedNotification[],
+): readonly QueuedNotification[] {
   return notifications.map((queued) => {
     const { endedAtMs } = queued.incident;
     const wasDelivered = delivered.some(

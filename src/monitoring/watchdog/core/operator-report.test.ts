@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { MAINTENANCE_ANNOTATION } from "../../../api/requests.ts";
 import { parseWatchdogReport } from "../../api/watchdog-report.ts";
-import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode, Pod } from "../../../cluster/core/objects/cluster-objects.ts";
 import { encodeOperatorReport } from "./operator-report.ts";
 
 const nodeOf = (name: string, rack: string, annotations = {}): ClusterNode => ({

@@ -2,17 +2,17 @@
  * The operator's report to the watchdog: nodes with their sites, maintenance and problems, migrating guests, and services.
  */
 import { WATCHDOG_REPORT_BYTES_MAX, type ReportedNode } from "../../api/watchdog-report.ts";
-import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode, Pod } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../../../cluster/core/objects/maintenance.ts";
 import { listNodeFaults, readIgnoredParts } from "../../../cluster/core/objects/node-problems.ts";
-import { type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
+import type { PairLike } from "../../../cluster/core/objects/pair-summary.ts";
 import { findSite, type Sites } from "../../../cluster/core/objects/placement-rule.ts";
 import { rankHardwareFaults } from "../../../cluster/core/faults/hardware-faults.ts";
 import { findReportedMigration } from "./migrating-guests.ts";
 import { countReportBytes, ReportBudget } from "./report-size.ts";
 import { toReportedFault } from "./node-report.ts";
 import { buildServiceReport, listAudiences, type MonitoredVm } from "./service-report.ts";
-import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
+import type { CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
 const PROBLEMS_MAX = 8;
 /** The names and brackets around migrations, services and audiences take less than this. */
@@ -55,7 +55,9 @@ export function encodeOperatorReport({
     ...(faults.length === 0 ? {} : { faults }),
     ...(certificates.length === 0 ? {} : { certificates }),
   };
-  const budget = new ReportBudget(WATCHDOG_REPORT_BYTES_MAX - FRAME_BYTES - countReportBytes(JSON.stringify(nodeFields)));
+  const budget = new ReportBudget(
+    WATCHDOG_REPORT_BYTES_MAX - FRAME_BYTES - countReportBytes(JSON.stringify(nodeFields)),
+  );
   const migrations = budget.fitMigrations(pairs.flatMap((pair) => findReportedMigration(pair) ?? []));
   const services = budget.fitServices(buildServiceReport(protectedVms, pairs));
   const audiences = budget.fitAudiences(listAudiences(protectedVms));

@@ -20,7 +20,7 @@
  * | a probe fails (service-problems.ts)               | ServiceFailing          | critical after 1 min                       |
  * | a probe is slow                                   | ServiceSlow             | warning after 1 min                        |
  */
-import { type ReportedFault, type ReportedMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
+import type { ReportedFault, ReportedMigration, WatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
 import { FAULTS } from "../../../cluster/core/faults/fault-catalogue.ts";
 import {
@@ -30,10 +30,17 @@ import {
   formatHardwareSeverity,
   formatHardwarePart,
 } from "../../../cluster/core/faults/hardware-faults.ts";
-import { formatVmCount, formatActionsTaken, formatImpact, assessGuestImpact, sortUniqueNames, formatNameList } from "./guest-impact.ts";
+import {
+  formatVmCount,
+  formatActionsTaken,
+  formatImpact,
+  assessGuestImpact,
+  sortUniqueNames,
+  formatNameList,
+} from "./guest-impact.ts";
 import { countMigrating, buildPausedNotification } from "./migrating-guests.ts";
 import { findAudience, evaluateServices, formatAffectedServices } from "./service-problems.ts";
-import { type ProblemEvaluation, type NotificationText, type WatchProblem } from "./problem.ts";
+import type { ProblemEvaluation, NotificationText, WatchProblem } from "./problem.ts";
 import {
   isSilenceSettled,
   isSourceReporting,
@@ -89,7 +96,11 @@ export function evaluateProblems(input: WatchInput): ProblemEvaluation {
   ];
   const inSilentSites = nodes.filter(({ site }) => silentSites.includes(site)).map(({ name }) => name);
   const unclear = new Set([...undecided, ...inSilentSites].map((name) => `node/${name}`));
-  return { problems, isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject), needsExternalCheck: false };
+  return {
+    problems,
+    isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject),
+    needsExternalCheck: false,
+  };
 }
 
 const findSilentFromMs = (nodes: readonly WatchedNode[]): number =>
@@ -214,7 +225,9 @@ function evaluateExpectedSources({ sources, expects, nowMs }: WatchInput): reado
     const { code, ...texts } = notifications[part];
     const notification = { users: "No VM is affected.", ...texts, details: [] };
     const shared = { subject: part, code, severity: "warning", labels: {}, notice: notification } as const;
-    return nowMs - lastSeenAtMs < COMPONENT_SILENT_MS ? [] : [{ ...shared, sinceMs: lastSeenAtMs, waitMs: COMPONENT_SILENT_MS }];
+    return nowMs - lastSeenAtMs < COMPONENT_SILENT_MS
+      ? []
+      : [{ ...shared, sinceMs: lastSeenAtMs, waitMs: COMPONENT_SILENT_MS }];
   });
 }
 
@@ -234,10 +247,14 @@ function listStopped(
   }
   const lost = nodes.filter(({ isSilent, isPlanned }) => isSilent && !isPlanned);
   const elsewhere = new Set([
-    ...nodes.flatMap(({ news: report }) => (report === undefined ? [] : [...report.runs, ...report.runsAlone, ...report.ended])),
+    ...nodes.flatMap(({ news: report }) =>
+      report === undefined ? [] : [...report.runs, ...report.runsAlone, ...report.ended],
+    ),
     ...lost.flatMap(({ news: report }) => report?.standsBy ?? []),
   ]);
-  const waiting = sortUniqueNames(nodes.flatMap(({ news: report, isSilent }) => (isSilent ? [] : (report?.standsBy ?? []))));
+  const waiting = sortUniqueNames(
+    nodes.flatMap(({ news: report, isSilent }) => (isSilent ? [] : (report?.standsBy ?? []))),
+  );
   const hasRun = (guest: string): boolean => everRan.has(guest) || findPaused(operator, guest) !== undefined;
   return waiting.filter((guest) => hasRun(guest) && !elsewhere.has(guest));
 }
@@ -249,7 +266,9 @@ const findPaused = (operator: WatchdogReport | undefined, guest: string): Report
 function evaluateStopped(guest: string, operator: WatchdogReport | undefined, nowMs: number): WatchProblem {
   const down = buildGuestDownProblem(guest, findAudience(operator, guest), nowMs);
   const paused = findPaused(operator, guest);
-  return paused === undefined ? down : { ...down, waitMs: down.waitMs + paused.maxPauseMs, notice: buildPausedNotification(paused) };
+  return paused === undefined
+    ? down
+    : { ...down, waitMs: down.waitMs + paused.maxPauseMs, notice: buildPausedNotification(paused) };
 }
 
 const buildGuestDownProblem = (guest: string, audience: WatchProblem["labels"], nowMs: number): WatchProblem => ({
@@ -278,7 +297,9 @@ function evaluateQuorum(reporting: readonly WatchedNode[], nowMs: number): reado
     details: [],
   };
   const shared = { subject: "quorum", code: "FailoverFrozen", severity: "critical", labels: {} } as const;
-  return withoutQuorum.length === 0 ? [] : [{ ...shared, sinceMs: nowMs, waitMs: QUORUM_WAIT_MS, notice: notification }];
+  return withoutQuorum.length === 0
+    ? []
+    : [{ ...shared, sinceMs: nowMs, waitMs: QUORUM_WAIT_MS, notice: notification }];
 }
 
 /** A link fails at both of its ends and for all guests, so it is one subject, whichever node reports it. */

@@ -1,7 +1,7 @@
 /**
  * Size budget of a watchdog report. The limit cannot be raised, because an older watchdog rejects a longer report entirely.
  */
-import { type ReportedAudience, type ReportedMigration, type ReportedServices } from "../../api/watchdog-report.ts";
+import type { ReportedAudience, ReportedMigration, ReportedServices } from "../../api/watchdog-report.ts";
 
 /** Counts at least as many bytes as the text has in UTF-8. */
 export const countReportBytes = (text: string): number => text.replaceAll(/[^ -~]/g, "???").length;

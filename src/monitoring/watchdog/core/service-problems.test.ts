@@ -3,12 +3,12 @@ import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildPairOn } from "../../../../test/fixtures/cluster/pairs-on.ts";
 import { monitoring } from "../../../api/monitoring.ts";
-import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import type { ProbeStatus, Slowdown } from "../../../api/monitoring-status.ts";
 import { WATCHDOG_REPORT_BYTES_MAX, parseWatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
 import { type Alert, encodeAlert, parseAlert } from "./alerts.ts";
 import { encodeOperatorReport } from "./operator-report.ts";
-import { type MonitoredVm } from "./service-report.ts";
+import type { MonitoredVm } from "./service-report.ts";
 import { startWatch, stepWatch } from "./watch-state.ts";
 
 const at = "2026-01-31T10:42:00Z";
@@ -82,7 +82,10 @@ function simulate(...intervals: readonly Interval[]): readonly Alert[] {
     };
     const events = Object.entries(reported)
       .filter(([, received]) => received !== null)
-      .map(([source, received]) => ({ source, report: present(parseWatchdogReport(JSON.stringify(received)), "valid news") }));
+      .map(([source, received]) => ({
+        source,
+        report: present(parseWatchdogReport(JSON.stringify(received)), "valid news"),
+      }));
     for (const endMs = nowMs + seconds * 1_000; nowMs < endMs; nowMs += 5_000) {
       for (const event of events) {
         const step = stepWatch(state, { tag: "reportReceived", ...event }, settings, nowMs);

@@ -1,9 +1,9 @@
 /** Problem rules for slow or failing services, based on the operator's report. */
 import { filterNotificationLabels } from "../../../api/notification-labels.ts";
-import { type ReportedService, type ReportedServices, type WatchdogReport } from "../../api/watchdog-report.ts";
+import type { ReportedService, ReportedServices, WatchdogReport } from "../../api/watchdog-report.ts";
 import { type GuestImpact, assessGuestImpact, formatNameList } from "./guest-impact.ts";
-import { type ProblemEvaluation, type NotificationText, type WatchProblem } from "./problem.ts";
-import { type WatchedNode } from "./watched-nodes.ts";
+import type { ProblemEvaluation, NotificationText, WatchProblem } from "./problem.ts";
+import type { WatchedNode } from "./watched-nodes.ts";
 
 /** Longer than it takes to learn that a node is lost, that a dependency is to blame, or for most guests to boot. */
 const SERVICE_WAIT_MS = 60_000;
@@ -55,7 +55,11 @@ function listSuppressed(nodes: readonly WatchedNode[]): readonly string[] {
 
 const subjectOf = ({ namespace, name }: ReportedService): string => `${PREFIX}${namespace}/${name}`;
 
-function buildServiceProblem(service: ReportedService, { leftOutCount }: ReportedServices, nowMs: number): WatchProblem {
+function buildServiceProblem(
+  service: ReportedService,
+  { leftOutCount }: ReportedServices,
+  nowMs: number,
+): WatchProblem {
   const { namespace, name, guest, isFailing, labels } = service;
   const notification = isFailing ? buildFailingNotification(service) : buildSlowNotification(service);
   const more =

@@ -1,11 +1,11 @@
 /**
  * Service part of the operator's report to the watchdog: slow or failing services, and each guest's notification labels.
  */
-import { type MonitoringSpec } from "../../../api/monitoring.ts";
-import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
+import type { MonitoringSpec } from "../../../api/monitoring.ts";
+import type { ProbeStatus, Slowdown } from "../../../api/monitoring-status.ts";
 import { filterNotificationLabels } from "../../../api/notification-labels.ts";
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type ReportedAudience, type ReportedService, type ReportedServices } from "../../api/watchdog-report.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ReportedAudience, ReportedService, ReportedServices } from "../../api/watchdog-report.ts";
 import { listLatestReports, type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
 import { formatNameList } from "./guest-impact.ts";
 
@@ -35,7 +35,9 @@ const isUnhealthy = ({ state }: ServingGuest): boolean => state === "Slow" || st
 /** Builds the complete report, the most urgent first. */
 export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ReportedServices {
   const ended = new Set(
-    pairs.filter((pair) => listLatestReports(pair).some(({ role }) => role === "ended")).map(({ metadata }) => metadata.name),
+    pairs
+      .filter((pair) => listLatestReports(pair).some(({ role }) => role === "ended"))
+      .map(({ metadata }) => metadata.name),
   );
   const all = protectedVms.flatMap((protectedVm) => readServing(protectedVm, ended) ?? []);
   const guests = new Map(

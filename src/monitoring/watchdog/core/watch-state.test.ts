@@ -16,7 +16,8 @@ import {
   type WatchState,
 } from "./watch-state.ts";
 
-const buildReport = (report: object): WatchdogReport => present(parseWatchdogReport(JSON.stringify(report)), "the news are valid");
+const buildReport = (report: object): WatchdogReport =>
+  present(parseWatchdogReport(JSON.stringify(report)), "the news are valid");
 
 /** The report of each source at a given second; undefined if it is silent. */
 type Scenario = Readonly<Record<string, (second: number) => object | undefined>>;
@@ -46,7 +47,10 @@ function simulate(scenario: Scenario, given: Given = {}): readonly (WatchEffect 
     Object.entries(scenario).forEach(([source, reportAt], index) => {
       const report = reportAt(second);
       const text = JSON.stringify(report);
-      if (report !== undefined && (text !== reported.get(source) || (second + 3 * index) % (WATCHDOG_REPORT_INTERVAL_MS / 1_000) === 0)) {
+      if (
+        report !== undefined &&
+        (text !== reported.get(source) || (second + 3 * index) % (WATCHDOG_REPORT_INTERVAL_MS / 1_000) === 0)
+      ) {
         events.push({ tag: "reportReceived", source, report: buildReport(report) });
         reported.set(source, text);
       }
@@ -435,7 +439,11 @@ test("in any order of reports there is one incident of a subject at most, and ea
       };
       for (const { waits, source, news: fields } of happenings) {
         wait(waits);
-        step(source === "outside" ? { tag: "externalResponded" } : { tag: "reportReceived", source, report: buildReport(fields) });
+        step(
+          source === "outside"
+            ? { tag: "externalResponded" }
+            : { tag: "reportReceived", source, report: buildReport(fields) },
+        );
       }
       for (let round = 0; round < 40; round += 1) {
         wait(10);

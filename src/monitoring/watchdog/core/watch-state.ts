@@ -9,13 +9,13 @@
  * been absent for five minutes, which damps flapping. Times are of one clock that only moves forward while a process runs;
  * time in which the process was suspended does not count as silence of any source.
  */
-import { type WatchdogReport } from "../../api/watchdog-report.ts";
+import type { WatchdogReport } from "../../api/watchdog-report.ts";
 import { sortUniqueNames } from "./guest-impact.ts";
 import { endsSilence, isRemainderOf, REPORTS_AFTER_RETURN_MS } from "./outage-recovery.ts";
 import { evaluateProblems } from "./problem-rules.ts";
-import { type ProblemEvaluation, type WatchProblem } from "./problem.ts";
+import type { ProblemEvaluation, WatchProblem } from "./problem.ts";
 import { BOOTING_MS, listExpected, recordSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
-import { type CertificateExpiry } from "../../../lib/certificate-expiry.ts";
+import type { CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 import { evaluateCertificates } from "./certificate-problems.ts";
 
 export type Incident = Omit<WatchProblem, "sinceMs" | "waitMs"> & {
@@ -165,7 +165,9 @@ function applyEvent(state: WatchState, event: WatchdogEvent, nowMs: number): Wat
       const sources = [...others, { name, news: report, heardAtMs: nowMs }];
       const known = sources.flatMap((source) => source.news ?? []);
       const retained = new Set(known.flatMap(({ standsBy, runs, runsAlone }) => [...standsBy, ...runs, ...runsAlone]));
-      const everRan = sortUniqueNames([...state.everRan, ...report.runs, ...report.runsAlone]).filter((guest) => retained.has(guest));
+      const everRan = sortUniqueNames([...state.everRan, ...report.runs, ...report.runsAlone]).filter((guest) =>
+        retained.has(guest),
+      );
       return { ...state, sources, everRan };
     }
     case "externalResponded":

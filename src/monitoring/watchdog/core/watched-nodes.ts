@@ -67,7 +67,9 @@ export function listWatchedNodes(
   nowMs: number,
 ): readonly WatchedNode[] {
   const planned = new Set(listInMaintenance(sources));
-  const peerViews = collectPeers(sources.flatMap((source) => (isSourceReporting(source, nowMs) ? (source.news ?? []) : [])));
+  const peerViews = collectPeers(
+    sources.flatMap((source) => (isSourceReporting(source, nowMs) ? (source.news ?? []) : [])),
+  );
   return listExpected(sources, sites).map(({ name, site }) => {
     const expected: WatchSource = { name: `node/${name}`, news: undefined, heardAtMs: nowMs };
     const {
@@ -135,5 +137,7 @@ export function listExpected(
  * site is missed up to {@link WATCHDOG_REPORT_INTERVAL_MS} before the next, and must not be mistaken for the only one.
  */
 export function isSilenceSettled(node: WatchedNode, others: readonly WatchedNode[]): boolean {
-  return others.every((other) => other === node || other.isSilent || other.heardAtMs >= node.heardAtMs + WATCHDOG_REPORT_INTERVAL_MS);
+  return others.every(
+    (other) => other === node || other.isSilent || other.heardAtMs >= node.heardAtMs + WATCHDOG_REPORT_INTERVAL_MS,
+  );
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { buildGuestPair } from "../../../../test/fixtures/cluster/resources.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
 import { type Json, mergeJson } from "../../../lib/json-merge.ts";
 import { planReplicaLabels, type ReplicaPod, type ReplicaRouting, WITHHELD_ANNOTATION } from "./replica-labels.ts";
 

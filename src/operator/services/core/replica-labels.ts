@@ -6,8 +6,8 @@
  * ended, and on a dead node. Such a pod loses one label for each Service that selects it. Setting the pod's readiness would not
  * last, because KubeVirt and the kubelet write it back, and an additional EndpointSlice cannot remove an endpoint.
  */
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type ObjectMeta } from "../../../api/object-meta.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { listLatestReports, summarizePair } from "../../../cluster/core/objects/pair-summary.ts";
 import { diffJson, hasJson, type Json } from "../../../lib/json-merge.ts";
 import { isRemovableLabel, type LabelSet } from "./service-selectors.ts";

@@ -3,7 +3,7 @@
  * 1.7 and later), `vm.kubevirt.io/name: NAME` (1.6) or all of the VMI's labels (1.4). With `expose vmi` it also makes the VMI the
  * Service's owner, so the garbage collector would delete the Service when that replica is replaced.
  */
-import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
+import type { ObjectMeta, OwnerReference } from "../../../api/object-meta.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { sha1 } from "../../../lib/sha.ts";
 

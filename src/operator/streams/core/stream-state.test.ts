@@ -1,7 +1,13 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type StreamKind } from "../../../api/guest-streams.ts";
-import { stepConsoleStream, initConsoleStream, type StreamEffect, type StreamEvent, type StreamSide } from "./stream-state.ts";
+import type { StreamKind } from "../../../api/guest-streams.ts";
+import {
+  stepConsoleStream,
+  initConsoleStream,
+  type StreamEffect,
+  type StreamEvent,
+  type StreamSide,
+} from "./stream-state.ts";
 
 const sideOn = (node: string, uid?: string): StreamSide => ({
   node,

@@ -9,8 +9,8 @@
  *   flows --broke off--> lost --the other side runs the guest--> as above
  *                        lost --nothing for ten seconds--> closed
  */
-import { type StreamClose, type StreamKind } from "../../../api/guest-streams.ts";
-import { type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { StreamClose, StreamKind } from "../../../api/guest-streams.ts";
+import type { ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 
 /** The side that runs a guest, and the instance there. */
 export type StreamSide = {

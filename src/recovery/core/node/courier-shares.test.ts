@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type RecoveryBandwidth } from "../../../replication/core/journal/recovery-spec.ts";
+import type { RecoveryBandwidth } from "../../../replication/core/journal/recovery-spec.ts";
 import { type CourierDemand, findLimit, planCourierShares } from "./courier-shares.ts";
 
 const MIB = 1024 * 1024;

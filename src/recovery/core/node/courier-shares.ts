@@ -3,7 +3,7 @@
  *
  * An idle courier is given the share that it would have if it were sending, so that it can start without a request.
  */
-import { type RecoverySpec } from "../../../replication/core/journal/recovery-spec.ts";
+import type { RecoverySpec } from "../../../replication/core/journal/recovery-spec.ts";
 import { isTimeZone, minuteOfDayAt, parseMinuteOfDay } from "../../../lib/time-zone.ts";
 
 export type CourierDemand = {

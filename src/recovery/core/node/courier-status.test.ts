@@ -3,10 +3,10 @@ import { buildReport } from "../../../../test/fixtures/replication/engine-report
 import { buildGuestPair } from "../../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../../api/guest-pair.ts";
 import { RECOVERY_ERROR_REASONS } from "../../../api/recovery-schemas.ts";
-import {
-  type CourierReport,
-  type PointSummary,
-  type RecoveryErrorReason,
+import type {
+  CourierReport,
+  PointSummary,
+  RecoveryErrorReason,
 } from "../../../replication/core/journal/recovery-spec.ts";
 import { encodeCourierStatus } from "./courier-status.ts";
 import { decideWrite, planSideStatus, type SideStatus, type SideView } from "../../../agent/core/side-status.ts";

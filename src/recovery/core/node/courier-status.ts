@@ -4,9 +4,10 @@
  * The report relays values from a remote vault. If the API server rejected one of them, the operator would lose the
  * guest's entire status, so each is sanitized here.
  */
-import { type GuestPairStatus } from "../../../api/guest-pair.ts";
+import type { GuestPairStatus } from "../../../api/guest-pair.ts";
 import { LISTED_POINTS_MAX, type ListedPoint, RECOVERY_MESSAGE_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
-import { type CourierReport, type PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
+import type { CourierReport, PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type CourierStatus = NonNullable<NonNullable<GuestPairStatus["sides"]>[number]["courier"]>;
 
@@ -24,10 +25,10 @@ export function encodeCourierStatus(report: CourierReport, context: CourierConte
   const problem = findProblem(report, fresh === false && context.isLogFull);
   return {
     state,
-    ...(fresh === undefined ? {} : { fresh }),
+    ...omitUndefined({ fresh }),
     ...(ageSeconds === null ? {} : { ageSeconds: encodeCount(ageSeconds) }),
     backlogBytes: encodeCount(backlogBytes),
-    ...(problem === undefined ? {} : { trouble: problem }),
+    ...omitUndefined({ trouble: problem }),
     ...encodeFailed("notFrozen", report),
     ...encodeFailed("notTogether", report),
     ...encodeVaultHealth(report),
@@ -85,8 +86,7 @@ function encodePoint(point: PointSummary): readonly ListedPoint[] {
       ...(group === undefined ? {} : { group: group.name }),
       bytes: encodeCount(bytes),
       ...(hasMemory === true ? { memory: true } : {}),
-      ...(lockTime === undefined ? {} : { lockedUntil: lockTime }),
-      ...(tested === undefined ? {} : { test: tested }),
+      ...omitUndefined({ lockedUntil: lockTime, test: tested }),
     },
   ];
 }
@@ -101,7 +101,7 @@ function encodeTest(test: PointSummary["test"]): ListedPoint["test"] {
 function encodeVaultHealth(report: CourierReport): Pick<CourierStatus, "lastTest" | "fullInDays"> {
   const lastTest = encodeTest(report.lastTest);
   return {
-    ...(lastTest === undefined ? {} : { lastTest }),
+    ...omitUndefined({ lastTest }),
     ...(report.fullInDays === undefined ? {} : { fullInDays: encodeCount(report.fullInDays) }),
   };
 }

@@ -34,7 +34,10 @@ test("the first ready guest triggers the others; all are cut at one instant, and
 test("a guest whose points are sent from another node does not block the others", () => {
   state = NO_GROUP_CUT;
   send("web", "ready");
-  expect(send("db", "ready", 1_100, ["queue"])).toEqual([textWith("web: over", "queue"), textWith("db: over", "queue")]);
+  expect(send("db", "ready", 1_100, ["queue"])).toEqual([
+    textWith("web: over", "queue"),
+    textWith("db: over", "queue"),
+  ]);
   expect(state).toEqual(NO_GROUP_CUT);
 });
 

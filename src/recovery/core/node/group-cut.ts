@@ -7,7 +7,7 @@
  *
  * Each engine has its own timeout, so none is needed here.
  */
-import { type GroupCutUpdate, type GroupCutStep } from "../../../replication/core/journal/group-cut.ts";
+import type { GroupCutUpdate, GroupCutStep } from "../../../replication/core/journal/group-cut.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type GroupCut = {

@@ -6,7 +6,7 @@
  * a warning.
  */
 import { parseQemuValues, type QemuValues as Values } from "../../../lib/qemu-options.ts";
-import { type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
+import type { RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 
 export type DerivedMachine = { readonly machine: RecoveredMachine; readonly warnings: readonly string[] };
 

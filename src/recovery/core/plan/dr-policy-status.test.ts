@@ -5,8 +5,8 @@ import { buildReport } from "../../../../test/fixtures/replication/engine-report
 import { buildReportedSide } from "../../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildDrPolicy, courierStatus, recoveryStatus } from "../../../../test/fixtures/cluster/resources.ts";
 import { parseDrPolicy } from "../../../api/dr-policy.ts";
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type ObservedPolicy, planDrPolicyStatus, type PolicyGuest } from "./dr-policy-status.ts";
 
 const nowMs = Date.parse("2026-01-31T08:30:00Z");

@@ -2,17 +2,18 @@
  * Computes a DRPolicy's status: whether it is usable, whether the nodes reach its vault, and whether its guests meet
  * the RPO. The inputs are the policy's Secret and the agents' courier reports.
  */
-import { type Condition, type DrPolicyConditionType, type DrPolicyReason } from "../../../api/conditions.ts";
-import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
-import { type GuestPair } from "../../../api/guest-pair.ts";
-import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { Condition, DrPolicyConditionType, DrPolicyReason } from "../../../api/conditions.ts";
+import type { DrPolicy, DrPolicyStatus } from "../../../api/dr-policy.ts";
+import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ClusterNode, Pod } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findFailbackSpec } from "../../../cluster/core/guest/courier-view.ts";
 import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
 import { encodeConditions, type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { computeCompliancePercent, summarizeRpo } from "./rpo-history.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** The result of validating a DRPolicy's Secret. */
 export type PolicyCredentials =
@@ -67,7 +68,7 @@ export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
   const window = { fromMs: nowMs - COMPLIANCE_WINDOW_MS, nowMs };
   const withinObjectivePercent = computeCompliancePercent(points.flatMap((each) => summarizeRpo(each, window) ?? []));
   return {
-    ...(generation === undefined ? {} : { observedGeneration: generation }),
+    ...omitUndefined({ observedGeneration: generation }),
     conditions: encodeConditions(
       { previous: previous?.conditions, generation, nowMs },
       { ...verdicts, ...evaluateExpiry(observed) },
@@ -75,7 +76,7 @@ export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
     ...(credentials.tag === "usable" ? { certificateEndsAt: encodeTime(credentials.endsAtMs) } : {}),
     guests: { count: guests.length, fresh: guests.filter(isFresh).length },
     ...(ages.length === 0 ? {} : { oldestPointSeconds: Math.max(...ages) }),
-    ...(withinObjectivePercent === undefined ? {} : { withinObjectivePercent }),
+    ...omitUndefined({ withinObjectivePercent }),
   };
 }
 
@@ -136,7 +137,9 @@ function evaluateTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
     return { status: "True", reason: "Reachable", message };
   }
   const previousVerdict = sides.length === 0 ? undefined : findPreviousVerdict(observed);
-  return previousVerdict ?? { status: "Unknown", reason: "NotReported", message: "no node has connected to the vault yet" };
+  return (
+    previousVerdict ?? { status: "Unknown", reason: "NotReported", message: "no node has connected to the vault yet" }
+  );
 }
 
 /** While another node takes over sending there is briefly no report, so the previous verdict is retained. */
@@ -152,7 +155,9 @@ function evaluateFreshness(guests: readonly PolicyGuest[]): Verdicts["RecoveryPo
   }
   // A stopped guest has no new data to send.
   const late = guests.filter((guest) => !isFresh(guest) && findFreshness(guest)?.reason !== "NotRunning");
-  const names = formatNames(late.map((guest) => `${guest.name} (${findFreshness(guest)?.reason ?? "NotReported"})`).sort());
+  const names = formatNames(
+    late.map((guest) => `${guest.name} (${findFreshness(guest)?.reason ?? "NotReported"})`).sort(),
+  );
   return late.length === 0
     ? { status: "True", reason: "Fresh", message: "every VM meets the RPO" }
     : { status: "False", reason: "Late", message: `${names}: see kubectl twinrun describe for details` };

@@ -7,23 +7,24 @@
  * inspect that pod, so the volume is filled in the namespace of the installation and given to the guest's own claim when it is
  * full.
  */
-import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
 import { readText } from "../../../lib/json-merge.ts";
-import {
-  type Claim,
-  type ClusterObject,
-  type ContainerStatus,
-  type LauncherPod,
-  type ObjectName,
+import type {
+  Claim,
+  ClusterObject,
+  ContainerStatus,
+  LauncherPod,
+  ObjectName,
 } from "../../../cluster/core/objects/cluster-objects.ts";
 import { addFileSystemOverhead } from "../../../cluster/core/objects/volume-overhead.ts";
-import { type Action, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type VaultSite } from "../../../cluster/core/guest/recovery-types.ts";
+import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { VaultSite } from "../../../cluster/core/guest/recovery-types.ts";
 import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { fillerOf, belongsToRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type VolumeFillPlan = {
   readonly actions: readonly Action[];
@@ -90,7 +91,11 @@ export function planVolumeFill(observed: Observed, options: FillSpec): VolumeFil
 const readContainer = (pod: LauncherPod | undefined): ContainerStatus | undefined =>
   pod?.status?.containerStatuses?.[0];
 
-function evaluateClaim(claim: Claim, { disk, origin }: FillSpec, { filler, target, source, pod }: FillObjects): VolumeFillPlan {
+function evaluateClaim(
+  claim: Claim,
+  { disk, origin }: FillSpec,
+  { filler, target, source, pod }: FillObjects,
+): VolumeFillPlan {
   if (!belongsToRecovery(claim, origin)) {
     const problem =
       `PersistentVolumeClaim ${target.namespace}/${target.name} already exists and does not belong to this recovery: delete it if you do not need its data, or ` +
@@ -191,7 +196,7 @@ function encodeSource(observed: Observed, name: ObjectName, { identity, disk, or
       accessModes,
       volumeMode: "Filesystem",
       resources: { requests: { storage: String(addFileSystemOverhead(disk.bytes)) } },
-      ...(storageClassName === undefined ? {} : { storageClassName }),
+      ...omitUndefined({ storageClassName }),
     },
   };
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { findOpenPolicy } from "./open-policies.ts";
 
 const labels = { "twinrun.dev/recovery-test": "web", "kubevirt.io": "virt-launcher" };

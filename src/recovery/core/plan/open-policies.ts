@@ -4,7 +4,7 @@
  * https://kubernetes.io/docs/concepts/services-networking/network-policies/
  */
 import { type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 
 /** Finds the first policy that allows traffic to or from a pod with these labels. */
 export const findOpenPolicy = (

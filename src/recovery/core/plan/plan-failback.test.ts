@@ -3,11 +3,11 @@ import { textWith } from "../../../../test/fixtures/messages.ts";
 import { pairRecovery } from "../../../../test/fixtures/cluster/resources.ts";
 import { FAILBACK_ANNOTATION, type FailbackStatus } from "../../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../../api/failback-order.ts";
-import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
 import { planFailback } from "./plan-failback.ts";
-import { type FailbackProgress } from "../../../replication/core/journal/recovery-spec.ts";
+import type { FailbackProgress } from "../../../replication/core/journal/recovery-spec.ts";
 
 const nowMs = Date.parse("2026-01-31T08:30:00Z");
 const since = new Date(nowMs).toISOString();
@@ -95,7 +95,9 @@ test("the vault is polled until the failback is complete", () => {
     steps: [],
     recheckAfterMs: 2_000,
   });
-  expect(plan({ request: "true", phase: "Sending", response: { ...response, atMs: nowMs - 2_000 } }).steps).toHaveLength(1);
+  expect(
+    plan({ request: "true", phase: "Sending", response: { ...response, atMs: nowMs - 2_000 } }).steps,
+  ).toHaveLength(1);
   for (const request of ["true", "false", "abandon"]) {
     expect(plan({ request, phase: "Returned", ordered: id })).toMatchObject({
       status: { phase: "Returned" },
@@ -108,14 +110,18 @@ test("the vault is polled until the failback is complete", () => {
 
 test("only the vault cancels a failback that it has accepted, unless a user abandons it", () => {
   const under = { phase: "Finishing", ordered: id } as const;
-  expect(plan({ ...under, response: failed("followReturn") }).steps).toEqual([{ tag: "callOffReturn", id, uid: "old" }]);
+  expect(plan({ ...under, response: failed("followReturn") }).steps).toEqual([
+    { tag: "callOffReturn", id, uid: "old" },
+  ]);
   const response = failed("callOffReturn");
   expect(plan({ ...under, response }).status).toMatchObject({
     phase: "Finishing",
     obstacle: expect.stringContaining("=abandon"),
   });
   expect(plan({ ...under, response, request: "abandon" }).status?.phase).toBe("CalledOff");
-  expect(plan({ ...under, response: accepted("callOffReturn", "Returned"), request: "abandon" }).status?.phase).toBe("Returned");
+  expect(plan({ ...under, response: accepted("callOffReturn", "Returned"), request: "abandon" }).status?.phase).toBe(
+    "Returned",
+  );
   expect(plan({ phase: "Asked", response }).status?.phase).toBe("CalledOff");
 });
 
@@ -134,20 +140,25 @@ test("a deletion cancels the failback, unless it was overtaken", () => {
     blocksDeletion: true,
   });
   expect(plan({ ...deleted, phase: "CalledOff" }).blocksDeletion).toBe(false);
-  expect(plan({ ...deleted, phase: "Copying", ordered: id, response: accepted("callOffReturn", "Overtaken") })).toMatchObject(
-    {
-      status: { phase: "Overtaken" },
-      blocksDeletion: false,
-    },
-  );
+  expect(
+    plan({ ...deleted, phase: "Copying", ordered: id, response: accepted("callOffReturn", "Overtaken") }),
+  ).toMatchObject({
+    status: { phase: "Overtaken" },
+    blocksDeletion: false,
+  });
 });
 
 test("local blockers are reported, and a guest that runs at a third site does not start a failback", () => {
   const withProblem = (reason: string): object => ({
     sides: [{ report: { courier: { points: [], trouble: { reason, message: "so it is" } } } }],
   });
-  const sending = { request: "true", phase: "Sending", ordered: id, response: accepted("followReturn", "Sending") } as const;
-  expect(plan({ ...sending, view: { sides: [], hasEnded: true } }).status?.obstacle).toEqual(textWith());
+  const sending = {
+    request: "true",
+    phase: "Sending",
+    ordered: id,
+    response: accepted("followReturn", "Sending"),
+  } as const;
+  expect(plan({ ...sending, view: { sides: [], hasShutDown: true } }).status?.obstacle).toEqual(textWith());
   expect(plan({ ...sending, view: withProblem("VaultFull") }).events).toMatchObject([{ reason: "ReturnWaits" }]);
   expect(plan({ ...sending, view: withProblem("Superseded") }).status?.obstacle).toBeUndefined();
   expect(plan({ request: "true", hasPolicy: true, view: withProblem("Superseded") })).toMatchObject({

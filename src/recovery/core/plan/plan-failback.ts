@@ -11,18 +11,24 @@
  * it the guest would resume here regardless of the source site.
  */
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
-import { hasLeft, FAILBACK_ANNOTATION, FAILBACK_MESSAGE_LENGTH_MAX, type FailbackStatus } from "../../../api/failback.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
+import {
+  hasLeft,
+  FAILBACK_ANNOTATION,
+  FAILBACK_MESSAGE_LENGTH_MAX,
+  type FailbackStatus,
+} from "../../../api/failback.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { findSource } from "../../../cluster/core/guest/guest-source.ts";
-import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { type RecoveryStep, type FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
-import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { RecoveryStep, FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
+import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { readCompletedRecovery } from "./plan-recovery.ts";
 import { toDiskNames } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type FailbackPlan = {
   readonly actions: readonly Action[];
@@ -94,8 +100,12 @@ function advance(context: FailbackContext, current: State): Transition {
   if (response === undefined) {
     return { state: current, step };
   }
-  const state = response.tag === "told" ? applyResponse(context, current, response) : applyFailure(intent, current, response.message);
-  const pollInMs = (response.tag === "told" ? POLL_INTERVAL_MS : POLL_BACKOFF_MS) - elapsedSince(response.atMs, observed.nowMs);
+  const state =
+    response.tag === "told"
+      ? applyResponse(context, current, response)
+      : applyFailure(intent, current, response.message);
+  const pollInMs =
+    (response.tag === "told" ? POLL_INTERVAL_MS : POLL_BACKOFF_MS) - elapsedSince(response.atMs, observed.nowMs);
   if (isTerminal(state)) {
     return { state, pollInMs: REQUEUE_MS };
   }
@@ -115,7 +125,11 @@ function findStartBlocker(context: FailbackContext, current: State): Transition 
   return stored?.id === current.id ? undefined : { state: current, pollInMs: POLL_INTERVAL_MS };
 }
 
-function findResponse({ recovery: facts }: Observed, { id }: State, { tag }: RecoveryStep): FailbackStepResult | undefined {
+function findResponse(
+  { recovery: facts }: Observed,
+  { id }: State,
+  { tag }: RecoveryStep,
+): FailbackStepResult | undefined {
   const response = facts?.failbackResult;
   return response?.id === id && response.step === tag ? response : undefined;
 }
@@ -143,7 +157,11 @@ function findRefusal({ observed, view }: FailbackContext): string | undefined {
     : "a VM cannot use a DRPolicy during a failback: remove spec.disasterRecovery";
 }
 
-function applyResponse(context: FailbackContext, current: State, { progress, vault }: Extract<FailbackStepResult, { tag: "told" }>): State {
+function applyResponse(
+  context: FailbackContext,
+  current: State,
+  { progress, vault }: Extract<FailbackStepResult, { tag: "told" }>,
+): State {
   const { phase, readBytes: crossedBytes } = progress;
   const state = { ...current, phase, vault, crossedBytes, obstacle: undefined };
   const needsGuest = !isTerminal(state) && !hasLeft(state);
@@ -193,11 +211,13 @@ function encodePlan({ observed, recovery }: FailbackContext, { state, step, poll
     message,
     since,
     ...(obstacle === undefined ? {} : { obstacle: obstacle.slice(0, FAILBACK_MESSAGE_LENGTH_MAX) }),
-    ...(vault === undefined ? {} : { vault }),
-    ...(crossedBytes === undefined ? {} : { crossedBytes }),
+    ...omitUndefined({ vault, crossedBytes }),
   };
   return {
-    actions: [...planClearRequester(observed, status), ...(step === undefined ? [] : [{ tag: "recover", step } as const])],
+    actions: [
+      ...planClearRequester(observed, status),
+      ...(step === undefined ? [] : [{ tag: "recover", step } as const]),
+    ],
     events: listEvents(recovery.return, status),
     findings: { recovery: { ...recovery, return: status }, ...encodeReady(observed, status) },
     blocksDeletion: phase === "CalledOff" ? isOrderRemovalPending(observed) : !isTerminal(state),
@@ -218,7 +238,9 @@ const encodeReady = ({ protectedVm }: Observed, status: FailbackStatus): Pick<Fa
 function planClearRequester({ protectedVm: { metadata } }: Observed, { phase }: FailbackStatus): readonly Action[] {
   const { [RECOVERY_REQUESTER_ANNOTATION]: requester, [FAILBACK_ANNOTATION]: requested } = metadata.annotations ?? {};
   const isNeeded = requested === "true" && (phase === "Asked" || phase === "CalledOff");
-  return requester === undefined || isNeeded ? [] : [{ tag: "clearRequest", annotation: RECOVERY_REQUESTER_ANNOTATION }];
+  return requester === undefined || isNeeded
+    ? []
+    : [{ tag: "clearRequest", annotation: RECOVERY_REQUESTER_ANNOTATION }];
 }
 
 function listEvents(

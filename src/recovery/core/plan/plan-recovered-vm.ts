@@ -1,10 +1,10 @@
 /** Last stage of a recovery, once its volumes are filled: creates the VirtualMachine, or the isolated instance of a test. */
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type Action } from "../../../cluster/core/guest/plan-types.ts";
-import { type ObservedRecovery, type VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
-import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { Action } from "../../../cluster/core/guest/plan-types.ts";
+import type { ObservedRecovery, VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { buildMachine, type RecoveredVmSpec } from "./recovered-machine.ts";
 import { belongsToRecovery, RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import { encodeTestInstance, evaluateRecoveryTest, planTestReport } from "./recovery-test.ts";
@@ -59,7 +59,10 @@ function formatRecovered({ point, at, site }: RecoveryStatus, { omitted }: Recov
 }
 
 /** Any other response has the manifest of the newest point, which an intruder may have sent. */
-const findResponseForPoint = ({ response }: ObservedRecovery, { uid, point }: RecoveryStatus): VaultQueryResult | undefined =>
+const findResponseForPoint = (
+  { response }: ObservedRecovery,
+  { uid, point }: RecoveryStatus,
+): VaultQueryResult | undefined =>
   response?.tag === "listed" && (response.uid !== uid || response.point !== point) ? undefined : response;
 
 function requestMachine({ observed, facts }: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
@@ -139,8 +142,12 @@ const READY_OF = {
   Failed: { status: "False", reason: "TestFailed" },
 } as const;
 
-function planTestResult({ observed, facts }: RecoveryContext, recovery: RecoveryStatus, test: TestResult): RecoveryPlan {
+function planTestResult(
+  { observed, facts }: RecoveryContext,
+  recovery: RecoveryStatus,
+  test: TestResult,
+): RecoveryPlan {
   const message = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
   const actions = planTestReport(recovery, test, { reportedTest: facts.reportedTest, nowMs: observed.nowMs });
-  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message: message } }, events: [] };
+  return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message } }, events: [] };
 }

@@ -1,5 +1,5 @@
 /** Cleanup of a recovery whose request has changed or whose ProtectedVM is being deleted. */
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { type ClusterObject, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type Action, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { planFillerRemoval } from "./fill-volume.ts";
@@ -34,7 +34,10 @@ export function planRecoveryCleanup(
   });
   const [first] = own;
   if (first !== undefined) {
-    return { actions: own.flatMap(({ rest }) => rest), waitsFor: `the deletion of PersistentVolumeClaim ${first.claim}` };
+    return {
+      actions: own.flatMap(({ rest }) => rest),
+      waitsFor: `the deletion of PersistentVolumeClaim ${first.claim}`,
+    };
   }
   return undefined;
 }
@@ -59,5 +62,5 @@ export function planRecoveryDeletion(context: RecoveryContext, recovery: Recover
     { tag: "removeFinalizer" },
   ];
   const deleting = rest === undefined ? "removing the remaining objects" : `waiting for ${rest.waitsFor}`;
-  return { actions: rest?.actions ?? finish, findings: { recovery: recovery, deleting }, events: [] };
+  return { actions: rest?.actions ?? finish, findings: { recovery, deleting }, events: [] };
 }

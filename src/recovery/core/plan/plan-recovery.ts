@@ -11,18 +11,18 @@
  * A guest that still runs there (`source: Running`) runs until its volumes are filled. Then the vault is notified. It replies
  * with the guest's last point, and the volumes are updated to it incrementally.
  */
-import { type StalledReason } from "../../../api/conditions.ts";
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
-import { type PointSummary, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
-import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { PointSummary, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
 import { findProbeBlocker } from "../../../cluster/core/objects/node-reports.ts";
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
-import { type Action, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
-import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { ruleOf } from "../../../cluster/core/pair/placement-input.ts";
 import { type VolumeFillPlan, planVolumeFill } from "./fill-volume.ts";
 import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
@@ -43,6 +43,7 @@ import {
 } from "./recovery-context.ts";
 import { planRecoveredVm } from "./plan-recovered-vm.ts";
 import { planRecoveryCleanup, planRecoveryDeletion } from "./plan-recovery-cleanup.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 const PIN_RENEWAL_MS = 60_000;
 const NODES_MAX = 100;
@@ -73,7 +74,9 @@ function isRecovered({ protectedVm, previous, virtualMachine }: Observed, { uid,
   const isRestored = guest !== newGuestName(protectedVm.metadata);
   const isCreated =
     isRestored || virtualMachine?.metadata.annotations?.[RECOVERED_ANNOTATION]?.endsWith(` for ${uid}`) === true;
-  return protectedVm.spec.recoverFrom?.use === "Takeover" && (isCreated || previous?.recovery?.completedAt !== undefined);
+  return (
+    protectedVm.spec.recoverFrom?.use === "Takeover" && (isCreated || previous?.recovery?.completedAt !== undefined)
+  );
 }
 
 /** The status of a completed recovery; undefined if there was none. */
@@ -165,7 +168,11 @@ function evaluateResponse({ observed, identity, request }: RecoveryContext, resp
 }
 
 /** For a takeover the vault must be notified first. */
-function planPoint({ observed, identity, request }: RecoveryContext, response: VaultQueryResult, found: Found): RecoveryPlan {
+function planPoint(
+  { observed, identity, request }: RecoveryContext,
+  response: VaultQueryResult,
+  found: Found,
+): RecoveryPlan {
   const { uid } = found.stored.guest;
   const started = response.tag === "listed" && response.started?.uid === uid ? response.started : undefined;
   const isTakeover = request.use === "Takeover" && !isMove(request);
@@ -232,8 +239,13 @@ function encodeChoice(
     site: stored.site,
     point: point.number,
     at: point.at,
-    ...(generation === undefined ? {} : { generation }),
-    disks: stored.disks.map(({ id, bytes }, index) => ({ name: id, claim: claims[index] ?? "", bytes, filledBytes: 0 })),
+    ...omitUndefined({ generation }),
+    disks: stored.disks.map(({ id, bytes }, index) => ({
+      name: id,
+      claim: claims[index] ?? "",
+      bytes,
+      filledBytes: 0,
+    })),
   };
 }
 
@@ -347,7 +359,9 @@ function findLastPoint(
   return last && { point: last.number, at: last.at, generation: response.started.generation, disks };
 }
 
-function summarizePending(fillPlans: readonly VolumeFillPlan[]): Pick<RecoveryPlan["findings"], "stalled" | "waitsFor"> | undefined {
+function summarizePending(
+  fillPlans: readonly VolumeFillPlan[],
+): Pick<RecoveryPlan["findings"], "stalled" | "waitsFor"> | undefined {
   const problem = fillPlans.find((fillPlan) => fillPlan.problem !== undefined)?.problem;
   const waitsFor = fillPlans.find((fillPlan) => fillPlan.waitsFor !== undefined)?.waitsFor;
   if (problem !== undefined) {

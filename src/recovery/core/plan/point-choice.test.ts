@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { chooseGuest, choosePoint } from "./point-choice.ts";
-import { type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { encodeDamageMarker } from "../wire/damage-marker.ts";
 
 const point = (number: number, at: string, passed?: boolean): StoredGuest["points"][number] => ({
@@ -85,7 +85,9 @@ describe("the point", () => {
 
   test("is the newest one if its test was inconclusive, as when the vault had too little memory for it", () => {
     const untried = { ...point(2, newer), test: { at: newer, passed: false, isUnknown: true, message: "" } };
-    expect(choosePoint(stored("1", "north", [untried, point(1, old)]), "Latest")).toMatchObject({ value: { number: 2 } });
+    expect(choosePoint(stored("1", "north", [untried, point(1, old)]), "Latest")).toMatchObject({
+      value: { number: 2 },
+    });
   });
 
   test("is missing where each has failed its test, and where there is none", () => {

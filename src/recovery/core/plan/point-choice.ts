@@ -1,5 +1,5 @@
 /** Selects the guest and the recovery point that a ProtectedVM refers to. */
-import { type PointSummary, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { PointSummary, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { isValidAt } from "../../../api/recover-from.ts";
 import { listUpTo, parseDateTime } from "../../../lib/past-time.ts";
 import { isDamageMarker } from "../wire/damage-marker.ts";

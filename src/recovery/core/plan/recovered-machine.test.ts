@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Json, readObject, readObjects } from "../../../lib/json-merge.ts";
 import { buildMachine, type RecoveredVmSpec, toDiskNames } from "./recovered-machine.ts";
-import { type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 const machine: StoredGuest["guest"]["machine"] = {
   processors: 4,

@@ -7,7 +7,7 @@
  * which is merged on top.
  */
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
-import { type RecoveredMachine, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { RecoveredMachine, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 export type RecoveredVmInput = {
   readonly stored: StoredGuest;

@@ -1,6 +1,6 @@
 /** View of a recovered ProtectedVM for the rest of the planner: it adopts the VirtualMachine that the recovery creates. */
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { type ProtectedVm } from "../../../api/protected-vm.ts";
+import type { ProtectedVm } from "../../../api/protected-vm.ts";
 
 /** virtualMachineTemplate applies only while the VM is created; see ObservedRecovery. */
 export function viewRecovered(given: ProtectedVm): ProtectedVm {

@@ -2,7 +2,7 @@
  * Recovery consent: the VMs that an administrator allows a namespace to recover. A matching namespace name proves
  * nothing, because at another site it may belong to another tenant.
  */
-import { type VaultQueryStep } from "../../../cluster/core/guest/recovery-types.ts";
+import type { VaultQueryStep } from "../../../cluster/core/guest/recovery-types.ts";
 
 /** On a Namespace: a list of SITE:NAMESPACE, where either part may be `*`. An entry without a site applies to all sites. */
 export const CONSENT_ANNOTATION = "twinrun.dev/may-recover";

@@ -1,11 +1,11 @@
 /** Input and result types of the recovery planner (plan-recovery.ts), and the helpers that its stages share. */
-import { type StalledReason, type ReadyReason } from "../../../api/conditions.ts";
-import { type ProtectedVmSpec, type RecoveryStatus } from "../../../api/protected-vm.ts";
-import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { type ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
-import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
-import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { StalledReason, ReadyReason } from "../../../api/conditions.ts";
+import type { ProtectedVmSpec, RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 
 export type RecoverFromSpec = NonNullable<ProtectedVmSpec["recoverFrom"]>;
 

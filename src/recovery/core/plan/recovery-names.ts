@@ -1,8 +1,8 @@
 /** Deterministic names for the objects of a recovery. */
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { sha256 } from "../../../lib/sha.ts";
-import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { toDiskNames } from "./recovered-machine.ts";
 
 /** On claims and the VirtualMachine of a recovery: which point of which guest is in them, and for which ProtectedVM. */

@@ -12,9 +12,9 @@ import {
 import { parseDrPolicy } from "../../../api/dr-policy.ts";
 import { parseGuestPair } from "../../../api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { viewPair } from "../../../cluster/core/guest/pair-view.ts";
-import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type RecoveryReport, reportRecovery } from "./recovery-report.ts";
 
 const nowMs = Date.parse("2026-01-31T08:30:00Z");

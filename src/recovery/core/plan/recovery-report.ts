@@ -2,13 +2,14 @@
 import { type Condition, isTrue, type ProtectedVmReason } from "../../../api/conditions.ts";
 import { type DisasterRecoveryStatus, RECOVERY_ERROR_REASONS } from "../../../api/recovery-schemas.ts";
 import { type Courier, findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
-import { type PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { updateRpoHistory } from "./rpo-history.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 import { allowsNamespace, type DrPolicy } from "../../../api/dr-policy.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type RecoveryVerdict = Verdict<ProtectedVmReason["RecoveryPointFresh"]>;
 
@@ -97,8 +98,7 @@ function findCurrentCourier(view: PairView | undefined, observed: Observed): Cou
     : undefined;
 }
 
-const readKnownRpo = (view: PairView | undefined): number | undefined =>
-  view?.pair.spec.recovery?.objectiveSeconds;
+const readKnownRpo = (view: PairView | undefined): number | undefined => view?.pair.spec.recovery?.objectiveSeconds;
 
 /** The time for which the last known point still counts as fresh; undefined if it does not. */
 function findTimeLeft({ previous, previousCondition, nowMs }: ReportContext): number | undefined {
@@ -126,17 +126,24 @@ function evaluateSuperseded({ courier, view }: ReportContext): RecoveryVerdict |
 
 /** The message of the side whose disks are being restored. The other side only knows that the guest is superseded. */
 function findFailbackMessage(view: PairView | undefined): string | undefined {
-  const couriers = (view?.sides ?? []).flatMap(({ report, isUnresponsive: isSilent }) => (isSilent ? [] : (report?.courier ?? [])));
+  const couriers = (view?.sides ?? []).flatMap(({ report, isUnresponsive: isSilent }) =>
+    isSilent ? [] : (report?.courier ?? []),
+  );
   return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
 }
 
 /** Once the agents have an order they keep sending, whatever happens to the credentials. */
-function evaluatePolicy({ drPolicy, pair, protectedVm }: Observed, { policy }: ReportContext): RecoveryVerdict | undefined {
+function evaluatePolicy(
+  { drPolicy, pair, protectedVm }: Observed,
+  { policy }: ReportContext,
+): RecoveryVerdict | undefined {
   if (drPolicy === undefined) {
     const message = `there is no DRPolicy ${policy}: create it, or name another in spec.disasterRecovery.policyRef`;
     return { status: "False", reason: "PolicyNotFound", message };
   }
-  return pair?.spec.recovery?.policy === policy ? undefined : evaluateFirstUse(drPolicy, protectedVm.metadata.namespace);
+  return pair?.spec.recovery?.policy === policy
+    ? undefined
+    : evaluateFirstUse(drPolicy, protectedVm.metadata.namespace);
 }
 
 function evaluateFirstUse(drPolicy: DrPolicy, namespace = ""): RecoveryVerdict | undefined {
@@ -241,8 +248,7 @@ function findConsistencyFailures(
 ): Pick<DisasterRecoveryStatus, "notFrozen" | "notTogether"> {
   const { notFrozen, notTogether } = (courier === undefined || isStarting(courier) ? previous : courier) ?? {};
   return {
-    ...(notFrozen === undefined ? {} : { notFrozen }),
-    ...(notTogether === undefined ? {} : { notTogether }),
+    ...omitUndefined({ notFrozen, notTogether }),
   };
 }
 
@@ -259,5 +265,5 @@ function findVaultHealth(
   previous: DisasterRecoveryStatus | undefined,
 ): Pick<DisasterRecoveryStatus, "lastTest" | "fullInDays"> {
   const { lastTest, fullInDays } = (hasVaultData(courier) ? courier : previous) ?? {};
-  return { ...(lastTest === undefined ? {} : { lastTest }), ...(fullInDays === undefined ? {} : { fullInDays }) };
+  return { ...omitUndefined({ lastTest, fullInDays }) };
 }

@@ -2,15 +2,15 @@
  * Recovery test: an unprotected VMI on the pod network only, isolated by a NetworkPolicy. It has none of the guest's
  * labels, so that Services do not route real clients to it.
  */
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { mergeJson, readObjects, readPath } from "../../../lib/json-merge.ts";
 import { type ClusterObject, findCondition, isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type Action } from "../../../cluster/core/guest/plan-types.ts";
-import { type ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
+import type { Action } from "../../../cluster/core/guest/plan-types.ts";
+import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
 import { encodeGuestMetadata, type GuestIdentity, ownedIn } from "../../../cluster/core/guest/twin-template.ts";
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
-import { type RecoveredVmSpec } from "./recovered-machine.ts";
+import type { RecoveredVmSpec } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export function encodeTestInstance(identity: GuestIdentity, { spec }: RecoveredVmSpec, origin: string): ClusterObject {

@@ -27,13 +27,18 @@ const UNCOUNTED: readonly string[] = ["NotRunning", "NotReported", "NotObserved"
 
 const isCounted = ({ reason }: Pick<RpoViolation, "reason">): boolean => !UNCOUNTED.includes(reason);
 
-export function updateRpoHistory(previous: DisasterRecoveryStatus | undefined, observation: RpoObservation): RpoHistory {
+export function updateRpoHistory(
+  previous: DisasterRecoveryStatus | undefined,
+  observation: RpoObservation,
+): RpoHistory {
   const now = encodeTime(observation.nowMs);
   if (previous?.countedSince === undefined || isFromFuture(Date.parse(previous.countedSince), observation.nowMs)) {
     return observation.isFresh ? { countedSince: now } : {};
   }
   const { countedSince, lapses = [] } = previous;
-  const all = observation.isFresh ? endViolation(previous, observation, now) : continueViolation(lapses, observation.reason, now);
+  const all = observation.isFresh
+    ? endViolation(previous, observation, now)
+    : continueViolation(lapses, observation.reason, now);
   const [retained, dropped] = [all.slice(0, RPO_VIOLATIONS_MAX), all[RPO_VIOLATIONS_MAX]];
   return { countedSince: dropped?.until ?? countedSince, ...(retained.length === 0 ? {} : { lapses: [...retained] }) };
 }
@@ -48,7 +53,9 @@ function endViolation(
     return [{ ...latest, until: now }, ...earlier];
   }
   const unseenMs = Date.parse(newestPoint ?? "") - Date.parse(known ?? "");
-  return known !== undefined && newestPoint !== undefined && unseenMs > Math.max(UNOBSERVED_MS, 3_000 * objectiveSeconds)
+  return known !== undefined &&
+    newestPoint !== undefined &&
+    unseenMs > Math.max(UNOBSERVED_MS, 3_000 * objectiveSeconds)
     ? [{ from: known, until: newestPoint, reason: "NotObserved" }, ...lapses]
     : lapses;
 }
@@ -86,7 +93,10 @@ export function summarizeRpo(
   }
   const sinceMs = Math.max(fromMs, Date.parse(countedSince));
   const spans = lapses.flatMap((violation) => {
-    const [beginMs, endMs] = [Date.parse(violation.from), violation.until === undefined ? nowMs : Date.parse(violation.until)];
+    const [beginMs, endMs] = [
+      Date.parse(violation.from),
+      violation.until === undefined ? nowMs : Date.parse(violation.until),
+    ];
     const insideMs = Math.min(endMs, nowMs) - Math.max(beginMs, sinceMs);
     return insideMs <= 0 ? [] : [{ isMissed: isCounted(violation), insideMs, lastedMs: endMs - beginMs }];
   });

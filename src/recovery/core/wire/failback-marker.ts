@@ -2,7 +2,7 @@
  * Contents of the failback marker file. The agent creates and removes it, and the courier records in it whether the
  * disks are consistent or partially restored. It is rewritten in place, so any other content also means partial.
  */
-import { type PodFailbackOrder } from "./pod-failback.ts";
+import type { PodFailbackOrder } from "./pod-failback.ts";
 
 export const FAILBACK_MARKER = {
   partial: '{"version":1,"isWhole":false}\n',

@@ -258,7 +258,13 @@ export const aMessageFromVault = aVariant({
   /** The guest now runs elsewhere: the source pauses it and deletes nothing. */
   superseded: supersessionFields,
   refused: { code: aRefusalCode, message: aMessageText },
-  pointKept: { id: aName, points: somePoints, freeBytes: aNumber, outlook: optional(aVaultHealthSummary), nowMs: aNumber },
+  pointKept: {
+    id: aName,
+    points: somePoints,
+    freeBytes: aNumber,
+    outlook: optional(aVaultHealthSummary),
+    nowMs: aNumber,
+  },
 });
 
 export type VaultFrame =
@@ -344,7 +350,10 @@ function writeRuns(view: DataView, at: number, runs: readonly DiskRun[], runByte
   view.setUint32(at, runs.length, true);
   for (const [index, { offset, bytes }] of runs.entries()) {
     const isAligned = offset % SECTOR_BYTES === 0 && bytes % SECTOR_BYTES === 0;
-    assert(isAligned && offset >= 0 && bytes > 0 && Number.isSafeInteger(offset + bytes), `${bytes} bytes at ${offset}`);
+    assert(
+      isAligned && offset >= 0 && bytes > 0 && Number.isSafeInteger(offset + bytes),
+      `${bytes} bytes at ${offset}`,
+    );
     const position = at + 4 + index * runBytes;
     view.setBigUint64(position, BigInt(offset), true);
     if (runBytes === 12) {

@@ -54,9 +54,7 @@ async function* readRest(lines: LineSplitter, chunks: AsyncIterator<Buffer>): As
 function open(path: string): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connect(path);
-    socket.once("connect", () => {
-      resolve(socket);
-    });
+    socket.once("connect", () => resolve(socket));
     socket.once("error", (cause: NodeJS.ErrnoException) => {
       const remedy =
         cause.code === "EACCES"

@@ -9,7 +9,7 @@
  *
  * Clients load this file. `import type` keeps the server out of them; with `import { type … }` Node would load the module.
  */
-import { type PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
+import type { PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 import type { Freshness } from "../guests/rpo-monitor.ts";
 import type { GroupInstant } from "../guests/group-choice.ts";
 import type { PlannedMove, TestEvent } from "../guests/guest-history.ts";

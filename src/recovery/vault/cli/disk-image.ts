@@ -1,9 +1,9 @@
 /** Sparse image writer: writes a disk's frames into an empty file of its size, so that zeros take no space. */
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
-import { type VaultDecoder } from "../../core/wire/vault-decoder.ts";
-import { type VaultFrame } from "../../core/wire/vault-wire.ts";
+import type { VaultDecoder } from "../../core/wire/vault-decoder.ts";
+import type { VaultFrame } from "../../core/wire/vault-wire.ts";
 import { ControlFailure } from "./control-client.ts";
 
 const decompress = promisify(zstdDecompress);

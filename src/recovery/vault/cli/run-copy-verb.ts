@@ -1,14 +1,14 @@
 /** Subcommands that read copied points from the S3 store. They work on any host. */
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
-import { type CopiesReaderConfig } from "../../api/vault-config.ts";
+import type { CopiesReaderConfig } from "../../api/vault-config.ts";
 import { listUpTo, formatLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
 import { CopyFailure } from "../s3/copy-failure.ts";
 import { findGuests, type FoundCopy, type GuestCopies, restoreDisk } from "../s3/copy-reader.ts";
 import { ObjectStore } from "../s3/object-store.ts";
 import { show, type VerbTerminal } from "./run-vault-verb.ts";
-import { type VaultClientCommand, type CopyVerb } from "./vault-command.ts";
+import type { VaultClientCommand, CopyVerb } from "./vault-command.ts";
 import { formatCopiedGuests, formatCopiedPoints } from "./vault-views.ts";
 
 type Verb = {

@@ -4,14 +4,14 @@ import { userInfo } from "node:os";
 import { createInterface } from "node:readline/promises";
 import { formatAge } from "../../../lib/age.ts";
 import { Failure, messageOf } from "../../../lib/failure.ts";
-import { type Palette } from "../../../lib/colors.ts";
+import type { Palette } from "../../../lib/colors.ts";
 import { formatLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
 import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
 import { sendVaultControlRequest, type VaultControlResponse } from "./control-client.ts";
-import { type ControlRequest, type ControlResults } from "./control-messages.ts";
+import type { ControlRequest, ControlResults } from "./control-messages.ts";
 import { copyDiskFrames } from "./disk-image.ts";
-import { type VaultClientCommand, type VaultVerb } from "./vault-command.ts";
+import type { VaultClientCommand, VaultVerb } from "./vault-command.ts";
 import { formatSize } from "../../../lib/size.ts";
 import {
   formatVaultPoints,
@@ -129,11 +129,18 @@ async function listChosen(verb: Verb): Promise<readonly Chosen[]> {
   if (!switches.has("group")) {
     return [{ guest, point, run }];
   }
-  const { at, guests, skippedCount } = await query(verb, { tag: "group", name: guest, point, isStart: tag === "start" });
+  const { at, guests, skippedCount } = await query(verb, {
+    tag: "group",
+    name: guest,
+    point,
+    isStart: tag === "start",
+  });
   if (skippedCount > 0) {
     verb.terminal.printStatus(`warning: newer points of ${guest} are damaged, and are skipped`);
   }
-  verb.terminal.printStatus(`all VMs of ${guest} have a point from ${at}: ${guests.map(({ name }) => name).join(", ")}`);
+  verb.terminal.printStatus(
+    `all VMs of ${guest} have a point from ${at}: ${guests.map(({ name }) => name).join(", ")}`,
+  );
   return guests.map(({ site, name, uid }) => ({
     guest: `${site}:${name}@${uid}`,
     point: { ...point, atMs: Date.parse(at) },
@@ -204,7 +211,14 @@ async function runStop(verb: Verb): Promise<number> {
     `${guest} will be ${isForced ? "powered off" : "shut down"} on this host.`,
     ...(givesBack ? ["Its source site may run it again with its old data: changes made here are not sent back."] : []),
   ]);
-  const request = { tag: "stop", guest, by: getCallerName(), isForced, givesBack, patienceMs: SHUTDOWN_TIMEOUT_MS } as const;
+  const request = {
+    tag: "stop",
+    guest,
+    by: getCallerName(),
+    isForced,
+    givesBack,
+    patienceMs: SHUTDOWN_TIMEOUT_MS,
+  } as const;
   const { guest: name, directory } = await query(verb, request);
   const next = givesBack ? "`twinrun vault remove-run` deletes them" : "it continues from them at the next start";
   const diskLines = directory === null ? [] : [`its disks stay in ${directory}, and ${next}`];

@@ -97,7 +97,8 @@ export type VaultClientCommand<Tag extends Verb> = {
 
 const isCopyVerb = (verb: string): verb is CopyVerb => verb === "copies" || verb === "restore";
 
-export const isCopyCommand = (command: VaultCommand): command is VaultClientCommand<CopyVerb> => isCopyVerb(command.tag);
+export const isCopyCommand = (command: VaultCommand): command is VaultClientCommand<CopyVerb> =>
+  isCopyVerb(command.tag);
 
 const REASON_LENGTH_MAX = 1_000;
 

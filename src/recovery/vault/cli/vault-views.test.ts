@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { plainPalette } from "../../../lib/colors.ts";
-import { type ReportRow, type VaultGuestStatus } from "./control-messages.ts";
-import { type TestEvent } from "../guests/guest-history.ts";
+import type { ReportRow, VaultGuestStatus } from "./control-messages.ts";
+import type { TestEvent } from "../guests/guest-history.ts";
 import { formatVaultReportCsv, formatVaultReportTable, formatVaultStatus } from "./vault-views.ts";
 
 const now = Date.parse("2026-05-02T12:00:00Z");

@@ -1,7 +1,7 @@
 /** Output formatting for the vault's subcommands. Pure. */
 import { formatAge } from "../../../lib/age.ts";
 import { formatCsvCell } from "../../../lib/csv.ts";
-import { type Palette } from "../../../lib/colors.ts";
+import type { Palette } from "../../../lib/colors.ts";
 import { formatLocalTime } from "../../../lib/past-time.ts";
 import { formatSize } from "../../../lib/size.ts";
 import { type Column, oneLine, formatTable } from "../../../lib/table.ts";
@@ -210,7 +210,13 @@ export function formatVerifiedPoints({ guest, readBytes, badPoints }: VerifiedGu
   return `${oneLine(guest)}: ${formatSize(readBytes)} read, ${bad.length === 0 ? "all points are intact" : `damaged:${bad.join("")}`}`;
 }
 
-export const formatBootTest = ({ result, message, durationSeconds, evidence, pointAt }: TestEvent): readonly string[] => [
+export const formatBootTest = ({
+  result,
+  message,
+  durationSeconds,
+  evidence,
+  pointAt,
+}: TestEvent): readonly string[] => [
   `${result.toLowerCase()} after ${durationSeconds} s, from the point of ${formatLocalTime(pointAt)}: ${oneLine(message)}`,
   `the console's last lines and a screenshot are in ${oneLine(evidence)}`,
 ];

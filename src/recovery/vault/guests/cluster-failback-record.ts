@@ -1,5 +1,5 @@
 /** Queries and updates of the cluster failbacks in a guest's record; see cluster-failbacks.ts. Pure. */
-import { type GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
+import type { GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
 import { type ClusterFailback, type GuestRecord, hasFailbackStarted } from "./guest-record.ts";
 
 /** The number of cancelled failbacks that are retained, so that a late request cannot restart them. */

@@ -13,7 +13,7 @@ import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vaul
 import { present } from "../../../lib/assert.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
-import { type GuestLocation, type ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { GuestLocation, ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
 import { encodeBlocks, type FromVault, type ToVault } from "../../core/wire/vault-wire.ts";
 import { DiskFailback } from "../../courier/disk-failback.ts";
 
@@ -74,7 +74,8 @@ const failbackRequest = (uid: string): ClusterFailbackRequest => ({
   by: "ann",
   disks: [{ id: "root", sentAs: "system" }],
 });
-const follow = async (uid: string): Promise<string> => (await query(operator, failbackRequest(uid), "returnProgress")).phase;
+const follow = async (uid: string): Promise<string> =>
+  (await query(operator, failbackRequest(uid), "returnProgress")).phase;
 const callOff = async (uid: string): Promise<string> =>
   (await query(operator, { tag: "returnCalledOff", guest: "web", uid }, "returnProgress")).phase;
 const queryLocation = async (peer: Peer, guest: string): Promise<GuestLocation | null> =>

@@ -16,13 +16,18 @@
  */
 import { formatAge } from "../../../lib/age.ts";
 import { formatSize } from "../../../lib/size.ts";
-import { findClusterFailback, findActiveFailback, withClusterFailback, withFailbackCancelled } from "./cluster-failback-record.ts";
-import { type ClusterFailback, type GuestRecord, type FailbackOffer } from "./guest-record.ts";
+import {
+  findClusterFailback,
+  findActiveFailback,
+  withClusterFailback,
+  withFailbackCancelled,
+} from "./cluster-failback-record.ts";
+import type { ClusterFailback, GuestRecord, FailbackOffer } from "./guest-record.ts";
 import { awaitLastPoint, MOVE_MS_MAX, recordFailback, FAILBACK_POLL_VALID_MS } from "./planned-moves.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
-import { type FailbackProgress, type ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { FailbackProgress, ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** With a larger backlog, the site gets another point while the guest runs. */
@@ -201,7 +206,9 @@ export class ClusterFailbacks {
       return { phase: failback?.end ?? "CalledOff", readBytes: failback?.readBytes ?? 0 };
     }
     if (isOvertaken(guest.record, uid)) {
-      return refuse(`${formatOvertaken(guest.record)}, so this failback has ended: cancel it to run the VM here as well`);
+      return refuse(
+        `${formatOvertaken(guest.record)}, so this failback has ended: cancel it to run the VM here as well`,
+      );
     }
     const phase = this.#findPhase(guest, failback);
     return { phase, readBytes: this.#countRead(guest, failback), obstacle: this.#findBlocker(guest, failback, phase) };
@@ -284,12 +291,17 @@ async function offerPreCopy(guest: VaultGuest, open: ClusterFailback, point: Sto
 }
 
 /** Only the cluster that started the guest last has its current data. */
-function assertInCluster(record: GuestRecord, { uid, generation }: Pick<ClusterFailbackRequest, "uid" | "generation">): void {
+function assertInCluster(
+  record: GuestRecord,
+  { uid, generation }: Pick<ClusterFailbackRequest, "uid" | "generation">,
+): void {
   if (uid === record.guest.uid) {
     throw new VaultRefusal("BadRequest", "a failback needs its own uid, not that of the VM");
   }
   if (record.start?.generation !== generation || record.start.run !== null) {
-    refuse(`${formatOvertaken(record)}: to send this copy there anyway, give it a DRPolicy to a vault there and move it`);
+    refuse(
+      `${formatOvertaken(record)}: to send this copy there anyway, give it a DRPolicy to a vault there and move it`,
+    );
   }
 }
 
@@ -297,7 +309,10 @@ const formatOvertaken = ({ start, site, guest }: GuestRecord): string =>
   start === null ? `${guest.name} is at its site, ${site}` : `${start.by} started ${guest.name} again at ${start.at}`;
 
 /** The site cannot report why it accepts no point, so this names the usual cause: a missing or undersized disk. */
-function formatDiskMismatch({ points, record: { site } }: VaultGuest, { heldPoints }: ClusterFailback): string | undefined {
+function formatDiskMismatch(
+  { points, record: { site } }: VaultGuest,
+  { heldPoints }: ClusterFailback,
+): string | undefined {
   const before = points.find(({ id }) => heldPoints.includes(id))?.disks;
   const other = points[0]?.disks.find(({ id, bytes }) => bytes > (before?.find((disk) => disk.id === id)?.bytes ?? 0));
   return before === undefined || other === undefined

@@ -1,12 +1,12 @@
 /** Opens a disk of a point, or of a stopped run, for `vault export`. */
 import { basename } from "node:path";
-import { type VaultFrameParts } from "../../core/wire/vault-wire.ts";
-import { type StoredDisk, type StoredPoint } from "../store/stored-point.ts";
+import type { VaultFrameParts } from "../../core/wire/vault-wire.ts";
+import type { StoredDisk, StoredPoint } from "../store/stored-point.ts";
 import { findRun, type StoredRun } from "./guest-runs.ts";
-import { type GuestStarts } from "./guest-starts.ts";
+import type { GuestStarts } from "./guest-starts.ts";
 import { isExplicitSelector, type PointSelector, selectPoint } from "./point-selection.ts";
 import { streamPart } from "./point-stream.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 type Request = {

@@ -1,5 +1,5 @@
 /** Selection of a consistent set of points for a consistency group. Pure. */
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { listUpTo } from "../../../lib/past-time.ts";
 

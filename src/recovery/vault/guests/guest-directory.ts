@@ -5,8 +5,8 @@ import { GuestHistory } from "./guest-history.ts";
 import { type GuestRecord, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
 import { memoryStoreOf } from "./memory-store.ts";
 import { GuestStore } from "../store/guest-store.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
-import { type Hello } from "./point-sink.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
+import type { Hello } from "./point-sink.ts";
 import { relocateRuns } from "./guest-runs.ts";
 
 export type VaultGuestDirectory = {

@@ -5,7 +5,7 @@
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type AgeSample, addAgeSample, type RpoDays } from "./rpo-days.ts";
-import { type BootVerdict } from "../machine/boot-verdict.ts";
+import type { BootVerdict } from "../machine/boot-verdict.ts";
 import { writeDurably } from "../store/durable-files.ts";
 
 export type TestEvent = BootVerdict & {

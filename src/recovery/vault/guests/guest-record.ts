@@ -6,16 +6,17 @@
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import {
-  type RecoveredGuest,
-  type RecoveredMachine,
-  type GuestLocation,
+import type {
+  RecoveredGuest,
+  RecoveredMachine,
+  GuestLocation,
 } from "../../../replication/core/journal/recovery-spec.ts";
 import { writeDurably } from "../store/durable-files.ts";
-import { type StoredDisk } from "../store/stored-point.ts";
-import { type ChangeRecord } from "./unusual-change.ts";
-import { type ChainDamage } from "../store/verification.ts";
-import { type DiskFile } from "../store/overlay-files.ts";
+import type { StoredDisk } from "../store/stored-point.ts";
+import type { ChangeRecord } from "./unusual-change.ts";
+import type { ChainDamage } from "../store/verification.ts";
+import type { DiskFile } from "../store/overlay-files.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** A start of the guest at the vault, or wherever its points were read. It supersedes the source. */
 export type GuestStart = {
@@ -179,7 +180,7 @@ export const manifestsOf = ({ manifests, guest }: GuestRecord): readonly PointsM
 export function guestAt(record: GuestRecord, point: number): RecoveredGuest {
   const { uid, name } = record.guest;
   const manifest = manifestsOf(record).findLast(({ fromPoint }) => fromPoint <= point)?.manifest;
-  return { uid, name, machine: machineAt(record, point), ...(manifest === undefined ? {} : { manifest }) };
+  return { uid, name, machine: machineAt(record, point), ...omitUndefined({ manifest }) };
 }
 
 /**
@@ -213,7 +214,7 @@ export function toStartLocation(start: GuestStart): GuestLocation {
     by,
     reason,
     at,
-    ...(isPlanned === undefined ? {} : { isPlanned }),
+    ...omitUndefined({ isPlanned }),
     ...(returning === undefined ? {} : { returnPoint: { number: returning.number, id: returning.id } }),
   };
 }

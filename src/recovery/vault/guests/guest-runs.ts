@@ -7,8 +7,8 @@ import { basename, dirname, join, resolve } from "node:path";
 import { ignoreMissing } from "../store/durable-files.ts";
 import { type DiskFile, topOverlayOf, rebaseOverlays } from "../store/overlay-files.ts";
 import { PointFiles, readPointManifests } from "../store/point-files.ts";
-import { type PointManifest } from "../store/point-manifest.ts";
-import { type GuestRecord, type GuestRunRecord } from "./guest-record.ts";
+import type { PointManifest } from "../store/point-manifest.ts";
+import type { GuestRecord, GuestRunRecord } from "./guest-record.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 export type StoredRun = {
@@ -25,7 +25,8 @@ type Guest = { readonly name: string; readonly directory: string; readonly recor
 const RUNS_DIRECTORY = "runs";
 const STAT_BLOCK_BYTES = 512;
 
-export const runDirectoryOf = (guestDirectory: string, name: string): string => resolve(guestDirectory, RUNS_DIRECTORY, name);
+export const runDirectoryOf = (guestDirectory: string, name: string): string =>
+  resolve(guestDirectory, RUNS_DIRECTORY, name);
 
 /** Undefined for the overlay of a boot test. */
 export const runNameOf = (overlay: string): string | undefined =>

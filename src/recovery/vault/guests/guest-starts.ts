@@ -6,15 +6,15 @@ import { createHash } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type GuestNetwork, type VaultConfig } from "../../api/vault-config.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { GuestNetwork, VaultConfig } from "../../api/vault-config.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { type GuestRecord, type GuestRunRecord, hasFailbackStarted } from "./guest-record.ts";
 import { type ResumeOptions, type ResumeResult, resumeFromMemory } from "./memory-resume.ts";
 import { configOf, planMachine, workDirectoryOf } from "./machine-plan.ts";
 import { GuestRun, type GuestRunState } from "../machine/guest-run.ts";
 import { listMachineArguments } from "../machine/machine-arguments.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { runDirectoryOf } from "./guest-runs.ts";
 import { checkPoint } from "./point-check.ts";
@@ -335,9 +335,19 @@ export class GuestStarts {
     return resumeFromMemory({ guest, point, plan, networks, launch, consoleLog: join(run.directory, CONSOLE_FILE) });
   }
 
-  async #planRun(guest: VaultGuest, { point, disks, directory: overlayDirectory }: GuestRunRecord): Promise<PlannedRun> {
+  async #planRun(
+    guest: VaultGuest,
+    { point, disks, directory: overlayDirectory }: GuestRunRecord,
+  ): Promise<PlannedRun> {
     const config = this.#config();
-    const plan = await planMachine({ guest, config, point, disks, overlayDirectory, directory: socketsOf(config, guest) });
+    const plan = await planMachine({
+      guest,
+      config,
+      point,
+      disks,
+      overlayDirectory,
+      directory: socketsOf(config, guest),
+    });
     const networks = networksOf(config, guest, plan.machine.nics.length);
     return { plan, networks, launch: { binary: config.qemu, workDirectory: workDirectoryOf(guest), isNiced: false } };
   }

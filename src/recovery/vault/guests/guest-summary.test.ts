@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
-import { type GuestRecord } from "./guest-record.ts";
+import type { GuestRecord } from "./guest-record.ts";
 import { summarizeStoredGuest } from "./guest-summary.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 
 const { guest, disks } = helloOf("web", 512);
 const at = "2026-01-31T08:00:00.000Z";

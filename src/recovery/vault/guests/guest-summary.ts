@@ -5,7 +5,7 @@
  */
 import { guestAt, type GuestRecord, machineAt } from "./guest-record.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
-import { type PointHardware, type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { PointHardware, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 type Guest = { readonly record: GuestRecord; readonly points: readonly StoredPoint[] };
 

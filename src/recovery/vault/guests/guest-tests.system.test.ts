@@ -7,7 +7,7 @@ import { encodeBlocks, encodeZeros } from "../../core/wire/vault-wire.ts";
 import { createBootSector } from "../../../../test/fixtures/replication/boot-sector.ts";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
-import { type Vault } from "../vault.ts";
+import type { Vault } from "../vault.ts";
 
 const timeoutMs = 600_000;
 const diskBytes = 1024 * 1024;

@@ -5,20 +5,26 @@
 import { rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { type VaultConfig } from "../../api/vault-config.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type TestEvent } from "./guest-history.ts";
+import type { VaultConfig } from "../../api/vault-config.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { TestEvent } from "./guest-history.ts";
 import { planMachine, bootCriteriaOf, workDirectoryOf } from "./machine-plan.ts";
 import { resumeFromMemory } from "./memory-resume.ts";
 import { type BootReport, type BootTestOptions, testBoot, testConsoleOf } from "../machine/boot-test.ts";
 import { terminateRecoveryQemu, isQemuListening } from "../machine/qemu-process.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 import { FreeSpace } from "../store/free-space.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
-import { chooseEarlierPoint, formatBootSearchResult, applyRequestedTestInterval, isTestDue, type TestOutcome } from "./test-plan.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import {
+  chooseEarlierPoint,
+  formatBootSearchResult,
+  applyRequestedTestInterval,
+  isTestDue,
+  type TestOutcome,
+} from "./test-plan.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { toRefusal, VaultRefusal } from "./vault-refusal.ts";
-import { type ClusterTest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { ClusterTest } from "../../../replication/core/journal/recovery-spec.ts";
 
 export type GuestTestsOptions = {
   readonly config: () => VaultConfig;
@@ -89,7 +95,10 @@ export class GuestTests {
     const due = listGuests().find(({ record, points, history }) => {
       const lastTestMs = history.lastTest === undefined ? undefined : Date.parse(history.lastTest.at);
       const before = { lastTestMs, firstSeenMs: Date.parse(record.firstHeardAt) };
-      const schedule = applyRequestedTestInterval({ ...config().tests, timeZone: config().timeZone }, record.testEveryDays);
+      const schedule = applyRequestedTestInterval(
+        { ...config().tests, timeZone: config().timeZone },
+        record.testEveryDays,
+      );
       return points.some(isIntact) && isTestDue(schedule, before, Date.now());
     });
     const newest = due?.points.find(isIntact);

@@ -9,8 +9,8 @@ import { listMachineArguments } from "../machine/machine-arguments.ts";
 import { terminateRecoveryQemu, launchQemu } from "../machine/qemu-process.ts";
 import { planMachine, workDirectoryOf } from "./machine-plan.ts";
 import { failureWith } from "../../../../test/fixtures/messages.ts";
-import { type Vault } from "../vault.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { Vault } from "../vault.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 
 let bench: VaultBench;
 let vault: Vault;
@@ -80,7 +80,14 @@ test.each<[string, (image: Buffer) => unknown]>([
   modify(image);
   writeFileSync(path, image);
   for (const disks of [below, above]) {
-    const planned = planMachine({ guest, config: vault.config, point: 2, disks, overlayDirectory, directory: overlayDirectory });
+    const planned = planMachine({
+      guest,
+      config: vault.config,
+      point: 2,
+      disks,
+      overlayDirectory,
+      directory: overlayDirectory,
+    });
     await expect(planned).rejects.toThrow(failureWith("StoreUnreadable", "disk-0.qcow2"));
   }
 });

@@ -2,9 +2,9 @@
 import { accessSync, constants, existsSync } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type RecoveredGuestConfig, type BootCheck, type VaultConfig } from "../../api/vault-config.ts";
+import type { RecoveredGuestConfig, BootCheck, VaultConfig } from "../../api/vault-config.ts";
 import { assertMachine, type MachinePlan } from "../machine/machine-arguments.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { prepareSandbox } from "../machine/qemu-sandbox.ts";
 import { assertOwnBacking } from "../store/overlay-files.ts";
@@ -38,7 +38,8 @@ export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGu
   const named = guests[name];
   // `isWatched: false` for a guest that is gone must not hide its successor.
   const isSuccessor =
-    sameNameGuests.length > 0 && (!guest.hasSuccessor || sameNameGuests.every(({ lastSeenAtMs }) => lastSeenAtMs <= guest.lastSeenAtMs));
+    sameNameGuests.length > 0 &&
+    (!guest.hasSuccessor || sameNameGuests.every(({ lastSeenAtMs }) => lastSeenAtMs <= guest.lastSeenAtMs));
   return (
     guests[`${name}@${record.guest.uid}`] ??
     (named !== undefined && isSuccessor ? { ...named, isWatched: true } : named)
@@ -80,7 +81,11 @@ export async function planMachine({
     keyFile: config.encryptionKeyPath,
     accelerator: config.accelerator ?? (hasKvm() ? "kvm" : "tcg"),
     firmware,
-    sandbox: await prepareSandbox(config, overlayDirectory, firmware === undefined ? overlays : [...overlays, firmware.variables]),
+    sandbox: await prepareSandbox(
+      config,
+      overlayDirectory,
+      firmware === undefined ? overlays : [...overlays, firmware.variables],
+    ),
     ...(kernel === undefined ? {} : { boot: { kernel, initrd, append } }),
   };
 }

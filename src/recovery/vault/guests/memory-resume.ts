@@ -10,16 +10,16 @@ import {
   MEMORY_DISK_INDEX,
   readDevicesBytes,
 } from "../../core/wire/saved-memory.ts";
-import { type MachineNetwork } from "../machine/machine-arguments.ts";
+import type { MachineNetwork } from "../machine/machine-arguments.ts";
 import { loadMemory, type LoadedGuest } from "../machine/memory-load.ts";
-import { type QemuLaunch } from "../machine/qemu-process.ts";
+import type { QemuLaunch } from "../machine/qemu-process.ts";
 import { listSavedArguments, IncompatibleMemoryFailure } from "../machine/saved-arguments.ts";
-import { type PlannedMachine } from "./machine-plan.ts";
-import { type GuestStore } from "../store/guest-store.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { PlannedMachine } from "./machine-plan.ts";
+import type { GuestStore } from "../store/guest-store.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
-import { type VaultGuest } from "./vault-guest.ts";
-import { type PointReader } from "../store/point-reader.ts";
+import type { VaultGuest } from "./vault-guest.ts";
+import type { PointReader } from "../store/point-reader.ts";
 
 export type ResumeOptions = {
   readonly guest: VaultGuest;
@@ -34,7 +34,8 @@ export type ResumeOptions = {
 
 /** Either a paused guest with its memory loaded, or the reason why it has to boot. */
 export type ResumeResult =
-  { readonly loaded: LoadedGuest; readonly bootReason: null } | { readonly loaded?: undefined; readonly bootReason: string };
+  | { readonly loaded: LoadedGuest; readonly bootReason: null }
+  | { readonly loaded?: undefined; readonly bootReason: string };
 
 const HEADER_BYTES = 512;
 /** The shim's path in a checkout and in the npm package. */
@@ -53,7 +54,9 @@ export async function resumeFromMemory(options: ResumeOptions): Promise<ResumeRe
     return { loaded, bootReason: null };
   } catch (error) {
     const isIncompatible =
-      error instanceof IncompatibleMemoryFailure || error instanceof VaultStoreFailure || error instanceof MessageFailure;
+      error instanceof IncompatibleMemoryFailure ||
+      error instanceof VaultStoreFailure ||
+      error instanceof MessageFailure;
     if (!isIncompatible) {
       throw error;
     }
@@ -66,7 +69,9 @@ async function load(options: ResumeOptions, store: GuestStore, number: number): 
   const { guest, plan, consoleLog, networks, launch } = options;
   const shimPath = SHIM_PATHS.find((path) => existsSync(path));
   if (shimPath === undefined) {
-    throw new IncompatibleMemoryFailure(`${present(SHIM_PATHS[0], "a path")} is missing: install Twinrun as a package, or run make`);
+    throw new IncompatibleMemoryFailure(
+      `${present(SHIM_PATHS[0], "a path")} is missing: install Twinrun as a package, or run make`,
+    );
   }
   const reader = await store.openPoint(number);
   try {
@@ -100,7 +105,9 @@ async function readDevices(
   const all = bytes === undefined ? undefined : await read(bytes);
   const decoded = all === undefined ? undefined : decodeDevices(all);
   if (decoded === undefined) {
-    throw new IncompatibleMemoryFailure("its memory was sent by another version of Twinrun: run that version here, or a newer one");
+    throw new IncompatibleMemoryFailure(
+      "its memory was sent by another version of Twinrun: run that version here, or a newer one",
+    );
   }
   const { memory, state } = decoded;
   return { memory, state: Buffer.from(state.buffer, state.byteOffset, state.byteLength) };

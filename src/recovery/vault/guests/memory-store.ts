@@ -3,10 +3,10 @@
  * retained, because old memory is rarely needed. Each one protects its disk point from retention.
  */
 import { join } from "node:path";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { OpenStore } from "./open-store.ts";
-import { type GuestStore, type StoreOptions } from "../store/guest-store.ts";
-import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
+import type { GuestStore, StoreOptions } from "../store/guest-store.ts";
+import type { StoredPoint, NewPoint, StoredDisk } from "../store/stored-point.ts";
 import { type Hello, formatSenderId, type PointSink, type ActiveCourier } from "./point-sink.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 

@@ -2,9 +2,9 @@
  * Reference-counted store of a guest: opened on demand and closed after an idle minute, because an open store has its
  * own process. A broken store is reopened for the next caller.
  */
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { GuestStore, type StoreOptions } from "../store/guest-store.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 
 export type StoreHandle = {

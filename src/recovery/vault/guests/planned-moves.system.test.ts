@@ -11,14 +11,14 @@ import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
-import { type CourierConfig, type FromCourier } from "../../../replication/core/journal/recovery-spec.ts";
+import type { CourierConfig, FromCourier } from "../../../replication/core/journal/recovery-spec.ts";
 import {
   CHANGED_BLOCKS_HEADER_FILE,
   CHANGED_BLOCKS_MARKS_FILE,
   type ChangedBlocksHeader,
 } from "../../../replication/core/journal/source-port.ts";
 import { encodeBlocks } from "../../core/wire/vault-wire.ts";
-import { type ControlRequest, type ControlResults } from "../cli/control-messages.ts";
+import type { ControlRequest, ControlResults } from "../cli/control-messages.ts";
 import { VaultControl } from "../vault-control.ts";
 
 jest.setTimeout(300_000);
@@ -206,7 +206,9 @@ test("a failback transfers only the changes, and the report lists both moves", a
   expect(readBytes).toBeGreaterThan(0);
   expect(readBytes).toBeLessThan(2 * GRANULE_BYTES);
   expect(existsSync(directory ?? "")).toBe(false);
-  expect(JSON.parse(readFileSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), "utf8"))).toMatchObject({ writer: null });
+  expect(JSON.parse(readFileSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), "utf8"))).toMatchObject({
+    writer: null,
+  });
 
   const courier = await connect();
   courier.close();

@@ -12,11 +12,11 @@
 import { rm } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatAge } from "../../../lib/age.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type FailbackOffer, type GuestRunRecord } from "./guest-record.ts";
-import { type GuestStarts } from "./guest-starts.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { FailbackOffer, GuestRunRecord } from "./guest-record.ts";
+import type { GuestStarts } from "./guest-starts.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { present } from "../../../lib/assert.ts";
 import { checkPoint } from "./point-check.ts";
@@ -99,7 +99,11 @@ export class PlannedMoves {
       const newest = present(guest.points[0], "a movable guest has a point");
       await this.#starts.dryRun(guest, newest);
       request.onProgress("checking the newest point against its hashes");
-      await checkPoint(guest, (guest.points[0] ?? newest).number, AbortSignal.any([request.signal, this.#onAbort.signal]));
+      await checkPoint(
+        guest,
+        (guest.points[0] ?? newest).number,
+        AbortSignal.any([request.signal, this.#onAbort.signal]),
+      );
       return await this.#executeMove(guest, request);
     } finally {
       guest.endMove();
@@ -166,7 +170,10 @@ export class PlannedMoves {
   async #runFailback(guest: VaultGuest, request: VaultFailbackRequest): Promise<VaultFailbackResult> {
     assertCanFailBack(guest);
     if (request.allowsDamage === true) {
-      await guest.updateRecord((record) => ({ ...record, start: record.start && { ...record.start, returnsDamaged: true } }));
+      await guest.updateRecord((record) => ({
+        ...record,
+        start: record.start && { ...record.start, returnsDamaged: true },
+      }));
     }
     assertFailbackIntact(guest);
     await this.#awaitHost(guest, request);
@@ -415,9 +422,7 @@ function assertFailbackIntact(guest: VaultGuest): void {
 /** Rejects when the client disconnects. */
 async function rejectOnAbort<Result>(done: Promise<Result>, signal: AbortSignal): Promise<Result> {
   const { promise, reject } = Promise.withResolvers<never>();
-  const onAbort = (): void => {
-    reject(signal.reason as Error);
-  };
+  const onAbort = (): void => reject(signal.reason as Error);
   signal.addEventListener("abort", onAbort);
   try {
     return await Promise.race([done, promise]);
@@ -433,9 +438,7 @@ export async function awaitLastPoint(
 ): Promise<StoredPoint | undefined> {
   const deadline = AbortSignal.any([signal, AbortSignal.timeout(MOVE_MS_MAX)]);
   const { promise, resolve } = Promise.withResolvers<undefined>();
-  const onAbort = (): void => {
-    resolve(undefined);
-  };
+  const onAbort = (): void => resolve(undefined);
   deadline.addEventListener("abort", onAbort);
   try {
     return deadline.aborted ? undefined : await Promise.race([last, promise]);

@@ -1,6 +1,6 @@
 /** Integrity check of a point. QEMU reads the layers directly, so the vault verifies their hashes in parallel. */
 import { splitParts } from "../store/disk-parts.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 
 const READ_BYTES = 32 * 1024 * 1024;
 

@@ -1,6 +1,6 @@
 /** Maps the damage marks in a guest's record to the affected points. Pure. */
-import { type StoredPoint } from "../store/stored-point.ts";
-import { type DamageMark, type GuestRecord } from "./guest-record.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
+import type { DamageMark, GuestRecord } from "./guest-record.ts";
 import { showsDamage } from "../store/verification.ts";
 
 /** Also marks points that were stored after the damage was found, since they read the same layers. */

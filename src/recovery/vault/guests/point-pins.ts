@@ -1,5 +1,5 @@
 /** Pins in a guest's record, which protect a point from retention while a cluster reads it. Pure. */
-import { type GuestRecord } from "./guest-record.ts";
+import type { GuestRecord } from "./guest-record.ts";
 
 /** The lifetime of a pin. An operator renews it every minute, for as long as it needs the point. */
 const PINNED_MS = 60 * 60_000;

@@ -1,6 +1,6 @@
 /** Point selection for the vault's subcommands. Pure. */
 import { listUpTo } from "../../../lib/past-time.ts";
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 /** Without a number or a time, selects the newest intact point. */
@@ -14,7 +14,8 @@ export type PointSelector = {
 
 type Guest = { readonly name: string; readonly points: readonly StoredPoint[] };
 
-export const isExplicitSelector = ({ number, atMs }: PointSelector): boolean => number !== undefined || atMs !== undefined;
+export const isExplicitSelector = ({ number, atMs }: PointSelector): boolean =>
+  number !== undefined || atMs !== undefined;
 
 /** Throws a {@link VaultRefusal}. `warn` is called if damaged points are skipped, or one is selected. */
 export function selectPoint(guest: Guest, selector: PointSelector, warn: (line: string) => void): StoredPoint {

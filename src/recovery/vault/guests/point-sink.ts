@@ -1,10 +1,10 @@
 /** Destination of a courier's writes (the disk store or the memory store), and the vault's handle on that courier. */
-import { type GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
-import { type ToVault } from "../../core/wire/vault-wire.ts";
-import { type OpenStore } from "./open-store.ts";
-import { type GuestStore } from "../store/guest-store.ts";
-import { type StoredPoint, type NewPoint } from "../store/stored-point.ts";
-import { type VaultRefusal } from "./vault-refusal.ts";
+import type { GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
+import type { ToVault } from "../../core/wire/vault-wire.ts";
+import type { OpenStore } from "./open-store.ts";
+import type { GuestStore } from "../store/guest-store.ts";
+import type { StoredPoint, NewPoint } from "../store/stored-point.ts";
+import type { VaultRefusal } from "./vault-refusal.ts";
 
 export type Hello = Extract<ToVault, { readonly tag: "hello" }>;
 

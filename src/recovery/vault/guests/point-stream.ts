@@ -10,7 +10,7 @@ import {
 } from "../../core/wire/vault-wire.ts";
 import { clipParts, splitParts } from "../store/disk-parts.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
-import { type PointReader } from "../store/point-reader.ts";
+import type { PointReader } from "../store/point-reader.ts";
 
 const CHUNK_BYTES = 1024 * 1024;
 const READ_BYTES = 32 * CHUNK_BYTES;

@@ -1,7 +1,7 @@
 /** Recent refusals of a guest's points, for `vault status`. Couriers retry within a minute, so nothing is stored. */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type VaultGuest } from "./vault-guest.ts";
-import { type VaultRefusal } from "./vault-refusal.ts";
+import type { VaultGuest } from "./vault-guest.ts";
+import type { VaultRefusal } from "./vault-refusal.ts";
 
 export type RefusedSender = { readonly site: string; readonly uid: string; readonly name: string };
 type Entry = RefusedSender & {

@@ -21,10 +21,7 @@ const EMPTY_DAY: RpoDay = { watchedSeconds: 0, outsideSeconds: 0, worstAgeSecond
 
 export const dayOf = (nowMs: number): string => new Date(nowMs).toISOString().slice(0, 10);
 
-export function addAgeSample(
-  days: RpoDays,
-  { nowMs, sinceSeconds, ageSeconds, objectiveSeconds }: AgeSample,
-): RpoDays {
+export function addAgeSample(days: RpoDays, { nowMs, sinceSeconds, ageSeconds, objectiveSeconds }: AgeSample): RpoDays {
   const day = dayOf(nowMs);
   const before = days[day] ?? EMPTY_DAY;
   // It may have exceeded the RPO only a moment ago.

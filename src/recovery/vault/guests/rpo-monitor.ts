@@ -2,12 +2,12 @@
  * RPO monitor: logs when a guest's latest point is older than its RPO, which a dead source cannot report itself. The
  * seconds in violation are stored for reports; unmonitored time is a gap there.
  */
-import { type VaultConfig } from "../../api/vault-config.ts";
+import type { VaultConfig } from "../../api/vault-config.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { configOf, effectiveRpoSeconds } from "./machine-plan.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type Freshness = "Fresh" | "Late" | "NotWatched";
@@ -42,9 +42,7 @@ export class VaultRpoMonitor {
     this.#config = config;
     this.#listGuests = listGuests;
     this.#log = log;
-    this.#timer = setInterval(() => {
-      this.check();
-    }, POLL_INTERVAL_MS);
+    this.#timer = setInterval(() => this.check(), POLL_INTERVAL_MS);
   }
 
   close(): void {

@@ -2,10 +2,10 @@
  * Scrubber: reads points to find damage on the vault's disk, on a schedule or on request, one guest at a time. Every
  * new point would inherit damage of the latest one, so in that case a full copy is requested.
  */
-import { type VaultConfig } from "../../api/vault-config.ts";
-import { type VerifyProgress, type VerifyResult } from "../store/verification.ts";
+import type { VaultConfig } from "../../api/vault-config.ts";
+import type { VerifyProgress, VerifyResult } from "../store/verification.ts";
 import { isTestDue } from "./test-plan.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { listLastingMarks } from "./point-damage.ts";
 
 const POLL_INTERVAL_MS = 60_000;

@@ -1,5 +1,5 @@
 /** Quotas of a site and of each of its namespaces. VMs of plain hosts have no namespace. */
-import { type SiteConfig } from "../../api/vault-config.ts";
+import type { SiteConfig } from "../../api/vault-config.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 /** A small site is not divided by default. */

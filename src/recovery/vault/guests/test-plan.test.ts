@@ -1,6 +1,12 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { chooseEarlierPoint, formatBootSearchResult, applyRequestedTestInterval, isTestDue, type TestOutcome } from "./test-plan.ts";
+import {
+  chooseEarlierPoint,
+  formatBootSearchResult,
+  applyRequestedTestInterval,
+  isTestDue,
+  type TestOutcome,
+} from "./test-plan.ts";
 
 const at = (text: string): number => new Date(text).getTime(); // Local time.
 const weekly = { everyDays: 7, at: "03:00" };

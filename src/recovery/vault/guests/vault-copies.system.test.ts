@@ -10,7 +10,7 @@ import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { encodeBlocks } from "../../core/wire/vault-wire.ts";
-import { type ControlRequest, type ControlResults } from "../cli/control-messages.ts";
+import type { ControlRequest, ControlResults } from "../cli/control-messages.ts";
 import { runCopyVerb } from "../cli/run-copy-verb.ts";
 import { parseVaultCommand } from "../cli/vault-command.ts";
 import { VaultControl } from "../vault-control.ts";
@@ -37,7 +37,9 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     await bench.remove();
   }, 120_000);
 
-  async function sendControl<Request extends ControlRequest>(request: Request): Promise<ControlResults[Request["tag"]]> {
+  async function sendControl<Request extends ControlRequest>(
+    request: Request,
+  ): Promise<ControlResults[Request["tag"]]> {
     const control = new VaultControl(present(bench.vault, "the vault"));
     const call = { onProgress: () => undefined, signal: new AbortController().signal };
     return (await control.execute(request, call)).result as ControlResults[Request["tag"]];

@@ -2,16 +2,16 @@
  * Copies the points of all guests to an S3 store, round-robin by step, so that a large guest does not starve the
  * others. Failures are reported in the log and the status, and retried; they do not affect storing and serving points.
  */
-import { type CopiesConfig, type VaultConfig } from "../../api/vault-config.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { CopiesConfig, VaultConfig } from "../../api/vault-config.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { Throttle } from "../../../platform/telemetry/throttle.ts";
 import { hasCopyCode } from "../s3/copy-failure.ts";
 import { isCopyLate } from "../s3/copy-lateness.ts";
-import { type CopiedPoint } from "../s3/copy-record.ts";
+import type { CopiedPoint } from "../s3/copy-record.ts";
 import { GuestCopier } from "../s3/guest-copier.ts";
 import { ObjectStore } from "../s3/object-store.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { guestAt } from "./guest-record.ts";
 import { storeOf } from "./guest-directory.ts";

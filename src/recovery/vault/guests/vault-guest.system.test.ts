@@ -9,8 +9,8 @@ import { present } from "../../../lib/assert.ts";
 import { encodeBlocks } from "../../core/wire/vault-wire.ts";
 import { GuestStore } from "../store/guest-store.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
-import { type VaultGuest } from "./vault-guest.ts";
-import { type StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { VaultGuest } from "./vault-guest.ts";
+import type { StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 const MIB = 2 ** 20;
 const diskBytes = 4 * MIB;

@@ -4,9 +4,14 @@
  */
 import { randomUUID } from "node:crypto";
 import { dirname } from "node:path";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { findClusterFailback, findActiveFailback, findClusterSupersession, listFailbackPoints } from "./cluster-failback-record.ts";
-import { type GuestHistory } from "./guest-history.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import {
+  findClusterFailback,
+  findActiveFailback,
+  findClusterSupersession,
+  listFailbackPoints,
+} from "./cluster-failback-record.ts";
+import type { GuestHistory } from "./guest-history.ts";
 import {
   type DamageMark,
   describeNextPoint,
@@ -20,16 +25,16 @@ import {
 } from "./guest-record.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { OpenStore } from "./open-store.ts";
-import { type GuestStore, type StoreOptions } from "../store/guest-store.ts";
-import { type StoredPoint, type NewPoint, type StoredDisk } from "../store/stored-point.ts";
-import { type GuestLocation, type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
+import type { GuestStore, StoreOptions } from "../store/guest-store.ts";
+import type { StoredPoint, NewPoint, StoredDisk } from "../store/stored-point.ts";
+import type { GuestLocation, RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 import { type Hello, formatSenderId, type PointArrival, type PointSink, type ActiveCourier } from "./point-sink.ts";
 import { formatUnusualChange, findUnusualChange, updateChangeRate } from "./unusual-change.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { runNameOf } from "./guest-runs.ts";
 import { markDamaged } from "./point-damage.ts";
 import { monotonicMs, watchClockStep } from "../../../platform/telemetry/clock.ts";
-import { type WrittenOverlays } from "../store/overlay-files.ts";
+import type { WrittenOverlays } from "../store/overlay-files.ts";
 import {
   createGuestDirectory,
   type VaultGuestDirectory,
@@ -387,7 +392,11 @@ export class VaultGuest implements PointSink {
   }
 
   /** Commits the received data, with the description needed to start the guest from it. */
-  async commit(store: GuestStore, point: NewPoint, { lastOf, incompressibleBytes }: PointArrival): Promise<StoredPoint> {
+  async commit(
+    store: GuestStore,
+    point: NewPoint,
+    { lastOf, incompressibleBytes }: PointArrival,
+  ): Promise<StoredPoint> {
     // Neither a full copy nor a cluster's backlog since a recovery reflects the guest's write rate.
     const isCatchingUp = store.basePoint === undefined || this.isSuperseded;
     const wasUsual = this.unusualChange === undefined;

@@ -1,6 +1,6 @@
 /** Refusal of a request from a peer or the CLI, with its code in the wire protocol. */
 import { Failure } from "../../../lib/failure.ts";
-import { type VaultRefusalCode } from "../../core/wire/vault-wire.ts";
+import type { VaultRefusalCode } from "../../core/wire/vault-wire.ts";
 import { MachineFailure } from "../machine/machine-arguments.ts";
 import { VaultStoreFailure, type VaultStoreFailureDetail } from "../store/vault-store-failure.ts";
 import { SandboxFailure } from "../machine/qemu-sandbox.ts";

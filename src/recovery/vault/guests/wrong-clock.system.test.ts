@@ -3,9 +3,9 @@ import { afterAll, afterEach, beforeAll, expect, jest, test } from "@jest/global
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
-import { type Vault } from "../vault.ts";
+import type { Vault } from "../vault.ts";
 import { evaluatePointFreshness } from "./rpo-monitor.ts";
-import { type VaultGuest } from "./vault-guest.ts";
+import type { VaultGuest } from "./vault-guest.ts";
 import { configOf } from "./machine-plan.ts";
 
 const HOUR_MS = 3_600_000;

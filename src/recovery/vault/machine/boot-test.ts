@@ -4,7 +4,7 @@
  */
 import { mkdirSync, openSync, closeSync, fstatSync, readFileSync, readSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import {
   type BootObservations,
@@ -16,7 +16,7 @@ import {
 } from "./boot-verdict.ts";
 import { GuestAgentProbe } from "./guest-agent.ts";
 import { listMachineArguments, MACHINE_FILES, type MachinePlan } from "./machine-arguments.ts";
-import { type LoadedGuest } from "./memory-load.ts";
+import type { LoadedGuest } from "./memory-load.ts";
 import { terminateRecoveryQemu, launchQemu, QemuStartFailure, readRecoveryQemuLog } from "./qemu-process.ts";
 import { TestNetwork } from "./test-network.ts";
 import { shareWithQemu } from "./qemu-sandbox.ts";
@@ -95,7 +95,10 @@ type WatchContext = {
 async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }: WatchContext): Promise<BootVerdict> {
   const { plan, proof, timeoutSeconds, signal, loaded } = options;
   const agent = new GuestAgentProbe(join(plan.directory, MACHINE_FILES.agent));
-  let seen: Pick<BootObservations, "hasPanicked" | "resetsCount" | "stopReason"> = { hasPanicked: false, resetsCount: 0 };
+  let seen: Pick<BootObservations, "hasPanicked" | "resetsCount" | "stopReason"> = {
+    hasPanicked: false,
+    resetsCount: 0,
+  };
   const unsubscribe = qmp.onEvent(({ event }) => {
     seen = {
       hasPanicked: seen.hasPanicked || event === "GUEST_PANICKED",

@@ -1,5 +1,5 @@
 /** Evaluation of a boot test, from what can be observed outside the guest. */
-import { type ProbedPortState } from "./port-probe.ts";
+import type { ProbedPortState } from "./port-probe.ts";
 
 /** The success criteria (`proof`) in the vault's configuration. */
 export type BootCriteria = { readonly port?: number | undefined; readonly text?: string | undefined };
@@ -43,7 +43,9 @@ export function evaluateBoot(observed: BootObservations, proof: BootCriteria | u
   if (failure !== undefined) {
     return { result: "Failed", message: failure };
   }
-  return observed.timedOutAfterSeconds === undefined ? undefined : evaluateTimeout(observed, proof, observed.timedOutAfterSeconds);
+  return observed.timedOutAfterSeconds === undefined
+    ? undefined
+    : evaluateTimeout(observed, proof, observed.timedOutAfterSeconds);
 }
 
 function matchDefaultCriteria({ hasAgentResponded, console }: BootObservations): string | undefined {
@@ -80,7 +82,7 @@ function evaluateTimeout(observed: BootObservations, proof: BootCriteria | undef
     const message =
       `the VM ran for ${seconds} s with no sign of a successful boot: no guest agent responds, and no login prompt ` +
       "is on its serial console; see the screenshot, and set a proof for this VM in the vault's configuration";
-    return { result: "Unknown", message: message };
+    return { result: "Unknown", message };
   }
   const { port, text } = proof;
   const hasText = text === undefined || observed.console.includes(text);
@@ -88,7 +90,7 @@ function evaluateTimeout(observed: BootObservations, proof: BootCriteria | undef
     const message =
       `the VM ran for ${seconds} s without announcing its IPv4 address, so port ${port} could not be probed: set ` +
       "proof.address in the vault's configuration";
-    return { result: "Unknown", message: message };
+    return { result: "Unknown", message };
   }
   const unmet = [
     ...(port === undefined || observed.portState === "open"

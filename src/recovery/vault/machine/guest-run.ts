@@ -5,11 +5,17 @@
 import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { diskNodeOf, encodeDiskNode, MACHINE_FILES } from "./machine-arguments.ts";
-import { type LoadedGuest } from "./memory-load.ts";
-import { terminateRecoveryQemu, isQemuListening, launchQemu, type QemuLaunch, readRecoveryQemuLog } from "./qemu-process.ts";
+import type { LoadedGuest } from "./memory-load.ts";
+import {
+  terminateRecoveryQemu,
+  isQemuListening,
+  launchQemu,
+  type QemuLaunch,
+  readRecoveryQemuLog,
+} from "./qemu-process.ts";
 import { shareWithQemu } from "./qemu-sandbox.ts";
 
 export type GuestRunOptions = {
@@ -47,7 +53,11 @@ export class GuestRun {
    * Launches QEMU paused, calls `beforeRun`, and runs the guest when that resolves. So a launch failure is known before
    * the start is announced. With `loaded`, QEMU is already launched and the guest resumes in it.
    */
-  static async start(options: GuestRunOptions, beforeRun: () => Promise<void>, loaded?: LoadedGuest): Promise<GuestRun> {
+  static async start(
+    options: GuestRunOptions,
+    beforeRun: () => Promise<void>,
+    loaded?: LoadedGuest,
+  ): Promise<GuestRun> {
     const run = new GuestRun(options);
     const qmp = loaded?.qmp ?? (await launchPaused(await options.prepare()));
     try {
@@ -169,7 +179,9 @@ export class GuestRun {
     const isRunning = await isQemuListening(directory);
     this.#detached.signal.throwIfAborted();
     const monitor = join(directory, MACHINE_FILES.monitor);
-    const qmp = isRunning ? await connectWithRetry(monitor, { withinMs: ATTACH_TIMEOUT_MS }) : await launchPaused(await prepare());
+    const qmp = isRunning
+      ? await connectWithRetry(monitor, { withinMs: ATTACH_TIMEOUT_MS })
+      : await launchPaused(await prepare());
     const { status } = await qmp.execute("query-status", {});
     if (status === "prelaunch" || status === "paused") {
       await qmp.execute("cont", {});
@@ -180,9 +192,7 @@ export class GuestRun {
   /** True when the guest has powered itself off, false when its QEMU has exited or this process detaches. */
   async #watch(qmp: QmpClient): Promise<boolean> {
     const { promise: isOff, resolve } = Promise.withResolvers<boolean>();
-    const onDetach = (): void => {
-      resolve(false);
-    };
+    const onDetach = (): void => resolve(false);
     this.#detached.signal.addEventListener("abort", onDetach);
     const unsubscribe = qmp.onEvent(({ event }) => {
       if (event === "SHUTDOWN") {

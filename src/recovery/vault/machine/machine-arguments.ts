@@ -7,9 +7,9 @@
  */
 import { join } from "node:path";
 import { Failure } from "../../../lib/failure.ts";
-import { type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
+import type { RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 import { KEY_ID } from "../store/layer-file.ts";
-import { type QemuSandbox } from "./qemu-sandbox.ts";
+import type { QemuSandbox } from "./qemu-sandbox.ts";
 
 export type MachineNetwork = { readonly bridge?: string | undefined; readonly tap?: string | undefined };
 

@@ -9,7 +9,7 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
-import { type RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
+import type { RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { accelerator } from "../../../../test/lab/accelerator.ts";
 import { GuestRun, type GuestRunOptions } from "./guest-run.ts";

@@ -9,12 +9,12 @@ import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES, placeRamBlocks, type RamBlock } from "../../../platform/memory/ram-blocks.ts";
 import { openShim, type Shim } from "../../../platform/memory/shim.ts";
 import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
-import { type SavedMachine } from "../../core/wire/saved-memory.ts";
+import type { SavedMachine } from "../../core/wire/saved-memory.ts";
 import { readMachine } from "../../../platform/qemu/machine.ts";
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { announceGuest, isBootBlock, Standby } from "../../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
 import { terminateRecoveryQemu, launchQemu, type QemuLaunch } from "./qemu-process.ts";
 import { IncompatibleMemoryFailure } from "./saved-arguments.ts";
@@ -115,7 +115,9 @@ function assertSameVersion({ accelerator, qemuVersion, arguments: given }: Saved
   const model = /^(model=)?(max|host)\b/.test(given.findLast(({ name }) => name === "cpu")?.value ?? "");
   const release = (version: string): string => version.split(".").slice(0, 2).join(".");
   if (accelerator === "tcg" && model && release(qemuVersion) !== release(localVersion)) {
-    throw new IncompatibleMemoryFailure(`its CPU was emulated by QEMU ${qemuVersion}, but this host has ${localVersion}`);
+    throw new IncompatibleMemoryFailure(
+      `its CPU was emulated by QEMU ${qemuVersion}, but this host has ${localVersion}`,
+    );
   }
 }
 

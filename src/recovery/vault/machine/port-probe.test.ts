@@ -39,9 +39,9 @@ test("replies to an ARP request for the gateway, probes the port, and records th
 test("ignores duplicate address detection, and frames from other MAC addresses", () => {
   const probe = probeOf();
   expect(probe.receive(arpRequest("00000000", "0a4d000a"))).toEqual([]);
-  expect(probe.receive(bytes(arpRequest("0a4d0002", "0a4d0001").toString("hex").replaceAll(guest, "525500000202")))).toEqual(
-    [],
-  );
+  expect(
+    probe.receive(bytes(arpRequest("0a4d0002", "0a4d0001").toString("hex").replaceAll(guest, "525500000202"))),
+  ).toEqual([]);
   expect(probe.state).toBe("nowhere");
   expect(probe.receive(Buffer.alloc(60))).toEqual([]);
 });

@@ -83,7 +83,16 @@ export class PortProbe {
       return [];
     }
     const header = Buffer.from("080600010800060400", "hex");
-    const reply = [frame.subarray(6, 12), OWN_MAC, header, Buffer.of(2), OWN_MAC, target, frame.subarray(6, 12), sender];
+    const reply = [
+      frame.subarray(6, 12),
+      OWN_MAC,
+      header,
+      Buffer.of(2),
+      OWN_MAC,
+      target,
+      frame.subarray(6, 12),
+      sender,
+    ];
     return [Buffer.concat(reply)];
   }
 
@@ -141,7 +150,10 @@ function encodeSegment({ address, mac }: Neighbour, port: number, flags: number,
   segment.writeUInt8(0x50, 12);
   segment.writeUInt8(flags, 13);
   segment.writeUInt16BE(0x4000, 14);
-  segment.writeUInt16BE(internetChecksum(Buffer.concat([own, address, Buffer.of(0, TCP, 0, segment.length), segment])), 16);
+  segment.writeUInt16BE(
+    internetChecksum(Buffer.concat([own, address, Buffer.of(0, TCP, 0, segment.length), segment])),
+    16,
+  );
   const packet = Buffer.from("4500002800004000400600000000000000000000", "hex");
   own.copy(packet, 12);
   address.copy(packet, 16);

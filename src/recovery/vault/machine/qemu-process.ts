@@ -13,6 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../../../lib/failure.ts";
 import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** QEMU failed to start; the message includes the tail of its log. */
 export class QemuStartFailure extends Failure<{ readonly code: "QemuNotStarted" }> {}
@@ -49,7 +50,7 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
     env: {
       PATH: process.env["PATH"] ?? "/usr/bin:/bin",
       LC_ALL: "C",
-      ...(preload === undefined ? {} : { LD_PRELOAD: preload }),
+      ...omitUndefined({ LD_PRELOAD: preload }),
     },
   });
   closeSync(output);
@@ -91,9 +92,7 @@ export function isQemuListening(directory: string): Promise<boolean> {
       socket.destroy();
       resolve(true);
     });
-    socket.once("error", () => {
-      resolve(false);
-    });
+    socket.once("error", () => resolve(false));
   });
 }
 

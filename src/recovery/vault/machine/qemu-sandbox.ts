@@ -11,7 +11,7 @@ import { chmod, chown, mkdir, rm, stat, symlink } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { promisify } from "node:util";
 import { Failure, messageOf } from "../../../lib/failure.ts";
-import { type VaultConfig } from "../../api/vault-config.ts";
+import type { VaultConfig } from "../../api/vault-config.ts";
 
 export type QemuSandbox = { readonly root: string; readonly args: readonly string[] };
 

@@ -6,7 +6,7 @@
  */
 import { Failure } from "../../../lib/failure.ts";
 import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../../lib/qemu-options.ts";
-import { type SavedArgument, type SavedMachine } from "../../core/wire/saved-memory.ts";
+import type { SavedArgument, SavedMachine } from "../../core/wire/saved-memory.ts";
 import {
   diskNodeOf,
   encodeDiskNode,
@@ -68,10 +68,14 @@ function assertCompatible({ accelerator, processor, unknown, arguments: given }:
   }
   if (accelerator !== plan.accelerator) {
     const names = { kvm: "KVM", tcg: "emulation" } as const;
-    throw new IncompatibleMemoryFailure(`it ran with ${names[accelerator]}, but this host uses ${names[plan.accelerator]}`);
+    throw new IncompatibleMemoryFailure(
+      `it ran with ${names[accelerator]}, but this host uses ${names[plan.accelerator]}`,
+    );
   }
   if (processor !== null && processor !== plan.cpu) {
-    throw new IncompatibleMemoryFailure("it used host CPU passthrough, and this host has a different CPU").withSubcode("HostCpu");
+    throw new IncompatibleMemoryFailure("it used host CPU passthrough, and this host has a different CPU").withSubcode(
+      "HostCpu",
+    );
   }
   if (!given.some((argument) => argument.name === "nodefaults")) {
     throw new IncompatibleMemoryFailure("its QEMU was started without -nodefaults, so its device list is incomplete");
@@ -115,7 +119,10 @@ class SavedArgumentBuilder {
           : ["-global", encodeQemuValues(sanitize(parseQemuValues(value, "driver")))];
       case "serial":
       case "parallel":
-        return [`-${name}`, parseQemuValues(value, "chardev")["chardev"] === "none" ? "none" : this.#claimConsole(name)];
+        return [
+          `-${name}`,
+          parseQemuValues(value, "chardev")["chardev"] === "none" ? "none" : this.#claimConsole(name),
+        ];
       case "object":
         return this.#listObject(sanitize(parseQemuValues(value, "qom-type")));
       case "audiodev":
@@ -166,7 +173,9 @@ class SavedArgumentBuilder {
   /** Other drives create devices at unknown addresses. The UEFI flash comes from `listHostArguments`. */
   #listDrive({ if: kind = "ide" }: QemuValues): readonly string[] {
     if (kind !== "none" && kind !== "pflash") {
-      throw new IncompatibleMemoryFailure(`its QEMU was started with -drive if=${kind}, not with a -device for that disk`);
+      throw new IncompatibleMemoryFailure(
+        `its QEMU was started with -drive if=${kind}, not with a -device for that disk`,
+      );
     }
     return [];
   }

@@ -28,16 +28,15 @@ export class TestNetwork {
     this.path = path;
     this.#server = server;
     this.#probe = new PortProbe(probed);
-    this.#timer = setInterval(() => {
-      this.#send(this.#probe.state === "open" ? [] : this.#probe.createProbes());
-    }, PROBE_INTERVAL_MS);
+    this.#timer = setInterval(
+      () => this.#send(this.#probe.state === "open" ? [] : this.#probe.createProbes()),
+      PROBE_INTERVAL_MS,
+    );
     server.on("connection", (socket) => {
       this.#socket?.destroy();
       this.#socket = socket;
       socket.on("error", () => undefined);
-      socket.on("data", (chunk: Buffer) => {
-        this.#onData(chunk);
-      });
+      socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     });
   }
 
@@ -63,9 +62,7 @@ export class TestNetwork {
 
   #onData(chunk: Buffer): void {
     try {
-      this.#frames.push(chunk, ({ buffer }) => {
-        this.#send(this.#probe.receive(Buffer.from(buffer)));
-      });
+      this.#frames.push(chunk, ({ buffer }) => this.#send(this.#probe.receive(Buffer.from(buffer))));
     } catch {
       this.#socket?.destroy();
     }

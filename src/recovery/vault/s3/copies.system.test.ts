@@ -210,7 +210,10 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       const newest = present(copies[0], "a copy");
       const objects = await openObjects();
       for (const { key, versionId } of await objects.list(`layers/hamburg/${guest.uid}/${newest.chain}/`)) {
-        await writeFile(join(storeDirectory, key.slice(key.lastIndexOf("/") + 1)), await objects.read({ key, versionId }));
+        await writeFile(
+          join(storeDirectory, key.slice(key.lastIndexOf("/") + 1)),
+          await objects.read({ key, versionId }),
+        );
       }
       objects.close();
       const layer = present(newest.manifest.disks[0]?.layers.at(-1)?.file, "a layer");

@@ -66,12 +66,14 @@ const ERROR_MAPPINGS: readonly ErrorMapping[] = [
   {
     names: ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"],
     code: "Rights",
-    formatMessage: ({ endpoint }) => `${endpoint} does not accept the access key: check accessKeyIdPath and secretAccessKeyPath`,
+    formatMessage: ({ endpoint }) =>
+      `${endpoint} does not accept the access key: check accessKeyIdPath and secretAccessKeyPath`,
   },
   {
     names: ["RequestTimeTooSkewed"],
     code: "Rights",
-    formatMessage: ({ endpoint }) => `the clocks of this host and of ${endpoint} differ too much: synchronize them with NTP`,
+    formatMessage: ({ endpoint }) =>
+      `the clocks of this host and of ${endpoint} differ too much: synchronize them with NTP`,
   },
   {
     names: ["AccessDenied"],
@@ -100,10 +102,15 @@ export function toCopyFailure(error: unknown, location: BucketLocation, action: 
   const s3Error = error as S3Error;
   const status = s3Error.$metadata?.httpStatusCode;
   const mapping = ERROR_MAPPINGS.find(
-    ({ names, status: mappedStatus }) => names.includes(s3Error.name ?? "") || (mappedStatus !== undefined && mappedStatus === status),
+    ({ names, status: mappedStatus }) =>
+      names.includes(s3Error.name ?? "") || (mappedStatus !== undefined && mappedStatus === status),
   );
   return mapping === undefined
-    ? new CopyFailure(isRejection(s3Error) ? "Rejected" : "Unreachable", formatUnmappedError(s3Error, location, action), error)
+    ? new CopyFailure(
+        isRejection(s3Error) ? "Rejected" : "Unreachable",
+        formatUnmappedError(s3Error, location, action),
+        error,
+      )
     : new CopyFailure(mapping.code, mapping.formatMessage(location, action), error);
 }
 
@@ -113,7 +120,11 @@ export const hasCopyCode = (error: unknown, ...codes: readonly CopyFailureDetail
 const isRejection = ({ name = "", $metadata }: S3Error): boolean =>
   [400, 501].includes($metadata?.httpStatusCode ?? 0) && !TRANSFER_ERRORS.includes(name);
 
-function formatUnmappedError({ name, message, code = "", $metadata }: S3Error, location: BucketLocation, action: string): string {
+function formatUnmappedError(
+  { name, message, code = "", $metadata }: S3Error,
+  location: BucketLocation,
+  action: string,
+): string {
   if (TLS_ERROR.test(code)) {
     const remedy = "set copies.caPath to its CA certificate";
     return `the certificate of ${location.endpoint} is not trusted (${code}): ${remedy}`;

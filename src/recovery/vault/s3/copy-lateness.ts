@@ -1,7 +1,7 @@
 /** Decides whether a VM's copy in the S3 store is overdue. Pure. */
-import { type StoredPoint } from "../store/stored-point.ts";
+import type { StoredPoint } from "../store/stored-point.ts";
 import { LOCKED_POINT_WAIT_MS } from "./copy-plan.ts";
-import { type CopiedPoint } from "./copy-record.ts";
+import type { CopiedPoint } from "./copy-record.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Renewal begins when half of the lock has passed. */

@@ -13,13 +13,13 @@ import { formatSize } from "../../../lib/size.ts";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { type DiskPart, joinParts, splitParts } from "../store/disk-parts.ts";
 import { FreeSpace } from "../store/free-space.ts";
-import { type LayerClient } from "../store/layer-client.ts";
+import type { LayerClient } from "../store/layer-client.ts";
 import { LayerFactory, formatBackingName } from "../store/layer-file.ts";
 import { StorageDaemon } from "../store/storage-daemon.ts";
 import { CopyFailure } from "./copy-failure.ts";
-import { type CopiedLayer, type CopyPart } from "./copy-plan.ts";
+import type { CopiedLayer, CopyPart } from "./copy-plan.ts";
 import { forEachWithConcurrency } from "./concurrent-map.ts";
-import { type PointReader } from "../store/point-reader.ts";
+import type { PointReader } from "../store/point-reader.ts";
 
 export type CopyLayerSpec = {
   readonly part: CopyPart;

@@ -1,6 +1,6 @@
 /** Orders the copies of a VM. Point numbers cannot do that, because they repeat after a vault was lost or restored. */
 import { isFromFuture } from "../../../lib/elapsed.ts";
-import { type CopyManifest } from "./copy-manifest.ts";
+import type { CopyManifest } from "./copy-manifest.ts";
 
 type DatedCopy = {
   readonly manifest: Pick<CopyManifest, "keptAt" | "copiedAt">;

@@ -78,7 +78,10 @@ class FakeVault {
     if (step.tag === "begin") {
       this.wholesCount += 1;
       const whole = this.chains.findLast(({ copiedPoint }) => copiedPoint > 0);
-      this.chains = [...(whole === undefined ? [] : [whole]), createCopyChain(`${this.wholesCount}`, this.nowMs, rules)];
+      this.chains = [
+        ...(whole === undefined ? [] : [whole]),
+        createCopyChain(`${this.wholesCount}`, this.nowMs, rules),
+      ];
       return;
     }
     const old = present(

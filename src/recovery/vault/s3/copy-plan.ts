@@ -11,7 +11,7 @@
  * less is not.
  */
 import { parseLayerFile } from "../store/layer-file.ts";
-import { type PointManifest } from "../store/point-manifest.ts";
+import type { PointManifest } from "../store/point-manifest.ts";
 import { aName, anObject, aNumber, aText, type ParsedBy } from "../../../lib/message-parsers.ts";
 
 export type CopyRules = {
@@ -118,7 +118,9 @@ function isNewChainDue(current: CopyChain | undefined, newest: SourcePoint, { no
   if (current === undefined) {
     return true;
   }
-  const isOld = !hasCapacity(current, nowMs + rules.lockedForMs) || hasElapsed(current.startedAtMs, rules.fullCopyIntervalMs, nowMs);
+  const isOld =
+    !hasCapacity(current, nowMs + rules.lockedForMs) ||
+    hasElapsed(current.startedAtMs, rules.fullCopyIntervalMs, nowMs);
   return isNew(newest, current) ? isOld : isRenewalDue(current, { nowMs, rules });
 }
 
@@ -141,7 +143,8 @@ export const isChainUnusable = (chain: CopyChain, damagedPoints: readonly number
   (isInProgress(chain) && damagedPoints.includes(chain.target?.number ?? 0));
 
 function isPointDue(current: CopyChain, newest: SourcePoint, { nowMs, rules }: PlanTime): boolean {
-  const isDue = isInProgress(current) || (isNew(newest, current) && hasElapsed(current.targetAtMs, rules.everyMs, nowMs));
+  const isDue =
+    isInProgress(current) || (isNew(newest, current) && hasElapsed(current.targetAtMs, rules.everyMs, nowMs));
   return isDue && hasCapacity(current, nowMs + rules.lockedForMs);
 }
 
@@ -228,7 +231,10 @@ function planPoint(chain: CopyChain, points: readonly SourcePoint[], newest: Sou
     const copy = findChainDisk(chain, disk);
     return copy !== undefined && copy.filledBytes >= disk.bytes && copy.shows === point;
   };
-  if (isInProgress(chain) && chain.target?.disks.every((disk) => isComplete(disk, chain.target?.number ?? 0)) === true) {
+  if (
+    isInProgress(chain) &&
+    chain.target?.disks.every((disk) => isComplete(disk, chain.target?.number ?? 0)) === true
+  ) {
     return { tag: "finish", chain: chain.id, target: chain.target };
   }
   const target = describeTarget(choosePoint(chain, points, newest));

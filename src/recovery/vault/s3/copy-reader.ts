@@ -21,9 +21,9 @@ import {
   POINTS_PREFIX,
 } from "./copy-manifest.ts";
 import { sortNewestFirst } from "./copy-order.ts";
-import { type CopiedLayer } from "./copy-plan.ts";
+import type { CopiedLayer } from "./copy-plan.ts";
 import { assertPlainLayer, convertLayers } from "./layer-image.ts";
-import { type ListedObject, type ObjectStore, type StoredObject } from "./object-store.ts";
+import type { ListedObject, ObjectStore, StoredObject } from "./object-store.ts";
 import { forEachWithConcurrency } from "./concurrent-map.ts";
 
 /** A point in the store. */

@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { MessageFailure, parseJsonText } from "../../../lib/message-parsers.ts";
 import { ignoreMissing, writeDurably } from "../store/durable-files.ts";
-import { type CopiedLayer, type CopyChain, type CopyPart, type CopyTarget } from "./copy-plan.ts";
+import type { CopiedLayer, CopyChain, CopyPart, CopyTarget } from "./copy-plan.ts";
 
 export type CopiedPoint = {
   readonly number: number;

@@ -4,12 +4,12 @@ import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { present } from "../../../lib/assert.ts";
 import { NbdFailure } from "../../../platform/qemu/nbd-client.ts";
-import { type RecoveredGuest } from "../../../replication/core/journal/recovery-spec.ts";
-import { type GuestStore } from "../store/guest-store.ts";
+import type { RecoveredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import type { GuestStore } from "../store/guest-store.ts";
 import { ignoreMissing } from "../store/durable-files.ts";
 import { layerFile } from "../store/layer-file.ts";
 import { readPointManifests } from "../store/point-files.ts";
-import { type PointManifest } from "../store/point-manifest.ts";
+import type { PointManifest } from "../store/point-manifest.ts";
 import { VaultStoreFailure } from "../store/vault-store-failure.ts";
 import { CopyFailure, hasCopyCode } from "./copy-failure.ts";
 import { stagedLayersDirectory, type CopyLayerSpec, createCopyLayers } from "./copy-layer.ts";
@@ -38,7 +38,7 @@ import {
   type StagedLayer,
   writeCopyRecord,
 } from "./copy-record.ts";
-import { type ObjectStore } from "./object-store.ts";
+import type { ObjectStore } from "./object-store.ts";
 
 export type CopierOptions = {
   /** The directory of the guest's store, which need not be open. */

@@ -10,12 +10,13 @@ import { createHash } from "node:crypto";
 import { type FileHandle, open, readFile } from "node:fs/promises";
 import { Agent } from "node:https";
 import { Readable } from "node:stream";
-import { type CopiesConfig } from "../../api/vault-config.ts";
+import type { CopiesConfig } from "../../api/vault-config.ts";
 import { present } from "../../../lib/assert.ts";
 import { createProxyAgent } from "../../../platform/net/proxy-agent.ts";
-import { type Throttle } from "../../../platform/telemetry/throttle.ts";
+import type { Throttle } from "../../../platform/telemetry/throttle.ts";
 import { CopyFailure, toCopyFailure, hasCopyCode } from "./copy-failure.ts";
 import { forEachWithConcurrency } from "./concurrent-map.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type StoredObject = { readonly key: string; readonly versionId: string };
 export type ListedObject = StoredObject & { readonly storedAtMs: number };
@@ -86,7 +87,7 @@ export class ObjectStore {
     });
     const { caPath, endpoint, region, pathStyle } = config;
     const ca = caPath === undefined ? undefined : await readLocal(caPath, "copies.caPath");
-    const options = { keepAlive: true, ...(ca === undefined ? {} : { ca }) };
+    const options = { keepAlive: true, ...omitUndefined({ ca }) };
     const proxied = await createProxyAgent(new URL(endpoint), { ...options, timeout: IDLE_TIMEOUT_MS });
     const client = new library.S3Client({
       endpoint,

@@ -5,10 +5,10 @@
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { isFailbackId } from "../../../api/failback.ts";
-import {
-  type PointSummary,
-  type Supersession,
-  type VaultHealthSummary,
+import type {
+  PointSummary,
+  Supersession,
+  VaultHealthSummary,
 } from "../../../replication/core/journal/recovery-spec.ts";
 import {
   encodeHashes,
@@ -23,13 +23,13 @@ import {
   type VaultFrameParts,
   SHORT_LIST_POINTS_MAX,
 } from "../../core/wire/vault-wire.ts";
-import { type ClusterFailback } from "../guests/guest-record.ts";
-import { type StoreHandle } from "../guests/open-store.ts";
+import type { ClusterFailback } from "../guests/guest-record.ts";
+import type { StoreHandle } from "../guests/open-store.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
 import { HASHED_BYTES, splitZeros } from "../store/open-disk.ts";
 import { GUEST_DISK_BYTES_MAX } from "../store/store-record.ts";
-import { type Hello, type PointSink, type ActiveCourier } from "../guests/point-sink.ts";
-import { type VaultGuest } from "../guests/vault-guest.ts";
+import type { Hello, PointSink, ActiveCourier } from "../guests/point-sink.ts";
+import type { VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import { samplePoints } from "../guests/guest-summary.ts";
 
@@ -38,7 +38,10 @@ export interface CourierHost {
   /** Finds the guest, or creates it within its site's limit. Throws a {@link VaultRefusal}. */
   admit(site: string, hello: Hello): Promise<VaultGuest>;
   /** The guest that this site's cluster fails back under this uid, now or in the past. */
-  findFailback(site: string, uid: string): { readonly guest: VaultGuest; readonly failback: ClusterFailback } | undefined;
+  findFailback(
+    site: string,
+    uid: string,
+  ): { readonly guest: VaultGuest; readonly failback: ClusterFailback } | undefined;
   /** True if this site may send the memory of its guests. */
   acceptsMemory(site: string): boolean;
   /**
@@ -319,7 +322,9 @@ async function admitSender(
   }
   const { guest, failback } = returning;
   if (failback.end === "CalledOff" || isMemoryStream) {
-    const message = isMemoryStream ? "a failback does not include memory" : `the failback of ${guest.name} was cancelled`;
+    const message = isMemoryStream
+      ? "a failback does not include memory"
+      : `the failback of ${guest.name} was cancelled`;
     throw new VaultRefusal("NotAllowed", message);
   }
   const disks = hello.disks.map(({ id, bytes }) => ({

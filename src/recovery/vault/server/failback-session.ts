@@ -16,7 +16,7 @@ import {
 } from "../../core/wire/vault-wire.ts";
 import { joinParts } from "../store/disk-parts.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
-import { type PointReader } from "../store/point-reader.ts";
+import type { PointReader } from "../store/point-reader.ts";
 
 export type PointDifferenceRequest = Extract<ToVault, { readonly tag: "differenceWanted" }>;
 export type PointHashesRequest = Extract<ToVault, { readonly tag: "pointHashesWanted" }>;
@@ -34,9 +34,7 @@ export async function* streamDifference(
   reader: PointReader,
   { disk, since, runs, from }: PointDifferenceRequest,
 ): AsyncGenerator<VaultFrameParts> {
-  runs.forEach((run) => {
-    assertRun(reader, disk, run);
-  });
+  runs.forEach((run) => assertRun(reader, disk, run));
   const changed = since.length === 0 ? undefined : await reader.listChangedSince(disk, since);
   yield encodeVaultMessage({ tag: "difference", isKnown: changed !== undefined });
   const start = Math.floor(from / SECTOR_BYTES) * SECTOR_BYTES;

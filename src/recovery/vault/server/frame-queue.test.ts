@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { type VaultFrame } from "../../core/wire/vault-wire.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { VaultFrame } from "../../core/wire/vault-wire.ts";
 import { FrameQueue } from "./frame-queue.ts";
 
 test("pauses reading while the queue is full, and delivers every frame in order", async () => {

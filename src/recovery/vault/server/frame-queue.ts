@@ -1,8 +1,8 @@
 /**
  * Serial queue for the frames of a connection. Reading pauses while the queue is full, which applies backpressure to the peer.
  */
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { type VaultFrame } from "../../core/wire/vault-wire.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { VaultFrame } from "../../core/wire/vault-wire.ts";
 
 const WAITING_BYTES_MAX = 8 * 1024 * 1024;
 /** The size that is counted for a frame without blocks, such as a list of runs or a message. */
@@ -20,9 +20,7 @@ export class FrameQueue {
   constructor(connection: FrameConnection<VaultFrame>, onFrame: (frame: VaultFrame) => Promise<void>) {
     this.#connection = connection;
     this.#onFrame = onFrame;
-    connection.onFrame = (frame) => {
-      this.#add(frame);
-    };
+    connection.onFrame = (frame) => this.#add(frame);
   }
 
   /** Discards pending and later frames but keeps reading: the peer may not read our response until it has sent them. */

@@ -10,7 +10,7 @@ import {
 import { streamPart } from "../guests/point-stream.ts";
 import { streamDifference, streamHashes } from "./failback-session.ts";
 import { summarizeStoredGuest } from "../guests/guest-summary.ts";
-import { type VaultGuest } from "../guests/vault-guest.ts";
+import type { VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import {
   type ClusterTest,
@@ -20,7 +20,7 @@ import {
   type ClusterFailbackRequest,
 } from "../../../replication/core/journal/recovery-spec.ts";
 import { assertIntact } from "../guests/point-selection.ts";
-import { type PointReader } from "../store/point-reader.ts";
+import type { PointReader } from "../store/point-reader.ts";
 
 /** The vault's services for a reader, restricted to its permissions. */
 export interface ReaderHost {
@@ -44,7 +44,10 @@ export interface ReaderHost {
   /** Reports that the disks at the guest's site hold that point. Throws a {@link VaultRefusal} for other readers. */
   confirmFailbackPoint(guest: VaultGuest, point: number): Promise<void>;
   /** Advances or cancels a failback from a cluster. Only for an operator; throws a {@link VaultRefusal} otherwise. */
-  advanceFailback(guest: VaultGuest, request: ClusterFailbackRequest | FailbackCancelRequest): Promise<FailbackProgress>;
+  advanceFailback(
+    guest: VaultGuest,
+    request: ClusterFailbackRequest | FailbackCancelRequest,
+  ): Promise<FailbackProgress>;
   /** The guest that the reader's cluster fails back under this uid. The reader may only query its location. */
   findFailback(uid: string): VaultGuest | undefined;
 }

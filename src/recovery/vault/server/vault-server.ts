@@ -4,14 +4,14 @@
  * A source's access is append-only: no message deletes, shortens or overwrites a point, and the name in its certificate
  * selects the only directory that it can reach. A refused peer is sent the reason, and gets a moment to read it.
  */
-import { type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { encodePeerUri } from "../../../platform/net/peer-identity.ts";
 import { ProblemLog } from "../../../platform/net/problem-log.ts";
 import { SecureListener } from "../../../platform/net/secure-listener.ts";
-import { type TlsCredentials } from "../../../platform/net/tls.ts";
-import { type Endpoint } from "../../../lib/endpoint.ts";
-import { type GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
+import type { TlsCredentials } from "../../../platform/net/tls.ts";
+import type { Endpoint } from "../../../lib/endpoint.ts";
+import type { GuestLocation } from "../../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
 import {
   encodeVaultMessage,
@@ -21,13 +21,13 @@ import {
   type VaultFrame,
   type VaultFrameParts,
 } from "../../core/wire/vault-wire.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { type CourierHost, CourierSession } from "./courier-session.ts";
 import { FrameQueue } from "./frame-queue.ts";
 import { type ReaderHost, ReaderSession } from "./reader-session.ts";
-import { type ActiveCourier } from "../guests/point-sink.ts";
+import type { ActiveCourier } from "../guests/point-sink.ts";
 import { toRefusal, VaultRefusal } from "../guests/vault-refusal.ts";
-import { type RefusedSender } from "../guests/refused-senders.ts";
+import type { RefusedSender } from "../guests/refused-senders.ts";
 
 export interface VaultHost extends CourierHost {
   /** Throws a {@link VaultRefusal} for a peer with a valid certificate that the configuration does not name. */
@@ -88,9 +88,7 @@ export class VaultServer {
           }
         };
       },
-      onProblem: (failure, remote) => {
-        problems.write(failure, { remote });
-      },
+      onProblem: (failure, remote) => problems.write(failure, { remote }),
     });
     log.info({ hosts: listener.hosts, port: listener.port }, "vault listens");
     return new VaultServer(listener, sessions);
@@ -146,9 +144,7 @@ class PeerSession implements ActiveCourier {
     this.#isVersion2 = isVersion2;
     this.#log = log;
     this.#queue = new FrameQueue(connection, (frame) => this.#onFrame(frame));
-    this.#firstMessageTimer = setTimeout(() => {
-      connection.close();
-    }, FIRST_MESSAGE_TIMEOUT_MS);
+    this.#firstMessageTimer = setTimeout(() => connection.close(), FIRST_MESSAGE_TIMEOUT_MS);
   }
 
   async disconnect(refusal: VaultRefusal): Promise<void> {
@@ -242,15 +238,15 @@ class PeerSession implements ActiveCourier {
     const { code } = refusal.detail;
     this.#host.recordRefusal(refusal, sender);
     this.#log.warn({ code, guest: this.#courier?.guest.name }, refusal.message);
-    this.#sendAndClose(encodeVaultMessage({ tag: "refused", code, message: refusal.message.slice(0, MESSAGE_LENGTH_MAX) }));
+    this.#sendAndClose(
+      encodeVaultMessage({ tag: "refused", code, message: refusal.message.slice(0, MESSAGE_LENGTH_MAX) }),
+    );
   }
 
   /** Sends a last message. The peer closes when it has read it; otherwise this side closes after a moment. */
   #sendAndClose(parts: VaultFrameParts): void {
     this.#connection.send(parts);
     void this.end();
-    setTimeout(() => {
-      this.#connection.close();
-    }, READ_REFUSAL_MS).unref();
+    setTimeout(() => this.#connection.close(), READ_REFUSAL_MS).unref();
   }
 }

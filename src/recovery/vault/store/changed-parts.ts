@@ -1,6 +1,6 @@
 /** Changed ranges of a disk between two points, from the layers' allocation tables alone. */
-import { type DiskPart } from "./disk-parts.ts";
-import { type StoreLayers } from "./store-layers.ts";
+import type { DiskPart } from "./disk-parts.ts";
+import type { StoreLayers } from "./store-layers.ts";
 
 /** The parts that changed between two layers, in order; undefined if `from` was merged or belongs to another disk. */
 export async function listChangedParts(

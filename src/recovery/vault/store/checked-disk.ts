@@ -11,9 +11,9 @@ import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
 import { checksumFile, decodeChecksums, findHashes } from "./checksums.ts";
 import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
 import { ignoreMissing } from "./durable-files.ts";
-import { type LayerClient } from "./layer-client.ts";
+import type { LayerClient } from "./layer-client.ts";
 import { HASHED_BYTES, hashStoredGranule, hashParts } from "./open-disk.ts";
-import { type LayerExport, type StoreLayers } from "./store-layers.ts";
+import type { LayerExport, StoreLayers } from "./store-layers.ts";
 import { formatPartProblem, type DiskVersion, type DamageFinding, isUnreadable } from "./verification.ts";
 
 export type CheckedDiskParts = {

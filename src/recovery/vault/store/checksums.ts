@@ -13,7 +13,7 @@ import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
 import { isFile, listCompleteFiles, removeIncompleteFiles, removeDurably } from "./durable-files.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { HASHED_BYTES } from "./open-disk.ts";
-import { type PointManifest } from "./point-manifest.ts";
+import type { PointManifest } from "./point-manifest.ts";
 
 /** The hashes of consecutive granules of a disk. */
 export type GranuleHashes = { readonly firstGranule: number; readonly hashes: Buffer };

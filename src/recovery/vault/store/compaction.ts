@@ -7,18 +7,18 @@
  * The length of a chain is bounded in two ways: a long merge pauses for the merges of newer points, and new points wait
  * if merges still fall behind.
  */
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { joinChecksums, removeChecksums } from "./checksums.ts";
 import { isFile } from "./durable-files.ts";
 import { EarlyHashing } from "./early-hashing.ts";
-import { type FreeSpace } from "./free-space.ts";
-import { type LayerDrop, type LayerMerge } from "./layer-chains.ts";
+import type { FreeSpace } from "./free-space.ts";
+import type { LayerDrop, LayerMerge } from "./layer-chains.ts";
 import { parseLayerFile } from "./layer-file.ts";
-import { type PointFiles } from "./point-files.ts";
+import type { PointFiles } from "./point-files.ts";
 import { moveLayers, type PointManifest } from "./point-manifest.ts";
 import { listExpired, listSettled, type Retention } from "./retention.ts";
-import { type StoreStepHook } from "./storage-daemon.ts";
-import { type StoreLayers } from "./store-layers.ts";
+import type { StoreStepHook } from "./storage-daemon.ts";
+import type { StoreLayers } from "./store-layers.ts";
 import { rebaseOverlays } from "./overlay-files.ts";
 
 /** A merge pauses for those of newer points when this many have arrived. */
@@ -64,13 +64,9 @@ export class Compactor {
       ...parts,
       hold: (point) => {
         this.#count(point, 1);
-        return () => {
-          this.#count(point, -1);
-        };
+        return () => this.#count(point, -1);
       },
-      onHashed: () => {
-        this.start();
-      },
+      onHashed: () => this.start(),
     });
   }
 
@@ -119,9 +115,7 @@ export class Compactor {
       throw error;
     }
     this.start();
-    return () => {
-      this.#count(point, -1);
-    };
+    return () => this.#count(point, -1);
   }
 
   /** Resolves when merges have caught up enough for another point. One caller at a time. */

@@ -27,7 +27,8 @@ export type StartedDaemon = {
   readonly qmp: QmpClient;
 };
 
-export const socketPath = (directoryHandle: FileHandle, name: string): string => `/proc/self/fd/${directoryHandle.fd}/${name}`;
+export const socketPath = (directoryHandle: FileHandle, name: string): string =>
+  `/proc/self/fd/${directoryHandle.fd}/${name}`;
 
 export async function startDaemon(directory: string, keyFile: string | undefined): Promise<StartedDaemon> {
   const directoryHandle = await open(directory, "r");

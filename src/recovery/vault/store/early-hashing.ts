@@ -4,11 +4,11 @@
  *
  * Only points that are kept for long are hashed. The others are soon merged into these.
  */
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { listChecksumFiles } from "./checksums.ts";
 import { isFile } from "./durable-files.ts";
-import { type PointManifest } from "./point-manifest.ts";
-import { type StoreLayers } from "./store-layers.ts";
+import type { PointManifest } from "./point-manifest.ts";
+import type { StoreLayers } from "./store-layers.ts";
 import { recordHashes } from "./verification.ts";
 
 export type EarlyHashingParts = {

@@ -465,7 +465,9 @@ describe("a store", () => {
     expect(await listChanged()).toEqual([]);
     const number = numbers()[0] ?? 0;
     const files = readdirSync(join(storeDirectory, "layers"));
-    expect(files.filter((file) => readFileSync(join(storeDirectory, "layers", file)).includes("plain text"))).toEqual([]);
+    expect(files.filter((file) => readFileSync(join(storeDirectory, "layers", file)).includes("plain text"))).toEqual(
+      [],
+    );
     const manifest = readFileSync(join(storeDirectory, "points", `${String(number).padStart(10, "0")}.json`), "utf8");
     const { layer } =
       (JSON.parse(manifest) as { readonly disks: readonly { readonly layer: string }[] }).disks[0] ?? {};
@@ -481,7 +483,9 @@ describe("a store", () => {
     writeFileSync(keyFile, randomBytes(48).toString("base64"));
     expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ keyFile })))).toEqual(textWith("StoreKey"));
     writeFileSync(keyFile, "short");
-    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ keyFile })))).toMatch(/^StoreKey: .*32 characters/);
+    expect(await refusalOf(GuestStore.open(storeDirectory, optionsOf({ keyFile })))).toMatch(
+      /^StoreKey: .*32 characters/,
+    );
   }, 180_000);
 
   test("refuses invalid requests with a remedy", async () => {

@@ -15,11 +15,11 @@
  * - `disk` is the index in `disks`; for a PointReader, in that point's own `disks`.
  * - Send {@link summaryOf} a point, not the point: the wire protocol rejects unknown fields.
  */
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { openChecksums } from "./checksums.ts";
 import { FreeSpace, growthPerDay } from "./free-space.ts";
 import { Compactor } from "./compaction.ts";
-import { type StoredPoint, type NewPoint, type PointTest, type StoredDisk } from "./stored-point.ts";
+import type { StoredPoint, NewPoint, PointTest, StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
 import { checkRange, type OpenDisk, splitZeros } from "./open-disk.ts";
@@ -32,11 +32,18 @@ import { StoreLayers, throwFirst, VOLATILE_BYTES_MAX, type WriteHold } from "./s
 import { ensureStoreRecord, withValidDiskSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
 import { type ChainDamage, verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
-import { type DiskFile, topOverlayOf, type PointOverlay, rebaseOverlays, type WrittenOverlays } from "./overlay-files.ts";
+import {
+  type DiskFile,
+  topOverlayOf,
+  type PointOverlay,
+  rebaseOverlays,
+  type WrittenOverlays,
+} from "./overlay-files.ts";
 import { rethrow, toStoreFailure } from "./store-errors.ts";
 import { openPointReader, type PointReader, type ReaderOptions, type StoreContents } from "./point-reader.ts";
 import { createPointOverlays, importOverlays } from "./point-overlays.ts";
 import { findLayers } from "./layer-scan.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type StoreOptions = {
   /** The guest's uid. A store of another guest is refused. */
@@ -377,7 +384,7 @@ export class GuestStore {
       ...times,
       epoch: point.epoch,
       kind: point.kind,
-      ...(point.group === undefined ? {} : { group: point.group }),
+      ...omitUndefined({ group: point.group }),
       bytes: point.bytes,
       disks,
       storedBytes: await this.#layers.storedBytes(),

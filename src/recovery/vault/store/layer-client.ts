@@ -1,9 +1,9 @@
 /** Client for a layer that the storage daemon exports over NBD. Requests pass the gate, and writes update the allocation map. */
 import { present } from "../../../lib/assert.ts";
-import { type NbdClient } from "../../../platform/qemu/nbd-client.ts";
-import { type ChainMap } from "./chain-map.ts";
+import type { NbdClient } from "../../../platform/qemu/nbd-client.ts";
+import type { ChainMap } from "./chain-map.ts";
 import { type DiskPart, splitParts } from "./disk-parts.ts";
-import { type RequestGate } from "./request-gate.ts";
+import type { RequestGate } from "./request-gate.ts";
 
 /** The size limit of requests without data; the protocol allows 4 GiB. */
 const RANGE_BYTES_MAX = 1024 * 1024 * 1024;

@@ -26,8 +26,8 @@ if [ "$(wc -l < '${calls}')" -le ${failuresCount} ]; then echo 'qemu-img: ${mess
 exec qemu-img "$@"
 `;
   writeFileSync(join(directory, "qemu-img"), script, { mode: 0o755 });
-  const program = `import { LayerMaker } from ${JSON.stringify(new URL("layer-file.ts", import.meta.url).href)};
-    await new LayerMaker(".", undefined).make("layer.qcow2", { bytes: 2 ** 20, backing: null });`;
+  const program = `import { LayerFactory } from ${JSON.stringify(new URL("layer-file.ts", import.meta.url).href)};
+    await new LayerFactory(".", undefined).create("layer.qcow2", { bytes: 2 ** 20, backing: null });`;
   const { stderr } = spawnSync(process.execPath, ["--input-type=module", "--eval", program], {
     cwd: directory,
     env: { ...process.env, PATH: `${directory}:${searchPath}` },

@@ -8,12 +8,12 @@
 import { present } from "../../../lib/assert.ts";
 import { ChainMap, type TableCache } from "./chain-map.ts";
 import { type DiskPart, subtractParts } from "./disk-parts.ts";
-import { type FreeSpace } from "./free-space.ts";
-import { type LayerMerge } from "./layer-chains.ts";
-import { type LayerClient } from "./layer-client.ts";
+import type { FreeSpace } from "./free-space.ts";
+import type { LayerMerge } from "./layer-chains.ts";
+import type { LayerClient } from "./layer-client.ts";
 import { CLUSTER_BYTES, TABLE_SLICE_BYTES } from "./layer-tables.ts";
 import { OpenDisk } from "./open-disk.ts";
-import { type StorageDaemon } from "./storage-daemon.ts";
+import type { StorageDaemon } from "./storage-daemon.ts";
 
 export type MergeControl = {
   readonly space: FreeSpace;

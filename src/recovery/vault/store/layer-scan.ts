@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { type ArrangedLayers, arrangeLayers } from "./layer-chains.ts";
 import { parseLayerFile, readLayerHeader } from "./layer-file.ts";
-import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
+import type { CurrentDisk, PointManifest } from "./point-manifest.ts";
 
 /** Works out which layers in the directory belong to which disk, without changing anything. */
 export async function findLayers(

@@ -3,7 +3,7 @@
  * tables are never encrypted. QEMU can report the same, but only by walking the whole disk through every layer.
  */
 import { type FileHandle, open } from "node:fs/promises";
-import { type DiskPart } from "./disk-parts.ts";
+import type { DiskPart } from "./disk-parts.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 export type LayerParts = {

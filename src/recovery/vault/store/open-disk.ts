@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
 import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
-import { type LayerClient } from "./layer-client.ts";
+import type { LayerClient } from "./layer-client.ts";
 import { CLUSTER_BYTES, SLICE_SPAN_BYTES } from "./layer-tables.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { HASH_BYTES, SECTOR_BYTES } from "../../core/wire/vault-wire.ts";

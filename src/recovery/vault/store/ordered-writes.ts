@@ -3,7 +3,7 @@
  *
  * After a failed write the later ones are dropped, until `clearFailure`.
  */
-import { type DiskPart } from "./disk-parts.ts";
+import type { DiskPart } from "./disk-parts.ts";
 
 export type OrderedWrite = DiskPart & {
   /** The memory that it holds until it is done. */

@@ -3,7 +3,7 @@ import { open } from "node:fs/promises";
 import { basename, dirname, resolve, sep } from "node:path";
 import { ignoreMissing } from "./durable-files.ts";
 import { formatBackingName, readLayerHeader } from "./layer-file.ts";
-import { type PointManifest } from "./point-manifest.ts";
+import type { PointManifest } from "./point-manifest.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 export type PointOverlay = {

@@ -1,7 +1,13 @@
 /** The manifests of a store's points, on disk and cached in memory. Changes are serialized. */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { ignoreMissing, listCompleteFiles, removeIncompleteFiles, removeDurably, writeDurably } from "./durable-files.ts";
+import {
+  ignoreMissing,
+  listCompleteFiles,
+  removeIncompleteFiles,
+  removeDurably,
+  writeDurably,
+} from "./durable-files.ts";
 import { encodeStoreFile, parsePointManifest, pointFile, type PointManifest } from "./point-manifest.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 

@@ -32,10 +32,11 @@ import {
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
 import { aPointGroup, aPointKind, aPointTest } from "../../../replication/core/journal/recovery-spec.ts";
-import { type StoredPoint } from "./stored-point.ts";
+import type { StoredPoint } from "./stored-point.ts";
 import { aPointTier } from "./retention.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { parseLayerFile } from "./layer-file.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 const FORMAT_VERSION = 1;
 /** The wire numbers disks with one byte. */
@@ -105,11 +106,11 @@ export function toStoredPoint(manifest: PointManifest): StoredPoint {
     epoch,
     kind,
     bytes,
-    ...(group === undefined ? {} : { group }),
+    ...omitUndefined({ group }),
     disks: manifest.disks.map((disk) => ({ id: disk.id, bytes: disk.bytes })),
     chains: manifest.disks.map(({ layer }) => parseLayerFile(layer)?.chain ?? 0),
     ...(lockedForMs === 0 ? {} : { lockedUntil: new Date(Date.parse(keptAt) + lockedForMs).toISOString() }),
-    ...(test === undefined ? {} : { test }),
+    ...omitUndefined({ test }),
   };
 }
 

@@ -6,9 +6,9 @@ import { type DiskPart, joinParts, splitParts } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
 import { isFile } from "./durable-files.ts";
 import { parseLayerFile } from "./layer-file.ts";
-import { type OpenDisk } from "./open-disk.ts";
+import type { OpenDisk } from "./open-disk.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
-import { type PointOverlay, type WrittenOverlays } from "./overlay-files.ts";
+import type { PointOverlay, WrittenOverlays } from "./overlay-files.ts";
 import { rethrow, toStoreFailure } from "./store-errors.ts";
 import { openPointReader, type StoreContents } from "./point-reader.ts";
 
@@ -48,7 +48,11 @@ export async function createPointOverlays(
   }
 }
 
-function findOverlays(store: StoreContents, { id }: OpenDisk, { base, files, committedAs }: WrittenOverlays): FoundOverlays {
+function findOverlays(
+  store: StoreContents,
+  { id }: OpenDisk,
+  { base, files, committedAs }: WrittenOverlays,
+): FoundOverlays {
   const below = store.points.find(base).disks.find((disk) => disk.id === id);
   const paths = files.flatMap((disks) => disks.find((disk) => disk.id === id)?.path ?? []);
   if (below === undefined || paths.length < files.length) {

@@ -1,18 +1,18 @@
 /** Reader of a stored recovery point. It validates data against the checksums and reports any damage. */
 import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
-import { type DiskPart } from "./disk-parts.ts";
+import type { DiskPart } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
-import { type Compactor } from "./compaction.ts";
-import { type StoredDisk } from "./stored-point.ts";
+import type { Compactor } from "./compaction.ts";
+import type { StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { checkRange, hashDiskGranules } from "./open-disk.ts";
-import { type PointFiles } from "./point-files.ts";
-import { type PointManifest } from "./point-manifest.ts";
-import { type LayerExport, type StoreLayers } from "./store-layers.ts";
+import type { PointFiles } from "./point-files.ts";
+import type { PointManifest } from "./point-manifest.ts";
+import type { LayerExport, StoreLayers } from "./store-layers.ts";
 import { type ChainDamage, type DiskVersion, type DamageFinding, listVersions, traceDamage } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { CheckedDisk } from "./checked-disk.ts";
-import { type WrittenOverlays } from "./overlay-files.ts";
+import type { WrittenOverlays } from "./overlay-files.ts";
 import { rethrow, toStoreFailure } from "./store-errors.ts";
 
 export type PointReader = {

@@ -14,7 +14,7 @@
  * Weekly and monthly points are the first daily points of calendar weeks and months. They are derived and have no
  * stored tier, because 0.1.0 refuses a manifest with an unknown one.
  */
-import { type PointGroup, type PointKind } from "../../../replication/core/journal/recovery-spec.ts";
+import type { PointGroup, PointKind } from "../../../replication/core/journal/recovery-spec.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { toLocalMs } from "../../../lib/time-zone.ts";
 import { PERIOD_MS, type Retention, RETENTION_PERIODS, type RetentionPeriod } from "../../api/retention-policy.ts";
@@ -111,10 +111,16 @@ type Step = "daily" | "hourly";
 type TieringInput = Pick<AgedPoint, "ranMs" | "kind" | "group" | "at" | "keptAt">;
 type CalendarPeriod = Exclude<RetentionPeriod, Step>;
 
-const sinceMs = ({ ranMs }: TieringInput, before: TieringInput | undefined): number => ranMs - (before?.ranMs ?? -Infinity);
+const sinceMs = ({ ranMs }: TieringInput, before: TieringInput | undefined): number =>
+  ranMs - (before?.ranMs ?? -Infinity);
 
 /** True if this point should become the next daily or hourly one. */
-function isDue(step: Step, point: TieringInput, last: TieringInput | undefined, reference: TieringInput | undefined): boolean {
+function isDue(
+  step: Step,
+  point: TieringInput,
+  last: TieringInput | undefined,
+  reference: TieringInput | undefined,
+): boolean {
   const isWorse = qualityOf(point) < qualityOf(reference);
   const waitMs = isWorse ? WAIT_FOR_BETTER_MS[step] : 0;
   if (point.group === undefined || last === undefined) {
@@ -144,7 +150,11 @@ function beginsPeriod(
   return previous === undefined || calendarIndex(period, point, timeZone) !== calendarIndex(period, previous, timeZone);
 }
 
-function calendarIndex(period: CalendarPeriod, { at, keptAt = at }: TieringInput, timeZone: string | undefined): number {
+function calendarIndex(
+  period: CalendarPeriod,
+  { at, keptAt = at }: TieringInput,
+  timeZone: string | undefined,
+): number {
   // The VMs of a group share only the source's time. It counts if the vault's clock confirms it.
   const isPlausible = Math.abs(Date.parse(at) - Date.parse(keptAt)) < DAY_MS;
   const local = new Date(toLocalMs(Date.parse(isPlausible ? at : keptAt), timeZone));
@@ -253,7 +263,8 @@ export function listSettled<Point extends AgedPoint>(
 ): readonly Point[] {
   const nowMs = points.at(-1)?.ranMs ?? 0;
   return points.filter(
-    (point, index) => isLongTerm(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLongTerm)),
+    (point, index) =>
+      isLongTerm(point) && (nowMs - point.ranMs >= recentMs || points.slice(0, index).every(isLongTerm)),
   );
 }
 

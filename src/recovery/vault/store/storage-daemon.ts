@@ -5,17 +5,17 @@
  *
  * Requests wait while layers are rearranged, because QEMU 7.2 sometimes fails a write that meets such a change.
  */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { NbdClient } from "../../../platform/qemu/nbd-client.ts";
-import { type QmpClient, type QmpEvent } from "../../../platform/qemu/qmp-client.ts";
-import { type ChainMap } from "./chain-map.ts";
+import type { QmpClient, QmpEvent } from "../../../platform/qemu/qmp-client.ts";
+import type { ChainMap } from "./chain-map.ts";
 import { NO_QMP_TIMEOUT, socketPath, startDaemon, type StartedDaemon } from "./daemon-start.ts";
-import { type LayerMerge } from "./layer-chains.ts";
+import type { LayerMerge } from "./layer-chains.ts";
 import { LayerClient } from "./layer-client.ts";
 import { KEY_ID, formatBackingName } from "./layer-file.ts";
 import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
@@ -75,12 +75,8 @@ export class StorageDaemon {
     this.#qmp = qmp;
     this.#directory = directory;
     this.#isEncrypted = isEncrypted;
-    qmp.onEvent((event) => {
-      this.#resolveWatches((matches) => matches(event));
-    });
-    void qmp.closed.then(() => {
-      this.#resolveWatches(() => true);
-    });
+    qmp.onEvent((event) => this.#resolveWatches((matches) => matches(event)));
+    void qmp.closed.then(() => this.#resolveWatches(() => true));
   }
 
   static async start(directory: string, keyFile: string | undefined): Promise<StorageDaemon> {

@@ -3,17 +3,24 @@ import { readdir, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { assert, present } from "../../../lib/assert.ts";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { ChainMap, TableCache } from "./chain-map.ts";
 import { ignoreMissing, removeDurably } from "./durable-files.ts";
 import { type ArrangedLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
-import { type LayerClient } from "./layer-client.ts";
-import { layerFile, LayerFactory, markVolatile, formatBackingName, parseLayerFile, readLayerHeader } from "./layer-file.ts";
+import type { LayerClient } from "./layer-client.ts";
+import {
+  layerFile,
+  LayerFactory,
+  markVolatile,
+  formatBackingName,
+  parseLayerFile,
+  readLayerHeader,
+} from "./layer-file.ts";
 import { LayerMerger, type MergeControl } from "./layer-merger.ts";
 import { OpenDisk } from "./open-disk.ts";
-import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
-import { type LayerOpenOptions, type StoreStepHook, type StorageDaemon } from "./storage-daemon.ts";
+import type { CurrentDisk, PointManifest } from "./point-manifest.ts";
+import type { LayerOpenOptions, StoreStepHook, StorageDaemon } from "./storage-daemon.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { readSafeHeader } from "./overlay-files.ts";
 import { toLayerOpenFailure } from "./store-errors.ts";
@@ -278,7 +285,10 @@ export class StoreLayers {
   }
 
   /** Creates a new file over a layer, for a guest to write to. It names the layer by its absolute path. */
-  async createOverlay(path: string, { layer, bytes }: { readonly layer: string; readonly bytes: number }): Promise<void> {
+  async createOverlay(
+    path: string,
+    { layer, bytes }: { readonly layer: string; readonly bytes: number },
+  ): Promise<void> {
     const below = resolve(this.#options.directory, "layers", layer);
     await this.#factory.create(path, { bytes, backing: formatBackingName(below, this.#isEncrypted) });
   }
@@ -459,7 +469,10 @@ export class StoreLayers {
 
 const exportName = (chain: number): string => `disk-${chain}`;
 
-async function mapSequentially<From, To>(list: readonly From[], map: (each: From) => Promise<To>): Promise<readonly To[]> {
+async function mapSequentially<From, To>(
+  list: readonly From[],
+  map: (each: From) => Promise<To>,
+): Promise<readonly To[]> {
   const results: To[] = [];
   for (const each of list) {
     results.push(await map(each));

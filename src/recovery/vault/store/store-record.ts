@@ -2,8 +2,8 @@
 import { chmod, mkdir, readdir, readFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { ignoreMissing, writeDurably } from "./durable-files.ts";
-import { type StoredDisk } from "./stored-point.ts";
-import { type LayerChain } from "./layer-chains.ts";
+import type { StoredDisk } from "./stored-point.ts";
+import type { LayerChain } from "./layer-chains.ts";
 import { readLayerHeader } from "./layer-file.ts";
 import {
   type CurrentDisk,

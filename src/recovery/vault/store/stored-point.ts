@@ -1,10 +1,7 @@
 /** A recovery point as stored in a vault. */
-import {
-  type PointGroup,
-  type PointKind,
-  type PointSummary,
-} from "../../../replication/core/journal/recovery-spec.ts";
+import type { PointGroup, PointKind, PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 import { encodeDamageMarker } from "../../core/wire/damage-marker.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type StoredDisk = { readonly id: string; readonly bytes: number };
 
@@ -43,9 +40,7 @@ export function summaryOf({ number, at, kind, group, bytes, lockedUntil, test, d
     at,
     kind,
     bytes,
-    ...(group === undefined ? {} : { group }),
-    ...(lockedUntil === undefined ? {} : { lockedUntil }),
-    ...(test === undefined ? {} : { test }),
+    ...omitUndefined({ group, lockedUntil, test }),
     ...(damage === undefined ? {} : { test: encodeDamageMarker(damage.at, damage.problem) }),
   };
 }

@@ -5,17 +5,17 @@
  * early-hashing.ts) gets them for the next time; unreadable data is reported at once.
  */
 import { NbdFailure } from "../../../platform/qemu/nbd-client.ts";
-import { type LayerClient } from "./layer-client.ts";
+import type { LayerClient } from "./layer-client.ts";
 import { parseLayerFile } from "./layer-file.ts";
 import { checksumFile, type GranuleHashes, readChecksums, writeChecksums } from "./checksums.ts";
 import { isFile, removeDurably } from "./durable-files.ts";
 import { HASHED_BYTES, hashParts } from "./open-disk.ts";
 import { type PointManifest, toStoredPoint } from "./point-manifest.ts";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
-import { type LayerExport, type StoreLayers } from "./store-layers.ts";
+import type { LayerExport, StoreLayers } from "./store-layers.ts";
 import { listChangedParts } from "./changed-parts.ts";
 import { clipParts, type DiskPart, subtractParts } from "./disk-parts.ts";
-import { type StoredPoint } from "./stored-point.ts";
+import type { StoredPoint } from "./stored-point.ts";
 
 export type VerifyProgress = { readonly readBytes: number; readonly donePoints: number; readonly allPoints: number };
 export type VerifyResult = {
@@ -115,7 +115,11 @@ async function verifyDisk(
   await check(path, { client, bytes: version.bytes, count, report }).finally(end);
   const [first] = found;
   return (
-    first && { version, parts: found.map(({ part }) => part), problem: formatPartProblem(version, first.part, first.what) }
+    first && {
+      version,
+      parts: found.map(({ part }) => part),
+      problem: formatPartProblem(version, first.part, first.what),
+    }
   );
 }
 
@@ -158,9 +162,7 @@ export async function recordHashes(
       throw new Error(formatPartProblem({ id }, part, what));
     };
     const { client, end } = await openLayer(layer);
-    const abort = (): void => {
-      client.close();
-    };
+    const abort = (): void => client.close();
     signal.addEventListener("abort", abort);
     try {
       signal.throwIfAborted();

@@ -5,7 +5,7 @@
  * guest's writes. A courier, a separate process, fetches them (source-port.ts) and sends them to the vault
  * (vault-wire.ts).
  */
-import { type Endpoint, type TlsFiles } from "../../../lib/endpoint.ts";
+import type { Endpoint, TlsFiles } from "../../../lib/endpoint.ts";
 import {
   aBoolean,
   aList,

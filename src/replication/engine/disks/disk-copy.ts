@@ -8,7 +8,7 @@
  *
  * Holes of a sparse image are not read: they go out as one zero record a run, and so does what is read and is zero.
  */
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
 import { type DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 

@@ -9,7 +9,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { DISK_FAULTS_FILE } from "../../core/assignment.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type DiskFault = {

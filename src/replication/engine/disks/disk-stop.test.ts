@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type DiskFaults } from "./disk-faults.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { DiskFaults } from "./disk-faults.ts";
 import { DiskStop } from "./disk-stop.ts";
 
 beforeEach(() => {
@@ -25,10 +25,19 @@ function createStopped(mayRun = (): boolean => true): {
   isMonitorResponsive: boolean;
   reported: string[];
 } {
-  const world = { disk: "fails" as "fails" | "hangs" | "works", status: "io-error", isMonitorResponsive: true, reported: [] };
+  const world = {
+    disk: "fails" as "fails" | "hangs" | "works",
+    status: "io-error",
+    isMonitorResponsive: true,
+    reported: [],
+  };
   const reported: string[] = world.reported;
   let completed = 100;
-  const faults = { backoffMs: 0, isIncomplete: false, markRepaired: () => reported.push("repaired") } as unknown as DiskFaults;
+  const faults = {
+    backoffMs: 0,
+    isIncomplete: false,
+    markRepaired: () => reported.push("repaired"),
+  } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   const complete = (): Promise<void> => Promise.resolve();
   const stop = new DiskStop({ faults, log, mayRun, complete, onEnded: () => reported.push("resumed") });
@@ -89,7 +98,11 @@ test("nothing is reported while QEMU does not respond, and the query is retried"
 
 test("a guest with an incomplete disk stays paused until the missing writes are applied", async () => {
   const reported: string[] = [];
-  const faults = { backoffMs: 0, isIncomplete: true, markRepaired: () => reported.push("repaired") } as unknown as DiskFaults;
+  const faults = {
+    backoffMs: 0,
+    isIncomplete: true,
+    markRepaired: () => reported.push("repaired"),
+  } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   let isFull = true;
   const complete = (): Promise<void> => {
@@ -103,7 +116,10 @@ test("a guest with an incomplete disk stays paused until the missing writes are 
     reported.push(...(command === "query-status" ? [] : [command]));
     return Promise.resolve({ running, status: running ? "running" : "paused" });
   };
-  stop.begin({ qmp: { execute }, pause: pauseBy(execute), readCompletedCounts: () => Promise.resolve(new Map()) }, undefined);
+  stop.begin(
+    { qmp: { execute }, pause: pauseBy(execute), readCompletedCounts: () => Promise.resolve(new Map()) },
+    undefined,
+  );
   await jest.advanceTimersByTimeAsync(900);
   isFull = false;
   await jest.advanceTimersByTimeAsync(4_000);

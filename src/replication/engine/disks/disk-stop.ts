@@ -5,9 +5,9 @@
  *
  * A QEMU that goes through the page cache remembers a flush that failed for as long as it lives: it never gets past that.
  */
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type DiskFaults } from "./disk-faults.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { DiskFaults } from "./disk-faults.ts";
 
 /** The parts of a guest that are needed to watch and resume it. */
 export type StoppableGuest = {

@@ -1,5 +1,11 @@
 /** Latency monitor of this side's disks, which reports those that have become slow (disk-latency.ts). */
-import { type DiskLatency, initialDiskLatency, observeDiskLatency, type DiskLatencySample, baselineMsOf } from "./disk-latency.ts";
+import {
+  type DiskLatency,
+  initialDiskLatency,
+  observeDiskLatency,
+  type DiskLatencySample,
+  baselineMsOf,
+} from "./disk-latency.ts";
 import { formatDiskFault } from "./disk-faults.ts";
 
 export class DiskWatch {

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { record } from "../../../../test/fixtures/replication/protocol-side.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
-import { type DiskAssignment } from "../../core/assignment.ts";
+import type { DiskAssignment } from "../../core/assignment.ts";
 import { advanceAsOwner } from "../../core/generation.ts";
 import { GenerationStore } from "./generation-store.ts";
 

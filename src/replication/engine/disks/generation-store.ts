@@ -10,9 +10,9 @@ import { mkdir, open, readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
-import { type EngineConfig } from "../../core/assignment.ts";
+import type { EngineConfig } from "../../core/assignment.ts";
 import { aGeneration, type Generation } from "../../core/generation.ts";
 
 type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;

@@ -16,7 +16,7 @@
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { listenPinned } from "../../../platform/linux/pinned-files.ts";
-import { type Pin } from "../../../platform/linux/pinned-path.ts";
+import type { Pin } from "../../../platform/linux/pinned-path.ts";
 
 export interface MirrorExport {
   readonly name: string;

@@ -3,20 +3,20 @@
  * session, into the dirty map.
  */
 import { createHash } from "node:crypto";
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { Failure, messageOf } from "../../../lib/failure.ts";
 import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
-import { type SyncBasis } from "../../core/messages.ts";
+import type { SyncBasis } from "../../core/messages.ts";
 import { DiskMirror } from "../../../platform/qemu/mirror.ts";
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { type CopyStream, DiskCopy } from "./disk-copy.ts";
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 import { formatDiskFault } from "./disk-faults.ts";
-import { type DiskWriteWatcher } from "./disk-write-watcher.ts";
+import type { DiskWriteWatcher } from "./disk-write-watcher.ts";
 import { MirrorTarget, type MirrorSink } from "./mirror-target.ts";
-import { type ResolvedDisk } from "./resolved-disks.ts";
-import { type SharedPath } from "./qemu-files.ts";
+import type { ResolvedDisk } from "./resolved-disks.ts";
+import type { SharedPath } from "./qemu-files.ts";
 
 /** Destination of the background copy during a session. */
 export interface DiskCopies extends CopyStream {

@@ -9,7 +9,7 @@
 import { join } from "node:path";
 import { statPinned } from "../../../platform/linux/pinned-files.ts";
 import { resolveInRoot } from "../../../platform/linux/pinned-path.ts";
-import { type FoundGuest } from "../../core/assignment.ts";
+import type { FoundGuest } from "../../core/assignment.ts";
 import { isOpenDisk } from "../../../platform/linux/pod-descriptors.ts";
 
 /** The paths of one file for this process and for QEMU. */

@@ -3,8 +3,8 @@ import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:f
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith, varying } from "../../../../test/fixtures/messages.ts";
-import { type Machine, type MachineDisk } from "../../../platform/qemu/machine.ts";
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { Machine, MachineDisk } from "../../../platform/qemu/machine.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { convertDisksToRaw, type RawDisks } from "./raw-disks.ts";
 
 const BYTES = 1 << 20;

@@ -13,9 +13,9 @@ import { basename, dirname } from "node:path";
 import { hasErrorCode, messageOf } from "../../../lib/failure.ts";
 import { findDisk, parseFilename } from "../../../lib/qemu-disks.ts";
 import { pinEntry, pinFile } from "../../../platform/linux/pinned-path.ts";
-import { type DiskAssignment } from "../../core/assignment.ts";
-import { type Machine, type MachineDisk } from "../../../platform/qemu/machine.ts";
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { DiskAssignment } from "../../core/assignment.ts";
+import type { Machine, MachineDisk } from "../../../platform/qemu/machine.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../../platform/qemu/raw-node.ts";
 
 /** Progress callback of a disk's conversion. */

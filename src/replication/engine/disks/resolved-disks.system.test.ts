@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type MachineDisk } from "../../../platform/qemu/machine.ts";
+import type { MachineDisk } from "../../../platform/qemu/machine.ts";
 import { resolveDisks } from "./resolved-disks.ts";
 
 const disk = (difference: Partial<MachineDisk>): MachineDisk => ({

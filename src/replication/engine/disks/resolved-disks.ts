@@ -1,7 +1,7 @@
 /** Disk resolution: maps assigned disks to QEMU's block nodes, and to paths that this process can open. */
 import { findDisk, parseFilename } from "../../../lib/qemu-disks.ts";
-import { type DiskAssignment } from "../../core/assignment.ts";
-import { type MachineDisk } from "../../../platform/qemu/machine.ts";
+import type { DiskAssignment } from "../../core/assignment.ts";
+import type { MachineDisk } from "../../../platform/qemu/machine.ts";
 
 export type ResolvedDisk = {
   /** The name by which both engines know the disk. */

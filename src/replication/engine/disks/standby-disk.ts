@@ -12,14 +12,14 @@
  * watching `isBehind`.
  */
 import { ftruncateSync } from "node:fs";
-import { type FileHandle } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { type OpenedDisk, openForWriting, tryZeroRange } from "../../../platform/memory/block-device.ts";
 import { formatDiskFault } from "./disk-faults.ts";
 import { findSpaceShortage } from "./image-space.ts";
-import { type ResolvedDisk } from "./resolved-disks.ts";
+import type { ResolvedDisk } from "./resolved-disks.ts";
 
 export type StandbyDiskFailureDetail = {
   readonly code: "StandbyDiskFailed";

@@ -3,11 +3,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { present } from "../../../lib/assert.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type Guest } from "./guest.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { Guest } from "./guest.ts";
 import { AttachedGuest, type AttachedGuestOptions } from "./attached-guest.ts";
 import { Problems } from "./problems.ts";
-import { type StandbyDisk } from "../disks/standby-disk.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
 
 let directory: string;
 let path: string;

@@ -2,23 +2,23 @@
  * The QEMU that this engine is attached to, if any, and its disks: mirrored disks on a primary, or the disks that a
  * standby writes to. It does not decide when QEMU starts or what runs in it.
  */
-import { type EngineConfig, type FoundGuest } from "../../core/assignment.ts";
-import { type CpuLayout, type StandbyPosition, type MachineLayout } from "../../core/messages.ts";
-import { type FoundGuestState } from "../../core/side-state.ts";
+import type { EngineConfig, FoundGuest } from "../../core/assignment.ts";
+import type { CpuLayout, StandbyPosition, MachineLayout } from "../../core/messages.ts";
+import type { FoundGuestState } from "../../core/side-state.ts";
 import { present } from "../../../lib/assert.ts";
 import { PageSet } from "../../../platform/memory/page-runs.ts";
 import { punchHole } from "../../../platform/memory/sparse-file.ts";
-import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { hasTscScaling, isTscConfigured, readCpu } from "../../../platform/qemu/machine-cpu.ts";
 import { type Activation, type ResizedNode, notifyResizedDisks } from "../../../platform/qemu/standby.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { Guest, type ReceivedState } from "./guest.ts";
 import { takeHolding, writeHolding } from "./holding-file.ts";
 import { hasOpen } from "../disks/open-files.ts";
-import { type ResolvedDisk } from "../disks/resolved-disks.ts";
+import type { ResolvedDisk } from "../disks/resolved-disks.ts";
 import { PrimaryDisks } from "../disks/primary-disks.ts";
-import { type Problems } from "./problems.ts";
+import type { Problems } from "./problems.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 
 export type AttachedGuestOptions = {
@@ -198,9 +198,7 @@ export class AttachedGuest {
     let awaited: Promise<void> | undefined;
     while (awaited !== this.#mirrorsReady) {
       awaited = this.#mirrorsReady;
-      await awaited.catch((error: unknown) => {
-        this.#onMirrorStartFailed(awaited, error);
-      });
+      await awaited.catch((error: unknown) => this.#onMirrorStartFailed(awaited, error));
     }
   }
 
@@ -366,7 +364,11 @@ const SECTOR_BYTES = 512;
  * Checks that QEMU still has the same file open, with its current size. Only a new QEMU sees that a file was enlarged;
  * a resizable disk is exempt, because the guest is notified of its size after a takeover.
  */
-function isAsStarted({ found, machine }: Guest, { file, bytes }: StandbyDisk, resolved: ResolvedDisk | undefined): boolean {
+function isAsStarted(
+  { found, machine }: Guest,
+  { file, bytes }: StandbyDisk,
+  resolved: ResolvedDisk | undefined,
+): boolean {
   const inQemu = machine.disks.find(({ device, node }) => resolved?.device === device || resolved?.device === node);
   const hasSameSize = inQemu === undefined || inQemu.bytes === Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
   return hasOpen(found.pid, file.fd) && (hasSameSize || resolved?.isResizable === true);

@@ -2,15 +2,15 @@
  * Disk health of this side: failed disks (disk-faults.ts), a guest that is paused by one (disk-stop.ts), and slow disks
  * (disk-watch.ts).
  */
-import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { type DiskFault, DiskFaults, type NewDiskFault, formatDiskFault } from "../disks/disk-faults.ts";
 import { DiskStop } from "../disks/disk-stop.ts";
 import { DiskWatch } from "../disks/disk-watch.ts";
-import { type FaultReporter } from "./fault-reporter.ts";
-import { type Guest } from "./guest.ts";
-import { type StandbyDisk } from "../disks/standby-disk.ts";
+import type { FaultReporter } from "./fault-reporter.ts";
+import type { Guest } from "./guest.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { hasSamePathSuffix, listAwaitedFiles } from "../disks/stuck-requests.ts";
 
 export type DiskHealthOptions = {
@@ -168,7 +168,10 @@ export class DiskHealth {
     watch.onChanged = (id, isSlow) => {
       const slow = { component: `disk/${id}`, code: "DiskSlow" } as const;
       if (isSlow) {
-        this.#options.faultReporter.report({ ...slow, message: "requests take far longer than is usual for this disk" });
+        this.#options.faultReporter.report({
+          ...slow,
+          message: "requests take far longer than is usual for this disk",
+        });
       } else {
         this.#options.faultReporter.reportRepaired(slow);
       }

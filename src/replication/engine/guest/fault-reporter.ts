@@ -1,6 +1,6 @@
 /** Fault reporter: sends faults to the agent, and rate-limits repetitions. */
-import { type EngineMessage } from "../../core/assignment.ts";
-import { type Fault, type Repair } from "../../core/faults.ts";
+import type { EngineMessage } from "../../core/assignment.ts";
+import type { Fault, Repair } from "../../core/faults.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
 /** Minimum interval between reports of the same fault. */

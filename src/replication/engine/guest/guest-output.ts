@@ -1,6 +1,6 @@
 /** Operates the gate for the guest's outgoing packets as the protocol machine orders. */
-import { type EffectHandlers } from "../../core/side-state.ts";
-import { type OutputMode } from "../../core/assignment.ts";
+import type { EffectHandlers } from "../../core/side-state.ts";
+import type { OutputMode } from "../../core/assignment.ts";
 
 /** The required subset of OutputGate (platform/memory/output-gate.ts). */
 export type Gate = {
@@ -25,9 +25,7 @@ export class GuestOutput {
 
   readonly performers: Pick<EffectHandlers, "openOutput" | "holdOutput" | "leaseOutput" | "discardOutput"> = {
     openOutput: () => this.#gate()?.openAndRelease(),
-    holdOutput: () => {
-      this.hold();
-    },
+    holdOutput: () => this.hold(),
     leaseOutput: () => this.#gate()?.permitUntil(this.#leasedUntilMs),
     discardOutput: () => {
       const gate = this.#gate();

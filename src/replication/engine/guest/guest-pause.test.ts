@@ -1,8 +1,8 @@
 /** Tests with a fake monitor. test/contract/guest-pause.test.ts uses a real QEMU, its shim and two monitors. */
 import { beforeEach, expect, test } from "@jest/globals";
 import { type GuestEvent, watchGuest } from "../../../platform/qemu/guest-events.ts";
-import { type QmpClient, type QmpEvent, type QmpOutcome } from "../../../platform/qemu/qmp-client.ts";
-import { type QmpRequest, type RunState } from "../../../platform/qemu/qmp-commands.ts";
+import type { QmpClient, QmpEvent, QmpOutcome } from "../../../platform/qemu/qmp-client.ts";
+import type { QmpRequest, RunState } from "../../../platform/qemu/qmp-commands.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GuestPause, type PauseMark } from "./guest-pause.ts";
 

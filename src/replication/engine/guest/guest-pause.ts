@@ -13,11 +13,11 @@
  * the next engine must start it.
  */
 import { type GuestState, hasRunGuest } from "../../core/assignment.ts";
-import { type RunState } from "../../../platform/qemu/qmp-commands.ts";
-import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import type { RunState } from "../../../platform/qemu/qmp-commands.ts";
+import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { sendOwnStop, waitForOwnStops } from "../../../platform/qemu/own-stops.ts";
-import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 
 /** The part of the pause's state that is kept inside QEMU. */
 export interface PauseMark {

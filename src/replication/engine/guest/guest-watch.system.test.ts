@@ -1,5 +1,5 @@
 import { afterEach, expect, jest, test } from "@jest/globals";
-import { type SideEvent } from "../../core/side-state.ts";
+import type { SideEvent } from "../../core/side-state.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GuestWatch, type GuestWatchOptions } from "./guest-watch.ts";
 

@@ -2,15 +2,15 @@
  * Guest event handler: reacts to QEMU exits, crashes, shutdowns, power button presses, disk errors and device changes.
  * If the cause is in the guest, the guest ends; if it is in this side, the guest fails over.
  */
-import { type SideEvent, type Side } from "../../core/side-state.ts";
-import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
+import type { SideEvent, Side } from "../../core/side-state.ts";
+import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type DiskHealth } from "./disk-health.ts";
-import { type FaultReporter } from "./fault-reporter.ts";
-import { type Guest } from "./guest.ts";
-import { type Problems } from "./problems.ts";
-import { type StandbyDisk } from "../disks/standby-disk.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { DiskHealth } from "./disk-health.ts";
+import type { FaultReporter } from "./fault-reporter.ts";
+import type { Guest } from "./guest.ts";
+import type { Problems } from "./problems.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { isTakingOver, canStandbyTakeOver, stateName } from "./side-predicates.ts";
 
 export type GuestWatchOptions = {

@@ -10,7 +10,7 @@ import {
   hasRunGuest,
   type TrackerMethod,
 } from "../../core/assignment.ts";
-import { type MachineLayout } from "../../core/messages.ts";
+import type { MachineLayout } from "../../core/messages.ts";
 import { GuestMemory, type GuestMemoryOptions } from "../../../platform/memory/guest-memory.ts";
 import { placeRamBlocks } from "../../../platform/memory/ram-blocks.ts";
 import {
@@ -20,7 +20,7 @@ import {
   listThreads,
   openGuestProcess,
 } from "../../../platform/memory/guest-process.ts";
-import { type OutputGate } from "../../../platform/memory/output-gate.ts";
+import type { OutputGate } from "../../../platform/memory/output-gate.ts";
 import { findVhostDevice, type Shim, ShimFailure, openShim, usesKvm } from "../../../platform/memory/shim.ts";
 import { StandbyTaps } from "../../../platform/memory/standby-taps.ts";
 import { Checkpointer } from "../../../platform/qemu/device-state.ts";
@@ -38,7 +38,7 @@ import { parseFilterIndex, removeLeftoverMirrors } from "../../../platform/qemu/
 import { setOwnStopListener } from "../../../platform/qemu/own-stops.ts";
 import { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { type Activation, announceGuest, Standby } from "../../../platform/qemu/standby.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { GuestPause } from "./guest-pause.ts";
 import { type ResolvedDisk, resolveDisks } from "../disks/resolved-disks.ts";
 import { QemuFiles, type SharedPath } from "../disks/qemu-files.ts";
@@ -152,7 +152,11 @@ export class Guest {
     const access = shim instanceof ShimFailure ? shim : { shim, memory: openMemory(found.pid, machine, shim, options) };
     const mark = shim instanceof ShimFailure ? undefined : shim;
     const pause = new GuestPause(qmp, machine.runState, { mark, log });
-    const guest = new Guest({ found, qmp, access, machine, process, pause, conversionErrors: raw.failed }, files, config.disks);
+    const guest = new Guest(
+      { found, qmp, access, machine, process, pause, conversionErrors: raw.failed },
+      files,
+      config.disks,
+    );
     log.debug({ pid: found.pid, machine: machine.type, leftoverMirrors: leftovers }, "attached to QEMU");
     guest.#watch(listener);
     for (const cpu of await qmp.execute("query-cpus-fast", {})) {
@@ -342,12 +346,8 @@ export class Guest {
     };
     // The kernel frees the memory of a killed QEMU before the process ends, which takes 100 ms and more for a large
     // guest. So this does not wait for the end.
-    this.process.onDying(() => {
-      once("the process ended");
-    });
-    void this.qmp.closed.then((why) => {
-      once(`the monitor closed: ${why}`);
-    });
+    this.process.onDying(() => once("the process ended"));
+    void this.qmp.closed.then((why) => once(`the monitor closed: ${why}`));
     this.#unwatch = watchGuest(this.qmp, listener.onEvent);
   }
 

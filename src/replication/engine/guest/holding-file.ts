@@ -8,15 +8,19 @@
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
-import { type FoundGuest } from "../../core/assignment.ts";
-import { type StandbyPosition } from "../../core/messages.ts";
+import type { FoundGuest } from "../../core/assignment.ts";
+import type { StandbyPosition } from "../../core/messages.ts";
 
 type QemuProcess = Pick<FoundGuest, "pid" | "startTime">;
 type HoldingFile = StandbyPosition & QemuProcess & { readonly version: 1 };
 
 const pathIn = (runDirectory: string): string => join(runDirectory, "holding.json");
 
-export function writeHolding(runDirectory: string, { pid, startTime }: QemuProcess, { session, epoch }: StandbyPosition): void {
+export function writeHolding(
+  runDirectory: string,
+  { pid, startTime }: QemuProcess,
+  { session, epoch }: StandbyPosition,
+): void {
   const path = pathIn(runDirectory);
   const file: HoldingFile = { version: 1, pid, startTime, session, epoch };
   replaceFileSync(path, JSON.stringify(file));

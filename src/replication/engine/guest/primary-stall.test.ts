@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { processTime } from "../../../platform/telemetry/clock.ts";
-import { type Message } from "../../core/messages.ts";
-import { type Side } from "../../core/side-state.ts";
+import type { Message } from "../../core/messages.ts";
+import type { Side } from "../../core/side-state.ts";
 import { PrimaryStall } from "./primary-stall.ts";
 
 const session = "1.n.1";

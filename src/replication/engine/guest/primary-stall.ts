@@ -5,9 +5,9 @@
  * gives up on its own disk. So QEMU is killed only after the standby has confirmed that it can write.
  */
 import { pause, type ProcessTime } from "../../../platform/telemetry/clock.ts";
-import { type Message } from "../../core/messages.ts";
+import type { Message } from "../../core/messages.ts";
 import { STANDBY_PROBE_REVISION } from "../../core/revision.ts";
-import { type Side } from "../../core/side-state.ts";
+import type { Side } from "../../core/side-state.ts";
 import { canStandbyTakeOver, sessionOf } from "./side-predicates.ts";
 
 export type PrimaryStallOptions = {

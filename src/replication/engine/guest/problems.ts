@@ -1,8 +1,8 @@
 /** User-facing problems of a guest, by component. Each is removed when the failed operation succeeds. */
-import { type Message } from "../../core/messages.ts";
+import type { Message } from "../../core/messages.ts";
 import { encodePeerUri } from "../../../platform/net/peer-identity.ts";
-import { type TlsCredentials } from "../../../platform/net/tls.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { TlsCredentials } from "../../../platform/net/tls.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { findExpiryCondition } from "../../../lib/certificate-expiry.ts";
 
 export class Problems extends Map<string, string> {

@@ -1,6 +1,6 @@
 /** Accessors and predicates for the state of a side: its role, its session, and what it may do. */
-import { type EngineReport } from "../../core/assignment.ts";
-import { type Side } from "../../core/side-state.ts";
+import type { EngineReport } from "../../core/assignment.ts";
+import type { Side } from "../../core/side-state.ts";
 
 export function stateName(side: Side): string {
   return side.state.tag;

@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { beforeEach, expect, test } from "@jest/globals";
-import { type Message } from "../../core/messages.ts";
+import type { Message } from "../../core/messages.ts";
 import { StandbyHealth, type StandbyHealthOptions } from "./standby-health.ts";
 
 const session = "1.n.1";

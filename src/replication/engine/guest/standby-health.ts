@@ -2,9 +2,9 @@
  * Checks, on a standby, that a failover would work. The engine writes memory and disks without QEMU's help, so replication alone
  * never notices a QEMU that hangs, nor stalled storage while there is nothing to write.
  */
-import { type Message } from "../../core/messages.ts";
-import { type Side } from "../../core/side-state.ts";
-import { type AttachedGuest } from "./attached-guest.ts";
+import type { Message } from "../../core/messages.ts";
+import type { Side } from "../../core/side-state.ts";
+import type { AttachedGuest } from "./attached-guest.ts";
 import { linkOf, sessionOf } from "./side-predicates.ts";
 
 export type StandbyHealthOptions = {

@@ -15,9 +15,9 @@ import {
   CHANGED_BLOCKS_VERSION,
   type ChangedBlocksHeader,
 } from "../../core/journal/source-port.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { GranuleMap } from "./granule-map.ts";
-import { type ChangedBlocks } from "./changed-blocks.ts";
+import type { ChangedBlocks } from "./changed-blocks.ts";
 
 type MarkedDisk = ChangedBlocksHeader["disks"][number];
 /** The current writer of the disks. */
@@ -98,16 +98,12 @@ export class ChangedBlocksFile {
   /** Records who writes to the disks from now on; the marks stay as they are. */
   setUse(changedBlocks: ChangedBlocks, use: DiskUse): void {
     this.#use = use;
-    this.#attempt(() => {
-      this.#writeHeader(changedBlocks);
-    });
+    this.#attempt(() => this.#writeHeader(changedBlocks));
   }
 
   /** Updates the files after the vault has stored a point. */
   update(changedBlocks: ChangedBlocks): void {
-    this.#attempt(() => {
-      this.#writeHeader(changedBlocks);
-    });
+    this.#attempt(() => this.#writeHeader(changedBlocks));
     const marks = changedBlocks.sum();
     this.#write(this.#marks.listChanges(marks));
     this.#marks = marks;

@@ -9,7 +9,7 @@
  * So the marks may cover more than the vault is missing, but never less.
  */
 import { present } from "../../../lib/assert.ts";
-import { type GranuleMap } from "./granule-map.ts";
+import type { GranuleMap } from "./granule-map.ts";
 
 export type WriteInterval = {
   readonly number: number;

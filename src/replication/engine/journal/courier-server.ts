@@ -1,18 +1,18 @@
 /** Courier server of a recovery source: accepts couriers, feeds disk writes to the current one, and cuts points at its request. */
-import { type ToSource } from "../../core/journal/source-port.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { ToSource } from "../../core/journal/source-port.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { SegmentFeed, removeMarks } from "./segment-feed.ts";
-import { type FreezeRequest, type FreezeMessage } from "../../core/journal/freeze.ts";
-import { type GroupCutStep } from "../../core/journal/group-cut.ts";
+import type { FreezeRequest, FreezeMessage } from "../../core/journal/freeze.ts";
+import type { GroupCutStep } from "../../core/journal/group-cut.ts";
 import { FrozenCuts } from "./frozen-cuts.ts";
 import { GroupCuts, type GroupCutsOptions } from "./group-cuts.ts";
-import { type ChangedBlocksFile } from "./changed-blocks-file.ts";
-import { type MemoryFeed } from "./memory-feed.ts";
+import type { ChangedBlocksFile } from "./changed-blocks-file.ts";
+import type { MemoryFeed } from "./memory-feed.ts";
 import { type CourierConnection, SourceListener } from "./source-listener.ts";
-import { type ChangedBlocks } from "./changed-blocks.ts";
-import { type WriteLog } from "./write-log.ts";
-import { type SourceDisks } from "./source-disks.ts";
+import type { ChangedBlocks } from "./changed-blocks.ts";
+import type { WriteLog } from "./write-log.ts";
+import type { SourceDisks } from "./source-disks.ts";
 
 export type SessionEpochs = {
   /** The first epoch of the session. */
@@ -72,16 +72,10 @@ export class CourierServer {
     this.#source = source;
     this.#frozenCuts = new FrozenCuts({
       requestFreeze: options.requestFreeze,
-      onReady: () => {
-        this.#cutWhenDue();
-      },
+      onReady: () => this.#cutWhenDue(),
     });
-    this.#groupCuts = new GroupCuts(options.group, () => {
-      this.#cutWhenConsistent(this.#current?.courier);
-    });
-    this.#backlogTimer = setInterval(() => {
-      this.#sendBacklog();
-    }, BACKLOG_MS).unref();
+    this.#groupCuts = new GroupCuts(options.group, () => this.#cutWhenConsistent(this.#current?.courier));
+    this.#backlogTimer = setInterval(() => this.#sendBacklog(), BACKLOG_MS).unref();
   }
 
   /** The feed of the current courier. */
@@ -95,12 +89,8 @@ export class CourierServer {
     this.#listener = new SourceListener({
       runDirectory,
       log,
-      onMessage: (connection, message) => {
-        this.#onMessage(connection, message);
-      },
-      onClosed: (connection) => {
-        this.#onClosed(connection);
-      },
+      onMessage: (connection, message) => this.#onMessage(connection, message),
+      onClosed: (connection) => this.#onClosed(connection),
     });
   }
 
@@ -256,7 +246,7 @@ export class CourierServer {
     }
     const { disks, settle } = opened;
     const { send, end } = connection;
-    const shared = { disks, settle, changedBlocks: changedBlocks, log, runDirectory };
+    const shared = { disks, settle, changedBlocks, log, runDirectory };
     this.#source.resetMemoryFeed(); // The previous courier is about to leave, and may not have sent what it was given.
     const courier = new SegmentFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
     this.#current = { connection, courier };
@@ -320,7 +310,11 @@ export class CourierServer {
       : this.#source.memoryFeed()?.begin({ epoch, since, log, directory });
   }
 
-  #commit(connection: CourierConnection, courier: SegmentFeed, { piece, point }: Extract<ToSource, { tag: "kept" }>): void {
+  #commit(
+    connection: CourierConnection,
+    courier: SegmentFeed,
+    { piece, point }: Extract<ToSource, { tag: "kept" }>,
+  ): void {
     const epoch = courier.commit(piece, point);
     if (epoch === undefined || this.#source.changedBlocks() === undefined) {
       connection.end(`the vault cannot have a complete point at the end of segment ${piece}`);
@@ -358,9 +352,7 @@ export class CourierServer {
   close(): void {
     clearInterval(this.#backlogTimer);
     this.disconnect("the engine is exiting");
-    [...this.#feeds.keys()].forEach((connection) => {
-      this.#onClosed(connection);
-    });
+    [...this.#feeds.keys()].forEach((connection) => this.#onClosed(connection));
     this.#listener?.close();
   }
 }

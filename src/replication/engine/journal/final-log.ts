@@ -7,9 +7,9 @@ import { dirname } from "node:path";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
 import { encodeDiskWrite, encodeDiskZero } from "../../core/frames.ts";
-import { type SourceFile } from "../../core/journal/source-port.ts";
+import type { SourceFile } from "../../core/journal/source-port.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { type GranuleMap } from "./granule-map.ts";
+import type { GranuleMap } from "./granule-map.ts";
 import { WRITE_LOG_LIMITS } from "./write-log.ts";
 
 export type ReadableDisk = { readonly file: FileHandle; readonly bytes: number };

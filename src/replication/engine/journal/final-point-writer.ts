@@ -1,15 +1,15 @@
 /** Final recovery point: saves the last writes of a VM that has shut down, for a courier to send after the engine has exited. */
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
-import { type RecoverySpec } from "../../core/journal/recovery-spec.ts";
+import type { RecoverySpec } from "../../core/journal/recovery-spec.ts";
 import { FINAL_POINT_FILE, type FinalPoint, type LoggedDisk } from "../../core/journal/source-port.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { encodeFileStamp } from "../../../platform/linux/file-stamp.ts";
 import { tryWriteStateFile } from "../../../platform/linux/state-file.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { type ReadableDisk, writeFinalLog } from "./final-log.ts";
-import { type ChangedBlocksFile } from "./changed-blocks-file.ts";
-import { type ChangedBlocks } from "./changed-blocks.ts";
+import type { ChangedBlocksFile } from "./changed-blocks-file.ts";
+import type { ChangedBlocks } from "./changed-blocks.ts";
 
 /** Limits how long a shutdown waits for its final log. The agent kills an engine that is silent for 30 s. */
 const FINAL_LOG_MS = 20_000;

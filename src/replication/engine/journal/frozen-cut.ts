@@ -8,7 +8,7 @@
  *
  * If the file systems are not frozen within the time that the courier allows, the point is made without the freeze.
  */
-import { type FreezeUpdate, type FreezeRequest } from "../../core/journal/freeze.ts";
+import type { FreezeUpdate, FreezeRequest } from "../../core/journal/freeze.ts";
 
 export type FrozenCut =
   | { readonly tag: "none" }

@@ -1,6 +1,6 @@
 /** Freeze coordinator for application-consistent cuts: requests the freeze, and reports its result for each cut. */
-import { type FreezeRequest, type FreezeMessage } from "../../core/journal/freeze.ts";
-import { type FreezeResult } from "../../core/journal/source-port.ts";
+import type { FreezeRequest, FreezeMessage } from "../../core/journal/freeze.ts";
+import type { FreezeResult } from "../../core/journal/source-port.ts";
 import { stepFrozenCut, type FrozenCut, type FrozenCutEvent, NO_FROZEN_CUT } from "./frozen-cut.ts";
 
 export type FrozenCutsOptions = {
@@ -67,9 +67,7 @@ export class FrozenCuts {
 
   #startTimer(ms: number, why: string): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => {
-      this.abort(why);
-    }, ms).unref();
+    this.#timer = setTimeout(() => this.abort(why), ms).unref();
   }
 
   #dispatch(event: FrozenCutEvent): void {

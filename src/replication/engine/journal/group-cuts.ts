@@ -1,8 +1,8 @@
 /**
  * Consistency group member: cuts a guest's points at the same instant as its group (replication/core/journal/group-cut.ts).
  */
-import { type GroupCutUpdate, type GroupCutStep } from "../../core/journal/group-cut.ts";
-import { type GroupCutResult } from "../../core/journal/source-port.ts";
+import type { GroupCutUpdate, GroupCutStep } from "../../core/journal/group-cut.ts";
+import type { GroupCutResult } from "../../core/journal/source-port.ts";
 
 export type GroupCutsOptions = {
   readonly sendToAgent: (update: GroupCutUpdate) => void;
@@ -87,9 +87,7 @@ export class GroupCuts {
 
   #startTimer(ms: number, why: string): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => {
-      this.#end(why);
-    }, ms).unref();
+    this.#timer = setTimeout(() => this.#end(why), ms).unref();
   }
 
   #end(why: string): void {

@@ -8,7 +8,7 @@ import { Random } from "../../../lib/random.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { runStepsSync } from "../../../platform/memory/cooperative-yield.ts";
-import { type SourceMemory } from "../../core/journal/source-port.ts";
+import type { SourceMemory } from "../../core/journal/source-port.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { MemoryFeed } from "./memory-feed.ts";
 import { WRITE_LOG_LIMITS, WriteLog } from "./write-log.ts";

@@ -8,13 +8,13 @@
 import { rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { type Steps } from "../../../platform/memory/cooperative-yield.ts";
-import { type SourceFile, type SourceMemory } from "../../core/journal/source-port.ts";
+import type { Steps } from "../../../platform/memory/cooperative-yield.ts";
+import type { SourceFile, SourceMemory } from "../../core/journal/source-port.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type SegmentLog, type WriteLog } from "./write-log.ts";
+import type { SegmentLog, WriteLog } from "./write-log.ts";
 
 /** The standby's QEMU, as described to a courier. */
 export type WaitingQemu = Pick<SourceMemory, "pid" | "startTime" | "qemuVersion" | "machineType" | "drives"> & {
@@ -182,9 +182,7 @@ export class MemoryFeed {
     if (this.#epoch === order.epoch) {
       begin();
     } else {
-      const cancel = (): void => {
-        resolve(undefined);
-      };
+      const cancel = (): void => resolve(undefined);
       this.#pendingImage = { epoch: order.epoch, begin, cancel };
     }
     return promise;

@@ -11,7 +11,11 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ScriptedEngine } from "../../../../test/fixtures/replication/scripted-engine.ts";
 import { FakePair, type FakeSide } from "../../../../test/fixtures/replication/fake-pair.ts";
-import { MinimalCourier, type TakePointOptions, MinimalVault } from "../../../../test/fixtures/recovery/minimal-courier.ts";
+import {
+  MinimalCourier,
+  type TakePointOptions,
+  MinimalVault,
+} from "../../../../test/fixtures/recovery/minimal-courier.ts";
 import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
 

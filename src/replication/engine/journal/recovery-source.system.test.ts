@@ -9,12 +9,12 @@ import { until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { MinimalCourier } from "../../../../test/fixtures/recovery/minimal-courier.ts";
 import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
-import { type RecoverySpec } from "../../core/journal/recovery-spec.ts";
+import type { RecoverySpec } from "../../core/journal/recovery-spec.ts";
 import { SOURCE_SOCKET, type SourceSegment } from "../../core/journal/source-port.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { RecoverySource } from "./recovery-source.ts";
-import { type SourceDisks } from "./source-disks.ts";
+import type { SourceDisks } from "./source-disks.ts";
 import { WRITE_LOG_LIMITS, type WriteLogLimits } from "./write-log.ts";
 
 const SIZES = [40 * GRANULE_BYTES + 512, 9 * GRANULE_BYTES];
@@ -278,7 +278,9 @@ test("an invalid message is refused, and removing the order removes the socket a
 });
 
 /** Everything was copied, and the guest is to be frozen for the next cut. */
-async function requestFrozenCut(frozenWithinMs = 60_000): Promise<{ readonly segment: Promise<SourceSegment | undefined> }> {
+async function requestFrozenCut(
+  frozenWithinMs = 60_000,
+): Promise<{ readonly segment: Promise<SourceSegment | undefined> }> {
   await taker.connect(socketPath());
   await expectPoint();
   const segment = taker.cut({ frozenWithinMs });

@@ -9,14 +9,14 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { encodeRecoveryPoint, type FrameParts } from "../../core/frames.ts";
-import { type RecoverySourceReport } from "../../core/assignment.ts";
-import { type RecoverySpec } from "../../core/journal/recovery-spec.ts";
-import { type ReadableDisk } from "./final-log.ts";
+import type { RecoverySourceReport } from "../../core/assignment.ts";
+import type { RecoverySpec } from "../../core/journal/recovery-spec.ts";
+import type { ReadableDisk } from "./final-log.ts";
 import { removeFinalPoint } from "./final-point-file.ts";
-import { type DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
+import type { DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
 import { removeMarks } from "./segment-feed.ts";
-import { type FreezeMessage } from "../../core/journal/freeze.ts";
-import { type GroupCutStep } from "../../core/journal/group-cut.ts";
+import type { FreezeMessage } from "../../core/journal/freeze.ts";
+import type { GroupCutStep } from "../../core/journal/group-cut.ts";
 import { initialSenderRole, type SenderRole, type SenderRoleEvent, stepSenderRole } from "./sender-role.ts";
 import { GranuleMap } from "./granule-map.ts";
 import { ChangedBlocksFile, removeChangedBlocksFiles } from "./changed-blocks-file.ts";
@@ -167,7 +167,11 @@ export class RecoverySource implements DiskWriteWatcher {
       // The log outlasts a reboot of the host, unlike the run directory that refers to it.
       rm(finalLogPath(this.#order, this.#options.guest), { force: true }).catch(() => undefined);
     }
-    if (this.#changedBlocks !== undefined && before !== undefined && encodeDiskLayout(before) === encodeDiskLayout(disks)) {
+    if (
+      this.#changedBlocks !== undefined &&
+      before !== undefined &&
+      encodeDiskLayout(before) === encodeDiskLayout(disks)
+    ) {
       this.#file?.setUse(this.#changedBlocks, { writer: disks.writer, standby: disks.standby });
     } else {
       this.#openChangedBlocks();
@@ -268,9 +272,7 @@ export class RecoverySource implements DiskWriteWatcher {
     const unseen = {};
     this.#unseen = unseen;
     this.#couriers.disconnect("the VM's writes were briefly not mirrored");
-    const isKnown = await scan(({ disk, offset, bytes }) => {
-      this.#mark(disk, offset, bytes);
-    }).catch((error: unknown) => {
+    const isKnown = await scan(({ disk, offset, bytes }) => this.#mark(disk, offset, bytes)).catch((error: unknown) => {
       this.#options.log.warn({ error }, "some of the VM's writes are unknown: its disks are compared with the vault");
       return false;
     });
@@ -290,15 +292,9 @@ export class RecoverySource implements DiskWriteWatcher {
   /** A watcher for a caller that numbers the disks differently; `indexes` maps its numbers to ours. */
   watch(indexes: readonly number[]): DiskWriteWatcher {
     return {
-      writeDisk: (disk, offset, data) => {
-        this.writeDisk(indexes[disk] ?? 0, offset, data);
-      },
-      zeroDisk: (disk, offset, bytes) => {
-        this.zeroDisk(indexes[disk] ?? 0, offset, bytes);
-      },
-      beginEpoch: (epoch) => {
-        this.beginEpoch(epoch);
-      },
+      writeDisk: (disk, offset, data) => this.writeDisk(indexes[disk] ?? 0, offset, data),
+      zeroDisk: (disk, offset, bytes) => this.zeroDisk(indexes[disk] ?? 0, offset, bytes),
+      beginEpoch: (epoch) => this.beginEpoch(epoch),
     };
   }
 
@@ -399,9 +395,7 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#senderRole = stepSenderRole(this.#senderRole, event);
     clearTimeout(this.#offerTimer);
     if (this.#senderRole.tag === "offering") {
-      this.#offerTimer = setTimeout(() => {
-        this.#stepSenderRole({ tag: "timedOut" });
-      }, OFFER_TIMEOUT_MS).unref();
+      this.#offerTimer = setTimeout(() => this.#stepSenderRole({ tag: "timedOut" }), OFFER_TIMEOUT_MS).unref();
     }
     this.#checkSenderRole();
   }

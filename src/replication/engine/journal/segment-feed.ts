@@ -9,18 +9,18 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { encodeDiskWrite, encodeDiskZero } from "../../core/frames.ts";
-import {
-  type FreezeResult,
-  type FromSource,
-  type LoggedDisk,
-  type MarksFile,
-  type SourceMemory,
-  type GroupCutResult,
+import type {
+  FreezeResult,
+  FromSource,
+  LoggedDisk,
+  MarksFile,
+  SourceMemory,
+  GroupCutResult,
 } from "../../core/journal/source-port.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { type GranuleMap } from "./granule-map.ts";
-import { type WriteInterval, type ChangedBlocks } from "./changed-blocks.ts";
-import { type SegmentLog, type WriteLog } from "./write-log.ts";
+import type { GranuleMap } from "./granule-map.ts";
+import type { WriteInterval, ChangedBlocks } from "./changed-blocks.ts";
+import type { SegmentLog, WriteLog } from "./write-log.ts";
 
 export type SegmentFeedOptions = {
   readonly disks: readonly LoggedDisk[];

@@ -1,8 +1,8 @@
 /** The disks of a recovery source, and the check whether the changed blocks that an earlier engine recorded are still valid. */
-import { type FoundGuest } from "../../core/assignment.ts";
-import { type LoggedDisk } from "../../core/journal/source-port.ts";
+import type { FoundGuest } from "../../core/assignment.ts";
+import type { LoggedDisk } from "../../core/journal/source-port.ts";
 import { areUnmodified } from "../../../platform/linux/file-stamp.ts";
-import { type DiskUse } from "./changed-blocks-file.ts";
+import type { DiskUse } from "./changed-blocks-file.ts";
 
 export type SourceDisks = {
   readonly disks: readonly LoggedDisk[];

@@ -10,7 +10,7 @@ import {
   SOURCE_SOCKET,
   type ToSource,
 } from "../../core/journal/source-port.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 
 /** Messages of a courier are short. */
 const LINE_LENGTH_MAX = 4096;
@@ -42,9 +42,7 @@ export class SourceListener {
   constructor(options: SourceListenerOptions) {
     this.#options = options;
     this.#path = join(options.runDirectory, SOURCE_SOCKET);
-    this.#server = createServer((socket) => {
-      this.#accept(socket);
-    });
+    this.#server = createServer((socket) => this.#accept(socket));
     this.#server.on("error", (error) => {
       options.log.error({ error, path: this.#path }, "cannot listen for the DR sender");
     });

@@ -10,9 +10,9 @@ import { randomBytes } from "node:crypto";
 import { type FileHandle, mkdir, open, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type FrameParts } from "../../core/frames.ts";
-import { type SourceSegment } from "../../core/journal/source-port.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { FrameParts } from "../../core/frames.ts";
+import type { SourceSegment } from "../../core/journal/source-port.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 
 export type WriteLogLimits = {
   /** The limit for all unsent logs of a guest together. */

@@ -2,24 +2,24 @@
  * Checkpoint loop of a primary's session (replication.ts): schedules each checkpoint, captures it while the guest is stopped, ships
  * it while the guest runs, and tracks it until the standby acknowledges it.
  */
-import { type CheckpointLimits } from "../../core/assignment.ts";
-import { type PageRuns, type PageSet } from "../../../platform/memory/page-runs.ts";
+import type { CheckpointLimits } from "../../core/assignment.ts";
+import type { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { PreciseTimer } from "../../../platform/memory/precise-timer.ts";
 import { type Checkpointer, readLastSection } from "../../../platform/qemu/device-state.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
-import { type CapturedEpoch, type EpochShipper } from "./epoch-shipper.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import type { CapturedEpoch, EpochShipper } from "./epoch-shipper.ts";
 import { EpochSlots, type Slot } from "./epoch-slots.ts";
 import { slowdownMaxOf, planEpochPagesMax } from "./convergence.ts";
 import { CopyAhead } from "./copy-ahead.ts";
 import { EpochThrottle } from "./epoch-throttle.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
-import { type FrameSender } from "./frame-sender.ts";
-import { type GuestThrottle } from "./guest-throttle.ts";
-import { type Guest } from "../guest/guest.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
+import type { FrameSender } from "./frame-sender.ts";
+import type { GuestThrottle } from "./guest-throttle.ts";
+import type { Guest } from "../guest/guest.ts";
 import { observeEpoch, type PacingState, planCapture, startPacing } from "./pacing.ts";
 import { copyWhileRunning } from "./ram-copy.ts";
-import { type Verification } from "./verification.ts";
+import type { Verification } from "./verification.ts";
 import { CheckpointPages } from "./checkpoint-pages.ts";
 
 const EPOCHS_IN_FLIGHT = 3;
@@ -102,9 +102,7 @@ export class CheckpointLoop {
   #isCopyingAhead = false;
   #aheadDone: Promise<void> = Promise.resolve();
   #throttled = false;
-  readonly #timer = new PreciseTimer(() => {
-    this.schedule();
-  });
+  readonly #timer = new PreciseTimer(() => this.schedule());
   #startedAtMs = 0;
   #resumedAtMs = 0;
   #failures = 0;
@@ -143,9 +141,7 @@ export class CheckpointLoop {
     this.#isRunningEpochs = true;
     this.#recordResumed(monotonicMs());
     this.#epochThrottle.begin(sendsPerMs);
-    this.#guest.shim.gate.onOutput(() => {
-      this.schedule();
-    });
+    this.#guest.shim.gate.onOutput(() => this.schedule());
     this.#slots.expect(this.#missingPages.size());
     this.#capture();
   }
@@ -179,7 +175,9 @@ export class CheckpointLoop {
     const since = { startedAtMs: this.#startedAtMs, resumedAtMs: this.#resumedAtMs, outputSinceMs };
     const moment = { ...since, isBusy, linkFreeAtMs: this.#sender.freeAtMs };
     const dueMs =
-      this.#isFinalRequested || this.#isExpedited ? 0 : planCapture(this.#pacing, moment, this.#options.contract()) - nowMs;
+      this.#isFinalRequested || this.#isExpedited
+        ? 0
+        : planCapture(this.#pacing, moment, this.#options.contract()) - nowMs;
     if (dueMs < DUE_NOW_MS) {
       this.#timer.disarm();
       this.#capture();
@@ -241,9 +239,7 @@ export class CheckpointLoop {
       if (captured === undefined) {
         this.#isCapturing = false;
         this.#slots.release(slot);
-        this.#aheadDone = this.#copyAhead().catch((error: unknown) => {
-          this.#onCopyAheadFailed(error);
-        });
+        this.#aheadDone = this.#copyAhead().catch((error: unknown) => this.#onCopyAheadFailed(error));
         return;
       }
       this.#recordPhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
@@ -282,7 +278,13 @@ export class CheckpointLoop {
     }
     const memory = copyWhileRunning(this.#guest.memory);
     const slowdownMax = (): number => slowdownMaxOf(this.#options.contract());
-    const parts = { memory, sender: this.#sender, missingPages: this.#missingPages, guest: this.#options.throttle, slowdownMax };
+    const parts = {
+      memory,
+      sender: this.#sender,
+      missingPages: this.#missingPages,
+      guest: this.#options.throttle,
+      slowdownMax,
+    };
     this.#ahead ??= new CopyAhead({
       epoch: this.#options.epoch(),
       ...parts,
@@ -427,9 +429,7 @@ export class CheckpointLoop {
     }
     if (codeOf(error) === "CheckpointBusy") {
       // The last session's checkpoint is still under way.
-      setTimeout(() => {
-        this.#capture();
-      }, BUSY_CHECKPOINT_MS);
+      setTimeout(() => this.#capture(), BUSY_CHECKPOINT_MS);
       return;
     }
     this.#onStopFailed(error);

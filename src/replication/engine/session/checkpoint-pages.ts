@@ -2,8 +2,8 @@
 import { PageRuns, type PageSet, union } from "../../../platform/memory/page-runs.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { reservePages, type Slot } from "./epoch-slots.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
-import { type Guest } from "../guest/guest.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
+import type { Guest } from "../guest/guest.ts";
 
 export class CheckpointPages {
   readonly #guest: Guest;

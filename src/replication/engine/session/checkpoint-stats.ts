@@ -1,8 +1,8 @@
 /** Checkpoint statistics of an engine, in fixed-size windows so that their cost is bounded. */
 import { SampleWindow } from "../../../platform/telemetry/sample-window.ts";
-import { type RecordSample } from "./sample-log.ts";
-import { type CheckpointStats, type CheckpointPhase, type DurationStats } from "../../core/assignment.ts";
-import { type EngineTotals, type TimeTotal } from "../../core/engine-totals.ts";
+import type { RecordSample } from "./sample-log.ts";
+import type { CheckpointStats, CheckpointPhase, DurationStats } from "../../core/assignment.ts";
+import type { EngineTotals, TimeTotal } from "../../core/engine-totals.ts";
 
 const PHASES: readonly CheckpointPhase[] = [
   "hold",

@@ -43,9 +43,15 @@ describe("after a round", () => {
 });
 
 test("the remainder limit depends on the copy rate, and on the send rate if the guest waits for the transfer", () => {
-  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "protect")).toEqual({ targetPages: 10_000, pagesMax: 17_500 });
+  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "protect")).toEqual({
+    targetPages: 10_000,
+    pagesMax: 17_500,
+  });
   expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "move")).toEqual({ targetPages: 1_680, pagesMax: 50_000 });
-  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "epoch")).toEqual({ targetPages: 10_000, pagesMax: 50_000 });
+  expect(planRemainder({ copiesPerMs: 250, sendsPerMs: 28 }, "epoch")).toEqual({
+    targetPages: 10_000,
+    pagesMax: 50_000,
+  });
   expect(planRemainder({ copiesPerMs: 1, sendsPerMs: 1 }, "move")).toEqual({ targetPages: 1_024, pagesMax: 1_024 });
 });
 

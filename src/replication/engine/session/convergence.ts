@@ -125,10 +125,13 @@ export function planRemainder(
   const copied = copiedIn(REMAINDER_COPY_MS);
   if (purpose !== "move") {
     const pagesMax =
-      purpose === "protect" ? copiedIn(REMAINDER_COPY_MS_LIMIT) : Math.max(NEGLIGIBLE_PAGES, copiesPerMs * REMAINDER_COPY_MS_MAX);
+      purpose === "protect"
+        ? copiedIn(REMAINDER_COPY_MS_LIMIT)
+        : Math.max(NEGLIGIBLE_PAGES, copiesPerMs * REMAINDER_COPY_MS_MAX);
     return { targetPages: copied, pagesMax };
   }
-  const limit = (sentMs: number, pages: number): number => Math.max(NEGLIGIBLE_PAGES, Math.min(pages, sendsPerMs * sentMs));
+  const limit = (sentMs: number, pages: number): number =>
+    Math.max(NEGLIGIBLE_PAGES, Math.min(pages, sendsPerMs * sentMs));
   return {
     targetPages: limit(REMAINDER_SEND_MS, copied),
     pagesMax: limit(REMAINDER_SEND_MS_MAX, copiesPerMs * REMAINDER_COPY_MS_MAX),

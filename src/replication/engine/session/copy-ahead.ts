@@ -8,7 +8,7 @@
  */
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { encodePages, encodeZeroPages, type FrameParts, payloadBytesOf, type RunTable } from "../../core/frames.ts";
-import { type FrameSender } from "./frame-sender.ts";
+import type { FrameSender } from "./frame-sender.ts";
 import { type CopiedGuest, type CopiedMemory, type PageStream, RamCopy } from "./ram-copy.ts";
 
 export type CopyAheadOptions = {

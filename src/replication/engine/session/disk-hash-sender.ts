@@ -1,12 +1,12 @@
 /** Disk hash sender of a standby: hashes its disks at a limited rate, so that the primary copies only the granules that differ. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { encodeDiskHashes, encodeDiskHashesEnd, type Frame } from "../../core/frames.ts";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { hashGranules } from "../disks/primary-disks.ts";
 import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
-import { type StandbyDisk } from "../disks/standby-disk.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
 
 const HASH_FRAME_GRANULES = 4096;
 

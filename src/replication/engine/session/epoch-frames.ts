@@ -1,6 +1,6 @@
 /** Encoding of an epoch's memory into frames of a size that both sides allow. Pure. */
 import { countSetBits } from "../../../lib/bits.ts";
-import { type PageRuns } from "../../../platform/memory/page-runs.ts";
+import type { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import {
   encodePageDeltas,
@@ -9,7 +9,7 @@ import {
   PAGES_PER_FRAME_MAX,
   WIRE_BLOCK_BYTES,
 } from "../../core/frames.ts";
-import { type DeltaBuffer } from "./sent-pages.ts";
+import type { DeltaBuffer } from "./sent-pages.ts";
 
 /** Pages that are sent in full, and their concatenated content. */
 export type FullPages = { readonly full: PageRuns; readonly pages: Buffer };

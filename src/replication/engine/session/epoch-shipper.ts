@@ -5,7 +5,7 @@
  */
 import { promisify } from "node:util";
 import { constants, zstdCompress } from "node:zlib";
-import { type PageRuns } from "../../../platform/memory/page-runs.ts";
+import type { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import {
   encodeDeviceState,
@@ -20,9 +20,9 @@ import {
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { observeCompressed, observeSent, planPages, startCompression } from "./compression.ts";
 import { encodeChangedPages, encodeFullPages, isHuge, splitRuns } from "./epoch-frames.ts";
-import { type Slot } from "./epoch-slots.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
-import { type FrameSender } from "./frame-sender.ts";
+import type { Slot } from "./epoch-slots.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
+import type { FrameSender } from "./frame-sender.ts";
 import { SentPages, SentState } from "./sent-pages.ts";
 
 const compressPages = promisify(zstdCompress);

@@ -1,6 +1,6 @@
 /** Epoch throttle: slows a guest whose epochs grow faster than the standby receives them (convergence.ts). */
 import { type EpochLoad, observeSends, planEpochSlowdown } from "./convergence.ts";
-import { type GuestThrottle } from "./guest-throttle.ts";
+import type { GuestThrottle } from "./guest-throttle.ts";
 
 type Throttle = Pick<GuestThrottle, "setSlowdown" | "slowdown" | "pausedMs">;
 

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { PageRuns, type PageSet, subtract } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type Steps, runCooperatively } from "../../../platform/memory/cooperative-yield.ts";
-import { type CheckpointLimits } from "../../core/assignment.ts";
+import type { CheckpointLimits } from "../../core/assignment.ts";
 import {
   encodeDiskHashesRequest,
   encodeDiskWrite,
@@ -21,16 +21,16 @@ import {
   type FrameParts,
   payloadBytesOf,
 } from "../../core/frames.ts";
-import { type SyncBasis } from "../../core/messages.ts";
+import type { SyncBasis } from "../../core/messages.ts";
 import { isBootBlock } from "../../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { type DiskCopies, type DiskStream, type PrimaryDisks } from "../disks/primary-disks.ts";
-import { type Guest } from "../guest/guest.ts";
+import type { DiskCopies, DiskStream, PrimaryDisks } from "../disks/primary-disks.ts";
+import type { Guest } from "../guest/guest.ts";
 import { slowdownMaxOf } from "./convergence.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
-import { type FrameSender } from "./frame-sender.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
+import type { FrameSender } from "./frame-sender.ts";
 import { PayloadMemory } from "./payload-memory.ts";
 import {
   type CopiedGuest,
@@ -224,7 +224,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     const { guest, missingPages, onCounted } = this.#options;
     const { memory } = guest;
     const isOver = (): boolean => this.#ended;
-    missing.addRun(0, memory.pageCount); // All pages count as lacking until the populated ones are listed.
+    missingPages.addRun(0, memory.pageCount); // All pages count as missing until the populated ones are listed.
     await memory.startTrackingAsync();
     if (isOver()) {
       return;
@@ -297,9 +297,7 @@ export class FirstCopy implements PageStream, DiskCopies {
 
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void {
     this.#recordChunk(data.byteLength);
-    this.#options.sender.send(0, encodePages(0, { starts, counts }, data), () => {
-      this.#chunks.release(data);
-    });
+    this.#options.sender.send(0, encodePages(0, { starts, counts }, data), () => this.#chunks.release(data));
   }
 
   sendZeroPages(starts: Uint32Array, counts: Uint32Array): void {

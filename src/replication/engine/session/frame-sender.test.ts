@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { type Frame } from "../../core/frames.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { Frame } from "../../core/frames.ts";
 import { CheckpointMeter } from "./checkpoint-stats.ts";
 import { FrameSender } from "./frame-sender.ts";
 

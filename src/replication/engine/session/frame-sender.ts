@@ -3,10 +3,10 @@
  * until they are acknowledged so that they can be resent on another link (sent-frames.ts).
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { type Frame, type FrameParts, payloadBytesOf } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import {
   initialLinkPace,
   initialLinkUsage,

@@ -14,7 +14,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../lib/assert.ts";
 import { allocateState, type Checkpointer, CheckpointFailure } from "../../../platform/qemu/device-state.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 
 const HOLD_MS = 30;
 /** A stop that takes longer is assumed to be waiting for a hung disk. */

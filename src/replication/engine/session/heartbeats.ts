@@ -14,11 +14,11 @@ import {
   nextLinkTimeoutMs,
   stepLiveness,
 } from "../../core/liveness.ts";
-import { type Message } from "../../core/messages.ts";
+import type { Message } from "../../core/messages.ts";
 import { isPrimary } from "../../core/side.ts";
-import { type Side } from "../../core/side-state.ts";
-import { type Timing } from "../../core/timing.ts";
-import { type ProcessTime } from "../../../platform/telemetry/clock.ts";
+import type { Side } from "../../core/side-state.ts";
+import type { Timing } from "../../core/timing.ts";
+import type { ProcessTime } from "../../../platform/telemetry/clock.ts";
 
 type Heartbeat = Extract<Message, { readonly tag: "heartbeat" }>;
 export type HeartbeatLimits = { readonly heartbeatMs: number; readonly silenceMs: number };

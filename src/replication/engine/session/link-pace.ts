@@ -27,7 +27,12 @@ export const LIMITED_EPOCH_MS_MAX = 10_000;
 export const initialLinkPace: LinkPace = { nextAtMs: 0 };
 
 /** Returns the pace after `bytes` were handed to the link. `bytesPerSecond` is undefined if there is no share. */
-export function chargeLinkPace(pace: LinkPace, bytes: number, bytesPerSecond: number | undefined, nowMs: number): LinkPace {
+export function chargeLinkPace(
+  pace: LinkPace,
+  bytes: number,
+  bytesPerSecond: number | undefined,
+  nowMs: number,
+): LinkPace {
   if (bytesPerSecond === undefined) {
     return initialLinkPace;
   }

@@ -4,16 +4,16 @@
  * A link is up while its connection has recently received data (heartbeats.ts). A silent one is closed here, which the
  * state machine gets as `linkDown` by "silent".
  */
-import { type Link } from "../../core/assignment.ts";
+import type { Link } from "../../core/assignment.ts";
 import { encodeMessage, type Frame } from "../../core/frames.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
-import { type Message } from "../../core/messages.ts";
+import type { Message } from "../../core/messages.ts";
 import { downgradeMessage } from "../../core/revision.ts";
-import { type LostBy } from "../../core/side-state.ts";
-import { type ClosedReason, type FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { type NetFailure } from "../../../platform/net/net-failure.ts";
+import type { LostBy } from "../../core/side-state.ts";
+import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
-import { type TlsCredentials } from "../../../platform/net/tls.ts";
+import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { processTime } from "../../../platform/telemetry/clock.ts";
 import { type HeartbeatLimits, Heartbeats } from "./heartbeats.ts";
 import { PayloadMemory } from "./payload-memory.ts";
@@ -50,9 +50,7 @@ export class Links {
     this.#options = options;
     this.#heartbeats = new Heartbeats({
       time: processTime,
-      send: (link, heartbeat) => {
-        this.send(link, heartbeat);
-      },
+      send: (link, heartbeat) => this.send(link, heartbeat),
       onSilent: (link) => {
         const connection = this.#connections.get(link);
         if (connection !== undefined) {
@@ -165,9 +163,7 @@ export class Links {
       credentials,
       peerNode,
       createDecoder: () => new FrameDecoder((bytes) => this.payloads.allocate(bytes)),
-      onConnected: (link, connection) => {
-        this.#attach(link.name, connection);
-      },
+      onConnected: (link, connection) => this.#attach(link.name, connection),
       onProblem: (link, failure) => {
         this.#options.onProblem(link?.name, failure);
       },
@@ -183,9 +179,7 @@ export class Links {
     this.#connections.set(link, connection);
     this.peerRevision = connection.revision;
     this.#heartbeats.add(link);
-    connection.onFrame = (frame) => {
-      this.#receive(link, connection, frame);
-    };
+    connection.onFrame = (frame) => this.#receive(link, connection, frame);
     connection.onPart = () => {
       this.#heartbeats.recordReceived(link); // The memory of an epoch may be one frame of 64 MiB.
     };

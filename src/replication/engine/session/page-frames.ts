@@ -1,6 +1,6 @@
 /** Decoding of received page frames: which pages they hold, and their contents. */
 import { zstdDecompressSync } from "node:zlib";
-import { type Frame, type RunTable } from "../../core/frames.ts";
+import type { Frame, RunTable } from "../../core/frames.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 
 export function decodeRunTable({ starts, counts }: RunTable, runs: PageRuns): PageRuns {
@@ -14,9 +14,7 @@ export function decodeRunTable({ starts, counts }: RunTable, runs: PageRuns): Pa
 /** Turns page numbers, which must be in ascending order, into runs. */
 export function pagesToRuns(pages: Uint32Array): PageRuns {
   const runs = new PageRuns(pages.length);
-  pages.forEach((page) => {
-    runs.add(page, 1);
-  });
+  pages.forEach((page) => runs.add(page, 1));
   return runs;
 }
 

@@ -105,9 +105,7 @@ export class PeerDialer<Frame> {
   async #serve(link: Link, connection: FrameConnection<Frame>): Promise<number> {
     const startedMs = performance.now();
     this.#connections.add(connection);
-    const ended = new Promise<ClosedReason>((resolve) => {
-      connection.addCloseListener(resolve);
-    });
+    const ended = new Promise<ClosedReason>((resolve) => connection.addCloseListener(resolve));
     this.#options.onConnected(link, connection);
     await ended;
     this.#connections.delete(connection);

@@ -5,7 +5,7 @@
 import { expect, test } from "@jest/globals";
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { type CopyPurpose } from "./convergence.ts";
+import type { CopyPurpose } from "./convergence.ts";
 import { type CopiedGuest, type CopiedMemory, type CopyLoad, type PageStream, RamCopy } from "./ram-copy.ts";
 
 const PAGES = 32_768;

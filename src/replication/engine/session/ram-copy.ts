@@ -9,7 +9,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
-import { type PageRuns, type PageSet } from "../../../platform/memory/page-runs.ts";
+import type { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";

@@ -3,11 +3,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
-import { type PageRuns } from "../../../platform/memory/page-runs.ts";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import type { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { punchHole } from "../../../platform/memory/sparse-file.ts";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import {
   encodeDiskHashes,
   encodeDiskHashesEnd,

@@ -5,21 +5,21 @@
  * applied when the state machine commits it: pages go into the waiting QEMU, disk writes onto the image, and the device
  * state is retained for a takeover. An incomplete epoch can be discarded at any time.
  */
-import { type Frame, type FrameParts } from "../../core/frames.ts";
+import type { Frame, FrameParts } from "../../core/frames.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
-import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { StepQueue, type Steps } from "../../../platform/memory/cooperative-yield.ts";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
-import { type MemoryFeed } from "../journal/memory-feed.ts";
+import type { DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
+import type { MemoryFeed } from "../journal/memory-feed.ts";
 import { readSavedClock } from "../../../platform/qemu/saved-clock.ts";
 import { DeviceStates } from "./device-states.ts";
 import { splitRuns } from "./epoch-frames.ts";
-import { type PayloadMemory } from "./payload-memory.ts";
+import type { PayloadMemory } from "./payload-memory.ts";
 import { noStateTimes, estimateStateTime } from "./state-times.ts";
-import { type StandbyDisk } from "../disks/standby-disk.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { VerificationResponder } from "./verification-responder.ts";
 import { DiskHashSender } from "./disk-hash-sender.ts";
 import { decodeRunTable, pagesToRuns, decompressPages, sumPageCounts } from "./page-frames.ts";
@@ -76,9 +76,7 @@ export class Reception {
   #copied: Promise<unknown> | undefined;
   #ended = false;
   /** Pages of a copy, in the order in which they came: to write zeros may take many turns. */
-  readonly #bulk = new StepQueue((error) => {
-    this.#fail(error);
-  });
+  readonly #bulk = new StepQueue((error) => this.#fail(error));
   #bulkBytes = 0;
   /** Pages of epochs that are committed. */
   readonly #commits = new StepQueue((error) => {
@@ -123,14 +121,10 @@ export class Reception {
       memory: this.#memory,
       disks: this.#disks,
       send: options.reply ?? ((parts) => this.#connection.send(parts)),
-      onFailed: (error) => {
-        this.#fail(error);
-      },
+      onFailed: (error) => this.#fail(error),
     });
     for (const disk of this.#disks) {
-      disk.onFailed = (failure) => {
-        this.#fail(failure);
-      };
+      disk.onFailed = (failure) => this.#fail(failure);
     }
   }
 
@@ -223,7 +217,10 @@ export class Reception {
   #stageState(frame: Extract<Frame, { tag: "deviceState" | "stateDelta" }>, state: Uint8Array): void {
     const staged = this.#stageOf(frame.epoch);
     staged.deviceState = state;
-    const { times, takenAtMs } = estimateStateTime(this.#stateTimes, { clockMs: readSavedClock(state), atMs: monotonicMs() });
+    const { times, takenAtMs } = estimateStateTime(this.#stateTimes, {
+      clockMs: readSavedClock(state),
+      atMs: monotonicMs(),
+    });
     this.#stateTimes = times;
     staged.stateTakenAtMs = takenAtMs;
     staged.deviceStateBytes = frame.rawBytes;
@@ -266,9 +263,7 @@ export class Reception {
           this.#events.onEpochReceived(end.epoch);
         }
       },
-      (error: unknown) => {
-        this.#fail(error);
-      },
+      (error: unknown) => this.#fail(error),
     );
   }
 
@@ -288,9 +283,7 @@ export class Reception {
     }
     try {
       this.#commits.add(this.#applyEpoch(epoch, staged.pages));
-      staged.disk.forEach((frame) => {
-        this.#applyDisk(frame);
-      });
+      staged.disk.forEach((frame) => this.#applyDisk(frame));
       if (staged.deviceState !== undefined) {
         this.#states.release(this.#deviceState);
         this.#deviceState = staged.deviceState;
@@ -431,9 +424,7 @@ export class Reception {
         this.#isBehindDisks = false;
         this.#updateBackpressure();
       },
-      (error: unknown) => {
-        this.#fail(error);
-      },
+      (error: unknown) => this.#fail(error),
     );
   }
 

@@ -93,7 +93,14 @@ test("a copy ahead that fails ends the session, and what it left is not copied i
 });
 
 test("[added-latency] added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
-  const { replication, stopped, looked, captured, broken, figures: stats } = beginCheckpoint(10, monotonicMs() - 60_000);
+  const {
+    replication,
+    stopped,
+    looked,
+    captured,
+    broken,
+    figures: stats,
+  } = beginCheckpoint(10, monotonicMs() - 60_000);
   stopped.resolve(undefined);
   looked.resolve(true);
   await Promise.race([captured.promise, broken.promise]);

@@ -13,7 +13,7 @@
  * `end`. Pages that were scanned and not acknowledged go back to `missingPages`, so a later session may start from them. Frames that
  * were not acknowledged are kept, at most of EPOCHS_IN_FLIGHT epochs and the one the guest is in, to be sent again on another link.
  */
-import { type CheckpointLimits } from "../../core/assignment.ts";
+import type { CheckpointLimits } from "../../core/assignment.ts";
 import {
   encodeDiskWrite,
   encodeDiskZero,
@@ -22,16 +22,16 @@ import {
   type FrameParts,
   payloadBytesOf,
 } from "../../core/frames.ts";
-import { type PageSet } from "../../../platform/memory/page-runs.ts";
-import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { PageSet } from "../../../platform/memory/page-runs.ts";
+import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { EpochShipper } from "./epoch-shipper.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import { FirstCopy } from "./first-copy.ts";
 import { FrameSender } from "./frame-sender.ts";
 import { GuestThrottle } from "./guest-throttle.ts";
-import { type Guest } from "../guest/guest.ts";
-import { type DiskStream, type PrimaryDisks } from "../disks/primary-disks.ts";
+import type { Guest } from "../guest/guest.ts";
+import type { DiskStream, PrimaryDisks } from "../disks/primary-disks.ts";
 import { Verification } from "./verification.ts";
 import { WriteBatches } from "../disks/write-batches.ts";
 import { type CheckpointEvents, type EpochWrites, CheckpointLoop } from "./checkpoint-loop.ts";
@@ -86,17 +86,11 @@ export class Replication implements DiskStream {
     this.#events = options.events;
     this.#log = options.log;
     this.#sender = new FrameSender(options.connection, options.stats, options.linkShare);
-    this.#shipper = new EpochShipper(this.#sender, options.stats, () => {
-      this.#checkpoints.schedule();
-    });
+    this.#shipper = new EpochShipper(this.#sender, options.stats, () => this.#checkpoints.schedule());
     this.#throttle = new GuestThrottle(options.guest, options.log, {
       syncDisks: () => options.disks.sync(),
-      onStopping: () => {
-        this.#sender.wakeWrites();
-      },
-      onStopped: (ms) => {
-        options.stats.addPhase("hold", ms);
-      },
+      onStopping: () => this.#sender.wakeWrites(),
+      onStopped: (ms) => options.stats.addPhase("hold", ms),
     });
     this.#checkpoints = new CheckpointLoop({
       ...options,
@@ -152,9 +146,7 @@ export class Replication implements DiskStream {
   #sendDiskParts(parts: FrameParts, epoch: number): void {
     if (this.#isSynchronous && epoch > 0 && !this.#writes.isOpen) {
       this.#writes.begin(this.#epoch);
-      queueMicrotask(() => {
-        this.#endBatch();
-      });
+      queueMicrotask(() => this.#endBatch());
     }
     const bytes = payloadBytesOf(parts);
     if (epoch > 0) {
@@ -179,16 +171,10 @@ export class Replication implements DiskStream {
       disks: this.#disks,
       mibPerSecond: () => this.#contract.resyncMiBPerSecond,
       session: {
-        send: (parts) => {
-          this.#sender.send(0, parts);
-        },
+        send: (parts) => this.#sender.send(0, parts),
         readSentEpoch: () => (this.#isSynchronous ? this.#epoch - 1 : undefined),
-        expedite: () => {
-          this.#checkpoints.expedite();
-        },
-        copyPages: (runs) => {
-          this.#checkpoints.resendPages(runs);
-        },
+        expedite: () => this.#checkpoints.expedite(),
+        copyPages: (runs) => this.#checkpoints.resendPages(runs),
       },
     });
     return this.verification;

@@ -1,10 +1,10 @@
 /** Tests of the conditions that an engine reports, especially for a guest that cannot run. */
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type EngineReport } from "../../core/assignment.ts";
-import { type QuorumRecord } from "../../core/quorum-record.ts";
+import type { EngineReport } from "../../core/assignment.ts";
+import type { QuorumRecord } from "../../core/quorum-record.ts";
 import { startSide } from "../../core/side.ts";
-import { type Side } from "../../core/side-state.ts";
+import type { Side } from "../../core/side-state.ts";
 import { CheckpointMeter } from "./checkpoint-stats.ts";
 import { type EngineSnapshot, planReport } from "./report.ts";
 

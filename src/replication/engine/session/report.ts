@@ -1,14 +1,15 @@
 /** Engine report: builds the status and conditions for the agent from a snapshot of the engine. Pure. */
-import { type CheckpointLimits, type EngineCondition, type EngineReport } from "../../core/assignment.ts";
+import type { CheckpointLimits, EngineCondition, EngineReport } from "../../core/assignment.ts";
 import { formatGeneration } from "../../core/generation.ts";
-import { type Side } from "../../core/side-state.ts";
+import type { Side } from "../../core/side-state.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type DiskFault, isDiskFaultReason } from "../disks/disk-faults.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import { slowdownMaxOf } from "./convergence.ts";
-import { type CopyLoad } from "./ram-copy.ts";
-import { type Replication } from "./replication.ts";
+import type { CopyLoad } from "./ram-copy.ts";
+import type { Replication } from "./replication.ts";
 import { type ResyncProgress, secondsLeftOf } from "./resync-progress.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 const MIB = 2 ** 20;
 
@@ -92,8 +93,7 @@ export function planReport(snapshot: EngineSnapshot): EngineReport {
     trackersPassedOver: snapshot.trackersPassedOver,
     outputMode: snapshot.outputMode,
     takeoversCount: snapshot.takeoversCount,
-    ...(snapshot.verification === undefined ? {} : { verification: snapshot.verification }),
-    ...(snapshot.recovery === undefined ? {} : { recovery: snapshot.recovery }),
+    ...omitUndefined({ verification: snapshot.verification, recovery: snapshot.recovery }),
     conditions: [
       (inSync ? undefined : planPeerConflict(snapshot)) ?? planInSync(snapshot, inSync),
       planRecordConflict(snapshot) ?? planQuorum(snapshot),

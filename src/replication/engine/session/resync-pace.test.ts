@@ -32,7 +32,11 @@ test("without a limit it does not wait, beside a guest that writes it takes half
 });
 
 test("a long idle time does not allow a long burst", () => {
-  const before = chargeResyncPace(initialResyncPace, { bytes: MIB, bytesPerSecondMax: MIB, hasGuestWritten: false }, 1_000);
+  const before = chargeResyncPace(
+    initialResyncPace,
+    { bytes: MIB, bytesPerSecondMax: MIB, hasGuestWritten: false },
+    1_000,
+  );
   const after = chargeResyncPace(before, { bytes: MIB, bytesPerSecondMax: MIB, hasGuestWritten: false }, 60_000);
   expect(after.nextAtMs).toBeGreaterThanOrEqual(60_950);
 });

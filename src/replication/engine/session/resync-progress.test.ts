@@ -27,8 +27,14 @@ test("two samples at the same time count as one", () => {
 
 test("a full resync request applies to the primary: the standby does not repeat it after a takeover", () => {
   const [primary, standby] = [new ResyncWatch("monday"), new ResyncWatch("monday")];
-  expect([primary.acceptFullResync("monday", false), primary.acceptFullResync("tuesday", false)]).toEqual([false, true]);
-  expect([standby.acceptFullResync("tuesday", true), standby.acceptFullResync("tuesday", false)]).toEqual([false, false]);
+  expect([primary.acceptFullResync("monday", false), primary.acceptFullResync("tuesday", false)]).toEqual([
+    false,
+    true,
+  ]);
+  expect([standby.acceptFullResync("tuesday", true), standby.acceptFullResync("tuesday", false)]).toEqual([
+    false,
+    false,
+  ]);
   expect([primary.isFullRequested, standby.isFullRequested]).toEqual([true, false]);
 });
 

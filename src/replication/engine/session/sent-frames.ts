@@ -2,7 +2,7 @@
  * Retransmission buffer: the frames of unacknowledged epochs, in send order. It allows resending them on another link,
  * and distinguishes a hung standby from a large transfer.
  */
-import { type FrameParts } from "../../core/frames.ts";
+import type { FrameParts } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
 /** The required subset of FrameConnection. */

@@ -10,7 +10,7 @@
  * stream in order and a new session begins with an empty table.
  */
 import { WIRE_BLOCK_BYTES } from "../../core/frames.ts";
-import { type PageRuns } from "../../../platform/memory/page-runs.ts";
+import type { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 
 const BLOCK_WORDS = WIRE_BLOCK_BYTES / 8;
@@ -115,7 +115,13 @@ export class SentPages {
     const index = deltas.pageCount;
     deltas.pages[index] = this.#pageAt[slot] as number;
     deltas.masks[2 * index] = collectChanges(words, from, this.#sent, sent, deltas);
-    deltas.masks[2 * index + 1] = collectChanges(words, from + PAGE_WORDS / 2, this.#sent, sent + PAGE_WORDS / 2, deltas);
+    deltas.masks[2 * index + 1] = collectChanges(
+      words,
+      from + PAGE_WORDS / 2,
+      this.#sent,
+      sent + PAGE_WORDS / 2,
+      deltas,
+    );
     deltas.pageCount = index + 1;
   }
 }

@@ -3,33 +3,27 @@
  * writes into the QEMU that waits here.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type CheckpointLimits } from "../../core/assignment.ts";
-import { type Frame } from "../../core/frames.ts";
-import { type StandbyPosition, type MachineLayout, type SyncBasis } from "../../core/messages.ts";
-import { type FreezeMessage } from "../../core/journal/freeze.ts";
-import { type Side } from "../../core/side-state.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { CheckpointLimits } from "../../core/assignment.ts";
+import type { Frame } from "../../core/frames.ts";
+import type { StandbyPosition, MachineLayout, SyncBasis } from "../../core/messages.ts";
+import type { FreezeMessage } from "../../core/journal/freeze.ts";
+import type { Side } from "../../core/side-state.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { DiskReadFailure } from "../disks/primary-disks.ts";
-import { type DiskHealth } from "../guest/disk-health.ts";
-import { type Guest } from "../guest/guest.ts";
-import { type AttachedGuest } from "../guest/attached-guest.ts";
-import { type PrimaryStall } from "../guest/primary-stall.ts";
-import { type Problems } from "../guest/problems.ts";
+import type { DiskHealth } from "../guest/disk-health.ts";
+import type { Guest } from "../guest/guest.ts";
+import type { AttachedGuest } from "../guest/attached-guest.ts";
+import type { PrimaryStall } from "../guest/primary-stall.ts";
+import type { Problems } from "../guest/problems.ts";
 import { linkOf, canStandbyTakeOver } from "../guest/side-predicates.ts";
-import { type WaitingQemu } from "../journal/memory-feed.ts";
+import type { WaitingQemu } from "../journal/memory-feed.ts";
 import { qemuIdOf } from "../journal/source-disks.ts";
-import { type RecoverySource } from "../journal/recovery-source.ts";
-import { type CheckpointMeter } from "./checkpoint-stats.ts";
-import { type Links } from "./links.ts";
+import type { RecoverySource } from "../journal/recovery-source.ts";
+import type { CheckpointMeter } from "./checkpoint-stats.ts";
+import type { Links } from "./links.ts";
 import { Reception } from "./reception.ts";
 import { Replication } from "./replication.ts";
-import {
-  type PrimaryEvents,
-  type SessionEndpoints,
-  type Sessions,
-  type SessionStart,
-  type StandbyEvents,
-} from "./sessions.ts";
+import type { PrimaryEvents, SessionEndpoints, Sessions, SessionStart, StandbyEvents } from "./sessions.ts";
 
 export type HostSessionEndpointsOptions = {
   readonly log: Log;
@@ -201,7 +195,10 @@ function describeWaiting({ found, memory, machine, disks }: Guest): WaitingQemu 
 export function deliver(
   frame: Frame,
   { replication, reception }: Pick<Sessions, "replication" | "reception">,
-  recovery: { readonly source: Pick<RecoverySource, "onPeerPoint">; readonly freeze: { receive(message: FreezeMessage): void } },
+  recovery: {
+    readonly source: Pick<RecoverySource, "onPeerPoint">;
+    readonly freeze: { receive(message: FreezeMessage): void };
+  },
 ): void {
   if (frame.tag === "recoveryPoint") {
     recovery.source.onPeerPoint(frame);

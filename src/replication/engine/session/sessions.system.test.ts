@@ -1,8 +1,8 @@
 import { expect, test } from "@jest/globals";
-import { type EffectOf, type Side } from "../../core/side-state.ts";
+import type { EffectOf, Side } from "../../core/side-state.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
-import { type Reception } from "./reception.ts";
-import { type Replication } from "./replication.ts";
+import type { Reception } from "./reception.ts";
+import type { Replication } from "./replication.ts";
 import { ResyncWatch } from "./resync-progress.ts";
 import { type SessionEndpoints, Sessions } from "./sessions.ts";
 
@@ -34,7 +34,7 @@ test("a copy does not begin without mirrors that were lost while the previous se
       settle: () => settled.promise,
     });
   const now = { session: "1" };
-  const { performers } = openSessions({ preparePrimary, whenReady: () => ready }, now);
+  const { performers } = openSessions({ preparePrimary, waitUntilReady: () => ready }, now);
   const begin = (): Promise<void> => {
     performers.beginSync({ session: now.session, link: "a" } as EffectOf<"beginSync">);
     return turn();
@@ -58,10 +58,10 @@ test.each([
 ])("the next engine gets the held checkpoint, unless the memory is torn (%s)", async (tears, expected) => {
   const stored: object[] = [];
   const reception = { isTorn: false, end: () => void (reception.isTorn = tears) };
-  const ends = { openStandby: () => reception, keepHolding: async (holding: object) => void stored.push(holding) };
+  const ends = { openStandby: () => reception, saveHolding: async (holding: object) => void stored.push(holding) };
   const { performers } = openSessions(ends, { session: "1" });
   performers.beginReceiving({ session: "1" } as EffectOf<"beginReceiving">);
-  performers.keepHolding({ tag: "keepHolding", session: "1", epoch: 7 });
+  performers.saveHolding({ tag: "keepHolding", session: "1", epoch: 7 });
   await turn();
   expect(stored).toEqual(expected);
 });

@@ -4,14 +4,14 @@
  *
  * The endpoints are replication.ts and reception.ts (see session-endpoints.ts); the simulator has its own.
  */
-import { type StandbyPosition, type SyncBasis } from "../../core/messages.ts";
-import { type EffectOf, type EffectHandlers, type Side, type SideEvent } from "../../core/side-state.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { StandbyPosition, SyncBasis } from "../../core/messages.ts";
+import type { EffectOf, EffectHandlers, Side, SideEvent } from "../../core/side-state.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { linkOf, sessionOf, stateName } from "../guest/side-predicates.ts";
-import { type FirstCopy } from "./first-copy.ts";
-import { type Reception } from "./reception.ts";
-import { type Replication, type ReplicationEvents } from "./replication.ts";
-import { type ResyncWatch } from "./resync-progress.ts";
+import type { FirstCopy } from "./first-copy.ts";
+import type { Reception } from "./reception.ts";
+import type { Replication, ReplicationEvents } from "./replication.ts";
+import type { ResyncWatch } from "./resync-progress.ts";
 
 export type PrimaryEndpoint = Pick<
   Replication,
@@ -87,12 +87,8 @@ export class Sessions<Primary extends PrimaryEndpoint = Replication, Standby ext
     beginSync: (effect) => {
       void this.#beginSync(effect);
     },
-    copyMemory: ({ session }) => {
-      this.#copyMemory(session);
-    },
-    startEpochs: ({ first }) => {
-      this.#startEpochs(first);
-    },
+    copyMemory: ({ session }) => this.#copyMemory(session),
+    startEpochs: ({ first }) => this.#startEpochs(first),
     captureFinal: () => this.#replication?.captureFinal(),
     releaseOutput: ({ throughEpoch }) => this.#replication?.release(throughEpoch),
     resumeStream: ({ session, link, from }) => {
@@ -105,9 +101,7 @@ export class Sessions<Primary extends PrimaryEndpoint = Replication, Standby ext
         this.#endReplication(acked);
       }
     },
-    beginReceiving: (effect) => {
-      this.#beginReceiving(effect);
-    },
+    beginReceiving: (effect) => this.#beginReceiving(effect),
     commitEpoch: ({ epoch }) => this.#reception?.commit(epoch),
     discardStaged: () => this.#reception?.discardStaged(),
     keepHolding: ({ session, epoch }) => {
@@ -187,9 +181,7 @@ export class Sessions<Primary extends PrimaryEndpoint = Replication, Standby ext
   #createEvents(session: string): PrimaryEvents {
     const { resync, post, problems } = this.#options;
     return {
-      onCounted: () => {
-        resync.start(this.#replication?.copies.leftBytes ?? 0);
-      },
+      onCounted: () => resync.start(this.#replication?.copies.leftBytes ?? 0),
       onCopied: () => {
         resync.onCopied();
         problems.delete("sync");

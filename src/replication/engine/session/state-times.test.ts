@@ -43,6 +43,9 @@ describe("the estimated capture time of a state", () => {
   });
 
   test("is the arrival time if the state has no clock", () => {
-    expect(estimateStateTime(noStateTimes, { clockMs: undefined, atMs: 7 })).toEqual({ times: noStateTimes, takenAtMs: 7 });
+    expect(estimateStateTime(noStateTimes, { clockMs: undefined, atMs: 7 })).toEqual({
+      times: noStateTimes,
+      takenAtMs: 7,
+    });
   });
 });

@@ -107,9 +107,7 @@ export class VerificationImage {
     }
     const missed = this.#missed;
     this.#missed = undefined;
-    missed.forEach((write) => {
-      this.#overlay(this.#chunks.length - 1, write);
-    });
+    missed.forEach((write) => this.#overlay(this.#chunks.length - 1, write));
   }
 
   /** Shortens the part to what has been read. */

@@ -1,8 +1,8 @@
 /** Reads the memory of a guest or its standby for verifications, by byte offsets into all pages laid end to end. */
-import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { type RunTable } from "../../core/frames.ts";
+import type { RunTable } from "../../core/frames.ts";
 import { CHUNK_BYTES, type VerificationImage } from "./verification-image.ts";
 
 const ZEROS = Buffer.alloc(CHUNK_BYTES);
@@ -19,7 +19,11 @@ export function readMemory(memory: Pick<GuestMemory, "readBulk">, offset: number
 }
 
 /** Lays pages that are sent to the standby over the image. `data` has them one after another; undefined means zeros. */
-export function overlayPages(image: VerificationImage, { starts, counts }: RunTable, data: Uint8Array | undefined): void {
+export function overlayPages(
+  image: VerificationImage,
+  { starts, counts }: RunTable,
+  data: Uint8Array | undefined,
+): void {
   const firstPage = image.part.offset / PAGE_BYTES;
   const endPage = firstPage + image.part.bytes / PAGE_BYTES;
   let at = 0;

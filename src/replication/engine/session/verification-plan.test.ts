@@ -32,7 +32,11 @@ function runComparisons(
   const copied: (readonly number[])[] = [];
   let looksCount = 0;
   for (let part = planPart(state, ANY); part !== undefined; part = planPart(state, ANY)) {
-    const found = recordComparison(state, { part, comparedBytes: part.bytes, differences: comparisons[looksCount] ?? [] });
+    const found = recordComparison(state, {
+      part,
+      comparedBytes: part.bytes,
+      differences: comparisons[looksCount] ?? [],
+    });
     looksCount += 1;
     state = found.state;
     copied.push(found.copyAgain.map((offset) => offset / WIRE_PAGE_BYTES));

@@ -70,7 +70,13 @@ const COPIED_AT_ONCE_BYTES = 4 * 1024 * 1024;
 const ATTEMPTS_MAX = 8;
 
 export function startVerification(areas: readonly VerifiedArea[]): VerificationState {
-  const state = { areas, findings: areas.map(() => NO_FINDINGS), index: 0, offset: 0, suspects: new Map<number, Suspect>() };
+  const state = {
+    areas,
+    findings: areas.map(() => NO_FINDINGS),
+    index: 0,
+    offset: 0,
+    suspects: new Map<number, Suspect>(),
+  };
   return skipFinished(state);
 }
 

@@ -7,12 +7,12 @@
  * response may be shorter than requested.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { encodeVerifyHashes, type Frame, type FrameParts, MEMORY_AREA } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { hashGranules } from "../disks/primary-disks.ts";
-import { type StandbyDisk } from "../disks/standby-disk.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { CHUNK_BYTES, hashUnits } from "./verification-image.ts";
 import { readMemory } from "./verification-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
@@ -158,6 +158,8 @@ export class VerificationResponder {
 function touchesUnread({ request, unreadOffset }: HashResponse, write: DiskFrame): boolean {
   const bytes = write.tag === "diskZero" ? write.bytes : write.data.length;
   return (
-    write.disk === request.area - 1 && write.offset < request.offset + request.bytes && write.offset + bytes > unreadOffset
+    write.disk === request.area - 1 &&
+    write.offset < request.offset + request.bytes &&
+    write.offset + bytes > unreadOffset
   );
 }

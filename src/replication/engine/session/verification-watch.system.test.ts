@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
-import { type EngineMessage } from "../../core/assignment.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { EngineMessage } from "../../core/assignment.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { FaultReporter } from "../guest/fault-reporter.ts";
-import { type Replication } from "./replication.ts";
+import type { Replication } from "./replication.ts";
 import { type Verified, VerificationEnded } from "./verification.ts";
 import { findVerificationBlocker, type VerificationContext, VerificationWatch } from "./verification-watch.ts";
 

@@ -11,12 +11,13 @@ import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type VerificationOutcome, type VerificationReport, VERIFICATION_FILE } from "../../core/assignment.ts";
 import { VERIFICATION_REVISION } from "../../core/revision.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import { DiskReadFailure } from "../disks/primary-disks.ts";
-import { type FaultReporter } from "../guest/fault-reporter.ts";
-import { type Replication } from "./replication.ts";
-import { type Verification, type Verified } from "./verification.ts";
+import type { FaultReporter } from "../guest/fault-reporter.ts";
+import type { Replication } from "./replication.ts";
+import type { Verification, Verified } from "./verification.ts";
 import { isVerificationDue } from "./verification-schedule.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type VerificationWatchOptions = {
   readonly guest: string;
@@ -160,7 +161,7 @@ export class VerificationWatch {
       differingBytes: sum("differingBytes"),
       leftBytes: sum("leftBytes"),
       unknownBytes: sum("unknownBytes"),
-      ...(this.#activeRequest === undefined ? {} : { asked: this.#activeRequest }),
+      ...omitUndefined({ asked: this.#activeRequest }),
     };
     this.#save({ sinceMs: this.#stored.sinceMs, last });
   }
@@ -176,7 +177,7 @@ export class VerificationWatch {
 
   #refuse(message: string, asked: string | undefined): void {
     this.#options.log.warn({ asked, reason: message }, "the standby was not compared with the primary");
-    const refusal = { at: new Date().toISOString(), message, ...(asked === undefined ? {} : { asked }) };
+    const refusal = { at: new Date().toISOString(), message, ...omitUndefined({ asked }) };
     this.#save({ ...this.#stored, refusal, underWay: undefined });
   }
 

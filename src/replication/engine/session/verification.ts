@@ -11,7 +11,7 @@
  * The guest has priority: a verification sleeps four times as long as it works, and longer if resyncs have a rate limit.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
+import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import {
   areaOfDisk,
@@ -27,7 +27,7 @@ import {
 } from "../../core/frames.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { type PrimaryDisks } from "../disks/primary-disks.ts";
+import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
 import { CHUNK_BYTES, ChunkStore, hashUnits, VerificationImage } from "./verification-image.ts";
 import { overlayPages, readMemory } from "./verification-memory.ts";
@@ -360,11 +360,7 @@ export class Verification {
   async #copyAgain(area: number, offsets: readonly number[]): Promise<void> {
     if (area === MEMORY_AREA) {
       const runs = new PageRuns(Math.max(1, offsets.length));
-      offsets
-        .toSorted((one, other) => one - other)
-        .forEach((offset) => {
-          runs.add(offset / WIRE_PAGE_BYTES, 1);
-        });
+      offsets.toSorted((one, other) => one - other).forEach((offset) => runs.add(offset / WIRE_PAGE_BYTES, 1));
       this.#options.session.copyPages(runs);
       return;
     }

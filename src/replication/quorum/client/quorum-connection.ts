@@ -17,7 +17,7 @@ import { QuorumFailure, QuorumLink, type QuorumTiming } from "./quorum-link.ts";
 import { QuorumRound, type RoundResult } from "./quorum-round.ts";
 import type { QuorumCall } from "./quorum-wire.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
-import { type Endpoint } from "../../../lib/endpoint.ts";
+import type { Endpoint } from "../../../lib/endpoint.ts";
 
 export type RequestOutcome =
   | QuorumDecision
@@ -132,9 +132,7 @@ export class QuorumConnection {
   }
 
   #openLink(endpoint: Endpoint): QuorumLink {
-    const onChanged = (): void => {
-      this.#afterChange();
-    };
+    const onChanged = (): void => this.#afterChange();
     return new QuorumLink({
       endpoint,
       credentials: this.#options.credentials,

@@ -22,7 +22,7 @@ import {
 import { connectSecurely, type SecureSocket } from "../../../platform/net/secure-connect.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
-import { type Endpoint } from "../../../lib/endpoint.ts";
+import type { Endpoint } from "../../../lib/endpoint.ts";
 
 export type QuorumFailureDetail =
   | { readonly code: "QuorumUnreachable"; readonly endpoints: readonly string[] }
@@ -171,12 +171,13 @@ export class QuorumLink {
   async #runConnection({ socket, peer }: SecureSocket): Promise<void> {
     const connection = new FrameConnection({ socket, peer, decoder: new QuorumMessageDecoder() });
     this.#connection = connection;
-    connection.onFrame = (message) => {
-      this.#onResponse(connection, message);
-    };
+    connection.onFrame = (message) => this.#onResponse(connection, message);
     const ended = new Promise<void>((resolve) => {
       connection.onClosed = (reason) => {
-        const closedFailure = new NetFailure({ code: "ConnectionLost", reason: "closed" }, "the quorum closed the connection");
+        const closedFailure = new NetFailure(
+          { code: "ConnectionLost", reason: "closed" },
+          "the quorum closed the connection",
+        );
         this.#onClosed(reason.tag === "failed" ? reason.failure : closedFailure);
         resolve();
       };

@@ -116,7 +116,10 @@ class Fixture {
       alternate: new FakeConnection(this.stores.alternate, faults),
     };
     this.#requestsCount += 1;
-    return { connections, selector: new QuorumSelector({ ...connections, node, nonce: `${node}${this.#requestsCount}` }) };
+    return {
+      connections,
+      selector: new QuorumSelector({ ...connections, node, nonce: `${node}${this.#requestsCount}` }),
+    };
   }
 
   request(by: string, expectedVersion: number, change: QuorumRequest["change"]): QuorumRequest {
@@ -233,7 +236,10 @@ describe("two quorums", () => {
     const request = fixture.request("b", fixture.stores.alternate.record?.version ?? 0, { tag: "runAlone" });
     fixture.stores.preferred.isUp = true;
     b.connections.alternate.isCut = true;
-    expect([(await b.selector.submit(request)).tag, (await b.selector.read(GUEST)).tag]).toEqual(["unreachable", "unreachable"]);
+    expect([(await b.selector.submit(request)).tag, (await b.selector.read(GUEST)).tag]).toEqual([
+      "unreachable",
+      "unreachable",
+    ]);
     b.connections.alternate.isCut = false;
     expect(await b.selector.submit(request)).toMatchObject({ tag: "granted" });
   });

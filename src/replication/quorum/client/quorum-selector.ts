@@ -18,7 +18,7 @@ import { findActiveQuorum, isLive, otherQuorum, type ActiveQuorumResult } from "
 import { QuorumConnection, type RequestOutcome, type QuorumReading } from "./quorum-connection.ts";
 import { QuorumFailure } from "./quorum-link.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
-import { type Endpoint } from "../../../lib/endpoint.ts";
+import type { Endpoint } from "../../../lib/endpoint.ts";
 
 /** The required subset of {@link QuorumConnection}. */
 export type SelectorConnection = Pick<
@@ -179,7 +179,8 @@ export class QuorumSelector {
     if (first.tag === "unreachable") {
       // The request was definitely not applied there, so the other quorum may be tried. Only the preferred quorum
       // creates the first record.
-      const second = request.change.tag === "create" ? first : await this.#connectionTo(otherQuorum(this.#quorum)).submit(request);
+      const second =
+        request.change.tag === "create" ? first : await this.#connectionTo(otherQuorum(this.#quorum)).submit(request);
       if (this.#isAuthoritative(second)) {
         this.#quorum = second.tag === "unknown" ? this.#quorum : otherQuorum(this.#quorum);
         return second;
@@ -259,7 +260,10 @@ export class QuorumSelector {
   }
 
   async #readBoth(guest: string, alternate: SelectorConnection): Promise<Readings> {
-    const [preferredReading, alternateReading] = await Promise.all([this.#options.preferred.read(guest), alternate.read(guest)]);
+    const [preferredReading, alternateReading] = await Promise.all([
+      this.#options.preferred.read(guest),
+      alternate.read(guest),
+    ]);
     return { preferred: preferredReading, alternate: alternateReading };
   }
 
@@ -310,7 +314,11 @@ export class QuorumSelector {
     const reading = readings[quorum];
     if (reading.tag === "read" && isLive(reading.record)) {
       const { guest, version } = reading.record;
-      void this.#submitTo(quorum, { guest, expectedVersion: version, change: { tag: "moveAway", to: otherQuorum(quorum) } });
+      void this.#submitTo(quorum, {
+        guest,
+        expectedVersion: version,
+        change: { tag: "moveAway", to: otherQuorum(quorum) },
+      });
     }
   }
 

@@ -59,7 +59,9 @@ describe("messages", () => {
         typeof value === "object" ? { ...value, added: 1 } : value,
       );
     expect(CALLS.map(extend).map(parseCallMessage)).toEqual(CALLS);
-    expect(RESPONSES.map((response) => parseResponseMessage(extend({ id: 1, answer: response })).answer)).toEqual(RESPONSES);
+    expect(RESPONSES.map((response) => parseResponseMessage(extend({ id: 1, answer: response })).answer)).toEqual(
+      RESPONSES,
+    );
   });
 
   test("arbitrary input throws only a Failure", () => {

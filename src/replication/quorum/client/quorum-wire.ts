@@ -92,7 +92,9 @@ export type QuorumWireFailureDetail =
   | { readonly code: "BadMessage"; readonly problem: string };
 export class QuorumWireFailure extends Failure<QuorumWireFailureDetail> {}
 
-export function encodeQuorumMessage(message: CallMessage | (QuorumResponseMessage & { readonly version: number })): Uint8Array {
+export function encodeQuorumMessage(
+  message: CallMessage | (QuorumResponseMessage & { readonly version: number }),
+): Uint8Array {
   const json = Buffer.from(JSON.stringify(message));
   const bytes = Buffer.allocUnsafe(4 + json.length);
   bytes.writeUInt32BE(json.length, 0);

@@ -1,12 +1,13 @@
 /** Builds the ProtectedVM of `protect` from the command line. */
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
-import { type Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command-line.ts";
 import { validateMaxPause } from "../../core/live-progress.ts";
 import { encodeProtection, parseLabelPairs } from "../../core/new-protection.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type ProtectionDraft = {
   /** The object as it is sent: without fields that have their default. */
@@ -42,7 +43,7 @@ export function parseSettings({ texts, numbers }: Invocation): Readonly<Record<s
   const [mode, nodes, selector] = [texts.get("mode"), texts.get("nodes"), texts.get("selector")];
   const [maxAddedLatencyMs, detectionTimeoutMs] = [numbers.get("max-added-latency"), numbers.get("detection-timeout")];
   return {
-    ...(mode === undefined ? {} : { mode }),
+    ...omitUndefined({ mode }),
     ...((nodes ?? selector) === undefined ? {} : { placement: parsePlacement(nodes, selector) }),
     ...(maxAddedLatencyMs === undefined ? {} : { checkpoint: { maxAddedLatencyMs } }),
     ...(detectionTimeoutMs === undefined ? {} : { failover: { detectionTimeoutMs } }),

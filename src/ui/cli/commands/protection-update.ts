@@ -4,7 +4,7 @@ import { awaitsRestart } from "../../core/guest-changes.ts";
 import { findMaxPauseMs } from "../../core/live-progress.ts";
 import { findMigration, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { hasJson, type Json, mergeJson } from "../../../lib/json-merge.ts";
-import { type Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command-line.ts";
 import { kinds, type Session } from "../shell/session.ts";
 import { parseLivePauseMs, parseSettings } from "./protection-draft.ts";
 import { addCommands, decideReady } from "./protection-wait.ts";

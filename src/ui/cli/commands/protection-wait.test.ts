@@ -1,10 +1,11 @@
 import { expect, test } from "@jest/globals";
 import { buildVmView } from "../../../../test/fixtures/ui/vm-views.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { decideReady } from "./protection-wait.ts";
 
-const progressOf = (status: Json): string => decideReady({ ...buildVmView(), status } satisfies ProtectedVmView).message;
+const progressOf = (status: Json): string =>
+  decideReady({ ...buildVmView(), status } satisfies ProtectedVmView).message;
 
 test("a percentage is shown only while a standby receives a copy", () => {
   const disks = [{ name: "system", syncPercent: 99 }];

@@ -9,17 +9,21 @@ import {
   formatMigrationResult,
   formatMigrationProgress,
 } from "../../core/live-progress.ts";
-import { type WaitStep } from "../../core/requests.ts";
+import type { WaitStep } from "../../core/requests.ts";
 import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command-line.ts";
 import { formatRelatedCommand, formatRepeatedCommand } from "../shell/command-text.ts";
 import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
-import { type Session } from "../shell/session.ts";
+import type { Session } from "../shell/session.ts";
 
 /** Resolves with the final message when the ProtectedVM is Ready. */
 export function waitForReady(session: Session, vm: Pick<VmWaitOptions, "namespace" | "name">): Promise<string> {
   const timeoutHint = "it continues in the background; check with: kubectl twinrun status";
-  return waitForVm(session, { ...vm, timeoutHint, decide: (now) => addCommands(decideReady(now), now, session.invocation) });
+  return waitForVm(session, {
+    ...vm,
+    timeoutHint,
+    decide: (now) => addCommands(decideReady(now), now, session.invocation),
+  });
 }
 
 export function decideReady(vm: ProtectedVmView | undefined): WaitStep {
@@ -42,7 +46,8 @@ export function decideReady(vm: ProtectedVmView | undefined): WaitStep {
 function isRemedyPending(vm: ProtectedVmView): boolean {
   const live = vm.status?.liveProtection;
   const isRetried =
-    live?.generation !== undefined && (live.generation !== vm.metadata.generation || isRetryRequested(vm.metadata, live));
+    live?.generation !== undefined &&
+    (live.generation !== vm.metadata.generation || isRetryRequested(vm.metadata, live));
   return isStatusBehind(vm) || (awaitsRestart(vm) && (isRestartAllowed(vm) || isRetried));
 }
 

@@ -10,7 +10,7 @@ import {
 import { findCredentials, requestSiteCredentials } from "../../doctor/site-secret.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { waitUntil } from "../shell/follow.ts";
-import { type Session } from "../shell/session.ts";
+import type { Session } from "../shell/session.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 
@@ -29,7 +29,9 @@ export async function printSiteCredentials(session: Session): Promise<number> {
     timeoutHint: CREDENTIALS_TIMEOUT_HINT,
     poll: async () => {
       manifest = await findCredentials(session, site, invocation.texts.get("name") ?? EXPORTED_SECRET_NAME);
-      return manifest === undefined ? { tag: "waiting", message: CREDENTIALS_PENDING_MESSAGE } : { tag: "done", message: "" };
+      return manifest === undefined
+        ? { tag: "waiting", message: CREDENTIALS_PENDING_MESSAGE }
+        : { tag: "done", message: "" };
     },
   });
   terminal.print([encodeOutput(manifest, "yaml")]);

@@ -1,5 +1,10 @@
 /** `recovery failback`: requests or cancels the failback of a recovered VM, and follows its progress. */
-import { findFailbackStatus, hasFailbackRequest, offerFailbackCancellation, offerFailback } from "../../core/failback-request.ts";
+import {
+  findFailbackStatus,
+  hasFailbackRequest,
+  offerFailbackCancellation,
+  offerFailback,
+} from "../../core/failback-request.ts";
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitForVm } from "../shell/follow.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";

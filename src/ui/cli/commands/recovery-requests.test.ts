@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { failureWith, textWith } from "../../../../test/fixtures/messages.ts";
-import { type RecoveryStatus } from "../../../api/protected-vm.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { evaluateRecoveryStart, evaluateTestRun } from "../../core/new-recovery.ts";
 import { draftRecovery } from "./recovery-requests.ts";
 import { parseCommandLine } from "../shell/command-line.ts";
@@ -104,7 +104,9 @@ describe("the output shows", () => {
     ["Failed", "refused", "failed: shop/web, point 17"],
     ["Unproven", "refused", ["shop/web", "17"]],
   ] as const)("how a test ended: %s", (result, tag, message) => {
-    const evaluated = evaluateTestRun(show({ recovery: { ...recovery, test: { result, message: "it", at: recovery.at } } }));
+    const evaluated = evaluateTestRun(
+      show({ recovery: { ...recovery, test: { result, message: "it", at: recovery.at } } }),
+    );
     expect(evaluated).toEqual({ tag, message: textWith(message) });
   });
 

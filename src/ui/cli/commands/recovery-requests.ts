@@ -5,11 +5,11 @@
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { isValidAt, RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
-import { type Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command-line.ts";
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitForVm } from "../shell/follow.ts";
-import { type WaitStep } from "../../core/requests.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { WaitStep } from "../../core/requests.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import {
   ANY_NODES,
@@ -68,7 +68,12 @@ export async function testRecovery(session: Session): Promise<number> {
   let result: WaitStep | undefined;
   try {
     const timeoutHint = `the test continues; stop it with: ${remove}`;
-    const message = await waitForVm(session, { namespace, name, timeoutHint, decide: (vm) => (result = evaluateTestRun(vm)) });
+    const message = await waitForVm(session, {
+      namespace,
+      name,
+      timeoutHint,
+      decide: (vm) => (result = evaluateTestRun(vm)),
+    });
     session.terminal.print([message]);
   } finally {
     // A test that is not over yet is left for the user to end.

@@ -1,15 +1,21 @@
 /** `unprotect`, `switchover` and `failover`: send a request to the operator and wait for the result. */
-import { decideUnprotectStep, buildUnprotectConfirmation, encodeRequest, offerFailover } from "../../core/confirmations.ts";
+import {
+  decideUnprotectStep,
+  buildUnprotectConfirmation,
+  encodeRequest,
+  offerFailover,
+} from "../../core/confirmations.ts";
 import { buildForceOwnerConfirmation, findOwnerBlocker } from "../../core/owner-confirmation.ts";
 import { confirm } from "../shell/confirm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
 import { shouldWait, type VmWaitOptions, waitForVm } from "../shell/follow.ts";
-import { type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
+import type { KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { listNodes, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { annotationOf, countEvents, evaluateRequest, listNewEvents, type Request } from "../../core/requests.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export const CLI_FIELD_MANAGER = "kubectl-twinrun";
 
@@ -27,7 +33,7 @@ export async function runUnprotect(session: Session): Promise<number> {
   await confirm(session, buildUnprotectConfirmation(vm));
   await session.cluster.remove(
     { kind: kinds.protectedVm, namespace, name },
-    { ...session.call, ...(uid === undefined ? {} : { uid }) },
+    { ...session.call, ...omitUndefined({ uid }) },
   );
   if (!shouldWait(session)) {
     session.terminal.print([`protectedvm.twinrun.dev/${name} is being deleted`]);
@@ -128,7 +134,11 @@ export async function sendRequest(session: Session, vm: ProtectedVmView, request
 }
 
 /** Writes the annotation. Returns the function that determines the request's progress. */
-export async function submitRequest(session: Session, vm: ProtectedVmView, request: Request): Promise<VmWaitOptions["decide"]> {
+export async function submitRequest(
+  session: Session,
+  vm: ProtectedVmView,
+  request: Request,
+): Promise<VmWaitOptions["decide"]> {
   const ref = { kind: kinds.protectedVm, namespace: namespaceOf(vm), name: vm.metadata.name };
   const before = countEvents(await readEvents(session, vm));
   await session.cluster.patch(ref, encodeRequest(vm, request), { ...session.call, fieldManager: CLI_FIELD_MANAGER });

@@ -1,5 +1,5 @@
 /** Shell completion candidates. Errors only shorten the list, because a shell cannot show them. */
-import { type Cluster } from "../../../platform/kube/cluster.ts";
+import type { Cluster } from "../../../platform/kube/cluster.ts";
 import {
   type Suggestion,
   type CompletionPlan,
@@ -9,7 +9,7 @@ import {
 } from "../shell/completion.ts";
 import { kinds } from "../shell/session.ts";
 import { listContexts, openCluster } from "../shell/connection.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLEAR_WORD } from "./run-faults.ts";
 
 /** Short, because the user is waiting at the prompt. */
@@ -23,7 +23,9 @@ export async function runComplete(
   if (plan.tag === "files") {
     return formatCandidates("files");
   }
-  return formatCandidates(plan.tag === "words" ? plan.candidates : await lookUpNames(plan, environment).catch(() => []));
+  return formatCandidates(
+    plan.tag === "words" ? plan.candidates : await lookUpNames(plan, environment).catch(() => []),
+  );
 }
 
 type Lookup = Extract<CompletionPlan, { tag: "ask" }>;
@@ -36,7 +38,9 @@ async function lookUpNames(lookup: Lookup, environment: NodeJS.ProcessEnv): Prom
   const cluster = openCluster(flags, environment);
   try {
     const names =
-      source === "fault" ? await listFaultArguments(cluster, lookup) : await listNames(cluster, source, flags.namespace);
+      source === "fault"
+        ? await listFaultArguments(cluster, lookup)
+        : await listNames(cluster, source, flags.namespace);
     return completeNames(names, prefix);
   } finally {
     cluster.close();
@@ -67,6 +71,9 @@ async function listFaultArguments(cluster: Cluster, { flags, given = [] }: Looku
 
 async function listFaultsOf(cluster: Cluster, name: string, given: string | undefined): Promise<readonly string[]> {
   const namespace = given ?? (await cluster.readOwnNamespace()) ?? "default";
-  const vm = await cluster.read<ProtectedVmView>({ kind: kinds.protectedVm, namespace, name }, { timeoutMs: TIMEOUT_MS });
+  const vm = await cluster.read<ProtectedVmView>(
+    { kind: kinds.protectedVm, namespace, name },
+    { timeoutMs: TIMEOUT_MS },
+  );
   return [...new Set((vm?.status?.faults ?? []).map(({ node, component }) => `${node}/${component}`))];
 }

@@ -4,9 +4,9 @@ import { ConsoleServer } from "../../console/console-server.ts";
 import { LocalAuthenticator } from "../../console/local-authenticator.ts";
 import { createLog } from "../../../platform/telemetry/log.ts";
 import { openBrowser } from "../shell/browser.ts";
-import { type Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command-line.ts";
 import { openContexts } from "../shell/connection.ts";
-import { type Terminal } from "../shell/terminal.ts";
+import type { Terminal } from "../shell/terminal.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 
 const LOOPBACK_HOST = "127.0.0.1";
@@ -21,7 +21,12 @@ type ConsoleCommandOptions = {
   readonly signal: AbortSignal;
 };
 
-export async function runConsole({ invocation, terminal, environment, ...rest }: ConsoleCommandOptions): Promise<number> {
+export async function runConsole({
+  invocation,
+  terminal,
+  environment,
+  ...rest
+}: ConsoleCommandOptions): Promise<number> {
   const { texts, numbers, negated } = invocation;
   const { signal, systemNamespace } = rest;
   const port = numbers.get("port") ?? 0;
@@ -37,7 +42,7 @@ export async function runConsole({ invocation, terminal, environment, ...rest }:
   const server = await ConsoleServer.open({
     host: LOOPBACK_HOST,
     port,
-    authenticator: authenticator,
+    authenticator,
     files: readPageFiles(),
     transfers: { systemNamespace },
     log,
@@ -47,16 +52,15 @@ export async function runConsole({ invocation, terminal, environment, ...rest }:
     }
     throw error;
   });
-  const formatAddress = (isReusable: boolean): string => `${server.address}/#ticket=${authenticator.createTicket(isReusable)}`;
+  const formatAddress = (isReusable: boolean): string =>
+    `${server.address}/#ticket=${authenticator.createTicket(isReusable)}`;
   terminal.print([formatAddress(true)]);
   terminal.log("Anyone with this URL has your permissions. It is valid until you stop this command (Ctrl+C).");
   if (!negated.has("browser")) {
     openBrowser(formatAddress(false), environment, signal);
   }
   await new Promise<void>((resolve) => {
-    signal.addEventListener("abort", () => {
-      resolve();
-    });
+    signal.addEventListener("abort", () => resolve());
   });
   await server.close();
   return 0;

@@ -13,10 +13,10 @@ import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers, formatBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
-import { type Finding } from "../../doctor/core/findings.ts";
+import type { Finding } from "../../doctor/core/findings.ts";
 import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
 import { run } from "../run.ts";
-import { type Terminal } from "../shell/terminal.ts";
+import type { Terminal } from "../shell/terminal.ts";
 
 jest.setTimeout(60_000);
 const directory = mkdtempSync(join(tmpdir(), "twinrun-doctor-"));

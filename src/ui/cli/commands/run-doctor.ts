@@ -2,9 +2,9 @@
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { EXIT_STATUSES } from "../shell/cli-failure.ts";
 import { encodeReport, hasFailure, formatFindings } from "../../doctor/core/findings.ts";
-import { type Known } from "../../../lib/known.ts";
+import type { Known } from "../../../lib/known.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { runDoctorChecks } from "../../doctor/run-checks.ts";
 import { readClusterFacts } from "../../doctor/read-facts.ts";
 import { tryLookup, readNamespace, readScope, readVms, type Session } from "../shell/session.ts";

@@ -1,8 +1,8 @@
 /** `export`: src/transfer/steps/disk-reading.ts copies a guest's disks into raw files, which qemu-img converts. */
 import { access, constants, open, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { copyDisks, type DiskSink, findExport } from "../../../transfer/steps/disk-reading.ts";
 import { buildPauseConfirmation, type ExportFormat, parseExportFormat } from "../../../transfer/steps/export-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";

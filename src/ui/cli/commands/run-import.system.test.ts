@@ -10,7 +10,7 @@ import { listOvaParts } from "../../../transfer/core/ova-writer.ts";
 import { listVmdkParts } from "../../../transfer/core/vmdk-writer.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
-import { type Terminal } from "../shell/terminal.ts";
+import type { Terminal } from "../shell/terminal.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "twinrun-import-"));
 const write = (name: string, content: string | Uint8Array): string => {
@@ -42,7 +42,14 @@ async function twinrun(...words: readonly string[]) {
   const [output, printed]: [string[], string[]] = [[], []];
   const log = (text: string): void => void output.push(text);
   const print = (texts: readonly string[]): void => void printed.push(...texts);
-  const terminal = { paint: plainPalette, stderrPaint: plainPalette, isInteractive: false, print, log, showProgress: log };
+  const terminal = {
+    paint: plainPalette,
+    stderrPaint: plainPalette,
+    isInteractive: false,
+    print,
+    log,
+    showProgress: log,
+  };
   const status = await run(words, {
     terminal: terminal as Partial<Terminal> as Terminal,
     environment: { KUBECONFIG: join(directory, "config") },
@@ -86,7 +93,16 @@ test.each([
   "[import-invalid-flags] an import with $flags is refused before a disk is read or a volume is made",
   async ({ flags, says: message }) => {
     const before = api.objects.length;
-    const { said: output } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
+    const { said: output } = await twinrun(
+      "import",
+      disk,
+      ...GUEST,
+      ...flags,
+      "--work-dir",
+      directory,
+      "--image",
+      "twinrun",
+    );
     expect(output).toEqual(textWith(message));
     expect(api.objects).toHaveLength(before);
   },

@@ -6,10 +6,15 @@
  * transferred.
  */
 import { readFile } from "node:fs/promises";
-import { describeDisk, type ImageSource, parseInspectOptions, type SourceDisk } from "../../../transfer/files/image-search.ts";
+import {
+  describeDisk,
+  type ImageSource,
+  parseInspectOptions,
+  type SourceDisk,
+} from "../../../transfer/files/image-search.ts";
 import { findTemplate } from "../../../transfer/files/template-file.ts";
 import { present } from "../../../lib/assert.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { assertAcceptable } from "../../../transfer/steps/import-checks.ts";
 import { type ImportPlan, parseImportSpec, parseTemplate, planImport } from "../../../transfer/steps/import-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";

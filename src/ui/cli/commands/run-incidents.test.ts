@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
-import { type AddressInfo } from "node:net";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
@@ -12,7 +12,7 @@ import { runWatchdogVerb } from "../../../monitoring/watchdog/run-watchdog-verb.
 import { parseWatchdogCommand } from "../../../monitoring/watchdog/watchdog-command.ts";
 import { writeWatchFile } from "../../../monitoring/watchdog/watch-file.ts";
 import { parseCommandLine } from "../shell/command-line.ts";
-import { type Session } from "../shell/session.ts";
+import type { Session } from "../shell/session.ts";
 import { runIncidents, runNotify } from "./run-incidents.ts";
 
 const stateDirectory = mkdtempSync(join(tmpdir(), "twinrun-incidents-"));
@@ -69,7 +69,11 @@ async function type(
     invocation: parseCommandLine(line.split(" ")),
     systemNamespace: "twinrun",
     call: {},
-    terminal: { paint: plainPalette, print: (lines: readonly string[]) => printed.push(...lines), log: () => undefined },
+    terminal: {
+      paint: plainPalette,
+      print: (lines: readonly string[]) => printed.push(...lines),
+      log: () => undefined,
+    },
     cluster: {
       list: () => Promise.resolve({ items: pods }),
       openPodStream: ({ command }: { readonly command: readonly string[] }) => Promise.resolve(runInPod(command)),

@@ -1,7 +1,7 @@
 /** `incidents`, `incidents ack` and `notify test`: the watchdog's incidents and notifications. */
 import { findStaleness, formatIncidents } from "../../../monitoring/watchdog/core/incident-report.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { type Session } from "../shell/session.ts";
+import type { Session } from "../shell/session.ts";
 import { execWatchdogCommand, readIncidents } from "../../doctor/watchdog-pod.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 

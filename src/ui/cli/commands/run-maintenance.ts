@@ -1,13 +1,13 @@
 /** `maintenance NODE begin|end|status`: annotates the node and waits for the operator. */
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { findMaintenance } from "../../../cluster/core/objects/maintenance.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { MAINTENANCE_STEPS } from "../shell/command-table.ts";
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitUntil } from "../shell/follow.ts";
-import { type WaitStep } from "../../core/requests.ts";
-import { type Node } from "../../../cluster/core/objects/object-views.ts";
+import type { WaitStep } from "../../core/requests.ts";
+import type { Node } from "../../../cluster/core/objects/object-views.ts";
 import {
   decideMaintenanceStart,
   decideEvacuationStep,
@@ -21,7 +21,7 @@ import {
   formatMaintenance,
 } from "../../core/node-maintenance.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
-import { type GuestPairView } from "../../../cluster/core/objects/vm-views.ts";
+import type { GuestPairView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { kinds, listObjects, type Session, sortObjects } from "../shell/session.ts";
 import { formatTable } from "../../../lib/table.ts";

@@ -13,10 +13,10 @@ import {
 } from "../../../../test/console/sample-clusters.ts";
 import { FakeApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
-import { type Terminal } from "../shell/terminal.ts";
+import type { Terminal } from "../shell/terminal.ts";
 import { buildOperatorLease } from "../../../../test/fixtures/cluster/operator-lease.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "twinrun-protect-"));
@@ -55,7 +55,14 @@ function start(line: string, ...words: readonly string[]) {
   const lines: string[] = [];
   const log = (text: string): void => void lines.push(text);
   const print = (texts: readonly string[]): void => void lines.push(...texts);
-  const terminal = { paint: plainPalette, stderrPaint: plainPalette, isInteractive: false, print, log, showProgress: log };
+  const terminal = {
+    paint: plainPalette,
+    stderrPaint: plainPalette,
+    isInteractive: false,
+    print,
+    log,
+    showProgress: log,
+  };
   const ended = run([...line.split(" "), ...words], {
     terminal: terminal as Partial<Terminal> as Terminal,
     environment: { KUBECONFIG: kubeconfig },
@@ -235,7 +242,9 @@ describe("a migrating VM", () => {
       new RegExp(`False +Creating,Disks .* 43% .*${message}`),
     );
     const { said: output } = await twinrun("describe billing");
-    expect(output).toMatch(new RegExp(`Live protection:\n +Phase: +Disks\n +Says: +${message}\n.*\n +Left to copy: +3 GiB`));
+    expect(output).toMatch(
+      new RegExp(`Live protection:\n +Phase: +Disks\n +Says: +${message}\n.*\n +Left to copy: +3 GiB`),
+    );
     expect((await twinrun("doctor billing")).said).toMatch(new RegExp(`note +LiveProtection: ${message}`));
     expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("unchanged") });
   });

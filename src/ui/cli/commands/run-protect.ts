@@ -1,17 +1,17 @@
 /** `protect`: runs the checks, then creates the ProtectedVM. */
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { runDraftChecks } from "../../doctor/run-checks.ts";
-import { type ClusterFacts } from "../../doctor/core/facts.ts";
+import type { ClusterFacts } from "../../doctor/core/facts.ts";
 import { type FindingGroup, formatFinding } from "../../doctor/core/findings.ts";
 import { shouldWait } from "../shell/follow.ts";
 import { RESTART_CHECK } from "../../doctor/core/live-checks.ts";
-import { type VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
+import type { VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
 import { listEligibleNodes } from "../../doctor/core/node-checks.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { amendProtection } from "./protection-update.ts";
 import { parseDraft } from "./protection-draft.ts";
 import { listRemedies, waitForReady } from "./protection-wait.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { readClusterFacts } from "../../doctor/read-facts.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { tryLookup, findObject, kinds, listObjects, readNamespace, type Session } from "../shell/session.ts";
@@ -63,7 +63,9 @@ function assertNoFailures({ invocation }: Session, groups: readonly FindingGroup
 }
 
 function showGroups({ terminal }: Session, groups: readonly FindingGroup[]): void {
-  const relevant = groups.flatMap(({ findings }) => findings).filter(({ level }) => level !== "ok" && level !== "unknown");
+  const relevant = groups
+    .flatMap(({ findings }) => findings)
+    .filter(({ level }) => level !== "ok" && level !== "unknown");
   for (const line of relevant.flatMap((finding) => formatFinding(finding, terminal.stderrPaint))) {
     terminal.log(line);
   }
@@ -74,14 +76,18 @@ function assertPlacement({ invocation: { texts } }: Session, facts: ClusterFacts
   if (!texts.has("nodes") && !texts.has("selector")) {
     const eligible = listEligibleNodes(facts).map(({ metadata }) => metadata.name);
     const advice =
-      eligible.length < 2 ? "kubectl twinrun doctor shows why nodes are not eligible" : `eligible nodes: ${eligible.join(", ")}`;
+      eligible.length < 2
+        ? "kubectl twinrun doctor shows why nodes are not eligible"
+        : `eligible nodes: ${eligible.join(", ")}`;
     throw usageError(`protect needs --nodes A,B or --selector KEY=VALUE; ${advice}`);
   }
 }
 
 async function assertVirtualMachine(session: Session, namespace: string): Promise<void> {
   const [name = ""] = session.invocation.names;
-  const found = await tryLookup(findObject<VirtualMachineView>(session, { kind: kinds.virtualMachine, namespace, name }));
+  const found = await tryLookup(
+    findObject<VirtualMachineView>(session, { kind: kinds.virtualMachine, namespace, name }),
+  );
   if (found.tag === "absent") {
     throw new CliFailure(
       "Failed",

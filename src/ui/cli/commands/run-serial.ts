@@ -1,9 +1,14 @@
 /** `serial`: attaches the terminal to the guest's serial console. */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { reconnectPolicyOf } from "../../../api/guest-streams.ts";
-import { type ConnectionEnd, connectGuest, resolveConsoleTarget, CONSOLE_CONNECT_TIMEOUTS_MS } from "../shell/guest-connection.ts";
-import { type Session } from "../shell/session.ts";
-import { type Terminal } from "../shell/terminal.ts";
+import {
+  type ConnectionEnd,
+  connectGuest,
+  resolveConsoleTarget,
+  CONSOLE_CONNECT_TIMEOUTS_MS,
+} from "../shell/guest-connection.ts";
+import type { Session } from "../shell/session.ts";
+import type { Terminal } from "../shell/terminal.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 
 /** Ctrl+], as in telnet and virtctl. */

@@ -3,7 +3,7 @@ import { adviseVm } from "../../core/advice-text.ts";
 import { buildServiceMap } from "../../core/service-map.ts";
 import { isProbed, rankServices, summarizeService } from "../../core/service-summary.ts";
 import { encodeService, listServiceColumns } from "../../core/service-tables.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { formatTable } from "../../../lib/table.ts";

@@ -27,6 +27,7 @@ import { listStatusColumns, type StatusTable } from "../display/status-table.ts"
 import { type Column, measureTable, formatTable } from "../../../lib/table.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 import { followVerifiedVms } from "../shell/follow-vms.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 const outputFormatOf = ({ invocation }: Session): ObjectFormat | undefined => {
   const output = invocation.texts.get("output");
@@ -100,7 +101,9 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
   const show = (vms: readonly ProtectedVmView[]): void => {
     const format = outputFormatOf(session);
     if (format !== undefined) {
-      terminal.print(vms.map((vm) => (format === "yaml" ? "---\n" : "") + encodeOutput(encodeObjects([vm], true), format)));
+      terminal.print(
+        vms.map((vm) => (format === "yaml" ? "---\n" : "") + encodeOutput(encodeObjects([vm], true), format)),
+      );
       return;
     }
     const columns = listColumns(session, namespace, { nowMs: Date.now(), withRecovery, withProbes });
@@ -187,7 +190,11 @@ function printEvents({ terminal }: Session, events: readonly KubeEvent[], style:
  * Watches one namespace, or all with -A, which is needed for a standby or GuestPair in another namespace. The related
  * objects are recomputed for each event, because sides may move.
  */
-async function watchEvents(session: Session, namespace: string | undefined, vms: readonly ProtectedVmView[]): Promise<void> {
+async function watchEvents(
+  session: Session,
+  namespace: string | undefined,
+  vms: readonly ProtectedVmView[],
+): Promise<void> {
   const { invocation } = session;
   const current = new Map(vms.map((vm) => [keyOf(vm.metadata), vm]));
   let widths: readonly number[] | undefined;
@@ -203,7 +210,7 @@ async function watchEvents(session: Session, namespace: string | undefined, vms:
       return;
     }
     const headless = widths !== undefined || invocation.switches.has("no-headers");
-    widths = printEvents(session, matching, { namespace, headless, ...(widths === undefined ? {} : { widths }) });
+    widths = printEvents(session, matching, { namespace, headless, ...omitUndefined({ widths }) });
   };
   const followVms = followObjects<ProtectedVmView>(session, {
     kind: kinds.protectedVm,

@@ -1,6 +1,6 @@
 /** `support-bundle`: writes the archive. */
 import { createWriteStream } from "node:fs";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { collectBundle } from "../../doctor/support-bundle.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { tryLookup, readNamespace, readVms, type Session } from "../shell/session.ts";

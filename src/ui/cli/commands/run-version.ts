@@ -1,8 +1,8 @@
 /** `version`: the versions of this program, of Twinrun in the cluster, of KubeVirt and of Kubernetes. */
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
-import { type Known } from "../../../lib/known.ts";
-import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
-import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
+import type { Known } from "../../../lib/known.ts";
+import type { KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";
 import { tryLookup, kinds, listObjects, type Session } from "../shell/session.ts";

@@ -14,7 +14,7 @@ import {
   CONSOLE_CONNECT_TIMEOUTS_MS,
 } from "../shell/guest-connection.ts";
 import { untilAborted } from "../shell/follow.ts";
-import { type Session } from "../shell/session.ts";
+import type { Session } from "../shell/session.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 const HOST = "127.0.0.1";
@@ -32,7 +32,11 @@ export async function runVnc(session: Session): Promise<number> {
   const target = await resolveConsoleTarget(session, "screen");
   // Connect once first, so that errors are reported before the viewer starts.
   const takesOver = invocation.switches.has("take-over");
-  const trial = await connectGuest(session, target, { timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.first, signal, takesOver });
+  const trial = await connectGuest(session, target, {
+    timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.first,
+    signal,
+    takesOver,
+  });
   trial.terminate();
   const proxy = new VncProxy(session, target);
   const port = await proxy.listen(requested);
@@ -176,21 +180,20 @@ class VncProxy {
   async #forward(viewer: Socket): Promise<void> {
     const { signal, terminal } = this.#session;
     this.shouldReconnect = false;
-    const socket = await connectGuest(this.#session, this.#target, { timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.reconnect, signal });
+    const socket = await connectGuest(this.#session, this.#target, {
+      timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.reconnect,
+      signal,
+    });
     if (viewer.destroyed) {
       socket.terminate();
       return;
     }
     this.hasServed = true;
     const serverClosed = new Promise<ConnectionEnd>((resolve) => {
-      socket.once("close", (code, reason) => {
-        resolve({ code, message: reason.toString() });
-      });
+      socket.once("close", (code, reason) => resolve({ code, message: reason.toString() }));
     });
     const viewerClosed = new Promise<undefined>((resolve) => {
-      viewer.once("close", () => {
-        resolve(undefined);
-      });
+      viewer.once("close", () => resolve(undefined));
     });
     const stream = createWebSocketStream(socket);
     pipeline(stream, viewer, stream).catch(() => undefined); // The close code gives the reason.

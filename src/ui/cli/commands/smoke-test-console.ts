@@ -1,10 +1,10 @@
 /** Writes and reads the token of the smoke test's guest through its serial console. */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { type GuestTokens, parseTokens, TOKEN_QUERY } from "../../doctor/core/smoke-test-guest.ts";
 import { waitUntil } from "../shell/follow.ts";
 import { connectGuest, type GuestConsoleTarget, CONSOLE_CONNECT_TIMEOUTS_MS } from "../shell/guest-connection.ts";
-import { type Session } from "../shell/session.ts";
+import type { Session } from "../shell/session.ts";
 
 const OUTPUT_LENGTH_MAX = 256;
 

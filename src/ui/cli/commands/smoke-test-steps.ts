@@ -1,14 +1,14 @@
 /** Steps of the smoke test. They use the same requests as `verify`, `failover` and `serial`. */
 import { randomUUID } from "node:crypto";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { offerFailover } from "../../core/confirmations.ts";
 import { decideVerification, encodeVerify, hasDiffered } from "../../core/verify-request.ts";
-import { type Finding } from "../../doctor/core/findings.ts";
+import type { Finding } from "../../doctor/core/findings.ts";
 import { TOKEN_LENGTH } from "../../doctor/core/smoke-test-guest.ts";
 import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
-import { type GuestConsoleTarget } from "../shell/guest-connection.ts";
+import type { GuestConsoleTarget } from "../shell/guest-connection.ts";
 import { kinds, readVm, type Session } from "../shell/session.ts";
 import { decideReady } from "./protection-wait.ts";
 import { CLI_FIELD_MANAGER, submitRequest } from "./run-changes.ts";

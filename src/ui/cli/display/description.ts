@@ -10,11 +10,11 @@ import { formatAgeOf } from "../../../lib/age.ts";
 import { sortEvents, type KubeCondition, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { listEventColumns } from "./event-table.ts";
 import { indentLines, formatFieldLines } from "./field-lines.ts";
-import { type Known } from "../../../lib/known.ts";
+import type { Known } from "../../../lib/known.ts";
 import { listFaultColumns, listFaultViews } from "../../core/fault-table.ts";
 import { listLiveFields } from "../../core/live-progress.ts";
-import { type Palette } from "../../../lib/colors.ts";
-import { type GuestPairView, type SideStatusView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { Palette } from "../../../lib/colors.ts";
+import type { GuestPairView, SideStatusView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { listRecoveryFields } from "../../core/recovery-text.ts";
 import { listFailbackFields } from "../../core/failback-request.ts";
 import { isProbed, summarizeService } from "../../core/service-summary.ts";
@@ -79,7 +79,9 @@ function formatLinks({ status }: ProtectedVmView): readonly string[] {
     { head: "ROUND TRIP", cell: ({ rttMs }) => (rttMs === undefined ? "" : `${round(rttMs)} ms`) },
     { head: "CARRIES", cell: ({ carriesData }) => (carriesData === true ? "checkpoints" : "heartbeats") },
   ];
-  return status?.links === undefined || status.links.length === 0 ? [] : indentLines(formatTable(columns, status.links));
+  return status?.links === undefined || status.links.length === 0
+    ? []
+    : indentLines(formatTable(columns, status.links));
 }
 
 type HistoryEntry = NonNullable<NonNullable<ProtectedVmView["status"]>["history"]>[number];
@@ -90,7 +92,10 @@ function formatHistory({ status }: ProtectedVmView, nowMs: number): readonly str
     { head: "PRIMARY", cell: ({ primary }) => primary ?? "<none>" },
     { head: "STANDBY", cell: ({ standby }) => standby ?? "<none>" },
     { head: "READY", cell: ({ ready }) => (ready ? "True" : "False") },
-    { head: "WHAT HAPPENED", cell: ({ says: message, by }) => (by === undefined ? message : `${message} (requested by ${by})`) },
+    {
+      head: "WHAT HAPPENED",
+      cell: ({ says: message, by }) => (by === undefined ? message : `${message} (requested by ${by})`),
+    },
   ];
   return status?.history === undefined || status.history.length === 0
     ? []

@@ -1,7 +1,7 @@
 /** The table of `events`. */
 import { formatAgeOf } from "../../../lib/age.ts";
 import { countOccurrences, findEventTime, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
-import { type Column } from "../../../lib/table.ts";
+import type { Column } from "../../../lib/table.ts";
 
 export type EventTable = { readonly withNamespace: boolean; readonly withObject: boolean; readonly nowMs: number };
 

@@ -1,5 +1,5 @@
 /** Named values, one per line, in the style of kubectl describe. */
-import { type DescribedField } from "../../core/described-fields.ts";
+import type { DescribedField } from "../../core/described-fields.ts";
 import { oneLine } from "../../../lib/table.ts";
 
 export function formatFieldLines(margin: string, fields: readonly DescribedField[]): readonly string[] {

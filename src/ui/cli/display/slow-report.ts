@@ -1,6 +1,6 @@
 /** The texts of `slow` and `advise`. */
-import { type Slowdown } from "../../../api/monitoring-status.ts";
-import { type Advice } from "../../../monitoring/core/slowdown/advice.ts";
+import type { Slowdown } from "../../../api/monitoring-status.ts";
+import type { Advice } from "../../../monitoring/core/slowdown/advice.ts";
 import { listAdviceFields } from "../../core/advice-text.ts";
 import {
   listMapRows,
@@ -18,7 +18,7 @@ import {
   TONE_PAINTS,
   formatProbeLatency,
 } from "../../core/service-tables.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import {
   listShareViews,
   listSlowdownFields,
@@ -27,7 +27,7 @@ import {
   type ShareView,
 } from "../../core/slowdown-text.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
-import { type Palette } from "../../../lib/colors.ts";
+import type { Palette } from "../../../lib/colors.ts";
 import { type Column, oneLine, formatTable } from "../../../lib/table.ts";
 import { indentLines, formatFieldLines } from "./field-lines.ts";
 

@@ -1,6 +1,6 @@
 /** The table of `status`. */
 import { formatAgeOf } from "../../../lib/age.ts";
-import { type Palette } from "../../../lib/colors.ts";
+import type { Palette } from "../../../lib/colors.ts";
 import { formatMigrationProgress } from "../../core/live-progress.ts";
 import {
   findMigration,
@@ -10,7 +10,7 @@ import {
 } from "../../../cluster/core/objects/vm-views.ts";
 import { isProbed, summarizeService } from "../../core/service-summary.ts";
 import { round } from "../../../lib/round.ts";
-import { type Column } from "../../../lib/table.ts";
+import type { Column } from "../../../lib/table.ts";
 import { formatRecoveryPoint } from "../../core/recovery-text.ts";
 import { formatVerified } from "../../core/verification-text.ts";
 import { findVmState } from "../../core/vm-state.ts";
@@ -67,7 +67,9 @@ export function listStatusColumns(table: StatusTable): readonly Column<Protected
     return metrics === undefined ? none : `${round(metrics.p50Ms)}/${round(metrics.p99Ms)} ms`;
   };
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ metadata }: ProtectedVmView) => orNone(metadata.namespace) }] : []),
+    ...(withNamespace
+      ? [{ head: "NAMESPACE", cell: ({ metadata }: ProtectedVmView) => orNone(metadata.namespace) }]
+      : []),
     { head: "NAME", cell: ({ metadata }) => metadata.name },
     { head: "READY", cell: ready, paint: paintReady },
     { head: "REASON", cell: formatReason, paint: paintReady },
@@ -78,7 +80,9 @@ export function listStatusColumns(table: StatusTable): readonly Column<Protected
       head: "LAST-FAILOVER",
       cell: ({ status }) => (status?.lastFailover === undefined ? "never" : formatAgeOf(status.lastFailover.at, nowMs)),
     },
-    ...(withRecovery ? [{ head: "RECOVERY-POINT", cell: (vm: ProtectedVmView) => formatRecoveryPoint(vm, nowMs) }] : []),
+    ...(withRecovery
+      ? [{ head: "RECOVERY-POINT", cell: (vm: ProtectedVmView) => formatRecoveryPoint(vm, nowMs) }]
+      : []),
     ...(withProbes ? [{ head: "SERVICES", cell: (vm: ProtectedVmView) => formatServices(vm, nowMs) }] : []),
     { head: "AGE", cell: ({ metadata }) => formatAgeOf(metadata.creationTimestamp, nowMs) },
     ...(isWide
@@ -97,9 +101,11 @@ export function listStatusColumns(table: StatusTable): readonly Column<Protected
   ];
 }
 
-const formatServices = (vm: ProtectedVmView, nowMs: number): string => (isProbed(vm) ? summarizeService(vm, nowMs).state : none);
+const formatServices = (vm: ProtectedVmView, nowMs: number): string =>
+  isProbed(vm) ? summarizeService(vm, nowMs).state : none;
 
-const formatRate = (perSecond: number | undefined): string => (perSecond === undefined ? none : `${round(perSecond)}/s`);
+const formatRate = (perSecond: number | undefined): string =>
+  perSecond === undefined ? none : `${round(perSecond)}/s`;
 
 /** A required user action takes precedence over the guest's state. */
 function formatMessage(vm: ProtectedVmView): string {

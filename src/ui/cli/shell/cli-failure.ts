@@ -1,5 +1,5 @@
 /** Exit statuses of the CLI. */
-import { type CliFailureCode } from "../../../lib/cli-failure.ts";
+import type { CliFailureCode } from "../../../lib/cli-failure.ts";
 
 /** `means` appears in the help text. */
 export const EXIT_STATUSES = {

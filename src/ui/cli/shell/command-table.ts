@@ -232,7 +232,10 @@ const commandTable = {
         summary: "protect a VM on two nodes, and wait until it is protected",
       },
       { line: "protect web --max-pause 2s --wait", summary: "try again with a longer pause, after a refusal" },
-      { line: "protect web --selector rack=1 --dry-run > web.yaml", summary: "only check, and keep the manifest for Git" },
+      {
+        line: "protect web --selector rack=1 --dry-run > web.yaml",
+        summary: "only check, and keep the manifest for Git",
+      },
     ],
   },
   unprotect: {
@@ -614,7 +617,10 @@ const commandTable = {
         "kubectl-twinrun directly.",
     ],
     examples: [
-      { line: "completion bash > /etc/bash_completion.d/kubectl-twinrun", summary: "install completion for every user" },
+      {
+        line: "completion bash > /etc/bash_completion.d/kubectl-twinrun",
+        summary: "install completion for every user",
+      },
     ],
   },
   version: {

@@ -1,5 +1,5 @@
 /** Formats suggested command lines, quoted for a shell. */
-import { type Invocation } from "./command-line.ts";
+import type { Invocation } from "./command-line.ts";
 import { DURATION_VALUE, type FlagName, FLAGS } from "./command-table.ts";
 
 type FlagValues = Readonly<Partial<Record<FlagName, string | true>>>;
@@ -12,7 +12,10 @@ const quote = (word: string): string => (/^[-\w.,:=@/]+$/.test(word) ? word : `'
 const formatWords = (words: readonly string[]): string => ["kubectl", "twinrun", ...words].map(quote).join(" ");
 
 /** The command that the user gave, with `changes` in addition or in place of its own flags. */
-export function formatRepeatedCommand({ command, names, texts, numbers, switches }: Invocation, changes: FlagValues): string {
+export function formatRepeatedCommand(
+  { command, names, texts, numbers, switches }: Invocation,
+  changes: FlagValues,
+): string {
   const flags = new Map<string, string | true>([
     ...texts,
     ...[...numbers].map(

@@ -158,7 +158,10 @@ export function formatCandidates(candidates: readonly Suggestion[] | "files"): r
   if (candidates === "files") {
     return [":0"];
   }
-  return [...candidates.map(({ word, description }) => (description === undefined ? word : `${word}\t${description}`)), ":4"];
+  return [
+    ...candidates.map(({ word, description }) => (description === undefined ? word : `${word}\t${description}`)),
+    ":4",
+  ];
 }
 
 /** The hidden subcommand that prints candidates. */

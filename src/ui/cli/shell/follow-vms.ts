@@ -1,6 +1,6 @@
 /** Follows ProtectedVMs together with the operator's health: when the operator dies, no object changes, but every status does. */
 import { maskVm, type OperatorOutage } from "../../../cluster/core/objects/operator-outage.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { OPERATOR_CHECK_MS, readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { keyOf } from "../../../platform/kube/kube-object.ts";

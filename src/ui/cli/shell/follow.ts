@@ -1,14 +1,14 @@
 /** Watch and wait helpers for API objects. */
-import { type ListScope } from "../../../platform/kube/cluster.ts";
+import type { ListScope } from "../../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
-import { type KubeObject, type ResourceKind } from "../../../platform/kube/kube-object.ts";
+import type { KubeObject, ResourceKind } from "../../../platform/kube/kube-object.ts";
 import { type Change, Reflector } from "../../../platform/kube/reflector.ts";
 import { sleep as rest } from "../../../platform/telemetry/sleep.ts";
 import { present } from "../../../lib/assert.ts";
 import { COMMANDS } from "./command-table.ts";
 import { kinds, type Session } from "./session.ts";
-import { type WaitStep } from "../../core/requests.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { WaitStep } from "../../core/requests.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
@@ -45,9 +45,7 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
     if (signal.aborted) {
       resolve();
     }
-    signal.addEventListener("abort", () => {
-      resolve();
-    });
+    signal.addEventListener("abort", () => resolve());
   });
 }
 
@@ -97,7 +95,11 @@ export async function waitForVm(session: Session, wait: VmWaitOptions): Promise<
 }
 
 /** A status that a dead operator left behind must not end the wait. */
-async function decideVerified(session: Session, { decide }: VmWaitOptions, vm: ProtectedVmView | undefined): Promise<WaitStep> {
+async function decideVerified(
+  session: Session,
+  { decide }: VmWaitOptions,
+  vm: ProtectedVmView | undefined,
+): Promise<WaitStep> {
   const outage = vm && (await readOperatorOutage(session, [vm]));
   const step = await decide(vm && maskVm(vm, outage));
   return step.tag === "waiting" && outage !== undefined ? { tag: "waiting", message: outage.message } : step;
@@ -141,12 +143,8 @@ function isDone(step: WaitStep, { timeoutMs, timeoutHint, untilMs }: Limit): boo
 
 function untilChange(reflector: Reflector<ProtectedVmView>, timeoutMs: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
-    const unsubscribe = reflector.onChange(() => {
-      end();
-    });
-    const timer = setTimeout(() => {
-      end();
-    }, timeoutMs);
+    const unsubscribe = reflector.onChange(() => end());
+    const timer = setTimeout(() => end(), timeoutMs);
     const end = (): void => {
       clearTimeout(timer);
       unsubscribe();

@@ -1,6 +1,6 @@
 /** Connections to a guest's VNC or serial console, with retries. */
 import { randomUUID } from "node:crypto";
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { STREAM_API_VERSION, STREAM_PROTOCOL, type StreamKind } from "../../../api/guest-streams.ts";
 import { hasKubeCode, type KubeFailure } from "../../../platform/kube/kube-failure.ts";
 import { startKeepalive } from "../../../platform/kube/keepalive.ts";
@@ -72,9 +72,13 @@ function translateError(error: unknown, { kind, name }: Pick<GuestConsoleTarget,
     return new CliFailure("Refused", `${serverMessageOf(error)}; --take-over takes it over`, { cause: error });
   }
   if (hasKubeCode(error, "ServerTrouble")) {
-    return new CliFailure("Failed", `the ${CONSOLE_NAMES[kind]} of ${name} cannot be opened: ${serverMessageOf(error)}`, {
-      cause: error,
-    });
+    return new CliFailure(
+      "Failed",
+      `the ${CONSOLE_NAMES[kind]} of ${name} cannot be opened: ${serverMessageOf(error)}`,
+      {
+        cause: error,
+      },
+    );
   }
   if (!hasKubeCode(error, "NotFound")) {
     return error;

@@ -1,6 +1,6 @@
 /** Object encoding for `-o json` and `-o yaml`. */
-import { type Json } from "../../../lib/json-merge.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 
 /** A single object if it was asked for by name, else a list as `kubectl get -o json` prints it. */
 export function encodeObjects(objects: readonly KubeObject[], isOne: boolean): unknown {

@@ -1,11 +1,11 @@
 /** Command session: the parsed command line, the cluster, the terminal, and helpers to read from the cluster. */
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../../platform/kube/cluster-reader.ts";
-import { type CallOptions, type Cluster } from "../../../platform/kube/cluster.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { CallOptions, Cluster } from "../../../platform/kube/cluster.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { tryReadPair, readVm } from "../../../cluster/informers/guest-reading.ts";
-import { type Invocation } from "./command-line.ts";
-import { type Terminal } from "./terminal.ts";
+import type { Invocation } from "./command-line.ts";
+import type { Terminal } from "./terminal.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
@@ -53,7 +53,10 @@ export async function readVms(session: Session, namespace: string | undefined): 
 }
 
 /** For commands that show a status: without an operator it is Unknown, and a warning says why. */
-export async function readVerifiedVms(session: Session, namespace: string | undefined): Promise<readonly ProtectedVmView[]> {
+export async function readVerifiedVms(
+  session: Session,
+  namespace: string | undefined,
+): Promise<readonly ProtectedVmView[]> {
   const vms = await readVms(session, namespace);
   const outage = await readOperatorOutage(session, vms);
   if (outage !== undefined) {

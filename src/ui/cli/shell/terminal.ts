@@ -5,7 +5,7 @@
  * On a terminal progress is one line that is overwritten; elsewhere each change is a line of its own.
  */
 import { createInterface } from "node:readline/promises";
-import { type Palette } from "../../../lib/colors.ts";
+import type { Palette } from "../../../lib/colors.ts";
 import { oneLine } from "../../../lib/table.ts";
 
 export type Terminal = {
@@ -81,9 +81,7 @@ export function openTerminal({ input, output, errors }: Streams, paints: readonl
         const response = await Promise.race([
           lines.question("", { signal }),
           new Promise<undefined>((resolve) => {
-            lines.once("close", () => {
-              resolve(undefined);
-            });
+            lines.once("close", () => resolve(undefined));
           }),
         ]);
         return response?.trim();

@@ -1,9 +1,9 @@
 /** `kubectl twinrun export` for a page, which stores the blocks and builds the file from them. */
-import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
+import type { ExportRequest, ExportResult } from "../../api/transfer-protocol.ts";
 import { copyDisks, endPause, findExport } from "../../../transfer/steps/disk-reading.ts";
 import { buildPauseConfirmation, describeOvaMachine } from "../../../transfer/steps/export-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
-import { type PageSession } from "./page-import.ts";
+import type { PageSession } from "./page-import.ts";
 import { assertTransferPermissions } from "./transfer-permissions.ts";
 
 /** Throws a CliFailure or the API server's error. */
@@ -11,9 +11,7 @@ export async function exportToPage(session: PageSession, request: ExportRequest)
   const { page } = session;
   const found = await findExport(session, request, request.isOva);
   const { side, machine, disks } = found;
-  const reportPause = (isPaused: boolean): void => {
-    page.send({ tag: "paused", isPaused });
-  };
+  const reportPause = (isPaused: boolean): void => page.send({ tag: "paused", isPaused });
   if (request.wasPaused) {
     await endPause(session, side);
     reportPause(false);

@@ -1,7 +1,7 @@
 /** `kubectl twinrun import` for a page, which has inspected the files and supplies their disks as raw blocks. */
-import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
-import { type OvfMachine } from "../../../transfer/core/ovf.ts";
-import { type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { ImportRequest, ImportResult } from "../../api/transfer-protocol.ts";
+import type { OvfMachine } from "../../../transfer/core/ovf.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { present } from "../../../lib/assert.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
 import { assertAcceptable, assertVolumeAcceptable } from "../../../transfer/steps/import-checks.ts";
@@ -13,9 +13,9 @@ import {
   type PlannedVolume,
 } from "../../../transfer/steps/import-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
-import { type TransferSession } from "../../../transfer/steps/transfer-session.ts";
+import type { TransferSession } from "../../../transfer/steps/transfer-session.ts";
 import { assertFillable, assertNew, fillVolumes } from "../../../transfer/steps/volume-filling.ts";
-import { type PageSocket } from "./page-socket.ts";
+import type { PageSocket } from "./page-socket.ts";
 import { assertPodAllowed, assertTransferPermissions } from "./transfer-permissions.ts";
 
 const FIELD_MANAGER = "twinrun-console";
@@ -83,7 +83,10 @@ function completeMachine({ machine }: ImportRequest): OvfMachine | undefined {
   return { ...machine, name, cores, memoryBytes, diskController, configuration, disks: [] };
 }
 
-async function planVolumeOnly(session: PageSession, { namespace, disks, texts }: ImportRequest): Promise<ValidatedPlan> {
+async function planVolumeOnly(
+  session: PageSession,
+  { namespace, disks, texts }: ImportRequest,
+): Promise<ValidatedPlan> {
   const volume = planStandaloneVolume(session.invocation, { namespace, disks });
   await assertVolumeAcceptable(session, volume, texts.nodes);
   return { name: volume.claim, volumes: [volume], vm: undefined, node: texts.nodes, notes: [] };

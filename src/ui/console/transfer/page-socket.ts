@@ -1,5 +1,5 @@
 /** Server side of the protocol in transfer-protocol.ts. It presents the page to the transfer code as a block store. */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { CONSOLE_HEARTBEAT_MS } from "../../api/console-protocol.ts";
 import { type TransferBlockRequest, CONTENT_PART_BYTES, type TransferMessage } from "../../api/transfer-protocol.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
@@ -30,9 +30,7 @@ export class PageSocket {
 
   constructor(socket: WebSocket) {
     this.#socket = socket;
-    const heartbeat = setInterval(() => {
-      this.send({ tag: "beat" });
-    }, CONSOLE_HEARTBEAT_MS);
+    const heartbeat = setInterval(() => this.send({ tag: "beat" }), CONSOLE_HEARTBEAT_MS);
     this.#idleTimer = setTimeout(() => {
       socket.terminate();
     }, REQUEST_TIMEOUT_MS);

@@ -47,7 +47,11 @@ beforeEach(async () => {
     log: silentLog,
   });
   const body = JSON.stringify({ ticket: authenticator.createTicket(false) });
-  const response = await fetch(`${server.address}/api/sign-in`, { method: "POST", headers: { "x-twinrun": "1" }, body });
+  const response = await fetch(`${server.address}/api/sign-in`, {
+    method: "POST",
+    headers: { "x-twinrun": "1" },
+    body,
+  });
   ({ key } = (await response.json()) as { readonly key: string });
 });
 
@@ -177,7 +181,9 @@ describe("import", () => {
   });
 
   test("an ISO becomes a volume with the given name, and no VM", async () => {
-    expect(await startFakePage(importing("protect", { isVolumeOnly: true, texts: { name: "setup" } })).last).toMatchObject({
+    expect(
+      await startFakePage(importing("protect", { isVolumeOnly: true, texts: { name: "setup" } })).last,
+    ).toMatchObject({
       tag: "done",
     });
     expect(listMade()).toEqual(["setup"]);
@@ -249,9 +255,15 @@ describe("export", () => {
     cluster.onPause = () => writeFileSync(cluster.pathOf("db-disk"), last);
     const disk = Buffer.alloc(DISK.length);
     const fakePage = startFakePage(exporting(), { disk });
-    expect(await fakePage.last).toMatchObject({ tag: "done", result: { disks: [{ disk: "disk", bytes: DISK.length }] } });
+    expect(await fakePage.last).toMatchObject({
+      tag: "done",
+      result: { disks: [{ disk: "disk", bytes: DISK.length }] },
+    });
     expect(disk.equals(last)).toBe(true);
-    expect(fakePage.received.filter(({ tag }) => tag === "paused")).toMatchObject([{ isPaused: true }, { isPaused: false }]);
+    expect(fakePage.received.filter(({ tag }) => tag === "paused")).toMatchObject([
+      { isPaused: true },
+      { isPaused: false },
+    ]);
     expect({ isPaused: cluster.isPaused, pods: cluster.listNames("pods") }).toEqual({ isPaused: false, pods: [] });
   });
 
@@ -297,7 +309,10 @@ describe("export", () => {
 });
 
 test("a request without the key or from another origin is refused", async () => {
-  expect(await startFakePage(importing("copy"), { key: "guessed" }).last).toMatchObject({ tag: "failed", code: "Unauthorized" });
+  expect(await startFakePage(importing("copy"), { key: "guessed" }).last).toMatchObject({
+    tag: "failed",
+    code: "Unauthorized",
+  });
   expect(await startFakePage(importing("copy"), { origin: "http://127.0.0.1:1" }).last).toMatch(/403/);
   expect([...cluster.users]).toEqual([]);
 });

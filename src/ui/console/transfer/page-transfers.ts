@@ -1,5 +1,5 @@
 /** Transfer service: runs imports and exports, each on its own WebSocket and with its user's credentials. */
-import { type WebSocket } from "ws";
+import type { WebSocket } from "ws";
 import { parseInput } from "../../../api/checked-input.ts";
 import {
   type ExportResult,
@@ -8,12 +8,12 @@ import {
   transferRequest,
   type TransferRequest,
 } from "../../api/transfer-protocol.ts";
-import { type AccessSource } from "../../../platform/kube/access.ts";
+import type { AccessSource } from "../../../platform/kube/access.ts";
 import { Cluster } from "../../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../../platform/kube/kube-failure.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { readText } from "../../../lib/json-merge.ts";
-import { type Log } from "../../../platform/telemetry/log.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
 import type { TransferFlags } from "../../../transfer/steps/transfer-session.ts";
 import type { PageSession } from "./page-import.ts";
 import { PageSocket } from "./page-socket.ts";
@@ -131,12 +131,8 @@ function openPageSession(
     call: { signal, timeoutMs: CALL_TIMEOUT_MS },
     invocation: listFlagsOf(request),
     terminal: {
-      log: (line) => {
-        page.send({ tag: "said", line });
-      },
-      showProgress: (line, share) => {
-        page.send({ tag: "progress", line, share });
-      },
+      log: (line) => page.send({ tag: "said", line }),
+      showProgress: (line, share) => page.send({ tag: "progress", line, share }),
     },
   };
 }

@@ -4,7 +4,7 @@ import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { readPath } from "../../../lib/json-merge.ts";
 import { buildTransferPod, type TransferPod } from "../../../transfer/steps/transfer-pod.ts";
-import { type TransferSession } from "../../../transfer/steps/transfer-session.ts";
+import type { TransferSession } from "../../../transfer/steps/transfer-session.ts";
 
 type RequiredPermission = {
   readonly verb: string;
@@ -47,7 +47,9 @@ export async function assertTransferPermissions(
         spec: { resourceAttributes: { ...permission, namespace } },
       };
       const isAllowed = readPath(await cluster.create(review, call), "status", "allowed") === true;
-      return isAllowed ? [] : [`${permission.verb} ${[permission.resource, permission.subresource].filter(Boolean).join("/")}`];
+      return isAllowed
+        ? []
+        : [`${permission.verb} ${[permission.resource, permission.subresource].filter(Boolean).join("/")}`];
     }),
   );
   if (missing.flat().length > 0) {

@@ -3,7 +3,7 @@ import { machineNameOf } from "../../../api/recover-from.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { encodeManifest } from "../../core/manifests.ts";
-import { type ClusterFacts, type GuestFacts } from "./facts.ts";
+import type { ClusterFacts, GuestFacts } from "./facts.ts";
 import { type Finding, warning } from "./findings.ts";
 
 export function checkLaterDrain({ kubevirts }: ClusterFacts, { vm, virtualMachine }: GuestFacts): readonly Finding[] {

@@ -1,19 +1,19 @@
 /** The facts that doctor checks. They are read once; each is known, absent, or unknown with the reason. */
-import { type IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
-import { type Json } from "../../../lib/json-merge.ts";
-import { type Known } from "../../../lib/known.ts";
-import {
-  type ObjectHead,
-  type KubeVirt,
-  type Node,
-  type ServiceAccount,
-  type DrPolicyView,
-  type VirtualMachineView,
-  type VmiView,
+import type { IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { Known } from "../../../lib/known.ts";
+import type {
+  ObjectHead,
+  KubeVirt,
+  Node,
+  ServiceAccount,
+  DrPolicyView,
+  VirtualMachineView,
+  VmiView,
 } from "../../../cluster/core/objects/object-views.ts";
-import { type Volume } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type PodView, type Workload } from "../../../cluster/core/objects/pod-views.ts";
-import { type GuestPairView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { Volume } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { PodView, Workload } from "../../../cluster/core/objects/pod-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 
 export type CertificateFact = {
   /** The Secret it is in, and the entry: `twinrun-ca/ca.crt`. */
@@ -114,5 +114,7 @@ export const isVersioned = (machine: string): boolean => /[0-9]\.[0-9]/.test(mac
 export function listCommonCapabilities(nodes: readonly Node[], kind: keyof typeof LABEL_PREFIXES): readonly string[] {
   const [first, ...others] = nodes;
   const capabilities = first === undefined ? [] : listNodeCapabilities(first, kind);
-  return capabilities.filter((capability) => others.every((node) => listNodeCapabilities(node, kind).includes(capability)));
+  return capabilities.filter((capability) =>
+    others.every((node) => listNodeCapabilities(node, kind).includes(capability)),
+  );
 }

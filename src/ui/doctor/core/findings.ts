@@ -1,7 +1,7 @@
 /** The findings of doctor: one line for each check with its remedy, in groups, and how they are shown. */
-import { type Known } from "../../../lib/known.ts";
+import type { Known } from "../../../lib/known.ts";
 import { oneLine } from "../../../lib/table.ts";
-import { type Palette } from "../../../lib/colors.ts";
+import type { Palette } from "../../../lib/colors.ts";
 
 /**
  * ok: passed. note: informational. warning: works, but is degraded. failure: protection or failover does not work until
@@ -41,7 +41,11 @@ export const failure = (check: string, message: string, remedy: string): Finding
 });
 
 /** Builds the finding for a fact that is absent or could not be read. */
-export function unknownFinding(check: string, fact: Exclude<Known<unknown>, { tag: "known" }>, subject: string): Finding {
+export function unknownFinding(
+  check: string,
+  fact: Exclude<Known<unknown>, { tag: "known" }>,
+  subject: string,
+): Finding {
   return fact.tag === "absent"
     ? { level: "unknown", check, message: `there is no ${subject}` }
     : {

@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildClusterFacts, buildGuestFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
 import { NOTES_ANNOTATION } from "../../../cluster/core/objects/guest-notes.ts";
 import { checkGuest } from "./guest-checks.ts";

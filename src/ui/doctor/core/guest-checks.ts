@@ -3,7 +3,7 @@
  * status checks yield no findings.
  */
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { findPresetBlocker, type GuestBlocker } from "../../../api/guest-blockers.ts";
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
@@ -13,12 +13,7 @@ import { formatAgeOf } from "../../../lib/age.ts";
 import { type ClusterFacts, findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
-import {
-  type KubeCondition,
-  type Node,
-  type VirtualMachineView,
-  type VmiView,
-} from "../../../cluster/core/objects/object-views.ts";
+import type { KubeCondition, Node, VirtualMachineView, VmiView } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { checkLaterDrain } from "./drain-checks.ts";
 import { checkEmulation } from "./emulation-checks.ts";
@@ -96,7 +91,9 @@ function checkConditions(vm: ProtectedVmView): readonly Finding[] {
     if (found === undefined) {
       return [];
     }
-    return [found.status === bad ? { level, check: type, message: formatConditionText(found) } : conditionFinding(found)];
+    return [
+      found.status === bad ? { level, check: type, message: formatConditionText(found) } : conditionFinding(found),
+    ];
   });
 }
 
@@ -141,9 +138,7 @@ function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
     // A healthy standby reports only changes, and its latency is Unknown because it has no output.
     const healthy = conditions.every(({ status, reason }) => status !== "False" && reason !== "NotReported");
     return [
-      ...(error === undefined
-        ? []
-        : [{ level: "warning", check: "Agents", message: `${node}: ${error}` } as const]),
+      ...(error === undefined ? [] : [{ level: "warning", check: "Agents", message: `${node}: ${error}` } as const]),
       ...(isSilent && !healthy
         ? [
             warning(
@@ -208,7 +203,8 @@ function checkRunStrategy({ vm, virtualMachine }: GuestFacts): Finding | undefin
 const findRunStrategy = (spec: VirtualMachineView["spec"]): string =>
   spec?.runStrategy ?? (spec?.running === true ? "Always" : "Halted");
 
-const formatVmArguments = (vm: ProtectedVmView): string => `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
+const formatVmArguments = (vm: ProtectedVmView): string =>
+  `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
 
 /** A GitOps tool would revert the fields that Twinrun sets. */
 function checkOwnership({ virtualMachine }: GuestFacts): Finding | undefined {

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildClusterFacts, healthyKubeVirt } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { known } from "../../../lib/known.ts";
-import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import type { KubeVirt } from "../../../cluster/core/objects/object-views.ts";
 import { checkCluster } from "./cluster-checks.ts";
 import { adviseChange, type KubeVirtChange } from "../../../cluster/core/objects/kubevirt-change.ts";
 

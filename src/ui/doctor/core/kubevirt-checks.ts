@@ -1,8 +1,8 @@
 /** Doctor's checks of KubeVirt: its version, and what its configuration lets Twinrun do. */
-import { type KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import type { KubeVirt } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
-import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
-import { type ClusterFacts } from "./facts.ts";
+import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
+import type { ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
 import { adviseChange, adviseGate } from "../../../cluster/core/objects/kubevirt-change.ts";

@@ -8,9 +8,9 @@ import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { findLiveBlocker } from "../../../live-protection/core/plan/live-blockers.ts";
 import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
 import { findMaxPauseMs, formatMigrationProgress } from "../../core/live-progress.ts";
-import { type VmiView } from "../../../cluster/core/objects/object-views.ts";
+import type { VmiView } from "../../../cluster/core/objects/object-views.ts";
 import { findMigration, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type ClusterFacts, type GuestFacts } from "./facts.ts";
+import type { ClusterFacts, GuestFacts } from "./facts.ts";
 import { failure, type Finding, note } from "./findings.ts";
 
 /** One restart of the VM fixes every failure of this check. */

@@ -1,10 +1,10 @@
 /** Doctor's checks of `spec.monitoring`. None is a failure, because protection works without probes. */
 import { isTrue } from "../../../api/conditions.ts";
-import { type Known } from "../../../lib/known.ts";
+import type { Known } from "../../../lib/known.ts";
 import { isProbed } from "../../core/service-summary.ts";
-import { type PodView } from "../../../cluster/core/objects/pod-views.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type MonitoringFacts } from "./facts.ts";
+import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { MonitoringFacts } from "./facts.ts";
 import { unknownFinding, type Finding, ok, warning } from "./findings.ts";
 
 export function checkMonitoring(vm: ProtectedVmView, facts: MonitoringFacts | undefined): readonly Finding[] {

@@ -1,10 +1,10 @@
 import { expect, test } from "@jest/globals";
 import { buildClusterFacts, buildGuestFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { buildVmView } from "../../../../test/fixtures/ui/vm-views.ts";
-import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
-import { type VmNamespaceFacts } from "./facts.ts";
+import type { VmNamespaceFacts } from "./facts.ts";
 import { checkNamespace } from "./namespace-checks.ts";
 
 const build = (name: string, fields: Json = {}): ObjectHead => ({

@@ -1,9 +1,9 @@
 /** Doctor's checks of what two replicas need of the VM's namespace. */
 import { parseSideSuffix, sideName } from "../../../api/guest-names.ts";
 import { claimNameOf } from "../../../cluster/core/guest/guest-source.ts";
-import { type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readMemorySize } from "../../../cluster/core/objects/guest-size.ts";
-import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition } from "../../../cluster/core/objects/vm-views.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";

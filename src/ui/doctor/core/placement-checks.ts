@@ -3,7 +3,7 @@ import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
 import { type ClusterFacts, isVersioned, listCommonCapabilities, listNodeCapabilities } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
-import { type Node } from "../../../cluster/core/objects/object-views.ts";
+import type { Node } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { findNodeIneligibility } from "./node-checks.ts";
 import { listNodes, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
@@ -68,7 +68,8 @@ function checkCompatibility(nodes: readonly Node[]): readonly Finding[] {
   const names = nodes.map(({ metadata }) => metadata.name).join(" and ");
   const machines = listCommonCapabilities(nodes, "machine").filter(isVersioned);
   const models = listCommonCapabilities(nodes, "model");
-  const hasLabelsFor = (what: "machine" | "model"): boolean => nodes.some((node) => listNodeCapabilities(node, what).length > 0);
+  const hasLabelsFor = (what: "machine" | "model"): boolean =>
+    nodes.some((node) => listNodeCapabilities(node, what).length > 0);
   const missing = [
     ...(machines.length === 0 && hasLabelsFor("machine") ? ["machine type"] : []),
     ...(models.length === 0 && hasLabelsFor("model") ? ["CPU model"] : []),
@@ -88,7 +89,9 @@ function checkAnyCompatiblePair(nodes: readonly Node[]): readonly Finding[] {
   const isCompatible = nodes.some((one, index) =>
     nodes.slice(index + 1).some((other) => checkCompatibility([one, other]).every(({ level }) => level === "ok")),
   );
-  return isCompatible ? [ok("NodesAlike", "two of them have a machine type and a CPU model in common")] : checkCompatibility(nodes);
+  return isCompatible
+    ? [ok("NodesAlike", "two of them have a machine type and a CPU model in common")]
+    : checkCompatibility(nodes);
 }
 
 /** If all replicas of the quorum are on the two nodes of a guest, they are lost together with the guest. */

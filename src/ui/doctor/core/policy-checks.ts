@@ -1,7 +1,7 @@
 /** Doctor's checks of each DRPolicy: its credentials, the vault's reachability and the RPO. */
 import { formatAge } from "../../../lib/age.ts";
-import { type KubeCondition, type DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
-import { type ClusterFacts } from "./facts.ts";
+import type { KubeCondition, DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
+import type { ClusterFacts } from "./facts.ts";
 import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
@@ -38,7 +38,11 @@ function checkCredentials(
   const secret = `Secret ${namespace}/${policy.spec?.target?.credentialsSecretRef.name ?? ""}`;
   if (ready.status !== "True") {
     const stalled = findCondition(policy, "Stalled") ?? ready;
-    return failure(check, formatCondition(stalled), `put a certificate of this site, its key and its CA into ${secret}`);
+    return failure(
+      check,
+      formatCondition(stalled),
+      `put a certificate of this site, its key and its CA into ${secret}`,
+    );
   }
   return checkCertificateExpiry(policy, secret, nowMs);
 }

@@ -1,5 +1,5 @@
 /** Doctor's checks of the node probe's results (api/node-report.ts). */
-import { type NodeReport } from "../../../api/node-report.ts";
+import type { NodeReport } from "../../../api/node-report.ts";
 import { formatSize } from "../../../lib/size.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 

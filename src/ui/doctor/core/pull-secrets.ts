@@ -3,9 +3,9 @@
  * the hook runs in the pods of guests, which have those of the default service account of their namespace.
  */
 import { type Known, valueOr } from "../../../lib/known.ts";
-import { type ServiceAccount } from "../../../cluster/core/objects/object-views.ts";
-import { type Workload } from "../../../cluster/core/objects/pod-views.ts";
-import { type ClusterFacts } from "./facts.ts";
+import type { ServiceAccount } from "../../../cluster/core/objects/object-views.ts";
+import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
+import type { ClusterFacts } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
 import { type Finding, ok, warning } from "./findings.ts";
 

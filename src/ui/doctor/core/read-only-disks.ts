@@ -1,7 +1,7 @@
 /**
  * Doctor's warnings about CDs and read-only disks. A disk with pinned content that the other side has imported needs none.
  */
-import { type GuestBlocker } from "../../../api/guest-blockers.ts";
+import type { GuestBlocker } from "../../../api/guest-blockers.ts";
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { readObjects, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";

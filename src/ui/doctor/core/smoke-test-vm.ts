@@ -1,7 +1,7 @@
 /** The ProtectedVM of the smoke test. It has KubeVirt's default devices, and no volume that could outlive it. */
 import { API_VERSION } from "../../../api/custom-resource.ts";
-import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
-import { type Json } from "../../../lib/json-merge.ts";
+import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { encodeNic, POD_NETWORK } from "../../core/machine-hardware.ts";
 import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-blockers.ts";
 

@@ -1,5 +1,5 @@
 /** Doctor's check of the dirty-page tracker that a replica's engine has chosen by trying each with its QEMU. */
-import { type SideStatusView } from "../../../cluster/core/objects/vm-views.ts";
+import type { SideStatusView } from "../../../cluster/core/objects/vm-views.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
 const REMEDY =

@@ -1,7 +1,7 @@
 /** Warns of network storage, which both replicas depend on: it stalls when any of its servers fails. */
-import { type Volume } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { Volume } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
-import { type GuestFacts } from "./facts.ts";
+import type { GuestFacts } from "./facts.ts";
 import { unknownFinding, type Finding, ok, warning } from "./findings.ts";
 
 const CHECK = "VolumeLocality";

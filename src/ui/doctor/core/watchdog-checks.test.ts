@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { buildClusterFacts } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { nowMs } from "../../../../test/fixtures/ui/vm-views.ts";
-import { type IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
+import type { IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
 import { type Known, known } from "../../../lib/known.ts";
 import { checkWatchdog } from "./watchdog-checks.ts";
 

@@ -1,6 +1,6 @@
 /** Doctor's check of the watchdog, if installed: whether it runs, and which sources cannot reach it. */
 import { findStaleness, type IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
-import { type ClusterFacts } from "./facts.ts";
+import type { ClusterFacts } from "./facts.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
 /** Agents and the operator report to the watchdog every ten seconds, so a minute of silence indicates a problem. */

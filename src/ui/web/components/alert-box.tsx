@@ -1,4 +1,4 @@
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 
 type AlertBoxProps = {
   readonly tone: "info" | "success" | "warning" | "danger";

@@ -1,11 +1,11 @@
 /** The button for `kubectl twinrun support-bundle`: saves a support bundle of the cluster, with all of its VMs or one. */
 import { type ReactNode, useState } from "react";
 import { BUNDLE_LINES_MAX } from "../../api/console-protocol.ts";
-import { type SupportBundle } from "../../api/support-bundle.ts";
+import type { SupportBundle } from "../../api/support-bundle.ts";
 import { validateCount } from "../../core/form-fields.ts";
 import { listTarParts } from "../../../transfer/core/tar-writer.ts";
 import { useConsole } from "../live.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 import { saveFile } from "../save-file.ts";
 import { call } from "../api-client.ts";
 import { ConfirmButton } from "./confirm-button.tsx";

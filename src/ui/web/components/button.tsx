@@ -10,7 +10,13 @@ type ButtonProps = {
   readonly disabledReason?: string | undefined;
 };
 
-export function Button({ children, onPress, isSubmit = false, variant = "secondary", disabledReason }: ButtonProps): ReactNode {
+export function Button({
+  children,
+  onPress,
+  isSubmit = false,
+  variant = "secondary",
+  disabledReason,
+}: ButtonProps): ReactNode {
   const id = useId();
   const button = useRef<HTMLButtonElement>(null);
   const [isReasonVisible, setReasonVisible] = useState(false);

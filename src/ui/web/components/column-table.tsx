@@ -1,6 +1,6 @@
 /** Renders a CLI table with the same columns and text. On a phone each row is a block. */
-import { type ReactNode } from "react";
-import { type Column } from "../../../lib/table.ts";
+import type { ReactNode } from "react";
+import type { Column } from "../../../lib/table.ts";
 
 type ColumnTableProps<Row> = {
   readonly label: string;

@@ -2,7 +2,7 @@
 import { type ReactNode, useState } from "react";
 import { Button } from "./button.tsx";
 import { ConfirmDialog } from "./confirm-dialog.tsx";
-import { type ConfirmationPrompt } from "../../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../../lib/confirmation.ts";
 
 type ConfirmButtonProps = {
   readonly label: string;

@@ -7,7 +7,7 @@
  */
 import { type SyntheticEvent, type ReactNode, useEffect, useId, useRef, useState } from "react";
 import { Button } from "./button.tsx";
-import { type ConfirmationPrompt } from "../../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../../lib/confirmation.ts";
 
 type ConfirmDialogProps = {
   readonly confirmation: ConfirmationPrompt;

@@ -1,7 +1,7 @@
 /** A form that creates objects in two steps. The first runs doctor and a server-side dry run, and shows a preview. */
 import { type ReactNode, useRef, useState } from "react";
 import { GROUP } from "../../../api/custom-resource.ts";
-import { type Finding, type FindingGroup } from "../../doctor/core/findings.ts";
+import type { Finding, FindingGroup } from "../../doctor/core/findings.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { navigate, useConsole, useMissingPermission } from "../live.tsx";
@@ -14,7 +14,7 @@ import { CheckboxField } from "./form-controls.tsx";
 import { ManifestBox } from "./manifest-box.tsx";
 import { AlertBox } from "./alert-box.tsx";
 import { ConfirmDialog } from "./confirm-dialog.tsx";
-import { type ConfirmationPrompt } from "../../../lib/confirmation.ts";
+import type { ConfirmationPrompt } from "../../../lib/confirmation.ts";
 
 type DraftFormProps = {
   /** Validates the fields and displays their errors. */
@@ -154,5 +154,9 @@ function useRefusal(
   const missingPermission = useMissingPermission({ group: GROUP, resource: "protectedvms", verb: "create", namespace });
   // Without a namespace the access review was cluster-wide; the field's own error is more useful.
   const permissionError = namespace === "" ? undefined : missingPermission;
-  return refusal ?? permissionError ?? (hasFailure(findings) && !isForced ? "A check has failed: fix that first." : undefined);
+  return (
+    refusal ??
+    permissionError ??
+    (hasFailure(findings) && !isForced ? "A check has failed: fix that first." : undefined)
+  );
 }

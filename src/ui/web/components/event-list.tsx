@@ -1,5 +1,5 @@
 /** Event list, newest first: the events of ProtectedVMs, or everything that `kubectl twinrun events` shows for one VM. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { isEventOf, listEventSubjects } from "../../core/event-subjects.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import {
@@ -8,9 +8,9 @@ import {
   type KubeEvent,
   sortEvents,
 } from "../../../cluster/core/objects/object-views.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
-import { type Feed } from "../live-store.ts";
+import type { Feed } from "../live-store.ts";
 import { PageLink, useConsole, useFeeds, useNow } from "../live.tsx";
 
 const EVENTS_MAX = 200;

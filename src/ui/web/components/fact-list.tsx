@@ -1,4 +1,4 @@
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 
 /** A description list of names and values. Entries without a value are omitted. */
 export function FactList({

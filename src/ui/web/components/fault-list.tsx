@@ -1,8 +1,8 @@
 /** Fault list: each failed component, the automatic action taken, and the remedy. */
 import { type ReactNode, useState } from "react";
-import { type FaultStatus } from "../../../api/fault.ts";
+import type { FaultStatus } from "../../../api/fault.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
 import { PageLink, useConsole } from "../live.tsx";
 import { clearFault } from "../machine-operations.ts";
@@ -49,7 +49,10 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
           const { node, component, state, count, lastAt, message, done, remedy } = fault;
           const target = `${node}/${component}`;
           return (
-            <li key={`${namespace}/${name}/${target}/${fault.code}`} className={`tw-fault-item tw-fault-item--${state}`}>
+            <li
+              key={`${namespace}/${name}/${target}/${fault.code}`}
+              className={`tw-fault-item tw-fault-item--${state}`}
+            >
               <p>
                 <b>
                   {component} of {node}

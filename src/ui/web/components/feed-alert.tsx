@@ -1,8 +1,8 @@
 /** Alert for a page whose data is stale or unavailable, with the actions that the user can take. */
 import { type ReactNode, useState } from "react";
-import { type WatchedKind } from "../../api/console-protocol.ts";
+import type { WatchedKind } from "../../api/console-protocol.ts";
 import { formatAge } from "../../../lib/age.ts";
-import { type Feed } from "../live-store.ts";
+import type { Feed } from "../live-store.ts";
 import { isClusterScoped, useConsole, useFeedName, useNow } from "../live.tsx";
 import { signOut } from "../api-client.ts";
 import { Button } from "./button.tsx";

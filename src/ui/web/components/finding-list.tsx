@@ -1,12 +1,12 @@
 /** Doctor's findings with their remedies, most severe first. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { type Finding, type Level, sortFindings } from "../../doctor/core/findings.ts";
 import { type Tone, toSentence } from "../../core/protection-summary.ts";
 import { StateMark } from "./state-mark.tsx";
 
 const LEVEL_STYLES: Readonly<Record<Level, readonly [Tone, string]>> = {
-  failure: ["needsYou", "Failed"],
-  warning: ["mending", "Warning"],
+  failure: ["needsAttention", "Failed"],
+  warning: ["pending", "Warning"],
   unknown: ["off", "Unknown"],
   note: ["off", "Note"],
   ok: ["good", "Ok"],

@@ -1,12 +1,12 @@
 /** A VM's metrics, which the operator writes to its status every ten seconds. */
 import { type ReactNode, useEffect, useState } from "react";
 import { findCheckpointMetrics } from "../../core/latency-samples.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { hasPolicy, formatRecoveryPoint } from "../../core/recovery-text.ts";
 import { formatVerifyOutcome, formatVerified } from "../../core/verification-text.ts";
 import { formatAge, formatAgeOf } from "../../../lib/age.ts";
 import { round } from "../../../lib/round.ts";
-import "./guest-figures.css";
+import "./guest-metrics.css";
 
 type MetricTileProps = {
   readonly label: string;
@@ -17,14 +17,14 @@ type MetricTileProps = {
 
 export function MetricTile({ label, value, unit, note }: MetricTileProps): ReactNode {
   return (
-    <div className="tw-figure">
+    <div className="tw-metric">
       <dt>{label}</dt>
       <dd>
-        <span className="tw-figure__value">
+        <span className="tw-metric__value">
           {value}
           {unit !== undefined && <small> {unit}</small>}
         </span>
-        <span className="tw-figure__note">{note}</span>
+        <span className="tw-metric__note">{note}</span>
       </dd>
     </div>
   );
@@ -33,7 +33,7 @@ export function MetricTile({ label, value, unit, note }: MetricTileProps): React
 export function GuestMetricTiles({ vm, nowMs }: { readonly vm: ProtectedVmView; readonly nowMs: number }): ReactNode {
   const { resync, lastFailover, disks = [] } = vm.status ?? {};
   return (
-    <dl className="tw-figures">
+    <dl className="tw-metrics">
       <CheckpointTiles vm={vm} />
       {resync !== undefined && (
         <MetricTile
@@ -76,7 +76,7 @@ export function MetricsAge({ vm, nowMs }: { readonly vm: ProtectedVmView; readon
   }, [metrics]);
   const age = formatAge(Math.max(0, nowMs - seen.atMs));
   return current === undefined ? null : (
-    <p className="tw-figures-age">
+    <p className="tw-metrics-age">
       {seen.isFirst ? `Metrics unchanged since the page was opened ${age} ago.` : `Metrics updated ${age} ago.`} They
       refresh at most every ten seconds.
     </p>

@@ -1,5 +1,5 @@
 /** The fields of ui/core/hardware-change.ts. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { type ChangedMachine, type HardwareFields, proposeHardware } from "../../core/hardware-change.ts";
 import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
 import { useListing } from "../use-query.ts";

@@ -1,8 +1,15 @@
 /** Timeline of the last hour: one lane per node with its role and faults, below the VM's latency chart. */
 import { type KeyboardEvent, type PointerEvent, type ReactNode, type RefCallback, useCallback, useState } from "react";
-import { type Lane, type LaneState, buildLanes, listRoleHistory, measureProtected, type Span } from "../../core/lanes.ts";
+import {
+  type Lane,
+  type LaneState,
+  buildLanes,
+  listRoleHistory,
+  measureProtected,
+  type Span,
+} from "../../core/lanes.ts";
 import { findLatencyAt, type LatencySample } from "../../core/latency-samples.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import { CURVE_HEIGHT, LatencyCurve, LatencyLegend, useLatencySamples } from "./latency-curve.tsx";
 import { findVmState } from "../../core/vm-state.ts";
@@ -48,7 +55,9 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
     <section className="tw-section" aria-labelledby="last-hour">
       <header className="tw-hour__head">
         <h2 id="last-hour">The last hour</h2>
-        <p aria-live="polite">{atMs === undefined ? formatProtectedPercent(percent) : formatMoment(lanes, samples, atMs)}</p>
+        <p aria-live="polite">
+          {atMs === undefined ? formatProtectedPercent(percent) : formatMoment(lanes, samples, atMs)}
+        </p>
       </header>
       <div
         ref={ref}
@@ -62,7 +71,15 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
         }}
       >
         {width > 0 && (
-          <TimelineChart vm={vm} lanes={lanes} samples={samples} span={span} width={width} atMs={atMs} onPoint={setAt} />
+          <TimelineChart
+            vm={vm}
+            lanes={lanes}
+            samples={samples}
+            span={span}
+            width={width}
+            atMs={atMs}
+            onPoint={setAt}
+          />
         )}
       </div>
       <Legend hasCurve={samples.length > 0} />

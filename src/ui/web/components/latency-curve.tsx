@@ -1,13 +1,13 @@
 /** Latency chart in "The last hour": the added latency against the user's limit, since the page was opened. */
 import { type ReactNode, useEffect, useState } from "react";
-import { type Span } from "../../core/lanes.ts";
+import type { Span } from "../../core/lanes.ts";
 import {
   addLatencySample,
   findCheckpointMetrics,
   type LatencySample,
   listLatencyRuns,
 } from "../../core/latency-samples.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import "./latency-curve.css";
 

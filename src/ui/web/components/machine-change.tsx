@@ -1,9 +1,9 @@
 /** Hardware change of a protected VirtualMachine: the form, followed by four steps. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { findGitOpsTool } from "../../../cluster/core/objects/gitops-tools.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
 import { createChangeTask, type ChangeStage, encodeReprotection, findChangeStage } from "../../core/change-steps.ts";
 import {
@@ -15,7 +15,7 @@ import {
 } from "../../core/hardware-change.ts";
 import { summarizeProtection, toSentence } from "../../core/protection-summary.ts";
 import { decideUnprotectStep } from "../../core/confirmations.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { applyChange, unprotectForChange, saveChangeTask, protectAgain } from "../change-operations.ts";
 import { useConsole, useMissingPermission } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
@@ -98,7 +98,9 @@ export function MachineChangeForm({
           label="End protection"
           variant="primary"
           confirmation={buildUnprotectConfirmation(vm.metadata.name, change)}
-          disabledReason={missingPermission ?? (form.isValid && change.summary.length === 0 ? "No changes yet." : undefined)}
+          disabledReason={
+            missingPermission ?? (form.isValid && change.summary.length === 0 ? "No changes yet." : undefined)
+          }
           validate={form.validate}
           onConfirm={() => unprotectForChange({ cluster, machine }, createChangeTask(vm, form.values), change)}
         />

@@ -1,5 +1,5 @@
 /** VM details, with the same text as `kubectl twinrun describe`. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import {
   type DescribedField,
   listFailoverFields,
@@ -9,7 +9,7 @@ import {
   listReportFields,
 } from "../../core/described-fields.ts";
 import { listLiveFields } from "../../core/live-progress.ts";
-import { type GuestPairView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { listVerificationFields } from "../../core/verification-text.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { useFeedName, useNamedFeed } from "../live.tsx";

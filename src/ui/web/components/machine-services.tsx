@@ -1,11 +1,11 @@
 /** A VM's services and advice, with the same text as `kubectl twinrun slow NAME` and `advise NAME`. */
-import { type ReactNode } from "react";
-import { type Slowdown } from "../../../api/monitoring-status.ts";
+import type { ReactNode } from "react";
+import type { Slowdown } from "../../../api/monitoring-status.ts";
 import { adviseVm, listAdviceFields } from "../../core/advice-text.ts";
-import { type DescribedField } from "../../core/described-fields.ts";
+import type { DescribedField } from "../../core/described-fields.ts";
 import { FIRST_PROBE, isProbed, summarizeService } from "../../core/service-summary.ts";
 import { listProbeProblems, listProbeViews, probeColumns, formatProbeLatency } from "../../core/service-tables.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import {
   findSwitchedGuest,
   listShareViews,
@@ -70,7 +70,7 @@ export function MachineServices(props: ServicesProps): ReactNode {
 export function ServiceLine({ vm, nowMs }: Omit<ServicesProps, "onSent">): ReactNode {
   const { tone, word } = summarizeService(vm, nowMs);
   return (
-    (tone === "needsYou" || tone === "mending") && (
+    (tone === "needsAttention" || tone === "pending") && (
       <p className="tw-state">
         <StateMark tone={tone} />
         <a href="#services">Services: {word.toLowerCase()}</a>

@@ -1,8 +1,8 @@
 /** Alert after a live protection has migrated the VM: the length of the pause, and what KubeVirt's tools now show. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { findVacatedNode, formatVirtctlWarning, formatMigrationResult } from "../../core/live-progress.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { AlertBox } from "./alert-box.tsx";
 
 /** After this time the migration appears only in the details. */

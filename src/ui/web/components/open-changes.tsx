@@ -1,8 +1,8 @@
 /**
  * Alerts for unfinished hardware changes. These VMs have no ProtectedVM, and would otherwise silently vanish from the list.
  */
-import { type ReactNode } from "react";
-import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { ReactNode } from "react";
+import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findChangeTask } from "../../api/change-task.ts";
 import { PageLink, useFeed } from "../live.tsx";
 import { AlertBox } from "./alert-box.tsx";

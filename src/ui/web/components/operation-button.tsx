@@ -2,10 +2,10 @@
 import { type ReactNode, useEffect, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
 import { countEvents, listNewEvents, type WaitStep } from "../../core/requests.ts";
-import { type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { KubeEvent } from "../../../cluster/core/objects/object-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { useFeed, useMissingPermission, useNow } from "../live.tsx";
-import { type Operation } from "../machine-operations.ts";
+import type { Operation } from "../machine-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { AlertBox } from "./alert-box.tsx";
 
@@ -29,7 +29,8 @@ export function OperationButton({ operation, vm, variant, onSent }: OperationBut
   const missingPermission = useMissingPermission(operation.permission);
   const { name, namespace = "default" } = vm.metadata;
   const events = useVmEvents(namespace, name);
-  const disabledReason = missingPermission ?? (operation.disabledReason === undefined ? undefined : toSentence(operation.disabledReason));
+  const disabledReason =
+    missingPermission ?? (operation.disabledReason === undefined ? undefined : toSentence(operation.disabledReason));
   const send = async (): Promise<void> => {
     const eventsBefore = countEvents(events);
     await operation.send();

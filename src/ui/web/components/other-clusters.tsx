@@ -1,9 +1,9 @@
 /** One summary row for each other cluster, so that a VM that needs attention is visible from any cluster. */
 import { memo, type ReactNode, useEffect, useRef, useState } from "react";
 import { listOtherClusters, type OtherCluster, summarizeCluster } from "../../core/other-clusters.ts";
-import { type Tone } from "../../core/protection-summary.ts";
+import type { Tone } from "../../core/protection-summary.ts";
 import { formatAge } from "../../../lib/age.ts";
-import { type Feed } from "../live-store.ts";
+import type { Feed } from "../live-store.ts";
 import { PageLink, toMachineView, useConsole, useVmFeed, useNow } from "../live.tsx";
 import { listOpenedClusters, recordOpenedCluster, type OpenedCluster } from "../opened-clusters.ts";
 import { Button } from "./button.tsx";

@@ -1,8 +1,8 @@
 /** Page header: breadcrumbs, title, a one-sentence summary, and actions. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { type Feed, isOutdated } from "../live-store.ts";
 import { PageLink, useTitle } from "../live.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 type PageHeadProps = {
   readonly title: string;

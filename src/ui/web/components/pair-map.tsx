@@ -1,6 +1,6 @@
 /** Diagram of a VM's primary, standby and replication links. */
-import { type ReactNode } from "react";
-import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
+import type { ReactNode } from "react";
+import type { LiveProtectionStatus } from "../../../api/live-protection.ts";
 import {
   findMigration,
   findSyncPercent,
@@ -8,7 +8,7 @@ import {
   type ProtectedVmView,
   type SideLink,
 } from "../../../cluster/core/objects/vm-views.ts";
-import { type MachineView, type Tone } from "../../core/protection-summary.ts";
+import type { MachineView, Tone } from "../../core/protection-summary.ts";
 import { round } from "../../../lib/round.ts";
 
 export function PairMap({ vm, summary: { tone } }: MachineView): ReactNode {

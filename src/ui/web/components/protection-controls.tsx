@@ -1,9 +1,9 @@
 /** Protection settings: the fields that the protect, create and recover forms share. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { MODE_LABELS } from "../../core/guest-changes.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
 import { type ProtectionFields, proposeProtection } from "../../core/protection-fields.ts";
-import { type Node, type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { Node, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { useFeed } from "../live.tsx";
 import { type Form, RadioField, SelectField, TextField } from "./form-controls.tsx";
 

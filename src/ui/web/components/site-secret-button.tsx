@@ -72,7 +72,13 @@ export function SiteCredentials(): ReactNode {
     explains: listCredentialsAdvice(SITE_NAME.test(site) ? site : "SITE"),
   };
   return (
-    <ConfirmButton label="Credentials for a site" verb="Save" confirmation={confirmation} disabledReason={disabledReason} onConfirm={save}>
+    <ConfirmButton
+      label="Credentials for a site"
+      verb="Save"
+      confirmation={confirmation}
+      disabledReason={disabledReason}
+      onConfirm={save}
+    >
       <TextField label="Name of the other site" value={typed} onChange={setTyped} />
       <TextField label="Name of the Secret there" value={typedName} onChange={setTypedName} />
       <p role="status">{isWaiting && toSentence(CREDENTIALS_PENDING_MESSAGE)}</p>

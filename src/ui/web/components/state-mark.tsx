@@ -1,6 +1,6 @@
 /** One shape for each state, so that colour is never the only difference. */
-import { type ReactNode } from "react";
-import { type Tone } from "../../core/protection-summary.ts";
+import type { ReactNode } from "react";
+import type { Tone } from "../../core/protection-summary.ts";
 
 const SHAPES: Readonly<Record<Tone, ReactNode>> = {
   good: (
@@ -9,13 +9,13 @@ const SHAPES: Readonly<Record<Tone, ReactNode>> = {
       <path d="M5 9.3l2.8 2.8L13 6.6" />
     </>
   ),
-  mending: (
+  pending: (
     <>
       <circle className="tw-mark__ring" cx="9" cy="9" r="7" />
       <path className="tw-mark__half" d="M9 2a7 7 0 0 1 0 14z" />
     </>
   ),
-  needsYou: (
+  needsAttention: (
     <>
       <path className="tw-mark__sign" d="M9 1 17.3 16H.7z" />
       <path d="M9 6.2v4.4M9 12.6v1" />

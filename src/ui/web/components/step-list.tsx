@@ -1,5 +1,5 @@
 /** The steps of a task: completed ones, the current one with its actions, and upcoming ones. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { StateMark } from "./state-mark.tsx";
 
 type StepListProps = {
@@ -16,7 +16,7 @@ export function StepList({ steps, current, children }: StepListProps): ReactNode
       {steps.map(([title, description], index) => (
         <li key={title} aria-current={index === current ? "step" : undefined}>
           <p className="tw-state">
-            <StateMark tone={index < current ? "good" : index === current ? "mending" : "off"} />
+            <StateMark tone={index < current ? "good" : index === current ? "pending" : "off"} />
             <b>
               {index + 1}. {title}
             </b>

@@ -1,8 +1,8 @@
 import { type ReactNode, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
 import { PageLink, useMachine } from "../live.tsx";
-import { type StreamState } from "../guest-stream.ts";
-import { type MachineAddress } from "../route.ts";
+import type { StreamState } from "../guest-stream.ts";
+import type { MachineAddress } from "../route.ts";
 import { Button } from "./button.tsx";
 
 type StreamHeadProps = {

@@ -1,5 +1,5 @@
-import { type ReactNode } from "react";
-import { type ConditionSummary } from "../../core/condition-summary.ts";
+import type { ReactNode } from "react";
+import type { ConditionSummary } from "../../core/condition-summary.ts";
 import { StateMark } from "./state-mark.tsx";
 
 /** The name of a section, its state in one word, and one sentence. */

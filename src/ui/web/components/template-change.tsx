@@ -6,7 +6,7 @@ import { type ReactNode, useState } from "react";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { isShutDown } from "../../core/guest-changes.ts";
 import { validateHardwareFields, planHardwareChange, proposeHardware } from "../../core/hardware-change.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { PageLink, useConsole, useMissingPermission } from "../live.tsx";
 import { patchVm, startGuest } from "../machine-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";

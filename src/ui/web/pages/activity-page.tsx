@@ -1,9 +1,9 @@
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { findChangeTask } from "../../api/change-task.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import { type KubeEvent, type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { KubeEvent, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type Feed } from "../live-store.ts";
+import type { Feed } from "../live-store.ts";
 import { navigate, PageLink, useLocation, useConsole, useFeed, useMachines } from "../live.tsx";
 import { EventList, MachineEvents } from "../components/event-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
@@ -17,7 +17,8 @@ export function ActivityPage(): ReactNode {
   const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
   const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
   const count = running.length + changes.length;
-  const sentence = count === 0 ? `Nothing is in progress${formatNamespaceSuffix(namespace)}.` : `In progress: ${count}.`;
+  const sentence =
+    count === 0 ? `Nothing is in progress${formatNamespaceSuffix(namespace)}.` : `In progress: ${count}.`;
   return (
     <div className={classOfFeeds(feed, events)}>
       <PageHead title="Activity" sentence={summaryIfLive(feed, sentence)} />
@@ -52,7 +53,13 @@ function findMatch(vms: readonly ProtectedVmView[], text: string): ProtectedVmVi
 }
 
 /** The filter is stored in the URL, so that it can be shared. */
-function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: readonly ProtectedVmView[] }): ReactNode {
+function Events({
+  feed,
+  vms,
+}: {
+  readonly feed: Feed<KubeEvent>;
+  readonly vms: readonly ProtectedVmView[];
+}): ReactNode {
   const [path = "", query = ""] = useLocation().split("?");
   const typed = new URLSearchParams(query).get("text") ?? "";
   const text = typed.trim().toLowerCase();

@@ -4,15 +4,15 @@
 import { type ReactNode, useState } from "react";
 import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { type Feed } from "../live-store.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { Feed } from "../live-store.ts";
 import { useFeed, useMachine } from "../live.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { MachineChange, MachineChangeForm } from "../components/machine-change.tsx";
 import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { TemplateChange } from "../components/template-change.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 /** The task is removed from the VirtualMachine once it is protected again. The page retains it to show the last steps. */
 type Finished = { readonly task: ChangeTask; readonly machineName: string };

@@ -1,5 +1,5 @@
 /** Page that creates a VirtualMachine together with its ProtectedVM. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { validateName } from "../../core/form-fields.ts";
 import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
 import {
@@ -16,7 +16,7 @@ import {
   validateProtectionFields,
   type ProtectionFields,
 } from "../../core/protection-fields.ts";
-import { type VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
+import type { VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
 import { PageLink, useConsole, useFeed, useMissingPermission } from "../live.tsx";
 import { asProtectedVm, type NewObject } from "../new-objects.ts";

@@ -1,5 +1,5 @@
 /** The findings of `kubectl twinrun doctor` for the cluster, with all of its VMs or one. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { countFindings, type FindingGroup, sortGroups, formatFindingTotals } from "../../doctor/core/findings.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { formatAge } from "../../../lib/age.ts";
@@ -10,7 +10,7 @@ import { Button } from "../components/button.tsx";
 import { FindingList } from "../components/finding-list.tsx";
 import { AlertBox } from "../components/alert-box.tsx";
 import { PageHead } from "../components/page-head.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 import { useQuery } from "../use-query.ts";
 
 /** Findings are a snapshot. After this time they are greyed out. */

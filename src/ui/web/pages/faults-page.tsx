@@ -22,7 +22,10 @@ export function FaultsPage(): ReactNode {
         <div>
           <h1>Faults</h1>
           <p className="tw-head__sentence">
-            {summaryIfLive(feed, warnOfUnknown(vms) ?? formatSummary(faults.length, open, formatNamespaceSuffix(namespace)))}
+            {summaryIfLive(
+              feed,
+              warnOfUnknown(vms) ?? formatSummary(faults.length, open, formatNamespaceSuffix(namespace)),
+            )}
           </p>
         </div>
       </header>

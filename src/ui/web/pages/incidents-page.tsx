@@ -1,6 +1,6 @@
 /** The watchdog's incidents: the page for `kubectl twinrun incidents` and `notify test`. */
 import { type ReactNode, useEffect, useState } from "react";
-import { type CallRequest } from "../../api/console-protocol.ts";
+import type { CallRequest } from "../../api/console-protocol.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import {
   findStaleness,
@@ -9,7 +9,7 @@ import {
 } from "../../../monitoring/watchdog/core/incident-report.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
 import { parseDuration } from "../../../lib/duration.ts";
-import { type Known } from "../../../lib/known.ts";
+import type { Known } from "../../../lib/known.ts";
 import { useConsole, useNow } from "../live.tsx";
 import { ConfirmButton } from "../components/confirm-button.tsx";
 import { TextField } from "../components/form-controls.tsx";
@@ -86,7 +86,13 @@ function formatSummary(response: Known<IncidentReport> | undefined, nowMs: numbe
     : `${open.length} ${open.length === 1 ? "incident is" : "incidents are"} open.`;
 }
 
-function Incidents({ report, sendRequest }: { readonly report: IncidentReport; readonly sendRequest: SendRequest }): ReactNode {
+function Incidents({
+  report,
+  sendRequest,
+}: {
+  readonly report: IncidentReport;
+  readonly sendRequest: SendRequest;
+}): ReactNode {
   const nowMs = useNow();
   const stale = findStaleness(report, nowMs);
   const open = report.open.toSorted(
@@ -123,7 +129,13 @@ function Incidents({ report, sendRequest }: { readonly report: IncidentReport; r
 const SILENCE_MS_MAX = 30 * 86_400_000;
 
 /** Without `incident` the user names one, which need not be open yet: before planned work, for example. */
-function AcknowledgeButton({ incident, sendRequest }: { readonly incident?: string; readonly sendRequest: SendRequest }): ReactNode {
+function AcknowledgeButton({
+  incident,
+  sendRequest,
+}: {
+  readonly incident?: string;
+  readonly sendRequest: SendRequest;
+}): ReactNode {
   const {
     cluster,
     clusters: { systemNamespace },
@@ -173,7 +185,7 @@ function OpenIncident({
       <div>
         <h2>{incident}</h2>
         <p className="tw-state">
-          <StateMark tone={severity === "critical" ? "needsYou" : "mending"} />
+          <StateMark tone={severity === "critical" ? "needsAttention" : "pending"} />
           <b>{severity}</b>
           <span>for {formatAgeOf(startedAt, nowMs)}</span>
         </p>

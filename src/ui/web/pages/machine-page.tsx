@@ -1,7 +1,7 @@
 import { type ReactNode, useRef, useState } from "react";
 import { listRoleHistory } from "../../core/lanes.ts";
 import { type MachineView, toSentence } from "../../core/protection-summary.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge, formatAgeOf } from "../../../lib/age.ts";
 import { isOutdated } from "../live-store.ts";
 import { PageLink, useMachine, useNow, useConsole, useTitle } from "../live.tsx";
@@ -20,7 +20,7 @@ import { OperationButton, OperationProgress, type SentOperation } from "../compo
 import { PairMap } from "../components/pair-map.tsx";
 import { classOfFeeds, STATE_UNKNOWN_MESSAGE, formatMissingVm } from "../components/page-head.tsx";
 import { StateMark } from "../components/state-mark.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
   useTitle(name);
@@ -131,7 +131,13 @@ const MORE_PAGES = [
   ["yaml", "Show YAML"],
 ] as const;
 
-function MachineButtons({ vm, onSent }: { readonly vm: ProtectedVmView; readonly onSent: HeadProps["onSent"] }): ReactNode {
+function MachineButtons({
+  vm,
+  onSent,
+}: {
+  readonly vm: ProtectedVmView;
+  readonly onSent: HeadProps["onSent"];
+}): ReactNode {
   const { cluster } = useConsole();
   const { name, namespace = "" } = vm.metadata;
   const more = useRef<HTMLDetailsElement>(null);

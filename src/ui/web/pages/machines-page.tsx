@@ -1,5 +1,5 @@
 import { memo, type ReactNode, useDeferredValue, useMemo, useState } from "react";
-import { type ConsoleObject } from "../../api/console-protocol.ts";
+import type { ConsoleObject } from "../../api/console-protocol.ts";
 import { type MachineView, sortMachines, summarizeMachines, type Tone, TONES } from "../../core/protection-summary.ts";
 import { findSyncPercent } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
@@ -17,8 +17,8 @@ const INITIAL_ROWS = 50;
 const STATES: Readonly<Record<Tone, string>> = {
   down: "Down",
   unknown: "Unknown",
-  needsYou: "Needs attention",
-  mending: "Not protected yet",
+  needsAttention: "Needs attention",
+  pending: "Not protected yet",
   off: "Stopped",
   good: "Protected",
 };
@@ -185,7 +185,7 @@ function MachineTable({ machines }: { readonly machines: readonly MachineView[] 
 }
 
 function formatProgress({ vm, summary: { tone, since } }: MachineView, nowMs: number): string {
-  const percent = tone === "mending" ? findSyncPercent(vm) : undefined;
+  const percent = tone === "pending" ? findSyncPercent(vm) : undefined;
   const age = since === undefined ? "" : `for ${formatAgeOf(since, nowMs)}`;
   return percent === undefined ? age : `${Math.floor(percent)} % copied`;
 }

@@ -17,11 +17,11 @@ import {
 } from "../../core/node-hardware.ts";
 import { type NodeSummary, summarizeNode } from "../../core/node-summary.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import { type Node } from "../../../cluster/core/objects/object-views.ts";
-import { type PodView } from "../../../cluster/core/objects/pod-views.ts";
-import { type GuestPairView, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { Node } from "../../../cluster/core/objects/object-views.ts";
+import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
-import { type Feed } from "../live-store.ts";
+import type { Feed } from "../live-store.ts";
 import { PageLink, useFeed, useMachines, useMissingPermission, useNow, useConsole, useTitle } from "../live.tsx";
 import { startNodeMaintenance, endNodeMaintenance } from "../node-operations.ts";
 import { ConfirmButton } from "../components/confirm-button.tsx";
@@ -88,7 +88,7 @@ function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
       <div>
         <h2>{name}</h2>
         <p className="tw-state">
-          <StateMark tone={isReady ? (maintenance === undefined ? "good" : "mending") : "needsYou"} />
+          <StateMark tone={isReady ? (maintenance === undefined ? "good" : "pending") : "needsAttention"} />
           <b>{maintenance === undefined ? stateLabel : "In maintenance"}</b>
         </p>
         <Agent node={node} pairs={pairs} nowMs={nowMs} />
@@ -210,9 +210,16 @@ function MaintenanceButton({ facts, unknownReason, isInMaintenance }: Maintenanc
   const verb = isInMaintenance ? "End" : "Start";
   const confirmation = { asks: `${verb} the maintenance of ${name}?`, explains };
   const send = (): Promise<unknown> =>
-    isInMaintenance ? endNodeMaintenance(cluster, facts.node) : startNodeMaintenance(cluster, () => latest.current, reason.trim());
+    isInMaintenance
+      ? endNodeMaintenance(cluster, facts.node)
+      : startNodeMaintenance(cluster, () => latest.current, reason.trim());
   return (
-    <ConfirmButton label={`${verb} maintenance`} confirmation={confirmation} disabledReason={missingPermission ?? refusal} onConfirm={send}>
+    <ConfirmButton
+      label={`${verb} maintenance`}
+      confirmation={confirmation}
+      disabledReason={missingPermission ?? refusal}
+      onConfirm={send}
+    >
       {!isInMaintenance && (
         <TextField label="Reason" hint="It is recorded, with your name." value={reason} onChange={setReason} />
       )}

@@ -4,7 +4,7 @@ import { toSentence } from "../../core/protection-summary.ts";
 import { listPointColumns } from "../../core/recovery-table.ts";
 import { hasPolicy, listRecoveryFields } from "../../core/recovery-text.ts";
 import { findFailbackStatus, hasFailbackRequest, listFailbackFields } from "../../core/failback-request.ts";
-import { type DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
+import type { DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { PageLink, useConsole, useFeed, useMachine, useNow } from "../live.tsx";
 import { cancelFailbackOperation, choosePolicy, failbackOperation } from "../machine-operations.ts";
@@ -15,7 +15,7 @@ import { SelectField } from "../components/form-controls.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../components/operation-button.tsx";
 import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { StepList } from "../components/step-list.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 export function PointsPage(address: MachineAddress): ReactNode {
   const { machine, feed } = useMachine(address);
@@ -132,7 +132,11 @@ const STEP_BY_PHASE = {
   Returned: 4,
 } as const;
 
-type FailbackProps = { readonly vm: ProtectedVmView; readonly site: string; readonly onSent: (sent: SentOperation) => void };
+type FailbackProps = {
+  readonly vm: ProtectedVmView;
+  readonly site: string;
+  readonly onSent: (sent: SentOperation) => void;
+};
 
 function Failback({ vm, site, onSent }: FailbackProps): ReactNode {
   const { cluster } = useConsole();
@@ -144,7 +148,10 @@ function Failback({ vm, site, onSent }: FailbackProps): ReactNode {
     [`Bring the disks at ${site} up to date`, "The VM keeps running here."],
     ["Cut over", `The VM is paused here, the last changes are sent, and it boots at ${site}. No write is lost.`],
   ] as const;
-  const operation = hasFailbackRequest(vm) || phase !== "CalledOff" ? cancelFailbackOperation(cluster, vm) : failbackOperation(cluster, vm);
+  const operation =
+    hasFailbackRequest(vm) || phase !== "CalledOff"
+      ? cancelFailbackOperation(cluster, vm)
+      : failbackOperation(cluster, vm);
   return (
     <section className="tw-section" aria-labelledby="return">
       <h2 id="return">Failback to {site}</h2>

@@ -1,10 +1,10 @@
 /** Page that protects an existing VM, like `kubectl twinrun protect`. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { findPresetBlocker } from "../../../api/guest-blockers.ts";
 import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { validateName, unlessEmpty } from "../../core/form-fields.ts";
 import { validateMaxPause } from "../../core/live-progress.ts";
 import { encodeProtection } from "../../core/new-protection.ts";
@@ -68,7 +68,13 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
   const form = useForm<Fields>(
     (entered) => {
       const machine = entered.machine ?? keys[0] ?? "";
-      return { ...choices.getDefaults(entered), machine, name: machine.split("/")[1] ?? "", mayRestart: "", maxPauseMs: "" };
+      return {
+        ...choices.getDefaults(entered),
+        machine,
+        name: machine.split("/")[1] ?? "",
+        mayRestart: "",
+        maxPauseMs: "",
+      };
     },
     (values) => ({
       ...validateProtectionFields(values),

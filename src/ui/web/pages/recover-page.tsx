@@ -2,7 +2,7 @@
  * Page that tests, starts or moves another site's VM here, like `kubectl twinrun recovery`. The URL can preset the VM
  * and verb.
  */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { buildRecoveryConfirmation } from "../../core/new-recovery.ts";
 import {
   encodeRecoveryFields,

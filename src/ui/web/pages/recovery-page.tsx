@@ -5,8 +5,8 @@ import { encodeManifest } from "../../core/manifests.ts";
 import { summarizeRecoveryProgress } from "../../core/new-recovery.ts";
 import { encodeRpoReportRow, type RpoReportRow, listReportColumns, summarizeVms } from "../../core/recovery-table.ts";
 import { hasPolicy, hasFreshPoint } from "../../core/recovery-text.ts";
-import { type DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { formatCsv } from "../../../lib/csv.ts";
 import { PageLink, useConsole, useStatusFeed, useMachines, useNow } from "../live.tsx";
@@ -101,7 +101,7 @@ function Policy({ object, summary }: Summarized<DrPolicyView>): ReactNode {
   return (
     <section className="tw-section" aria-label={`DRPolicy ${name}`}>
       <SummaryHead name={`DRPolicy ${name}`} summary={summary} />
-      <dl className="tw-figures">
+      <dl className="tw-metrics">
         {guests !== undefined && (
           <MetricTile
             label="Within RPO"
@@ -117,7 +117,12 @@ function Policy({ object, summary }: Summarized<DrPolicyView>): ReactNode {
           />
         )}
         {withinObjectivePercent !== undefined && (
-          <MetricTile label="RPO compliance" value={String(withinObjectivePercent)} unit="%" note="of the last 30 days" />
+          <MetricTile
+            label="RPO compliance"
+            value={String(withinObjectivePercent)}
+            unit="%"
+            note="of the last 30 days"
+          />
         )}
       </dl>
       <CollapsibleManifest label={`YAML of ${name}`} objects={[encodeManifest(object)]} />

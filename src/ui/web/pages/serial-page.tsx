@@ -7,7 +7,7 @@ import { useTitle } from "../live.tsx";
 import { type AttachStream, useGuestStream } from "../guest-stream.ts";
 import { GuestFrame } from "../components/guest-frame.tsx";
 import { StreamHead } from "../components/stream-head.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 addNonceToStyles();
 
@@ -18,7 +18,10 @@ addNonceToStyles();
 /* eslint-disable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion -- all forms of createElement */
 function addNonceToStyles(): void {
   const nonce = document.querySelector<HTMLMetaElement>('meta[name="style-nonce"]')?.nonce ?? "";
-  const createElement = document.createElement.bind(document) as (tag: string, options?: ElementCreationOptions) => HTMLElement;
+  const createElement = document.createElement.bind(document) as (
+    tag: string,
+    options?: ElementCreationOptions,
+  ) => HTMLElement;
   document.createElement = ((tag: string, options?: ElementCreationOptions): HTMLElement => {
     const element = createElement(tag, options);
     if (tag === "style") {

@@ -27,7 +27,9 @@ export function ServicesPage(): ReactNode {
   const truncate = <T,>(all: readonly T[], max: number): readonly T[] => (showsAll ? all : all.slice(0, max));
   const unhealthy = services.filter(({ summary }) => summary.state !== "Met");
   const isTruncated =
-    services.length > VISIBLE_MAX.rows || parts.length > VISIBLE_MAX.drawings || unhealthy.length > VISIBLE_MAX.sentences;
+    services.length > VISIBLE_MAX.rows ||
+    parts.length > VISIBLE_MAX.drawings ||
+    unhealthy.length > VISIBLE_MAX.sentences;
   return (
     <div className={classOfFeeds(feed)}>
       <PageHead title="Services" sentence={summaryIfLive(feed, summarizeServices(services))}>

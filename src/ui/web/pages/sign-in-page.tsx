@@ -1,5 +1,5 @@
 import { type SyntheticEvent, type ReactNode, useState } from "react";
-import { type ConsoleClusters } from "../../api/console-protocol.ts";
+import type { ConsoleClusters } from "../../api/console-protocol.ts";
 import { formatRoutePath } from "../route.ts";
 import { signIn } from "../api-client.ts";
 
@@ -91,8 +91,8 @@ function TokenForm({ cluster, isSecondary, onSignedIn }: TokenFormProps): ReactN
   return (
     <form onSubmit={send}>
       <p>
-        {isSecondary ? "Or sign" : "Sign"} in to {cluster} with a token that its API server accepts. The console uses only
-        the permissions of that token.
+        {isSecondary ? "Or sign" : "Sign"} in to {cluster} with a token that its API server accepts. The console uses
+        only the permissions of that token.
       </p>
       <label className="tw-field">
         <span>Token</span>

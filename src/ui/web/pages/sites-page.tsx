@@ -1,9 +1,9 @@
 /** Sites page: the SplitSitePairs that VMs span, and the quorums that decide which replica may run a VM. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { sortWorstFirst, type Summarized, summarizeSites } from "../../core/condition-summary.ts";
 import { encodeManifest } from "../../core/manifests.ts";
 import { listQuorumUses, type QuorumUse } from "../../core/quorum-summary.ts";
-import { type SplitSitePairView } from "../../../cluster/core/objects/object-views.ts";
+import type { SplitSitePairView } from "../../../cluster/core/objects/object-views.ts";
 import { round } from "../../../lib/round.ts";
 import { PageLink, useStatusFeed, useMachines } from "../live.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
@@ -60,7 +60,7 @@ function SitePair({ object, summary }: Summarized<SplitSitePairView>): ReactNode
         </div>
         <Site pair={object} site={second} />
       </div>
-      <dl className="tw-figures">
+      <dl className="tw-metrics">
         <RoundTrip pair={object} />
         <MetricTile label="VMs" value={String(guestsCount)} note="with one replica in each site" />
       </dl>
@@ -134,7 +134,7 @@ function Quorum({ addresses, isAlternate, guestsCount, disconnected }: QuorumUse
   return (
     <li>
       <p className="tw-state">
-        <StateMark tone={disconnected.length === 0 ? "good" : "needsYou"} />
+        <StateMark tone={disconnected.length === 0 ? "good" : "needsAttention"} />
         <b>{addresses === "" ? "The quorum of the installation" : addresses}</b>
       </p>
       <p>

@@ -8,7 +8,7 @@ import { Button } from "../components/button.tsx";
 import { GuestFrame } from "../components/guest-frame.tsx";
 import { StreamHead } from "../components/stream-head.tsx";
 import { type ChordKey, KEY_CHORDS, listKeyPresses, SHIFT_KEYSYM } from "../typed-text.ts";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 type VncClient = {
   scaleViewport: boolean;

@@ -1,14 +1,14 @@
 /** The manifests of a protected VM and of its VirtualMachine, as one would keep them in Git. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { machineNameOf } from "../../../api/recover-from.ts";
-import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { encodeManifest } from "../../core/manifests.ts";
-import { type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { useFeed, useMachine } from "../live.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { ManifestBox } from "../components/manifest-box.tsx";
 import { classOfFeeds, PageHead, formatMissingVm } from "../components/page-head.tsx";
-import { type MachineAddress } from "../route.ts";
+import type { MachineAddress } from "../route.ts";
 
 export function YamlPage(address: MachineAddress): ReactNode {
   const { machine, feed } = useMachine(address);

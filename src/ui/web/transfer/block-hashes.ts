@@ -1,5 +1,5 @@
 /** Block hashes, used to find the blocks that differ between the page and a volume. */
-import { type TransferBlockRequest } from "../../api/transfer-protocol.ts";
+import type { TransferBlockRequest } from "../../api/transfer-protocol.ts";
 import { joinBytes } from "../../../lib/join-bytes.ts";
 import { VOLUME_BLOCK_BYTES } from "../../../transfer/core/volume-frames.ts";
 

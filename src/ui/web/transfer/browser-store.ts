@@ -3,7 +3,7 @@
  * deletes everything, and a record expires with its blocks after a week. The records are in the object store "notes".
  */
 import { TRANSFER_STORE } from "../../api/console-protocol.ts";
-import { type ImageChunk } from "../../../transfer/files/image-writing.ts";
+import type { ImageChunk } from "../../../transfer/files/image-writing.ts";
 
 export type TransferRecord = {
   readonly id: string;

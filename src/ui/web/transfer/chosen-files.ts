@@ -1,7 +1,12 @@
 /** The files that the user selected, inspected in the same way as by the CLI. Only the browser opens them. */
-import { type FileSource, type FoundFile } from "../../../transfer/files/file-source.ts";
+import type { FileSource, FoundFile } from "../../../transfer/files/file-source.ts";
 import { ImageDisk } from "../../../transfer/files/image-disk.ts";
-import { explainFailure, type ImageSource, type InspectOptions, searchImages } from "../../../transfer/files/image-search.ts";
+import {
+  explainFailure,
+  type ImageSource,
+  type InspectOptions,
+  searchImages,
+} from "../../../transfer/files/image-search.ts";
 import { ImageFailure } from "../../../transfer/core/image-failure.ts";
 import { hasBytes, ISO_SIGNATURE } from "../../../transfer/core/raw-disk.ts";
 import { present } from "../../../lib/assert.ts";

@@ -1,6 +1,6 @@
 /** Page that exports a VM's disks to a local file. */
 import { type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
-import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
+import type { ExportRequest, ExportResult } from "../../api/transfer-protocol.ts";
 import { formatImageBytes } from "../../../transfer/core/image-limits.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { PageLink, useConsole, useTitle } from "../live.tsx";
@@ -134,7 +134,9 @@ function ExportForm({
     const disk = needsDisk ? (values["disk"] ?? disks[0]) : undefined;
     const request = { tag: "export", step: "copy", cluster, namespace, name, isOva, isLive, wasPaused: false } as const;
     const fileName = `${[name, disk].filter(Boolean).join("-")}.${fileFormat}`;
-    onStart(prepareExport({ ...request, texts: { ...texts, ...pickNonEmpty({ disk }, ["disk"]) } }, fileFormat, fileName));
+    onStart(
+      prepareExport({ ...request, texts: { ...texts, ...pickNonEmpty({ disk }, ["disk"]) } }, fileFormat, fileName),
+    );
   };
   const submit = (event: SyntheticEvent): void => {
     event.preventDefault();

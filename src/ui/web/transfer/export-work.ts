@@ -1,7 +1,7 @@
 /** Browser side of an export: stores the blocks that the server sends, and builds the file from them. */
-import { type TransferBlockRequest, type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
+import type { TransferBlockRequest, ExportRequest, ExportResult } from "../../api/transfer-protocol.ts";
 import { assembleImage, encodeImageChunk, joinBlobs } from "../../../transfer/files/image-writing.ts";
-import { type ImageFormat } from "../../../transfer/core/image-header.ts";
+import type { ImageFormat } from "../../../transfer/core/image-header.ts";
 import { listOvaParts, type OvaDisk } from "../../../transfer/core/ova-writer.ts";
 import { present } from "../../../lib/assert.ts";
 import { startHash } from "../../../lib/sha.ts";
@@ -27,7 +27,13 @@ export function prepareExport(request: ExportRequest, fileFormat: ExportFileForm
   const format = fileFormat === "ova" ? "vmdk" : fileFormat;
   const work = async (run: ExportRun, signal: AbortSignal, store: BrowserStore): Promise<Blob> => {
     run.change({ step: 0 });
-    await store.putRecord({ id, tag: "export", cluster, says: `${namespace}/${name} as ${fileName}`, atMs: Date.now() });
+    await store.putRecord({
+      id,
+      tag: "export",
+      cluster,
+      says: `${namespace}/${name} as ${fileName}`,
+      atMs: Date.now(),
+    });
     const { disks, machine } = await run.copy<ExportResult>(
       () => ({ ...request, wasPaused: run.state.isPaused }),
       (blockRequest, content) => serveFromStore({ store, id, format }, blockRequest, content),
@@ -39,7 +45,9 @@ export function prepareExport(request: ExportRequest, fileFormat: ExportFileForm
       const sum = fileFormat === "ova" ? await computeChecksum(run, disk, content, signal) : "";
       images.push({ content, sum, fileBytes: content.size, virtualBytes: bytes });
     }
-    return fileFormat === "ova" ? joinBlobs(listOvaParts(machine, images, Date.now())) : present(images[0], "a disk").content;
+    return fileFormat === "ova"
+      ? joinBlobs(listOvaParts(machine, images, Date.now()))
+      : present(images[0], "a disk").content;
   };
   return new TransferRun({ id, request, fileFormat, fileName }, (run, signal) =>
     withTransferLock(id, () => BrowserStore.use((store) => work(run, signal, store))),

@@ -1,9 +1,9 @@
 /** The fields of an import, which are the flags of `kubectl twinrun import`. */
-import { type ReactNode } from "react";
+import type { ReactNode } from "react";
 import { IMAGE_FORMATS } from "../../../transfer/core/image-header.ts";
 import { formatImageBytes } from "../../../transfer/core/image-limits.ts";
-import { type OvfMachine } from "../../../transfer/core/ovf.ts";
-import { type ChosenImages } from "./chosen-files.ts";
+import type { OvfMachine } from "../../../transfer/core/ovf.ts";
+import type { ChosenImages } from "./chosen-files.ts";
 import { FIELD_LABELS } from "./page-messages.ts";
 import { FileField, type TransferFormState, PodFields, TransferRadios, TransferField } from "./transfer-fields.tsx";
 import { MODE_LABELS } from "../../core/guest-changes.ts";
@@ -18,7 +18,11 @@ const MODES = [
   ["HighAvailability", "starts again", MODE_LABELS.HighAvailability.description],
 ] as const;
 
-type MainFieldsProps = { readonly form: TransferFormState; readonly images: ChosenImages; readonly nodes: readonly string[] };
+type MainFieldsProps = {
+  readonly form: TransferFormState;
+  readonly images: ChosenImages;
+  readonly nodes: readonly string[];
+};
 
 export function MainFields({ form, images: { disks, machine }, nodes }: MainFieldsProps): ReactNode {
   return (

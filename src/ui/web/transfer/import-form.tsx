@@ -1,9 +1,9 @@
 /** Import form. Files are inspected as soon as they are chosen, and a dry run precedes the copy. */
 import { type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
 import { stringify } from "yaml";
-import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
+import type { ImportRequest, ImportResult } from "../../api/transfer-protocol.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
-import { type Node } from "../../../cluster/core/objects/object-views.ts";
+import type { Node } from "../../../cluster/core/objects/object-views.ts";
 import { parseInspectOptions } from "../../../transfer/files/image-search.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { readText } from "../../../lib/json-merge.ts";
@@ -163,11 +163,7 @@ export function ImportForm({ onStart }: { readonly onStart: (job: ImportJob) => 
   );
 }
 
-function buildJob(
-  { cluster, values, images, template }: ImportDraft,
-  request: ImportRequest,
-  name: string,
-): ImportJob {
+function buildJob({ cluster, values, images, template }: ImportDraft, request: ImportRequest, name: string): ImportJob {
   const description = `${images.ovfPackage?.path ?? images.disks.map((disk) => disk.name).join(", ")} as ${request.namespace}/${name}`;
   // Overwriting must be requested each time.
   const fields = Object.fromEntries(

@@ -1,6 +1,6 @@
 /** Page that imports a VM from local files, or an ISO into a volume. */
 import { type ReactNode, useEffect, useState } from "react";
-import { type ImportResult } from "../../api/transfer-protocol.ts";
+import type { ImportResult } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { navigate, PageLink, useConsole, useTitle } from "../live.tsx";
 import { Button } from "../components/button.tsx";
@@ -93,7 +93,11 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
       {problem !== "" && <AlertBox tone="danger" title={toPageSentence(problem)} />}
       <div className="tw-head__do">
         {!isVolumeOnly && (
-          <Button variant="primary" disabledReason={isSending ? "In progress." : undefined} onPress={() => void protect()}>
+          <Button
+            variant="primary"
+            disabledReason={isSending ? "In progress." : undefined}
+            onPress={() => void protect()}
+          >
             Protect {name}
           </Button>
         )}

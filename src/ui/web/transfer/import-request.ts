@@ -1,9 +1,9 @@
 /** Builds the server request from the import form. */
-import { type ImportRequest } from "../../api/transfer-protocol.ts";
+import type { ImportRequest } from "../../api/transfer-protocol.ts";
 import { findTemplate } from "../../../transfer/files/template-file.ts";
-import { type OvfMachine } from "../../../transfer/core/ovf.ts";
+import type { OvfMachine } from "../../../transfer/core/ovf.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
-import { type ChosenImages } from "./chosen-files.ts";
+import type { ChosenImages } from "./chosen-files.ts";
 import { type FieldValues, pickNonEmpty } from "./transfer-fields.tsx";
 
 export type ImportTemplate = NonNullable<ImportRequest["template"]>;
@@ -49,7 +49,11 @@ export function buildImportRequest({ cluster, values, images, template }: Import
     })),
   } as const;
   if (values["makes"] === "volume") {
-    return { ...shared, isVolumeOnly: true, texts: pickNonEmpty({ ...values, nodes: first }, [...VOLUME_FIELDS, "nodes"]) };
+    return {
+      ...shared,
+      isVolumeOnly: true,
+      texts: pickNonEmpty({ ...values, nodes: first }, [...VOLUME_FIELDS, "nodes"]),
+    };
   }
   const nodes = [first, second].filter(Boolean).join(",");
   const texts = pickNonEmpty({ ...values, nodes }, [...VM_FIELDS, "nodes"]);

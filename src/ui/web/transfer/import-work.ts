@@ -1,15 +1,19 @@
 /** Browser side of an import: verifies the files' content, and serves the blocks of their disks to the server. */
-import { type TransferBlockRequest, type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
+import type { TransferBlockRequest, ImportRequest, ImportResult } from "../../api/transfer-protocol.ts";
 import { ImageDisk } from "../../../transfer/files/image-disk.ts";
 import { checkImages, describeDisk, explainFailure, type FoundDisk } from "../../../transfer/files/image-search.ts";
 import { present } from "../../../lib/assert.ts";
 import { buildHashResponse, hashBlock } from "./block-hashes.ts";
 import { BrowserStore, type TransferRecord, withTransferLock } from "./browser-store.ts";
-import { type ChosenImages } from "./chosen-files.ts";
+import type { ChosenImages } from "./chosen-files.ts";
 import { requestUntilDelivered } from "./transfer-socket.ts";
 import { TransferRun } from "./transfer-run.ts";
 
-export type ImportJob = { readonly request: ImportRequest; readonly images: ChosenImages; readonly record: TransferRecord };
+export type ImportJob = {
+  readonly request: ImportRequest;
+  readonly images: ChosenImages;
+  readonly record: TransferRecord;
+};
 export type ImportRun = TransferRun<ImportJob, ImportResult>;
 
 /** The same files have the same id, in any tab. */
@@ -59,7 +63,11 @@ export async function protectImport({ request, images }: ImportJob): Promise<voi
   const disks = new DiskBlockServer(images);
   await requestUntilDelivered(
     { ...request, step: "protect", isOverwriting: false },
-    { signal: new AbortController().signal, onUpdate: () => undefined, respond: (blockRequest) => disks.respond(blockRequest) },
+    {
+      signal: new AbortController().signal,
+      onUpdate: () => undefined,
+      respond: (blockRequest) => disks.respond(blockRequest),
+    },
   );
 }
 
@@ -90,7 +98,9 @@ class DiskBlockServer {
       }
       const bytes = blockRequest.tag === "read" ? blockRequest.bytes : 0;
       return (
-        this.#blocks.get(keyOf(blockRequest.offset)) ?? (await disk.read(blockRequest.offset, bytes)) ?? new Uint8Array(bytes)
+        this.#blocks.get(keyOf(blockRequest.offset)) ??
+        (await disk.read(blockRequest.offset, bytes)) ??
+        new Uint8Array(bytes)
       );
     });
   }

@@ -1,11 +1,11 @@
 /** The steps of an import or export, with the current step's progress and controls. */
 import { type ReactNode, useEffect, useRef } from "react";
-import { type Tone } from "../../core/protection-summary.ts";
+import type { Tone } from "../../core/protection-summary.ts";
 import { Button } from "../components/button.tsx";
 import { AlertBox } from "../components/alert-box.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { toPageSentence, toPageText } from "./page-messages.ts";
-import { type TransferState, type TransferRun } from "./transfer-run.ts";
+import type { TransferState, TransferRun } from "./transfer-run.ts";
 import "./transfer.css";
 
 type RunStepsProps<Job, Result> = {
@@ -25,11 +25,11 @@ const PHASE_LABELS = {
   done: "waiting for you",
 } as const;
 const TONES_OF_PHASES = {
-  running: "mending",
-  waiting: "mending",
+  running: "pending",
+  waiting: "pending",
   stopped: "off",
-  failed: "needsYou",
-  done: "mending",
+  failed: "needsAttention",
+  done: "pending",
 } as const;
 
 export function RunSteps<Job, Result>({ run, steps, children, onBack }: RunStepsProps<Job, Result>): ReactNode {

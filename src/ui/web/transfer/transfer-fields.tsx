@@ -4,7 +4,10 @@ import { FIELD_LABELS } from "./page-messages.ts";
 
 /** The form values, keyed by CLI flag. An empty field is an omitted flag. */
 export type FieldValues = Readonly<Record<string, string | undefined>>;
-export type TransferFormState = { readonly values: FieldValues; readonly change: (name: string, value: string) => void };
+export type TransferFormState = {
+  readonly values: FieldValues;
+  readonly change: (name: string, value: string) => void;
+};
 
 type TransferFieldProps = {
   readonly form: TransferFormState;
@@ -20,7 +23,15 @@ type TransferFieldProps = {
   readonly suggestions?: readonly string[];
 };
 
-export function TransferField({ form, name, label, hint, placeholder, choices, suggestions }: TransferFieldProps): ReactNode {
+export function TransferField({
+  form,
+  name,
+  label,
+  hint,
+  placeholder,
+  choices,
+  suggestions,
+}: TransferFieldProps): ReactNode {
   const id = useId();
   const labels: FieldValues = FIELD_LABELS;
   const shared = {

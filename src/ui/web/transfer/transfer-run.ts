@@ -1,6 +1,6 @@
 /** A running import or export. It belongs to the tab, so it continues while the user visits other pages. */
 import { useCallback, useSyncExternalStore } from "react";
-import { type TransferUpdate, type TransferRequest } from "../../api/transfer-protocol.ts";
+import type { TransferUpdate, TransferRequest } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { ServerRefusal } from "../api-client.ts";
 import { requestTransfer, TransientTransferError, type TransferChannel } from "./transfer-socket.ts";

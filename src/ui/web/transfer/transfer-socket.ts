@@ -93,12 +93,19 @@ const NEVER_OPEN = "NeverOpen";
 const CONNECT_ATTEMPTS_MAX = 10;
 
 /** Sends a short interactive request, and retries only while no server has received it. Throws like `requestTransfer`. */
-export async function requestUntilDelivered<Result>(request: TransferRequest, channel: TransferChannel): Promise<Result> {
+export async function requestUntilDelivered<Result>(
+  request: TransferRequest,
+  channel: TransferChannel,
+): Promise<Result> {
   for (let missedCount = 0; ; missedCount += 1) {
     try {
       return await requestTransfer<Result>(request, channel, missedCount);
     } catch (error) {
-      if (!(error instanceof TransientTransferError) || error.code !== NEVER_OPEN || missedCount + 1 >= CONNECT_ATTEMPTS_MAX) {
+      if (
+        !(error instanceof TransientTransferError) ||
+        error.code !== NEVER_OPEN ||
+        missedCount + 1 >= CONNECT_ATTEMPTS_MAX
+      ) {
         throw error;
       }
       await new Promise((resolve) => setTimeout(resolve, CONSOLE_HEARTBEAT_MS / 2));

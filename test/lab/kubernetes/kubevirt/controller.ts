@@ -5,20 +5,20 @@
  * vmi-status.ts, launcher-pod.ts, vm-plan.ts and data-volumes.ts.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../../../src/platform/kube/reflector.ts";
-import { type Claim, type DataVolume } from "./data-volumes.ts";
+import type { Claim, DataVolume } from "./data-volumes.ts";
 import { DataVolumeReconciler } from "./data-volume-reconciler.ts";
-import { type LauncherImage } from "./launcher-image.ts";
-import { type LauncherCommand } from "./launcher-link.ts";
+import type { LauncherImage } from "./launcher-image.ts";
+import type { LauncherCommand } from "./launcher-link.ts";
 import { type LabNodeObject, NodeReconciler } from "./node-reconciler.ts";
-import { type Vm } from "./vm-plan.ts";
+import type { Vm } from "./vm-plan.ts";
 import { VmReconciler } from "./vm-reconciler.ts";
-import { type LauncherPod } from "./vmi-status.ts";
+import type { LauncherPod } from "./vmi-status.ts";
 import { VmiReconciler } from "./vmi-reconciler.ts";
-import { type Vmi } from "./vmi.ts";
+import type { Vmi } from "./vmi.ts";
 
 export type ControllerOptions = {
   readonly cluster: Cluster;

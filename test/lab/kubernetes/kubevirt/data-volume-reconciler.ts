@@ -1,7 +1,7 @@
 /** DataVolume reconciler: creates the claim and updates the phase. */
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
-import { type Caches } from "./controller.ts";
+import type { Caches } from "./controller.ts";
 import { decideVolumePhase, planClaim, type DataVolume } from "./data-volumes.ts";
 
 export class DataVolumeReconciler {

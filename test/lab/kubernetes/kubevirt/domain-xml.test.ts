@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseXml, type XmlElement } from "../../../../src/lib/xml-document.ts";
 import { encodeDomain } from "./domain-xml.ts";
-import { type Vmi } from "./vmi.ts";
+import type { Vmi } from "./vmi.ts";
 
 /** The VMI behind golden/hook/kubevirt.xml, reconstructed from the XML. */
 const vmi: Vmi = {

@@ -9,9 +9,9 @@ import { dirname, join, relative } from "node:path";
 import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
 import { selectedNode, volumePathOf } from "../storage.ts";
 import { type Claim, usableBytesOf } from "./data-volumes.ts";
-import { type LauncherProcess } from "./pod-processes.ts";
-import { type LauncherPod } from "./vmi-status.ts";
-import { type VmiReconcilerOptions } from "./vmi-reconciler.ts";
+import type { LauncherProcess } from "./pod-processes.ts";
+import type { LauncherPod } from "./vmi-status.ts";
+import type { VmiReconcilerOptions } from "./vmi-reconciler.ts";
 import { claimNameOf, hotplugPathOf, isHotpluggable, parseQuantity, podPaths, type Vmi } from "./vmi.ts";
 
 type LauncherTarget = { readonly pod: LauncherPod; readonly launcher: LauncherProcess };

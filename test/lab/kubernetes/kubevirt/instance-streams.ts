@@ -3,12 +3,12 @@
  * virt-handler, a new stream closes the previous one, except for VNC with `preserveSession`.
  */
 import { once } from "node:events";
-import { type IncomingMessage } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
-import { type Duplex } from "node:stream";
+import type { Duplex } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createWebSocketStream, type WebSocket, WebSocketServer } from "ws";
-import { type Controller } from "./controller.ts";
+import type { Controller } from "./controller.ts";
 import { findLauncher } from "./pod-processes.ts";
 import { podPaths } from "./vmi.ts";
 

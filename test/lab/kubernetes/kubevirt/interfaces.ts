@@ -1,6 +1,6 @@
 /** Names of a VMI's network interfaces inside its pod, as KubeVirt gives them. */
 import { createHash } from "node:crypto";
-import { type Vmi, type VmiInterface, type VmiSpec } from "./vmi.ts";
+import type { Vmi, VmiInterface, VmiSpec } from "./vmi.ts";
 
 /** The pod network's interface is eth0; those of Multus are named by a hash of the network's name in the VMI. */
 export function podInterfaceOf(spec: VmiSpec, { name }: VmiInterface): string {

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
-import { type ControlPlane } from "../control-plane.ts";
+import type { ControlPlane } from "../control-plane.ts";
 import { controllerUserIn, listAdmissionPolicies } from "./admission.ts";
 import { cdiPolicies } from "./cdi-admission.ts";
 import { Controller } from "./controller.ts";

@@ -7,7 +7,7 @@ import { request } from "node:http";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../../src/lib/assert.ts";
-import { type DomainReport } from "./domain-report.ts";
+import type { DomainReport } from "./domain-report.ts";
 import { findLauncher, hasQemu, type LauncherProcess } from "./pod-processes.ts";
 import { podPaths, type Vmi } from "./vmi.ts";
 

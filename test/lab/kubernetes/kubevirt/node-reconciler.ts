@@ -1,12 +1,12 @@
 /** Node reconciler: sets virt-handler's labels and heartbeat on Ready nodes, and marks stale nodes unschedulable. */
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
-import { type Caches } from "./controller.ts";
-import { type LauncherImage } from "./launcher-image.ts";
+import type { Caches } from "./controller.ts";
+import type { LauncherImage } from "./launcher-image.ts";
 import { schedulableLabel } from "./launcher-pod.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { planTscLabels } from "./topology-hints.ts";
-import { type Condition, type ObjectMeta } from "./vmi.ts";
+import type { Condition, ObjectMeta } from "./vmi.ts";
 
 export type LabNodeObject = {
   readonly apiVersion: string;

@@ -10,7 +10,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync } from "node:fs";
 import { promisify } from "node:util";
 import { bridgeNameOf, podInterfaceOf, tapNameOf } from "./interfaces.ts";
-import { type LauncherProcess } from "./pod-processes.ts";
+import type { LauncherProcess } from "./pod-processes.ts";
 import { devicePathOf, type Vmi, type VmiInterface } from "./vmi.ts";
 
 const run = promisify(execFile);

@@ -1,8 +1,8 @@
 /** KubeVirt's Plugins as far as the lab has them: domain hooks by a sidecar, for instances that have a certain label. */
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type ResourceKind } from "../../../../src/platform/kube/kube-object.ts";
 import { readObjects, readPath, readText } from "../../../../src/lib/json-merge.ts";
-import { type Vmi } from "./vmi.ts";
+import type { Vmi } from "./vmi.ts";
 
 const plugins: ResourceKind = {
   apiVersion: "plugin.kubevirt.io/v1alpha1",

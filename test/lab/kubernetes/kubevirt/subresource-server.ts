@@ -9,17 +9,17 @@
  */
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:https";
-import { type IncomingMessage, type ServerResponse } from "node:http";
-import { type AddressInfo } from "node:net";
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
-import { type Certificate } from "../certificates.ts";
-import { type Controller } from "./controller.ts";
+import type { Certificate } from "../certificates.ts";
+import type { Controller } from "./controller.ts";
 import { InstanceStreams } from "./instance-streams.ts";
-import { type StateChangeRequest, type Vm } from "./vm-plan.ts";
+import type { StateChangeRequest, Vm } from "./vm-plan.ts";
 import { isFinal, isPodFinished } from "./vmi-status.ts";
-import { type Vmi } from "./vmi.ts";
+import type { Vmi } from "./vmi.ts";
 
 export type ServerOptions = {
   readonly cluster: Cluster;

@@ -2,7 +2,7 @@
  * TSC frequencies as virt-controller's package `topology` handles them; pure. An emulated node has no frequency of its own, so a test
  * sets the node labeller's labels itself.
  */
-import { type ObjectMeta, type Vmi } from "./vmi.ts";
+import type { ObjectMeta, Vmi } from "./vmi.ts";
 
 type Node = { readonly metadata: ObjectMeta };
 type Labels = Readonly<Record<string, string>>;

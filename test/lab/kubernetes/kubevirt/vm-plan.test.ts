@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { planMergePatch } from "./merge-patch.ts";
 import { planVm, type StateChangeRequest, type Vm, type VmPlan } from "./vm-plan.ts";
-import { type Vmi, type VmiPhase } from "./vmi.ts";
+import type { Vmi, VmiPhase } from "./vmi.ts";
 
 const aVm = (
   runStrategy: "Always" | "Halted" | "Manual" | "RerunOnFailure",

@@ -1,10 +1,10 @@
 /** VirtualMachine reconciler: creates DataVolumes, and creates or deletes the VMI according to the run strategy. */
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
-import { type Caches } from "./controller.ts";
+import type { Caches } from "./controller.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { planHotplug, planInstance, planVm, planVmStatus, type Vm } from "./vm-plan.ts";
-import { type Vmi } from "./vmi.ts";
+import type { Vmi } from "./vmi.ts";
 
 export class VmReconciler {
   readonly #cluster: Cluster;

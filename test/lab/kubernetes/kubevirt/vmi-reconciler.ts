@@ -1,8 +1,8 @@
 /** VMI reconciler: launcher pods, launcher connections and status. */
 import { createHash } from "node:crypto";
-import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
+import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../../src/platform/kube/kube-object.ts";
-import { type Caches } from "./controller.ts";
+import type { Caches } from "./controller.ts";
 import { fillVolume, importedAnnotation } from "./data-volumes.ts";
 import { attachHotplugVolumes } from "./hotplug-volumes.ts";
 import { planLauncherPod, unpausedGate } from "./launcher-pod.ts";
@@ -10,7 +10,7 @@ import { type LauncherCommand, LauncherLink } from "./launcher-link.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { prepareNode } from "./node-setup.ts";
 import { readPluginSockets } from "./plugins.ts";
-import { type LauncherProcess } from "./pod-processes.ts";
+import type { LauncherProcess } from "./pod-processes.ts";
 import { findLowestFrequency, isHintMissing } from "./topology-hints.ts";
 import {
   type ClaimInfo,
@@ -92,7 +92,12 @@ export class VmiReconciler {
       await this.#finalize(vmi, pod);
     } else if (pod === undefined && (vmi.status?.phase ?? "Pending") === "Pending" && this.#hasClaims(vmi)) {
       await this.#createPod(vmi);
-    } else if (isFinal(vmi) && pod !== undefined && !isPodFinished(pod) && pod.metadata.deletionTimestamp === undefined) {
+    } else if (
+      isFinal(vmi) &&
+      pod !== undefined &&
+      !isPodFinished(pod) &&
+      pod.metadata.deletionTimestamp === undefined
+    ) {
       await this.#options.cluster.remove(podRefOf(pod), { uid: pod.metadata.uid });
     }
     const link = pod === undefined ? undefined : this.#ensureLink(vmi, pod);

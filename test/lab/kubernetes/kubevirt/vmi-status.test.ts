@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
-import { type DomainReport } from "./domain-report.ts";
+import type { DomainReport } from "./domain-report.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { decidePhase, type LauncherPod, type ObservedVmi, planVmiStatus } from "./vmi-status.ts";
-import { type Condition, type Vmi, type VmiPhase } from "./vmi.ts";
+import type { Condition, Vmi, VmiPhase } from "./vmi.ts";
 
 const now = "2026-01-01T00:00:00Z";
 

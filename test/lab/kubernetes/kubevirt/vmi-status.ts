@@ -1,6 +1,6 @@
 /** The status of a VMI as virt-controller and virt-handler write it together; pure. */
-import { type DomainReport } from "./domain-report.ts";
-import { type Condition, type ObjectMeta, type Vmi, type VmiPhase, type VmiStatus } from "./vmi.ts";
+import type { DomainReport } from "./domain-report.ts";
+import type { Condition, ObjectMeta, Vmi, VmiPhase, VmiStatus } from "./vmi.ts";
 
 export type LauncherPod = {
   readonly apiVersion: string;

@@ -12,10 +12,10 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { type ImageFormats } from "../domain-xml.ts";
+import type { ImageFormats } from "../domain-xml.ts";
 import { cloudInitPathOf, containerDiskPathOf, diskPathOf, emptyDiskPathOf, overlayPathOf } from "../vmi.ts";
 import { isBlockVolume, isHotpluggable, parseQuantity, podPaths } from "../vmi.ts";
-import { type CloudInit, type Vmi, type VmiVolume } from "../vmi.ts";
+import type { CloudInit, Vmi, VmiVolume } from "../vmi.ts";
 
 type VolumeStatus = {
   readonly name: string;
