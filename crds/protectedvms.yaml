@@ -29,15 +29,15 @@ spec:
           jsonPath: .spec.mode
         - name: Ready
           type: string
-          description: Whether the guest would survive the loss of either side.
+          description: Whether the VM would survive the loss of either replica.
           jsonPath: .status.conditions[?(@.type=="Ready")].status
         - name: Reason
           type: string
-          description: Why the guest is ready or not.
+          description: Why the VM is ready or not.
           jsonPath: .status.conditions[?(@.type=="Ready")].reason
         - name: Primary
           type: string
-          description: Node that runs the guest.
+          description: Node that runs the VM.
           jsonPath: .status.primary.node
         - name: Standby
           type: string
@@ -45,7 +45,7 @@ spec:
           jsonPath: .status.standby.node
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
         - name: In-Sync
           type: string
@@ -54,7 +54,7 @@ spec:
           priority: 1
         - name: Term
           type: integer
-          description: How often the guest has changed its owner.
+          description: How often the VM has changed its owner.
           jsonPath: .status.term
           priority: 1
         - name: Latency-P99
@@ -69,12 +69,12 @@ spec:
           priority: 1
         - name: Recovery-Point
           type: date
-          description: Time since the newest recovery point that the vault has told of.
+          description: Time since the newest recovery point that the vault has reported.
           jsonPath: .status.disasterRecovery.newestPoint
           priority: 1
         - name: Objective-Met
           type: string
-          description: Whether the guest's services answer their probes in time.
+          description: Whether the VM's services answer their probes in time.
           jsonPath: .status.conditions[?(@.type=="ObjectiveMet")].status
           priority: 1
         - name: Running
@@ -102,14 +102,14 @@ spec:
                   enum:
                     - FaultTolerant
                     - HighAvailability
-                  description: "The level of availability; it may change while the guest runs. FaultTolerant: clients
-                    of the guest do not notice the loss of a host. HighAvailability: after the loss
-                    of a host the guest boots on the other node, with every write that was reported
-                    to it as done; planned work moves it live."
+                  description: "The level of availability; it may change while the VM runs. FaultTolerant: clients of
+                    the VM do not notice the loss of a host. HighAvailability: after the loss of a
+                    host the VM boots on the other node, with every acknowledged write; planned
+                    maintenance moves it live."
                 virtualMachineTemplate:
-                  description: A guest that exists only under protection, described like a VirtualMachine. After the
-                    first start of the guest the template can change only while the guest is shut
-                    down, and its volumes cannot change.
+                  description: A VM that exists only under protection, described like a VirtualMachine. After the
+                    first start of the VM the template can change only while the VM is shut down,
+                    and its volumes cannot change.
                   type: object
                   properties:
                     spec:
@@ -117,7 +117,7 @@ spec:
                       properties:
                         dataVolumeTemplates:
                           default: []
-                          description: Volumes that are made for the guest. They are filled on the first side; the other side
+                          description: Volumes to create for the VM. They are populated on the first replica; the other
                             receives a copy.
                           maxItems: 64
                           type: array
@@ -193,7 +193,7 @@ spec:
                                           message: "must be empty: a passed-through device cannot follow to another host"
                                           fieldPath: .hostDevices
                                   x-kubernetes-preserve-unknown-fields: true
-                                  description: Processors, memory and devices.
+                                  description: CPUs, memory and devices.
                                 livenessProbe:
                                   description: Not supported; must be omitted.
                                   type: object
@@ -203,13 +203,13 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                               x-kubernetes-validations:
                                 - rule: "!has(self.livenessProbe)"
-                                  message: "must be left out: both sides start paused, and KubeVirt refuses that together with a
+                                  message: "must be left out: both replicas start paused, and KubeVirt refuses that together with a
                                     liveness probe"
                                   fieldPath: .livenessProbe
                               description: The spec of a VirtualMachineInstance.
                           required:
                             - spec
-                          description: The VirtualMachineInstance. It is made twice, once for each side.
+                          description: The VirtualMachineInstance template. One VMI is created for each replica.
                       required:
                         - template
                       description: The part of a VirtualMachine's spec that Twinrun uses.
@@ -228,7 +228,7 @@ spec:
                     - name
                   x-kubernetes-validations:
                     - rule: self == oldSelf
-                      message: "cannot change: make a ProtectedVM for the other VirtualMachine"
+                      message: "cannot change: create a ProtectedVM for the other VirtualMachine"
                   description: An existing VirtualMachine to protect.
                 recoverFrom:
                   type: object
@@ -238,9 +238,9 @@ spec:
                       minLength: 1
                       maxLength: 253
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?(\/[a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
-                      description: "The guest as the vault knows it: NAMESPACE/NAME of its ProtectedVM."
+                      description: "The VM as the vault knows it: NAMESPACE/NAME of its ProtectedVM."
                     uid:
-                      description: The uid by which the vault knows the guest; required if the vault has several of that
+                      description: The uid by which the vault knows the VM; required if the vault has several of that
                         name.
                       type: string
                       minLength: 1
@@ -248,7 +248,7 @@ spec:
                     at:
                       default: Latest
                       description: "Which recovery point: Latest, a time (the last point before it), or the number of a
-                        point. Latest passes over points whose test has failed."
+                        point. Latest skips points whose test has failed."
                       type: string
                       minLength: 1
                       maxLength: 64
@@ -258,19 +258,19 @@ spec:
                       enum:
                         - Test
                         - Takeover
-                      description: "Test: the guest boots in a network that leads nowhere, is not protected, and goes with
-                        the ProtectedVM. Takeover: the guest runs here from now on and is protected;
-                        its former site stands still when it comes back."
+                      description: "Test: the VM boots in an isolated network, is not protected, and is deleted with the
+                        ProtectedVM. Takeover: the VM runs here from now on and is protected; it is
+                        paused at the source site when that site comes back."
                     source:
-                      description: "How its former site is, for a takeover. Lost (default): what the guest wrote after the
-                        point is not in it. Running: the disks are filled while the guest runs
-                        there; then it stands still, and what it has written meanwhile follows."
+                      description: "The state of the source site, for Takeover. Lost (default): writes after the recovery
+                        point are lost. Running: the disks are restored while the VM runs there;
+                        then it is paused, and its remaining changes are copied."
                       type: string
                       enum:
                         - Lost
                         - Running
                     reason:
-                      description: Why it is done. The vault records the reason of a takeover. Another reason repeats a
+                      description: The reason for the recovery. The vault records it for Takeover. Changing it repeats a
                         test.
                       type: string
                       minLength: 1
@@ -280,14 +280,14 @@ spec:
                     - use
                   x-kubernetes-validations:
                     - rule: self.use != 'Takeover' || has(self.reason)
-                      message: must say why the guest is to run here
+                      message: must say why the VM is to run here
                       fieldPath: .reason
                     - rule: oldSelf.use != 'Takeover' || self == oldSelf || (!has(oldSelf.uid) && self.use == oldSelf.use
                         && self.guest == oldSelf.guest && self.at == oldSelf.at && has(self.reason)
                         && self.reason == oldSelf.reason && has(self.source) == has(oldSelf.source)
                         && (!has(self.source) || self.source == oldSelf.source))
-                      message: "cannot change after a takeover was asked for: delete the ProtectedVM and make another"
-                  description: A recovery point of the vault of this site, from which the guest is made.
+                      message: "cannot change after Takeover was requested: delete the ProtectedVM and create another"
+                  description: A recovery point of the vault of this site, from which the VM is created.
                 placement:
                   type: object
                   properties:
@@ -304,7 +304,7 @@ spec:
                       x-kubernetes-validations:
                         - rule: size(self) != 2 || self[0] != self[1]
                           message: must name two different nodes
-                      description: The names of the two nodes. The guest starts on the first.
+                      description: The names of the two nodes. The VM starts on the first.
                     nodeSelector:
                       type: object
                       additionalProperties:
@@ -327,7 +327,7 @@ spec:
                           description: The name of the SplitSitePair.
                       required:
                         - name
-                      description: "A SplitSitePair: each of its two sites gets one side of the guest. A lost side is
+                      description: "A SplitSitePair: each of its two sites gets one replica of the VM. A lost replica is
                         replaced in the same site."
                     apartFrom:
                       type: object
@@ -338,14 +338,14 @@ spec:
                       x-kubernetes-validations:
                         - rule: size(self) > 0
                           message: must hold at least one label
-                      description: Labels of other ProtectedVMs of the namespace. This guest shares no node with a guest
-                        that has all of these labels, no matter which of the two is made first. For
-                        replicas that must not be lost together.
+                      description: Labels of other ProtectedVMs of the namespace. This VM shares no node with a VM that
+                        has all of these labels, no matter which of the two is created first. For
+                        VMs that must not be lost together.
                   x-kubernetes-validations:
                     - rule: "[has(self.nodes), has(self.nodeSelector), has(self.splitSitePairRef)].filter(given,
                         given).size() == 1"
                       message: must hold exactly one of nodes, nodeSelector and splitSitePairRef
-                  description: Where the two sides of the guest may be.
+                  description: The nodes that may host the VM's two replicas.
                 storage:
                   default:
                     first:
@@ -359,7 +359,7 @@ spec:
                   type: object
                   properties:
                     first:
-                      description: Volumes of the side on which the guest is started.
+                      description: Volumes of the replica on which the VM is started.
                       default:
                         accessModes:
                           - ReadWriteOnce
@@ -367,8 +367,8 @@ spec:
                       type: object
                       properties:
                         storageClassName:
-                          description: "The storage class of volumes that are made for this side. Default: the class in the
-                            template, else that of the cluster."
+                          description: "The storage class of volumes that are created for this replica. Default: the class in
+                            the template, else that of the cluster."
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -376,8 +376,8 @@ spec:
                         accessModes:
                           default:
                             - ReadWriteOnce
-                          description: The access modes of volumes that are made for this side. Each side has its own volumes,
-                            so ReadWriteOnce is enough.
+                          description: The access modes of volumes that are created for this replica. Each replica has its own
+                            volumes, so ReadWriteOnce is enough.
                           minItems: 1
                           maxItems: 3
                           type: array
@@ -398,7 +398,7 @@ spec:
                             - Capacity
                             - Request
                     second:
-                      description: Volumes of the other side.
+                      description: Volumes of the other replica.
                       default:
                         accessModes:
                           - ReadWriteOnce
@@ -406,8 +406,8 @@ spec:
                       type: object
                       properties:
                         storageClassName:
-                          description: "The storage class of volumes that are made for this side. Default: the class in the
-                            template, else that of the cluster."
+                          description: "The storage class of volumes that are created for this replica. Default: the class in
+                            the template, else that of the cluster."
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -415,8 +415,8 @@ spec:
                         accessModes:
                           default:
                             - ReadWriteOnce
-                          description: The access modes of volumes that are made for this side. Each side has its own volumes,
-                            so ReadWriteOnce is enough.
+                          description: The access modes of volumes that are created for this replica. Each replica has its own
+                            volumes, so ReadWriteOnce is enough.
                           minItems: 1
                           maxItems: 3
                           type: array
@@ -436,7 +436,8 @@ spec:
                           enum:
                             - Capacity
                             - Request
-                  description: How volumes of the two sides are made. Volumes that exist already are not changed.
+                  description: How volumes of the two replicas are created. Volumes that exist already are not
+                    changed.
                 checkpoint:
                   default:
                     maxAddedLatencyMs: 50
@@ -446,45 +447,44 @@ spec:
                   properties:
                     maxAddedLatencyMs:
                       default: 50
-                      description: The most that protection may add to the latency of the guest's answers, in
-                        milliseconds. If more would be needed, the guest is slowed down; if that is
-                        not enough, the condition LatencyWithinBound is False.
+                      description: The maximum latency that protection may add to the VM's responses, in milliseconds. To
+                        stay within it, the VM is throttled; if that is not enough, the condition
+                        LatencyWithinBound is False.
                       type: integer
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
                       default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy guest gets at least
+                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
                         this long to run."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     maxIntervalMs:
                       default: 1000
-                      description: "The longest time between two checkpoints, in milliseconds: an idle guest has a
-                        checkpoint this often."
+                      description: "The longest time between two checkpoints, in milliseconds: an idle VM has a checkpoint
+                        this often."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     resyncMiBPerSecond:
-                      description: "The most that a copy to a standby that is not in sync may use of the links, in MiB per
-                        second. Default: no limit. While the guest writes to its disks, the copy
-                        works for half of the time at most."
+                      description: "The bandwidth limit for resyncing a standby, in MiB per second. Default: no limit.
+                        While the VM writes to its disks, the resync runs at most half of the time."
                       type: integer
                       minimum: 1
                       maximum: 100000
                     maxSlowdownPercent:
-                      description: "How much a guest may be slowed down when it changes its memory faster than the standby
-                        takes the changes, in percent of its time. Default: 50. If that is not
-                        enough, the guest runs on unprotected, and the reason of the condition
-                        InSync is NotConverging."
+                      description: "The maximum throttling of a VM that dirties memory faster than it can be replicated,
+                        in percent of its run time. Default: 50. If that is not enough, the VM
+                        continues unprotected, and the reason of the condition InSync is
+                        NotConverging."
                       type: integer
                       minimum: 0
                       maximum: 95
                     verifyEvery:
-                      description: "How often memory and disks of the standby are compared with those of the guest while
-                        the guest runs, such as 24h or 7d. Differences are copied again and recorded
-                        as a fault. Default: only on request (kubectl twinrun verify)."
+                      description: "How often the standby's memory and disks are verified against the running primary,
+                        such as 24h or 7d. Differences are copied again and recorded as a fault.
+                        Default: only on request (kubectl twinrun verify)."
                       type: string
                       minLength: 1
                       maxLength: 16
@@ -493,7 +493,7 @@ spec:
                     - rule: self.minIntervalMs <= self.maxIntervalMs
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
-                  description: How often the state of the guest is sent to the standby, and with what limits.
+                  description: The frequency and limits of checkpoints, which send the VM's state to the standby.
                 failover:
                   default:
                     reprotect: Automatic
@@ -504,35 +504,35 @@ spec:
                       type: integer
                       minimum: 50
                       maximum: 60000
-                      description: "The silence on every link, in milliseconds, after which the other side counts as lost.
-                        Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                      description: "How long all links must be silent before the other replica is considered failed, in
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
                     reprotect:
                       default: Automatic
-                      description: "What happens after the loss of a side. Automatic: a new side is made as soon as the
-                        placement has a node for it. Manual: the guest runs unprotected until this
-                        field is Automatic."
+                      description: "What happens after the loss of a replica. Automatic: a new replica is created as soon
+                        as the placement has a node for it. Manual: the VM runs unprotected until
+                        this field is Automatic."
                       type: string
                       enum:
                         - Automatic
                         - Manual
                     isolateAfterFaults:
                       default: 3
-                      description: "How often a component of a side may fail within an hour. Then it is isolated: it is
-                        not used for a new copy of the guest until a person clears it (kubectl
-                        twinrun faults clear)."
+                      description: "The number of faults within an hour at which a component is isolated: it is not used
+                        for a new replica of the VM until a user clears it (kubectl twinrun faults
+                        clear)."
                       type: integer
                       minimum: 2
                       maximum: 16
                     group:
-                      description: The name of a group. All guests of a group in the namespace have their sides on the
-                        same two nodes, and run on the same node. When one guest changes sides,
-                        after a fault or as planned, the others follow it live. After the loss of
-                        its node the group goes on from states that fit together.
+                      description: The name of a group. All VMs of a group in the namespace have their replicas on the
+                        same two nodes, and run on the same node. When one VM fails over or switches
+                        over, the others follow it live. After the loss of its node the group
+                        resumes from mutually consistent states.
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                  description: How the loss of a side is noticed and repaired.
+                  description: Failure detection and recovery settings.
                 start:
                   default:
                     order: 0
@@ -541,32 +541,31 @@ spec:
                   properties:
                     order:
                       default: 0
-                      description: "The order in which guests of the namespace boot after both of their nodes lost power:
+                      description: "The order in which VMs of the namespace boot after both of their nodes lost power:
                         lower numbers first, equal numbers together."
                       type: integer
                       minimum: 0
                       maximum: 1000
                     waitSeconds:
                       default: 300
-                      description: The longest time in seconds that the guest waits for guests with a lower order. A guest
-                        counts as started when it runs and, if it has a readiness probe, is ready.
+                      description: The longest time in seconds that the VM waits for VMs with a lower order. A VM counts
+                        as started when it runs and, if it has a readiness probe, is ready.
                       type: integer
                       minimum: 0
                       maximum: 3600
-                  description: When the guest starts relative to other guests. A takeover never waits.
+                  description: When the VM starts relative to other VMs. A failover never waits.
                 liveProtection:
                   type: object
                   properties:
                     maxPauseMs:
                       default: 300
-                      description: The longest time in milliseconds that sending the rest of the memory may take while the
-                        guest stands still for the switch. A guest that changes much memory needs
-                        more.
+                      description: The maximum time in milliseconds for sending the remaining memory while the VM is
+                        paused for the switch. A VM with a high dirty rate needs more.
                       type: integer
                       minimum: 10
                       maximum: 60000
-                  description: "How a VirtualMachine that runs is brought under protection without a restart: it
-                    migrates to the second node."
+                  description: Settings for protecting a running VirtualMachine without a restart, by migrating it to
+                    the second node.
                 disasterRecovery:
                   type: object
                   properties:
@@ -581,16 +580,16 @@ spec:
                           description: The name of the DRPolicy.
                       required:
                         - name
-                      description: The DRPolicy that says where recovery points of the guest go, and how often.
+                      description: The DRPolicy that says where recovery points of the VM go, and how often.
                   required:
                     - policyRef
-                  description: Recovery points at a far site, from which the guest can be started after the loss of
+                  description: Recovery points at a remote site, from which the VM can be started after the loss of
                     this site.
                 monitoring:
                   type: object
                   properties:
                     probes:
-                      description: Requests that are sent to the guest from another node, each once a second.
+                      description: Requests that are sent to the VM from another node, each once a second.
                       maxItems: 8
                       type: array
                       items:
@@ -601,12 +600,12 @@ spec:
                             minLength: 1
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                            description: The name of the probe in status, metrics and notices.
+                            description: The name of the probe in status, metrics and notifications.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
-                            description: The TCP port of the guest.
+                            description: The TCP port of the VM.
                           tcp:
                             description: Opens a connection, or exchanges a line. A probe that names no protocol opens a TCP
                               connection.
@@ -619,7 +618,7 @@ spec:
                                 minLength: 1
                                 maxLength: 256
                               expect:
-                                description: "A text that the line of the server must contain. Default: any line is right."
+                                description: "A string that the response line must contain. Default: any line is accepted."
                                 type: string
                                 minLength: 1
                                 maxLength: 256
@@ -641,12 +640,12 @@ spec:
                                 minLength: 1
                                 maxLength: 256
                               expect:
-                                description: "A text that the line of the server must contain. Default: any line is right."
+                                description: "A string that the response line must contain. Default: any line is accepted."
                                 type: string
                                 minLength: 1
                                 maxLength: 256
                           http:
-                            description: Asks for a page.
+                            description: Sends an HTTP GET request.
                             type: object
                             properties:
                               path:
@@ -657,7 +656,7 @@ spec:
                                 maxLength: 1024
                                 pattern: ^\/[!-~]*$
                               expectStatus:
-                                description: "The status of a right answer. Default: any from 200 to 399."
+                                description: "The expected status code. Default: any from 200 to 399."
                                 type: integer
                                 minimum: 100
                                 maximum: 599
@@ -668,7 +667,7 @@ spec:
                                 maxLength: 253
                                 pattern: ^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
                           https:
-                            description: Asks for a page over TLS.
+                            description: Sends an HTTP GET request over TLS.
                             type: object
                             properties:
                               path:
@@ -679,7 +678,7 @@ spec:
                                 maxLength: 1024
                                 pattern: ^\/[!-~]*$
                               expectStatus:
-                                description: "The status of a right answer. Default: any from 200 to 399."
+                                description: "The expected status code. Default: any from 200 to 399."
                                 type: integer
                                 minimum: 100
                                 maximum: 599
@@ -715,7 +714,7 @@ spec:
                                 maxLength: 63
                               query:
                                 default: SELECT 1
-                                description: The statement. Only a statement that writes makes the probe feel the guest's disk.
+                                description: The SQL statement. The probe measures disk latency only if the statement writes.
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
@@ -744,18 +743,18 @@ spec:
                               is kept open.
                             type: boolean
                           objective:
-                            description: What users are promised. Without it, the probe is slow when it takes much longer than
-                              it usually does.
+                            description: The service level objective (SLO). Without it, the probe is slow when it takes much
+                              longer than it usually does.
                             type: object
                             properties:
                               latencyMs:
                                 type: integer
                                 minimum: 1
                                 maximum: 10000
-                                description: How soon a request has to be answered, in milliseconds.
+                                description: The target response time, in milliseconds.
                               percent:
                                 default: 99
-                                description: How many of a hundred requests have to be answered so soon.
+                                description: The percentage of requests that must meet the target.
                                 type: integer
                                 minimum: 50
                                 maximum: 100
@@ -772,8 +771,8 @@ spec:
                       x-kubernetes-list-map-keys:
                         - name
                     dependsOn:
-                      description: What the guest asks in order to answer. A slowdown that comes from there is put down to
-                        its cause there.
+                      description: The services that the VM depends on. A slowdown in one of them is attributed to its
+                        cause there.
                       maxItems: 8
                       type: array
                       items:
@@ -796,11 +795,11 @@ spec:
                             message: must hold either protectedVm or service
                       x-kubernetes-list-type: atomic
                     network:
-                      description: How the prober reaches the guest.
+                      description: How the prober reaches the VM.
                       type: object
                       properties:
                         name:
-                          description: "The guest's network on which it is probed, by its name in the VirtualMachine. Default:
+                          description: "The VM's network on which it is probed, by its name in the VirtualMachine. Default:
                             the first."
                           type: string
                           minLength: 1
@@ -808,13 +807,13 @@ spec:
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         attachment:
                           description: "A NetworkAttachmentDefinition of this namespace that gives the prober an address in
-                            that network. Default: the one that the guest uses."
+                            that network. Default: the one that the VM uses."
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     notify:
-                      description: "Labels for the watchdog's notices about this guest, by which Alertmanager chooses
+                      description: "Labels for the watchdog's notifications about this VM, by which Alertmanager chooses
                         receivers: team: payments."
                       type: object
                       additionalProperties:
@@ -828,8 +827,8 @@ spec:
                           message: must have names of up to 63 letters, digits and _ that begin with a letter, and none of
                             alertname, incident, severity, source, site, node, component, part,
                             fault, guest, namespace, name
-                  description: Probes of the guest's services. When one gets slow, Twinrun says which layer the time
-                    is lost in.
+                  description: Probes of the VM's services. When one gets slow, Twinrun reports which layer adds the
+                    latency.
               required:
                 - mode
                 - placement
@@ -840,18 +839,18 @@ spec:
                     virtualMachineTemplate may change the machine)
                 - rule: has(self.virtualMachineRef) == has(oldSelf.virtualMachineRef) && has(self.recoverFrom) ==
                     has(oldSelf.recoverFrom)
-                  message: "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: make
+                  message: "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: create
                     another ProtectedVM"
-              description: What is protected, where, and how well.
+              description: The VM to protect, its placement and its level of availability.
             status:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is about.
+                  description: The metadata.generation that this status reflects.
                   type: integer
                   minimum: 0
                 conditions:
-                  description: "What there is to know: Ready, Reconciling, Stalled, InSync, QuorumReachable,
+                  description: "Condition types: Ready, Reconciling, Stalled, InSync, QuorumReachable,
                     LatencyWithinBound, DisksHealthy, LinksHealthy, ComponentsHealthy, PlacementMet,
                     RecoveryPointFresh, ObjectiveMet, Running."
                   maxItems: 32
@@ -864,7 +863,7 @@ spec:
                         minLength: 1
                         maxLength: 316
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                        description: What the condition is about.
+                        description: The type of the condition.
                       status:
                         type: string
                         enum:
@@ -885,11 +884,11 @@ spec:
                         minLength: 1
                         maxLength: 1024
                         pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                        description: The reason, for programs.
+                        description: The machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: The reason, for people, with the remedy if there is one.
+                        description: A human-readable message, with the fix if there is one.
                     required:
                       - type
                       - status
@@ -912,20 +911,18 @@ spec:
                   type: string
                   maxLength: 253
                 guest:
-                  description: The name of the guest for agents, engines and the quorum, and the name of its
-                    GuestPair.
+                  description: The name of the VM for agents, engines and the quorum, and the name of its GuestPair.
                   type: string
                   minLength: 1
                   maxLength: 63
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                 term:
-                  description: How often the guest has changed its owner in the quorum's record; every change of sides
-                    adds one.
+                  description: The term in the quorum's record; every failover or switchover increments it.
                   type: integer
                   minimum: 0
                 quorum:
-                  description: The quorum that has the guest's record, as its SplitSitePair named it when the guest
-                    was made. Absent if that is the quorum of the installation.
+                  description: The quorum that has the VM's record, as its SplitSitePair named it when the VM was
+                    created. Absent if that is the quorum of the installation.
                   type: object
                   properties:
                     preferred:
@@ -949,9 +946,9 @@ spec:
                           - host
                           - port
                       x-kubernetes-list-type: atomic
-                      description: Replicas of the quorum that the guest began with.
+                      description: Replicas of the VM's initial quorum.
                     alternate:
-                      description: Replicas of a second quorum with its own store. The guest's record may be moved there.
+                      description: Replicas of a second quorum with its own store. The VM's record may be moved there.
                       maxItems: 4
                       type: array
                       items:
@@ -976,13 +973,13 @@ spec:
                       enum:
                         - preferred
                         - alternate
-                      description: Which of the two quorums should decide. The guest's record says which one does; the
-                        agents move the record while they reach both quorums.
+                      description: The desired active quorum. The VM's record determines the actual one; the agents move
+                        the record while they reach both quorums.
                   required:
                     - preferred
                     - inForce
                 primary:
-                  description: The side that runs the guest.
+                  description: The replica that runs the VM.
                   type: object
                   properties:
                     node:
@@ -990,7 +987,7 @@ spec:
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The node of this side.
+                      description: The node of this replica.
                     vmi:
                       type: object
                       properties:
@@ -1009,7 +1006,7 @@ spec:
                       required:
                         - namespace
                         - name
-                      description: The VirtualMachineInstance of this side.
+                      description: The VirtualMachineInstance of this replica.
                   required:
                     - node
                     - vmi
@@ -1018,10 +1015,10 @@ spec:
                   enum:
                     - Paused
                     - Asleep
-                  description: "Why the guest stands still on the side that runs it: a person paused it, or it sleeps.
-                    Absent while the guest works."
+                  description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
+                    Absent while the VM runs."
                 standby:
-                  description: The side that can take over; absent while there is none.
+                  description: The replica that can take over; absent while there is none.
                   type: object
                   properties:
                     node:
@@ -1029,7 +1026,7 @@ spec:
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The node of this side.
+                      description: The node of this replica.
                     vmi:
                       type: object
                       properties:
@@ -1048,7 +1045,7 @@ spec:
                       required:
                         - namespace
                         - name
-                      description: The VirtualMachineInstance of this side.
+                      description: The VirtualMachineInstance of this replica.
                     lagMs:
                       description: The age in milliseconds of the newest state that the standby has acknowledged; absent
                         while that is unknown.
@@ -1088,7 +1085,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 checkpoint:
-                  description: Figures of the last checkpoints, written every ten seconds at most.
+                  description: Metrics of recent checkpoints, updated at most every ten seconds.
                   type: object
                   properties:
                     epoch:
@@ -1113,7 +1110,7 @@ spec:
                       required:
                         - p50Ms
                         - p99Ms
-                      description: How long the guest stands still at a checkpoint.
+                      description: How long the VM is paused for a checkpoint.
                     addedLatency:
                       type: object
                       properties:
@@ -1128,7 +1125,7 @@ spec:
                       required:
                         - p50Ms
                         - p99Ms
-                      description: How long packets of the guest are held back.
+                      description: How long the VM's output is buffered.
                     dirtyPagesP50:
                       type: number
                       minimum: 0
@@ -1139,7 +1136,7 @@ spec:
                     - addedLatency
                     - dirtyPagesP50
                 disks:
-                  description: The guest's disks.
+                  description: The VM's disks.
                   maxItems: 64
                   type: array
                   items:
@@ -1149,7 +1146,7 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 253
-                        description: The name of the disk in the guest's spec.
+                        description: The name of the disk in the VM's spec.
                       syncPercent:
                         type: number
                         minimum: 0
@@ -1162,7 +1159,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 resync:
-                  description: The copy to the standby that is under way; absent while there is none.
+                  description: The resync in progress, if any.
                   type: object
                   properties:
                     percent:
@@ -1173,16 +1170,16 @@ spec:
                     leftBytes:
                       type: integer
                       minimum: 0
-                      description: How many bytes the standby still lacks.
+                      description: The number of bytes that remain to be copied.
                     secondsLeft:
-                      description: How long the rest will take at the present pace; absent while that is unknown.
+                      description: The estimated time remaining; absent while unknown.
                       type: integer
                       minimum: 0
                   required:
                     - percent
                     - leftBytes
                 verification:
-                  description: Whether memory and disks of the standby are equal to those of the guest, compared by
+                  description: Whether memory and disks of the standby are equal to those of the VM, compared by
                     hashes; absent if they were never compared.
                   type: object
                   properties:
@@ -1207,7 +1204,7 @@ spec:
                           type: integer
                           minimum: 0
                           description: How many bytes of memory and disks were compared; of the disks alone if the standby has
-                            no memory of the guest.
+                            no memory of the VM.
                         differingBytes:
                           type: integer
                           minimum: 0
@@ -1219,7 +1216,7 @@ spec:
                         unknownBytes:
                           type: integer
                           minimum: 0
-                          description: How many bytes could not be compared, because the guest wrote there all the time.
+                          description: How many bytes could not be compared, because the VM wrote there all the time.
                         asked:
                           description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                             the schedule did.
@@ -1246,7 +1243,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: Why, with the remedy.
+                          description: Why, with the fix.
                         asked:
                           description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                             the schedule did.
@@ -1257,33 +1254,32 @@ spec:
                         - at
                         - message
                 lastFailover:
-                  description: The last change of sides that was not planned.
+                  description: The last failover.
                   type: object
                   properties:
                     cause:
                       type: string
                       minLength: 1
                       maxLength: 1024
-                      description: What had failed, as seen by the side that took over.
+                      description: What had failed, as seen by the replica that took over.
                     at:
                       type: string
                       format: date-time
-                      description: When the guest went on.
+                      description: When the VM resumed.
                     durationMs:
-                      description: How long the guest stood still, in milliseconds; absent if it could not be measured.
+                      description: How long the VM was paused, in milliseconds; absent if it could not be measured.
                       type: integer
                       minimum: 0
                     epoch:
                       type: integer
                       minimum: 0
-                      description: The checkpoint from which the guest went on.
+                      description: The checkpoint from which the VM resumed.
                   required:
                     - cause
                     - at
                     - epoch
                 history:
-                  description: "Which node ran the guest when, and whether the guest was protected: the latest change
-                    first."
+                  description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32
                   type: array
                   items:
@@ -1294,7 +1290,7 @@ spec:
                         format: date-time
                         description: When it began.
                       primary:
-                        description: The node that ran the guest from then on; absent if none did.
+                        description: The node that ran the VM from then on; absent if none did.
                         type: string
                         minLength: 1
                         maxLength: 63
@@ -1307,15 +1303,14 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       ready:
                         type: boolean
-                        description: Whether the guest would have survived the loss of either node.
+                        description: Whether the VM would have survived the loss of either node.
                       says:
                         type: string
                         minLength: 1
                         maxLength: 256
-                        description: What had happened.
+                        description: A description of the change.
                       by:
-                        description: The user who had asked for it, for an override of the quorum or the maintenance of a
-                          node.
+                        description: The user who requested the change, for a quorum override or node maintenance.
                         type: string
                         minLength: 1
                         maxLength: 253
@@ -1335,7 +1330,7 @@ spec:
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       description: The name of the group.
                     node:
-                      description: The node on which the guests of the group run, or to which they are moving.
+                      description: The node on which the VMs of the group run, or to which they are moving.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -1353,7 +1348,7 @@ spec:
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             description: The ProtectedVM.
                           primary:
-                            description: The node that runs the guest; absent while no node does.
+                            description: The node that runs the VM; absent while no node does.
                             type: string
                             minLength: 1
                             maxLength: 63
@@ -1363,7 +1358,7 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
-                      description: The guests of the group that have their nodes already, the oldest first.
+                      description: The VMs of the group that have their nodes already, the oldest first.
                   required:
                     - name
                     - members
@@ -1379,17 +1374,17 @@ spec:
                         - Switch
                         - Moved
                         - Refused
-                      description: "Preparing: the second node is made ready. Disks, Memory: these are copied while the
-                        guest runs. Switch: the guest stands still and changes its node. Moved: it
-                        runs under Twinrun. Refused: it runs as before, unprotected."
+                      description: "Preparing: the second node is being prepared. Disks, Memory: these are copied while
+                        the VM runs. Switch: the VM is paused and changes nodes. Moved: it runs
+                        under Twinrun. Refused: it runs as before, unprotected."
                     sourceNode:
-                      description: The node on which the guest ran when the migration began.
+                      description: The node on which the VM ran when the migration began.
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     targetNode:
-                      description: The node to which the guest migrates.
+                      description: The node to which the VM migrates.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -1408,21 +1403,21 @@ spec:
                       type: integer
                       minimum: 0
                     secondsLeft:
-                      description: How long the rest will take; absent while that is unknown.
+                      description: The estimated time remaining; absent while that is unknown.
                       type: integer
                       minimum: 0
                     pauseMs:
-                      description: "With Moved: how long the guest stood still, in milliseconds; absent if it could not be
+                      description: "With Moved: how long the VM was paused, in milliseconds; absent if it could not be
                         measured."
                       type: integer
                       minimum: 0
                     neededPauseMs:
-                      description: "With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the guest
-                        could have moved."
+                      description: "With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the VM could
+                        have moved."
                       type: integer
                       minimum: 0
                     reason:
-                      description: "With Refused: why the guest cannot be protected without a restart."
+                      description: "With Refused: why the VM cannot be protected without a restart."
                       type: string
                       enum:
                         - CalledOff
@@ -1444,7 +1439,7 @@ spec:
                         - DiskNotCopied
                         - AgentOutdated
                     message:
-                      description: What is waited for, or why the guest stayed.
+                      description: What the migration is waiting for, or why it failed.
                       type: string
                       minLength: 1
                       maxLength: 2048
@@ -1453,7 +1448,7 @@ spec:
                       type: string
                       format: date-time
                     instanceUid:
-                      description: The uid of the VirtualMachineInstance that this is about.
+                      description: The UID of the source VirtualMachineInstance.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -1464,8 +1459,7 @@ spec:
                       minimum: 0
                   required:
                     - phase
-                  description: The protection of a VirtualMachine that ran already; absent if the guest was started
-                    under protection.
+                  description: The status of live protection; absent if the VM was started under protection.
                 recovery:
                   type: object
                   properties:
@@ -1473,7 +1467,8 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 2048
-                      description: What was asked for; if spec.recoverFrom says something else, the recovery begins anew.
+                      description: The request being processed; if spec.recoverFrom differs from it, the recovery
+                        restarts.
                     use:
                       type: string
                       enum:
@@ -1484,17 +1479,17 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
-                      description: The guest, as the vault knows it.
+                      description: The VM, as the vault knows it.
                     uid:
                       type: string
                       minLength: 1
                       maxLength: 253
-                      description: The uid of the guest.
+                      description: The uid of the VM.
                     site:
                       type: string
                       minLength: 1
                       maxLength: 253
-                      description: The site that the guest comes from.
+                      description: The site that the VM comes from.
                     point:
                       type: integer
                       minimum: 0
@@ -1502,14 +1497,14 @@ spec:
                     at:
                       type: string
                       format: date-time
-                      description: The moment that the point shows.
+                      description: The time of the recovery point.
                     copiedPoint:
-                      description: The point that the disks were filled from while the guest still ran at its former site.
+                      description: The recovery point from which the disks were restored while the VM still ran at the
+                        source site.
                       type: integer
                       minimum: 0
                     generation:
-                      description: How often the guest was taken over by another site, this takeover included. Absent for
-                        a test.
+                      description: The number of the VM's site failovers, including this one. Absent for a test.
                       type: integer
                       minimum: 0
                     disks:
@@ -1536,7 +1531,7 @@ spec:
                           filledBytes:
                             type: integer
                             minimum: 0
-                            description: How much of the disk is there.
+                            description: The number of bytes restored.
                         required:
                           - name
                           - claim
@@ -1545,13 +1540,13 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
-                      description: The guest's disks.
+                      description: The VM's disks.
                     completedAt:
-                      description: When the disks were filled and the VirtualMachine was made.
+                      description: When the disks were restored and the VirtualMachine was created.
                       type: string
                       format: date-time
                     test:
-                      description: How the test ended.
+                      description: The result of the test.
                       type: object
                       properties:
                         result:
@@ -1560,19 +1555,19 @@ spec:
                             - Passed
                             - Unproven
                             - Failed
-                          description: "Passed: the readiness probe or the agent in the guest has answered. Unproven: the
-                            guest runs, and has neither."
+                          description: "Passed: the readiness probe or the guest agent responded. Unproven: the VM runs, and
+                            has neither."
                         message:
                           type: string
                           minLength: 1
                           maxLength: 4096
-                          description: What was seen.
+                          description: Details of the result.
                         at:
                           type: string
                           format: date-time
-                          description: When it was seen.
+                          description: The time of the result.
                         durationSeconds:
-                          description: How long the guest of the test had existed by then.
+                          description: The age of the test VM at that time.
                           type: integer
                           minimum: 0
                       required:
@@ -1586,7 +1581,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
-                          description: What the vault calls this return.
+                          description: The vault's ID of this failback.
                         phase:
                           type: string
                           enum:
@@ -1598,28 +1593,28 @@ spec:
                             - Returned
                             - CalledOff
                             - Overtaken
-                          description: "Asked: the vault has not agreed yet. Sending: the vault gets what the guest has
-                            written here. Copying: the former site gets it, while the guest runs on.
-                            Stopping: the guest stands still and sends the rest. Finishing: the
-                            former site gets the rest. Returned: the guest belongs to that site
-                            again. CalledOff: the guest stays here. Overtaken: the ProtectedVM is
-                            being deleted, and the guest was started elsewhere during the return."
+                          description: "Asked: the vault has not accepted yet. Sending: the vault receives the VM's changes.
+                            Copying: the source site receives them while the VM runs. Stopping: the
+                            VM is paused and the rest is sent. Finishing: the source site receives
+                            the rest. Returned: that site owns the VM again. CalledOff: cancelled;
+                            the VM stays here. Overtaken: the ProtectedVM is being deleted, and the
+                            VM was started elsewhere during the failback."
                         message:
                           type: string
                           minLength: 1
                           maxLength: 2048
-                          description: The phase in words.
+                          description: A human-readable description of the phase.
                         obstacle:
-                          description: What the return waits for, with the remedy.
+                          description: What blocks the failback, with the fix.
                           type: string
                           minLength: 1
                           maxLength: 2048
                         since:
                           type: string
                           format: date-time
-                          description: When the return was asked for.
+                          description: When the failback was requested.
                         vault:
-                          description: Where the guest's nodes reach the vault; absent until the vault has agreed.
+                          description: Where the VM's nodes reach the vault; absent until the vault has agreed.
                           type: object
                           properties:
                             host:
@@ -1636,7 +1631,7 @@ spec:
                             - host
                             - port
                         crossedBytes:
-                          description: How much has crossed the line to the former site.
+                          description: The number of bytes sent to the source site.
                           type: integer
                           minimum: 0
                       required:
@@ -1644,8 +1639,7 @@ spec:
                         - phase
                         - message
                         - since
-                      description: The guest's return to its former site, which the annotation twinrun.dev/return asks
-                        for.
+                      description: The VM's failback to its source site, requested by the annotation twinrun.dev/return.
                   required:
                     - request
                     - use
@@ -1655,9 +1649,9 @@ spec:
                     - point
                     - at
                     - disks
-                  description: The recovery point that the guest was made from, and how far that is.
+                  description: The recovery point from which the VM is created, and the progress of the recovery.
                 faults:
-                  description: "Components of the guest's sides that failed: those out of service first, then the
+                  description: "Components of the VM's replicas that failed: those out of service first, then the
                     latest faults."
                   maxItems: 32
                   type: array
@@ -1682,12 +1676,12 @@ spec:
                         minLength: 1
                         maxLength: 64
                         pattern: ^[A-Z][A-Za-z0-9]*$
-                        description: How it failed, for programs.
+                        description: The machine-readable fault code.
                       message:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What was seen, for people.
+                        description: A human-readable description of the fault.
                       firstAt:
                         type: string
                         format: date-time
@@ -1716,12 +1710,12 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What Twinrun does about it.
+                        description: The action that Twinrun takes.
                       remedy:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What a person should do.
+                        description: The recommended user action.
                       state:
                         type: string
                         enum:
@@ -1729,10 +1723,10 @@ spec:
                           - OutOfService
                           - InService
                         description: "OutOfService: the component does not work. InService: it works again. Isolated: it
-                          failed again and again, and is not used for a new copy of the guest until
-                          a person clears it (kubectl twinrun faults clear)."
+                          failed repeatedly, and is not used for a new replica until a user clears
+                          it (kubectl twinrun faults clear)."
                       clearedAt:
-                        description: When a person last cleared the component; earlier faults do not count any more.
+                        description: When a user last cleared the component; earlier faults no longer count.
                         type: string
                         format: date-time
                     required:
@@ -1749,8 +1743,7 @@ spec:
                       - state
                   x-kubernetes-list-type: atomic
                 hardwareFaults:
-                  description: Parts of the hardware of the guest's nodes that are not well; absent while there are
-                    none.
+                  description: Hardware faults of the VM's nodes; absent while there are none.
                   maxItems: 32
                   type: array
                   items:
@@ -1772,16 +1765,16 @@ spec:
                         minLength: 1
                         maxLength: 64
                         pattern: ^[A-Z][A-Za-z0-9]*$
-                        description: What is wrong, for programs.
+                        description: The machine-readable fault code.
                       predictsLoss:
                         type: boolean
-                        description: Whether the fault predicts the loss of the node or of its data. If not, it only needs a
-                          person.
+                        description: Whether the fault predicts the loss of the node or of its data. If not, it only needs
+                          attention.
                       message:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What was seen, for people.
+                        description: A human-readable description of the fault.
                       since:
                         type: string
                         format: date-time
@@ -1790,7 +1783,7 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What a person should do.
+                        description: The recommended user action.
                     required:
                       - node
                       - part
@@ -1812,9 +1805,9 @@ spec:
                     objectiveSeconds:
                       type: integer
                       minimum: 0
-                      description: How old the newest point may become, in seconds.
+                      description: The RPO, in seconds.
                     newestPoint:
-                      description: The moment that the newest point shows; absent while there is none.
+                      description: The time of the latest recovery point; absent while there is none.
                       type: string
                       format: date-time
                     ageSeconds:
@@ -1822,7 +1815,7 @@ spec:
                       type: integer
                       minimum: 0
                     backlogBytes:
-                      description: How much the vault lacks.
+                      description: The number of bytes not yet sent to the vault.
                       type: integer
                       minimum: 0
                     notFrozen:
@@ -1831,12 +1824,12 @@ spec:
                         at:
                           type: string
                           format: date-time
-                          description: When the recovery point was made.
+                          description: When the recovery point was created.
                         message:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: The reason, for people.
+                          description: A human-readable reason.
                       required:
                         - at
                         - message
@@ -1848,19 +1841,19 @@ spec:
                         at:
                           type: string
                           format: date-time
-                          description: When the recovery point was made.
+                          description: When the recovery point was created.
                         message:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: The reason, for people.
+                          description: A human-readable reason.
                       required:
                         - at
                         - message
-                      description: Why the last recovery point does not show the same moment as those of the other guests
-                        in the failover group. Absent if it does, and without a group.
+                      description: Why the last recovery point does not show the same moment as those of the other VMs in
+                        the failover group. Absent if it does, and without a group.
                     lastTest:
-                      description: The vault's last test of a point of the guest; absent before the first one.
+                      description: The vault's last test of a point of the VM; absent before the first one.
                       type: object
                       properties:
                         at:
@@ -1884,8 +1877,8 @@ spec:
                       type: integer
                       minimum: 0
                     points:
-                      description: The points, the youngest first. Of more than 64, the newest 32 and a sample of the
-                        older ones.
+                      description: The points, the newest first. Of more than 64, the newest 32 and a sample of the older
+                        ones.
                       maxItems: 64
                       type: array
                       items:
@@ -1894,21 +1887,21 @@ spec:
                           number:
                             type: integer
                             minimum: 0
-                            description: The number of the point; it counts up for each guest.
+                            description: The number of the point; it counts up for each VM.
                           at:
                             type: string
                             format: date-time
-                            description: The moment that the point shows.
+                            description: The time of the recovery point.
                           kind:
                             type: string
                             enum:
                               - Crash
                               - Application
-                            description: "Crash: the disks are as after a loss of power. Application: the guest's file systems
-                              were frozen."
+                            description: "Crash: the disks are as after a loss of power. Application: the VM's file systems were
+                              frozen."
                           group:
-                            description: Points of this group with the same time show one moment of all its guests. Absent for a
-                              point of its own.
+                            description: Points of this group with the same time are consistent across its VMs. Absent for an
+                              independent point.
                             type: string
                             minLength: 1
                             maxLength: 317
@@ -1917,8 +1910,7 @@ spec:
                             minimum: 0
                             description: How much was sent for the point.
                           memory:
-                            description: Whether the vault has the guest's memory of that moment, so that the guest can go on
-                              from it.
+                            description: Whether the point includes the VM's memory, so that the VM can resume from it.
                             type: boolean
                           lockedUntil:
                             description: Nobody can remove the point before this time.
@@ -1950,14 +1942,14 @@ spec:
                           - bytes
                       x-kubernetes-list-type: atomic
                     countedSince:
-                      description: "Since when lapses are recorded: the first recovery point, or the end of the oldest
-                        lapse left out."
+                      description: "The start of the RPO history: the first recovery point, or the end of the violations
+                        that were dropped."
                       type: string
                       format: date-time
                     lapses:
-                      description: Periods in which the newest point was older than the objective, or in which nobody
-                        knows, the latest first. A period with the reason NotRunning, NotReported,
-                        NotObserved or Superseded counts neither as kept nor as missed.
+                      description: "RPO violations: periods in which the latest point was too old or its age unknown, the
+                        latest first. A period with the reason NotRunning, NotReported, NotObserved
+                        or Superseded counts neither as met nor as missed."
                       maxItems: 32
                       type: array
                       items:
@@ -1984,28 +1976,28 @@ spec:
                   required:
                     - policy
                     - objectiveSeconds
-                  description: The recovery points of the guest; absent without spec.disasterRecovery.
+                  description: The recovery points of the VM; absent without spec.disasterRecovery.
                 monitoring:
                   type: object
                   properties:
                     at:
                       type: string
                       format: date-time
-                      description: When these figures were taken.
+                      description: When these metrics were collected.
                     target:
-                      description: Where the probes go; absent while no address is known.
+                      description: The target of the probes; absent while no address is known.
                       type: object
                       properties:
                         network:
                           type: string
                           minLength: 1
                           maxLength: 253
-                          description: The guest's network, by its name in the VirtualMachine.
+                          description: The VM's network, by its name in the VirtualMachine.
                         address:
                           type: string
                           minLength: 1
                           maxLength: 45
-                          description: The last known address of the guest in that network.
+                          description: The last known address of the VM in that network.
                       required:
                         - network
                         - address
@@ -2028,8 +2020,8 @@ spec:
                               - Slow
                               - Failing
                               - Unknown
-                            description: "Met: it answers in time. Slow: too late. Failing: wrongly or not at all. Unknown: not
-                              measured."
+                            description: "Met: responds in time. Slow: responds too late. Failing: responds incorrectly or not
+                              at all. Unknown: not measured."
                           latencyMs:
                             description: The mean time of the last requests, in milliseconds.
                             type: number
@@ -2039,7 +2031,7 @@ spec:
                             type: number
                             minimum: 0
                           withinPercent:
-                            description: How many of the recent requests met the objective, in percent.
+                            description: The percentage of recent requests that met the SLO.
                             type: number
                             minimum: 0
                             maximum: 100
@@ -2048,7 +2040,7 @@ spec:
                             type: integer
                             minimum: 0
                           trouble:
-                            description: Why the probe fails or is not measured, with the remedy.
+                            description: Why the probe fails or is not measured, with the fix.
                             type: string
                             minLength: 1
                             maxLength: 512
@@ -2058,9 +2050,9 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
-                      description: How each probe is answered.
+                      description: The result of each probe.
                     slowdown:
-                      description: The slowdown that lasts, or else the last one; absent if there was none.
+                      description: The current or most recent slowdown; absent if there was none.
                       type: object
                       properties:
                         probe:
@@ -2125,13 +2117,13 @@ spec:
                                   - StandbyDisk
                                   - ReplicationLink
                                   - Resync
-                                description: Where the time is lost.
+                                description: The source of the latency.
                               ms:
                                 type: number
                                 minimum: 0
                                 description: The layer's part of the extra time, in milliseconds.
                               subject:
-                                description: "Which one it is, such as: volume orders-data on node-a."
+                                description: "The affected resource, such as: volume orders-data on node-a."
                                 type: string
                                 minLength: 1
                                 maxLength: 512
@@ -2147,7 +2139,7 @@ spec:
                           minimum: 0
                           description: What no layer explains, in milliseconds.
                         unmeasured:
-                          description: Layers whose figures are missing.
+                          description: Layers whose metrics are missing.
                           maxItems: 11
                           type: array
                           items:
@@ -2169,7 +2161,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: The finding in sentences.
+                          description: A human-readable diagnosis.
                         changes:
                           description: What changed within a minute of the onset. These are facts, not causes.
                           maxItems: 4
@@ -2180,14 +2172,14 @@ spec:
                             maxLength: 256
                           x-kubernetes-list-type: atomic
                         remedy:
-                          description: What to do.
+                          description: The recommended fix.
                           type: object
                           properties:
                             says:
                               type: string
                               minLength: 1
                               maxLength: 512
-                              description: What helps, or why the obvious does not.
+                              description: The recommended action, or why the obvious one would not help.
                             command:
                               description: The command that does it.
                               type: string
@@ -2204,7 +2196,7 @@ spec:
                         - unexplainedMs
                         - says
                     dependencies:
-                      description: What dependsOn names.
+                      description: The state of each entry of dependsOn.
                       maxItems: 8
                       type: array
                       items:
@@ -2215,7 +2207,7 @@ spec:
                             enum:
                               - ProtectedVM
                               - Service
-                            description: What sort of object it is.
+                            description: The kind of the object.
                           name:
                             type: string
                             minLength: 1
@@ -2229,13 +2221,13 @@ spec:
                               - Slow
                               - Failing
                               - Unknown
-                            description: How it answers.
+                            description: The state of the dependency.
                           latencyMs:
                             description: The mean time of its last requests, in milliseconds.
                             type: number
                             minimum: 0
                           trouble:
-                            description: Why it fails or is not measured, with the remedy.
+                            description: Why it fails or is not measured, with the fix.
                             type: string
                             minLength: 1
                             maxLength: 512
@@ -2245,7 +2237,7 @@ spec:
                           - state
                       x-kubernetes-list-type: atomic
                     usage:
-                      description: What the guest has used, the latest day first; kubectl twinrun advise reads it.
+                      description: Daily resource usage, the latest day first; kubectl twinrun advise reads it.
                       maxItems: 64
                       type: array
                       items:
@@ -2259,27 +2251,27 @@ spec:
                           minutesCount:
                             type: integer
                             minimum: 0
-                            description: For how many minutes of the day the guest was measured.
+                            description: For how many minutes of the day the VM was measured.
                           vcpusCount:
                             type: integer
                             minimum: 0
-                            description: The guest's virtual processors.
+                            description: The number of vCPUs.
                           limitCores:
-                            description: How many processors the guest's own limit allows; absent without a limit.
+                            description: The VM's CPU limit, in cores; absent without a limit.
                             type: number
                             minimum: 0
                           busiestHourVcpus:
                             type: number
                             minimum: 0
-                            description: How many virtual processors the guest wanted in its busiest hour, 99th percentile.
+                            description: The 99th percentile of vCPU demand in the VM's busiest hour.
                           busySeconds:
                             type: integer
                             minimum: 0
-                            description: How long its virtual processors ran, together.
+                            description: The total run time of all vCPUs.
                           throttledSeconds:
                             type: integer
                             minimum: 0
-                            description: How long the guest waited because its own limit was used up.
+                            description: How long the VM was throttled by its CPU limit.
                           slowdowns:
                             description: The slowdowns of the day by their causes.
                             maxItems: 11
@@ -2313,8 +2305,7 @@ spec:
                             x-kubernetes-list-map-keys:
                               - layer
                           heldOverObjectiveMinutes:
-                            description: For how many minutes an objective was missed that would have been met had no output
-                              been held.
+                            description: The minutes in which an SLO was missed only because of output buffering.
                             type: integer
                             minimum: 0
                         required:
@@ -2330,6 +2321,6 @@ spec:
                   required:
                     - at
                     - probes
-                  description: What the probes of spec.monitoring found, written every ten seconds at most; absent
-                    without probes.
-              description: The state of the guest and what Twinrun did about it.
+                  description: The results of spec.monitoring, updated at most every ten seconds; absent without
+                    probes.
+              description: The observed state of the VM.

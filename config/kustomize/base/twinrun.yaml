@@ -905,7 +905,7 @@ spec:
       additionalPrinterColumns:
         - name: Ready
           type: string
-          description: Whether guests can use it.
+          description: Whether VMs can use it.
           jsonPath: .status.conditions[?(@.type=="Ready")].status
         - name: Reachable
           type: string
@@ -913,23 +913,23 @@ spec:
           jsonPath: .status.conditions[?(@.type=="TargetReachable")].status
         - name: Guests
           type: integer
-          description: How many guests use it.
+          description: How many VMs use it.
           jsonPath: .status.guests.count
         - name: Fresh
           type: integer
-          description: How many guests have a recovery point that is new enough.
+          description: The number of VMs that meet the RPO.
           jsonPath: .status.guests.fresh
         - name: Oldest s
           type: integer
-          description: Of the newest points of all guests, the age of the oldest one, in seconds.
+          description: The highest age of any VM's latest recovery point, in seconds.
           jsonPath: .status.oldestPointSeconds
         - name: Objective s
           type: integer
-          description: How old the newest point of a guest may become, in seconds.
+          description: The RPO, in seconds.
           jsonPath: .spec.recoveryPointObjectiveSeconds
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
         - name: Vault
           type: string
@@ -938,13 +938,13 @@ spec:
           priority: 1
         - name: Within %
           type: number
-          description: For how much of the last 30 days the points were new enough.
+          description: The percentage of the last 30 days in which the RPO was met.
           jsonPath: .status.withinObjectivePercent
           priority: 1
       schema:
         openAPIV3Schema:
           type: object
-          description: Where recovery points of guests go, and how new the newest one has to be.
+          description: "A disaster recovery policy: the destination of recovery points, and the RPO."
           required:
             - spec
           properties:
@@ -977,12 +977,12 @@ spec:
                           description: The name of the Secret, in the namespace in which Twinrun is installed.
                       required:
                         - name
-                      description: A Secret with the certificate of this site (tls.crt), its key (tls.key), and the
-                        authority of the vault's certificate (ca.crt).
+                      description: A Secret with the certificate of this site (tls.crt), its key (tls.key), and the CA of
+                        the vault's certificate (ca.crt).
                   required:
                     - endpoint
                     - credentialsSecretRef
-                  description: The vault that keeps the recovery points.
+                  description: The vault that stores the recovery points.
                 allowedNamespaces:
                   description: "The namespaces whose VMs may begin to use this DRPolicy. VMs that already use it
                     continue. Default: all."
@@ -996,18 +996,17 @@ spec:
                   x-kubernetes-list-type: set
                 recoveryPointObjectiveSeconds:
                   default: 60
-                  description: "How old the newest recovery point of a guest may become, in seconds: so much is lost
-                    at most. A point shows all disks of the guest as a loss of power would leave
-                    them."
+                  description: "The recovery point objective (RPO): the maximum age of a VM's latest recovery point,
+                    in seconds. A recovery point is crash-consistent across all disks of the VM."
                   type: integer
                   minimum: 5
                   maximum: 86400
                 consistency:
                   default: Crash
-                  description: "Application: for one point an hour, the agent in the guest freezes its file systems.
-                    It needs qemu-guest-agent. If the guest cannot be frozen, the point is made all
-                    the same, and status.disasterRecovery.notFrozen of the ProtectedVM says why.
-                    Crash: no point is made so."
+                  description: "Application: for one recovery point an hour, the guest OS freezes its file systems.
+                    This needs qemu-guest-agent. If the freeze fails, the point is still created,
+                    and status.disasterRecovery.notFrozen of the ProtectedVM gives the reason.
+                    Crash: file systems are never frozen."
                   type: string
                   enum:
                     - Crash
@@ -1016,12 +1015,12 @@ spec:
                   type: object
                   properties:
                     mibPerSecond:
-                      description: "The limit outside of hours, in MiB per second. Default: as much as the line carries."
+                      description: "The limit outside of hours, in MiB per second. Default: no limit."
                       type: integer
                       minimum: 1
                       maximum: 1000000
                     hours:
-                      description: Hours of the day with a limit of their own. If several fit, the first one counts.
+                      description: Time windows with their own limit. The first match applies.
                       minItems: 1
                       maxItems: 16
                       type: array
@@ -1057,8 +1056,7 @@ spec:
                   x-kubernetes-validations:
                     - rule: has(self.mibPerSecond) || has(self.hours)
                       message: must hold mibPerSecond, hours or both
-                  description: "What all guests of a node together may send to the vault. Default: as much as the line
-                    carries."
+                  description: "The bandwidth limit to the vault, shared by all VMs of a node. Default: no limit."
                 timeZone:
                   description: "The IANA time zone of bandwidth.hours, such as Europe/Berlin. Default: that of the
                     agent's pod, usually UTC."
@@ -1076,12 +1074,11 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 1440
-                      description: How often a point gets the memory of the guest, in minutes.
+                      description: How often a recovery point includes the VM's memory, in minutes.
                   required:
                     - everyMinutes
-                  description: "Points from which a guest goes on where it was instead of booting. Only guests in
-                    FaultTolerant have them, and only while their standby is in sync. Default: no
-                    memory."
+                  description: "Recovery points from which a VM resumes instead of booting. Only FaultTolerant VMs
+                    have them, and only while their standby is in sync. Default: no memory."
                 tests:
                   type: object
                   properties:
@@ -1089,33 +1086,33 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 365
-                      description: The days from one test of a guest to the next.
+                      description: The days from one test of a VM to the next.
                   required:
                     - everyDays
-                  description: Asks the vault to boot a point of each guest more often than its own schedule says. A
-                    vault whose scheduled tests are turned off makes none.
+                  description: Asks the vault to boot a point of each VM more often than its own schedule says. A
+                    vault whose scheduled tests are turned off runs none.
                 whenSuperseded:
                   default: Stop
-                  description: "What happens to a guest here after it was started from its recovery points at another
-                    site. Stop: it stands still, so that clients do not find two of it. Alert: it
-                    runs on. Either way no more points are sent."
+                  description: "What happens to a VM here after it was started from its recovery points at another
+                    site. Stop: it is paused, to prevent split brain. Alert: it keeps running.
+                    Either way no more points are sent."
                   type: string
                   enum:
                     - Stop
                     - Alert
               required:
                 - target
-              description: Where recovery points go, and how new the newest one has to be.
+              description: The destination of recovery points, and the RPO.
             status:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is about.
+                  description: The metadata.generation that this status reflects.
                   type: integer
                   minimum: 0
                 conditions:
-                  description: "What there is to know: Ready, Reconciling, Stalled, TargetReachable,
-                    RecoveryPointsFresh, StorageSufficient, RecoveryTested, CertificateExpiring."
+                  description: "Condition types: Ready, Reconciling, Stalled, TargetReachable, RecoveryPointsFresh,
+                    StorageSufficient, RecoveryTested, CertificateExpiring."
                   maxItems: 32
                   type: array
                   items:
@@ -1126,7 +1123,7 @@ spec:
                         minLength: 1
                         maxLength: 316
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                        description: What the condition is about.
+                        description: The type of the condition.
                       status:
                         type: string
                         enum:
@@ -1147,11 +1144,11 @@ spec:
                         minLength: 1
                         maxLength: 1024
                         pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                        description: The reason, for programs.
+                        description: The machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: The reason, for people, with the remedy if there is one.
+                        description: A human-readable message, with the fix if there is one.
                     required:
                       - type
                       - status
@@ -1162,32 +1159,32 @@ spec:
                   x-kubernetes-list-map-keys:
                     - type
                 certificateEndsAt:
-                  description: When the certificate of this site ends; absent while there is no usable one.
+                  description: When this site's certificate expires; absent while there is no usable one.
                   type: string
                   format: date-time
                 guests:
-                  description: The guests with this DRPolicy.
+                  description: The VMs with this DRPolicy.
                   type: object
                   properties:
                     count:
                       type: integer
                       minimum: 0
-                      description: How many guests use the DRPolicy.
+                      description: The number of VMs that use the DRPolicy.
                     fresh:
                       type: integer
                       minimum: 0
-                      description: For how many of them the newest point is as new as the objective wants.
+                      description: The number of those VMs that meet the RPO.
                   required:
                     - count
                     - fresh
                 oldestPointSeconds:
-                  description: Of the newest points of all guests, the age of the oldest one as last reported, in
-                    seconds. Written every ten seconds at most; absent while no guest has a point.
+                  description: The highest reported age of any VM's latest recovery point, in seconds. Updated at most
+                    every ten seconds; absent while no VM has a recovery point.
                   type: integer
                   minimum: 0
                 withinObjectivePercent:
-                  description: For how much of the last 30 days the newest points were as new as the objective wants,
-                    in percent, over all guests. Periods about which nobody knows are left out.
+                  description: The percentage of the last 30 days in which the RPO was met, across all VMs. Periods
+                    without data are excluded.
                   type: number
                   minimum: 0
                   maximum: 100
@@ -1229,11 +1226,11 @@ spec:
       additionalPrinterColumns:
         - name: Guest
           type: string
-          description: Name of the guest.
+          description: Name of the VM.
           jsonPath: .spec.guest
         - name: Primary
           type: string
-          description: Node that runs the guest.
+          description: Node that runs the VM.
           jsonPath: .status.sides[?(@.role=="primary")].node
         - name: State
           type: string
@@ -1253,12 +1250,12 @@ spec:
           jsonPath: .status.sides[?(@.role=="primary")].syncPercent
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
       schema:
         openAPIV3Schema:
           type: object
-          description: What the two agents of a protected guest need to know. Twinrun writes it; people do not.
+          description: The configuration for the two agents of a protected VM. Managed by Twinrun; do not edit.
           required:
             - spec
           properties:
@@ -1278,11 +1275,11 @@ spec:
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                   x-kubernetes-validations:
                     - rule: "!self.endsWith('.sock')"
-                      message: must not end in .sock, for it names a directory beside a socket
+                      message: must not end in .sock, because it names a directory beside a socket
                     - rule: self == oldSelf
-                      message: "cannot change: it names the guest's record in the quorum"
-                  description: The name of the guest for agents, engines and the quorum. It is unique in the cluster,
-                    and no other guest ever gets it again.
+                      message: "cannot change: it names the VM's record in the quorum"
+                  description: The VM's name for agents, engines and the quorum. It is unique in the cluster and never
+                    reused.
                 quorum:
                   type: object
                   properties:
@@ -1307,9 +1304,9 @@ spec:
                           - host
                           - port
                       x-kubernetes-list-type: atomic
-                      description: Replicas of the quorum that the guest began with.
+                      description: Replicas of the VM's initial quorum.
                     alternate:
-                      description: Replicas of a second quorum with its own store. The guest's record may be moved there.
+                      description: Replicas of a second quorum with its own store. The VM's record may be moved there.
                       maxItems: 4
                       type: array
                       items:
@@ -1334,16 +1331,16 @@ spec:
                       enum:
                         - preferred
                         - alternate
-                      description: Which of the two quorums should decide. The guest's record says which one does; the
-                        agents move the record while they reach both quorums.
+                      description: The desired active quorum. The VM's record determines the actual one; the agents move
+                        the record while they reach both quorums.
                   required:
                     - preferred
                     - inForce
                   x-kubernetes-validations:
                     - rule: self.preferred == oldSelf.preferred && (!has(oldSelf.alternate) || (has(self.alternate) &&
                         self.alternate == oldSelf.alternate))
-                      message: cannot change, for the guest's record is there; only an alternate may be added
-                  description: Quorums for this guest, instead of the quorum of the installation.
+                      message: cannot change, because it stores the VM's record; only an alternate may be added
+                  description: Quorums for this VM, instead of the quorum of the installation.
                 mode:
                   type: string
                   enum:
@@ -1357,20 +1354,20 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 2147483647
-                      description: The term for which the roles are meant; 1 for a new guest.
+                      description: The term to which the roles apply; 1 for a new VM.
                     primary:
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The node that should run the guest in that term; the other node has the standby.
+                      description: The node that should run the VM in that term; the other node has the standby.
                   required:
                     - term
                     - primary
                   x-kubernetes-validations:
                     - rule: self.term > oldSelf.term || self == oldSelf
                       message: must be meant for a later term than the roles before
-                  description: Which side should be the primary, in the operator's view. The quorum's record decides.
+                  description: The primary that the operator requests. The quorum's record is authoritative.
                 sides:
                   minItems: 2
                   maxItems: 2
@@ -1383,7 +1380,7 @@ spec:
                         minLength: 1
                         maxLength: 63
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                        description: The node of this side, as the certificate of its agent names it.
+                        description: The replica's node, as named in its agent's certificate.
                       vmi:
                         type: object
                         properties:
@@ -1402,7 +1399,7 @@ spec:
                         required:
                           - namespace
                           - name
-                        description: The VirtualMachineInstance of this side.
+                        description: The VirtualMachineInstance of this replica.
                       links:
                         minItems: 1
                         maxItems: 8
@@ -1415,19 +1412,19 @@ spec:
                               minLength: 1
                               maxLength: 63
                               pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                              description: The link's name, the same on both sides.
+                              description: The link's name, the same on both replicas.
                             host:
                               type: string
                               minLength: 1
                               maxLength: 253
-                              description: The address of this side's node on the link.
+                              description: The address of this replica's node on the link.
                           required:
                             - name
                             - host
                         x-kubernetes-list-type: atomic
-                        description: The replication links; the first one is preferred.
+                        description: The replication links. The first link to connect carries the data until it fails.
                       uplinks:
-                        description: "The interfaces of the node over which clients reach the guest. Default: the uplinks in
+                        description: "The interfaces of the node over which clients reach the VM. Default: the uplinks in
                           the configuration of the agent."
                         maxItems: 8
                         type: array
@@ -1437,9 +1434,9 @@ spec:
                           maxLength: 253
                         x-kubernetes-list-type: set
                       linkMiBPerSecond:
-                        description: "How much all replication links of the node carry together, in MiB per second, as the
-                          node's annotation declares. Guests that need more than their share are
-                          slowed down. Default: no guest is slowed down."
+                        description: "The total bandwidth of the node's replication links, in MiB per second, from the
+                          node's annotation. VMs that exceed their share are throttled. Default: no
+                          throttling."
                         type: number
                         minimum: 0
                     required:
@@ -1451,13 +1448,13 @@ spec:
                     - node
                   x-kubernetes-validations:
                     - rule: size(self) != 2 || self[0].links.map(link, link.name) == self[1].links.map(link, link.name)
-                      message: must have the same links on both sides, in the same order
-                  description: The two sides of the guest. The order does not say which side runs the guest.
+                      message: must have the same links on both replicas, in the same order
+                  description: The two replicas of the VM. The order does not indicate which is the primary.
                 intent:
                   default: Protect
-                  description: "Protect: keep the guest on both sides. Release: end the protection. The owner goes on
-                    alone, packets of the guest leave at once, and the engines end; the QEMU of the
-                    owner is not touched."
+                  description: "Protect: maintain both replicas. Release: end protection. The owner continues alone,
+                    output is no longer buffered, and the engines exit; the owner's QEMU is not
+                    affected."
                   type: string
                   enum:
                     - Protect
@@ -1470,11 +1467,11 @@ spec:
                     minLength: 1
                     maxLength: 253
                   x-kubernetes-list-type: set
-                  description: The disks of the guest that are copied, by their names in the VirtualMachineInstance.
-                    In QEMU the device is called ua-NAME.
+                  description: The replicated disks, by their names in the VirtualMachineInstance. In QEMU the device
+                    is called ua-NAME.
                 podDisks:
-                  description: The disks that are in the guest's pod and not on a volume. They are converted to raw
-                    and made equally large on both sides.
+                  description: The disks that are in the VM's pod and not on a volume. They are converted to raw and
+                    made equally large on both replicas.
                   maxItems: 64
                   type: array
                   items:
@@ -1486,51 +1483,50 @@ spec:
                   type: integer
                   minimum: 1
                   maximum: 65535
-                  description: The port on which the engines of this guest listen on every link.
+                  description: The port on which the engines of this VM listen on every link.
                 checkpoint:
                   type: object
                   properties:
                     maxAddedLatencyMs:
                       default: 50
-                      description: The most that protection may add to the latency of the guest's answers, in
-                        milliseconds. If more would be needed, the guest is slowed down; if that is
-                        not enough, the condition LatencyWithinBound is False.
+                      description: The maximum latency that protection may add to the VM's responses, in milliseconds. To
+                        stay within it, the VM is throttled; if that is not enough, the condition
+                        LatencyWithinBound is False.
                       type: integer
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
                       default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy guest gets at least
+                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
                         this long to run."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     maxIntervalMs:
                       default: 1000
-                      description: "The longest time between two checkpoints, in milliseconds: an idle guest has a
-                        checkpoint this often."
+                      description: "The longest time between two checkpoints, in milliseconds: an idle VM has a checkpoint
+                        this often."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     resyncMiBPerSecond:
-                      description: "The most that a copy to a standby that is not in sync may use of the links, in MiB per
-                        second. Default: no limit. While the guest writes to its disks, the copy
-                        works for half of the time at most."
+                      description: "The bandwidth limit for resyncing a standby, in MiB per second. Default: no limit.
+                        While the VM writes to its disks, the resync runs at most half of the time."
                       type: integer
                       minimum: 1
                       maximum: 100000
                     maxSlowdownPercent:
-                      description: "How much a guest may be slowed down when it changes its memory faster than the standby
-                        takes the changes, in percent of its time. Default: 50. If that is not
-                        enough, the guest runs on unprotected, and the reason of the condition
-                        InSync is NotConverging."
+                      description: "The maximum throttling of a VM that dirties memory faster than it can be replicated,
+                        in percent of its run time. Default: 50. If that is not enough, the VM
+                        continues unprotected, and the reason of the condition InSync is
+                        NotConverging."
                       type: integer
                       minimum: 0
                       maximum: 95
                     verifyEvery:
-                      description: "How often memory and disks of the standby are compared with those of the guest while
-                        the guest runs, such as 24h or 7d. Differences are copied again and recorded
-                        as a fault. Default: only on request (kubectl twinrun verify)."
+                      description: "How often the standby's memory and disks are verified against the running primary,
+                        such as 24h or 7d. Differences are copied again and recorded as a fault.
+                        Default: only on request (kubectl twinrun verify)."
                       type: string
                       minLength: 1
                       maxLength: 16
@@ -1539,7 +1535,7 @@ spec:
                     - rule: self.minIntervalMs <= self.maxIntervalMs
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
-                  description: How often the state of the guest is sent to the standby, and with what limits.
+                  description: The frequency and limits of checkpoints, which send the VM's state to the standby.
                 failover:
                   type: object
                   properties:
@@ -1548,16 +1544,16 @@ spec:
                       type: integer
                       minimum: 50
                       maximum: 60000
-                      description: "The silence on every link, in milliseconds, after which the other side counts as lost.
-                        Default: 500 in FaultTolerant, 2000 in HighAvailability."
-                  description: How the loss of a side is noticed.
+                      description: "How long all links must be silent before the other replica is considered failed, in
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                  description: Failure detection settings.
                 fullResync:
-                  description: Whenever this text changes, everything is copied to the standby once more.
+                  description: Any change of this value triggers a full resync.
                   type: string
                   minLength: 1
                   maxLength: 253
                 verify:
-                  description: Whenever this text changes, the standby is compared with the guest.
+                  description: Any change of this value triggers a verification of the standby.
                   type: string
                   minLength: 1
                   maxLength: 253
@@ -1591,17 +1587,17 @@ spec:
                       type: integer
                       minimum: 5
                       maximum: 86400
-                      description: How old the newest recovery point may become, in seconds.
+                      description: The RPO, in seconds.
                     bandwidth:
                       type: object
                       properties:
                         mibPerSecond:
-                          description: "The limit outside of hours, in MiB per second. Default: as much as the line carries."
+                          description: "The limit outside of hours, in MiB per second. Default: no limit."
                           type: integer
                           minimum: 1
                           maximum: 1000000
                         hours:
-                          description: Hours of the day with a limit of their own. If several fit, the first one counts.
+                          description: Time windows with their own limit. The first match applies.
                           minItems: 1
                           maxItems: 16
                           type: array
@@ -1637,8 +1633,7 @@ spec:
                       x-kubernetes-validations:
                         - rule: has(self.mibPerSecond) || has(self.hours)
                           message: must hold mibPerSecond, hours or both
-                      description: "What all guests of a node together may send to the vault. Default: as much as the line
-                        carries."
+                      description: "The bandwidth limit to the vault, shared by all VMs of a node. Default: no limit."
                     timeZone:
                       description: The time zone of bandwidth.hours, from the DRPolicy.
                       type: string
@@ -1652,7 +1647,7 @@ spec:
                         - Crash
                         - Application
                     group:
-                      description: NAMESPACE/NAME of the failover group, whose guests have recovery points of one instant.
+                      description: NAMESPACE/NAME of the failover group, whose VMs have recovery points of one instant.
                       type: string
                       minLength: 1
                       maxLength: 317
@@ -1663,12 +1658,11 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 1440
-                          description: How often a point gets the memory of the guest, in minutes.
+                          description: How often a recovery point includes the VM's memory, in minutes.
                       required:
                         - everyMinutes
-                      description: "Points from which a guest goes on where it was instead of booting. Only guests in
-                        FaultTolerant have them, and only while their standby is in sync. Default:
-                        no memory."
+                      description: "Recovery points from which a VM resumes instead of booting. Only FaultTolerant VMs
+                        have them, and only while their standby is in sync. Default: no memory."
                     tests:
                       type: object
                       properties:
@@ -1676,14 +1670,14 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 365
-                          description: The days from one test of a guest to the next.
+                          description: The days from one test of a VM to the next.
                       required:
                         - everyDays
-                      description: Asks the vault to boot a point of each guest more often than its own schedule says. A
-                        vault whose scheduled tests are turned off makes none.
+                      description: Asks the vault to boot a point of each VM more often than its own schedule says. A
+                        vault whose scheduled tests are turned off runs none.
                     whenSuperseded:
                       default: Stop
-                      description: What happens to the guest here while another site runs it, as the DRPolicy says.
+                      description: What happens to the VM here while another site runs it, as the DRPolicy says.
                       type: string
                       enum:
                         - Stop
@@ -1695,12 +1689,12 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
-                          description: The vault knows the guest by this, also when its protection has ended and begins again.
+                          description: The VM's ID at the vault. It stays the same if protection ends and starts again.
                         name:
                           type: string
                           minLength: 1
                           maxLength: 317
-                          description: NAMESPACE/NAME, for people.
+                          description: The display name, as NAMESPACE/NAME.
                         machine:
                           type: object
                           properties:
@@ -1780,8 +1774,8 @@ spec:
                             - chipset
                             - disks
                             - nics
-                          description: What it takes to start the guest from its disks somewhere else. The guest boots from
-                            the first disk.
+                          description: The hardware needed to start the VM from its disks elsewhere. The VM boots from the
+                            first disk.
                         manifest:
                           description: The VirtualMachine as JSON, without anything secret. Absent if it is too long.
                           type: string
@@ -1797,7 +1791,7 @@ spec:
                     - vault
                     - objectiveSeconds
                     - guest
-                  description: Where recovery points of the guest go, and what the vault has to know about the guest.
+                  description: The destination of the VM's recovery points, and the VM's metadata for the vault.
                 liveProtection:
                   type: object
                   properties:
@@ -1805,30 +1799,28 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 63
-                      description: Whenever this text changes, the migration is tried anew.
+                      description: Any change of this value starts a new migration attempt.
                     sourceNode:
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The side whose VirtualMachineInstance runs the guest without Twinrun's hook.
+                      description: The replica whose VirtualMachineInstance runs the VM without Twinrun's hook.
                     maxPauseMs:
                       default: 300
-                      description: The longest time in milliseconds that sending the rest of the memory may take while the
-                        guest stands still for the switch. A guest that changes much memory needs
-                        more.
+                      description: The maximum time in milliseconds for sending the remaining memory while the VM is
+                        paused for the switch. A VM with a high dirty rate needs more.
                       type: integer
                       minimum: 10
                       maximum: 60000
                     calledOff:
-                      description: Whether the guest is to stay where it is, unless the quorum has given it to the other
-                        side already.
+                      description: Cancels the migration, unless the quorum has already made the target the owner.
                       type: boolean
                   required:
                     - attempt
                     - sourceNode
-                  description: Present while the guest migrates from an ordinary instance to the other side. No engine
-                    runs on a side until that side reports Moved, or this field is gone.
+                  description: Present while the VM migrates from an unprotected VMI to the other replica. No engine
+                    runs on a replica until that replica reports Moved, or this field is gone.
               required:
                 - guest
                 - mode
@@ -1840,11 +1832,11 @@ spec:
                 - failover
               x-kubernetes-validations:
                 - rule: self.sides.exists(side, side.node == self.roles.primary)
-                  message: must be the node of a side
+                  message: must be the node of a replica
                   fieldPath: .roles.primary
                 - rule: has(self.quorum) == has(oldSelf.quorum)
-                  message: must keep its quorum, for the guest's record is there
-              description: What both agents need to know about the guest.
+                  message: must keep its quorum, which stores the VM's record
+              description: The VM's configuration for both agents.
             status:
               type: object
               properties:
@@ -1884,8 +1876,8 @@ spec:
                           - fenced
                           - ended
                           - released
-                        description: "The present role of the side. Ended: the guest shut itself down. Released: the guest
-                          runs unprotected, as spec.intent asks."
+                        description: "The replica's current role. Ended: the guest OS shut down. Released: the VM runs
+                          unprotected, as spec.intent requests."
                       state:
                         type: string
                         minLength: 1
@@ -1896,8 +1888,8 @@ spec:
                         enum:
                           - Paused
                           - Asleep
-                        description: "Why the guest stands still on the side that runs it: a person paused it, or it sleeps.
-                          Absent while the guest works."
+                        description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
+                          Absent while the VM runs."
                       term:
                         type: integer
                         minimum: 0
@@ -1905,7 +1897,7 @@ spec:
                       epoch:
                         type: integer
                         minimum: 0
-                        description: The newest checkpoint that this side took or received.
+                        description: The newest checkpoint that this replica took or received.
                       primaryNode:
                         description: The owner in the quorum's record; absent before the first read.
                         type: string
@@ -1913,7 +1905,7 @@ spec:
                         maxLength: 63
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       wantedShape:
-                        description: "The form of QEMU that the agent waits for: one that runs the guest (primary), or one
+                        description: "The kind of QEMU that the agent is waiting for: one that runs the VM (primary), or one
                           that waits for its state (standby). Absent while the agent has the QEMU
                           that it needs."
                         type: string
@@ -1921,7 +1913,7 @@ spec:
                           - primary
                           - standby
                       trouble:
-                        description: What prevents this side from working, with the remedy.
+                        description: The error that prevents this replica from working, with the fix.
                         type: string
                         minLength: 1
                         maxLength: 1024
@@ -1931,7 +1923,7 @@ spec:
                         maximum: 100
                         description: How much of memory and disks the standby has, in percent.
                       resync:
-                        description: The copy to the standby that is under way; absent while there is none.
+                        description: The resync in progress, if any.
                         type: object
                         properties:
                           leftBytes:
@@ -1939,7 +1931,7 @@ spec:
                             minimum: 0
                             description: How many bytes of memory and disks are still to be copied.
                           secondsLeft:
-                            description: How long the rest will take; absent while that is unknown.
+                            description: The estimated time remaining; absent while that is unknown.
                             type: integer
                             minimum: 0
                         required:
@@ -1956,9 +1948,9 @@ spec:
                           - held
                           - closed
                           - leased
-                        description: "What happens to packets of the guest. Open: they leave at once. Held: they wait for
-                          the standby. Closed: they are dropped. Leased: they leave at once, until a
-                          time that is prolonged again and again."
+                        description: "The handling of the VM's outgoing packets. Open: sent immediately. Held: buffered
+                          until the standby acknowledges. Closed: dropped. Leased: sent immediately
+                          while a periodically renewed lease is valid."
                       tracker:
                         type: string
                         enum:
@@ -2061,8 +2053,7 @@ spec:
                           - name
                         description: The replication links, with the shortest of the last round trips in milliseconds.
                       quorums:
-                        description: The quorums of the guest as this side sees them, with the time that a request takes, in
-                          milliseconds.
+                        description: The VM's quorums as seen by this replica, with their latency in milliseconds.
                         maxItems: 2
                         type: array
                         items:
@@ -2092,7 +2083,7 @@ spec:
                         x-kubernetes-list-map-keys:
                           - seat
                       checkpoint:
-                        description: Figures of the last checkpoints; absent on a side that takes none.
+                        description: Metrics of recent checkpoints; absent on a replica that takes none.
                         type: object
                         properties:
                           perSecond:
@@ -2128,7 +2119,7 @@ spec:
                           - pause
                           - dirtyPagesP50
                       addedLatency:
-                        description: How long packets of the guest are held back; absent on a side that holds none.
+                        description: How long the VM's output is buffered; absent on a replica that buffers none.
                         type: object
                         properties:
                           p50Ms:
@@ -2154,23 +2145,22 @@ spec:
                           mibPerSecond:
                             type: number
                             minimum: 0
-                            description: How much the guest's engine sends over the links, in MiB per second, averaged over ten
+                            description: How much the VM's engine sends over the links, in MiB per second, averaged over ten
                               seconds.
                           nodePeakMiBPerSecond:
                             type: number
                             minimum: 0
                             description: The most that all engines of the node have sent together, in MiB per second.
                           heldToMiBPerSecond:
-                            description: The guest's share of the links, in MiB per second, while the guest needs more and is
-                              slowed down; absent otherwise.
+                            description: The VM's bandwidth share, in MiB per second, while the VM is throttled to it; absent
+                              otherwise.
                             type: number
                             minimum: 0
                         required:
                           - mibPerSecond
                           - nodePeakMiBPerSecond
                       override:
-                        description: The last time that a person decided which node owns the guest, from the quorum's
-                          record.
+                        description: The last manual override of the VM's owner, from the quorum's record.
                         type: object
                         properties:
                           who:
@@ -2198,7 +2188,7 @@ spec:
                           - at
                           - term
                       verification:
-                        description: The comparison of this side's standby with the guest; absent if there was none.
+                        description: The verification of this replica's standby; absent if there was none.
                         type: object
                         properties:
                           percent:
@@ -2222,7 +2212,7 @@ spec:
                                 type: integer
                                 minimum: 0
                                 description: How many bytes of memory and disks were compared; of the disks alone if the standby has
-                                  no memory of the guest.
+                                  no memory of the VM.
                               differingBytes:
                                 type: integer
                                 minimum: 0
@@ -2234,7 +2224,7 @@ spec:
                               unknownBytes:
                                 type: integer
                                 minimum: 0
-                                description: How many bytes could not be compared, because the guest wrote there all the time.
+                                description: How many bytes could not be compared, because the VM wrote there all the time.
                               asked:
                                 description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                                   the schedule did.
@@ -2261,7 +2251,7 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
-                                description: Why, with the remedy.
+                                description: Why, with the fix.
                               asked:
                                 description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                                   the schedule did.
@@ -2274,39 +2264,39 @@ spec:
                       takeoversCount:
                         type: integer
                         minimum: 0
-                        description: How often this side took over.
+                        description: The number of failovers to this replica.
                       lastTakeover:
-                        description: The last takeover by this side.
+                        description: The last failover to this replica.
                         type: object
                         properties:
                           cause:
                             type: string
                             minLength: 1
                             maxLength: 1024
-                            description: What had failed, as seen by this side.
+                            description: The failure, as observed by this replica.
                           at:
                             type: string
                             format: date-time
-                            description: When the guest went on.
+                            description: When the VM resumed.
                           durationMs:
-                            description: How long the guest stood still, in milliseconds; absent if it was not measured.
+                            description: How long the VM was paused, in milliseconds; absent if it was not measured.
                             type: integer
                             minimum: 0
                           term:
                             type: integer
                             minimum: 0
-                            description: The term that began with the takeover.
+                            description: The term that began with the failover.
                           epoch:
                             type: integer
                             minimum: 0
-                            description: The checkpoint from which the guest went on.
+                            description: The checkpoint from which the VM resumed.
                         required:
                           - cause
                           - at
                           - term
                           - epoch
                       faults:
-                        description: Faults of the guest's sides that this agent has seen, the latest first.
+                        description: Faults of the VM's replicas that this agent has seen, the latest first.
                         maxItems: 16
                         type: array
                         items:
@@ -2330,12 +2320,12 @@ spec:
                               minLength: 1
                               maxLength: 64
                               pattern: ^[A-Z][A-Za-z0-9]*$
-                              description: How it failed, for programs.
+                              description: The machine-readable fault code.
                             message:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What was seen, for people.
+                              description: A human-readable description of the fault.
                             firstAt:
                               type: string
                               format: date-time
@@ -2364,12 +2354,12 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What Twinrun does about it.
+                              description: The action that Twinrun takes.
                             remedy:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What a person should do.
+                              description: The recommended user action.
                             state:
                               type: string
                               enum:
@@ -2390,8 +2380,7 @@ spec:
                             - state
                         x-kubernetes-list-type: atomic
                       hardwareFaults:
-                        description: Parts of this node's hardware that are not well, the gravest first; absent while there
-                          are none.
+                        description: This node's hardware faults, the most severe first; absent while there are none.
                         maxItems: 16
                         type: array
                         items:
@@ -2413,16 +2402,16 @@ spec:
                               minLength: 1
                               maxLength: 64
                               pattern: ^[A-Z][A-Za-z0-9]*$
-                              description: What is wrong, for programs.
+                              description: The machine-readable fault code.
                             predictsLoss:
                               type: boolean
-                              description: Whether the fault predicts the loss of the node or of its data. If not, it only needs a
-                                person.
+                              description: Whether the fault predicts the loss of the node or of its data. If not, it only needs
+                                attention.
                             message:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What was seen, for people.
+                              description: A human-readable description of the fault.
                             since:
                               type: string
                               format: date-time
@@ -2431,7 +2420,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What a person should do.
+                              description: The recommended user action.
                           required:
                             - node
                             - part
@@ -2452,10 +2441,10 @@ spec:
                               - copying
                               - current
                               - standsStill
-                            description: "What the courier does. Comparing: it finds out by hashes what the vault lacks."
+                            description: "The state of the DR sender. Comparing: it uses hashes to find the blocks that are
+                              missing at the vault."
                           fresh:
-                            description: Whether the newest point is as new as the objective wants; absent while the vault has
-                              told of none.
+                            description: Whether the latest point meets the RPO; absent while the vault has reported none.
                             type: boolean
                           ageSeconds:
                             description: The age of the newest point when the agent wrote this.
@@ -2464,7 +2453,7 @@ spec:
                           backlogBytes:
                             type: integer
                             minimum: 0
-                            description: How much the vault lacks.
+                            description: The number of bytes not yet sent to the vault.
                           trouble:
                             description: Why there is no newer point.
                             type: object
@@ -2493,12 +2482,12 @@ spec:
                               at:
                                 type: string
                                 format: date-time
-                                description: When the recovery point was made.
+                                description: When the recovery point was created.
                               message:
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
-                                description: The reason, for people.
+                                description: A human-readable reason.
                             required:
                               - at
                               - message
@@ -2510,19 +2499,19 @@ spec:
                               at:
                                 type: string
                                 format: date-time
-                                description: When the recovery point was made.
+                                description: When the recovery point was created.
                               message:
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
-                                description: The reason, for people.
+                                description: A human-readable reason.
                             required:
                               - at
                               - message
-                            description: Why the last recovery point does not show the same moment as those of the other guests
-                              in the failover group. Absent if it does, and without a group.
+                            description: Why the last recovery point does not show the same moment as those of the other VMs in
+                              the failover group. Absent if it does, and without a group.
                           lastTest:
-                            description: The vault's last test of a point of the guest; absent before the first one.
+                            description: The vault's last test of a point of the VM; absent before the first one.
                             type: object
                             properties:
                               at:
@@ -2546,7 +2535,7 @@ spec:
                             type: integer
                             minimum: 0
                           neededMiBPerSecond:
-                            description: What the line would have to carry for the objective.
+                            description: The WAN bandwidth needed to meet the RPO.
                             type: number
                             minimum: 0
                           points:
@@ -2558,21 +2547,21 @@ spec:
                                 number:
                                   type: integer
                                   minimum: 0
-                                  description: The number of the point; it counts up for each guest.
+                                  description: The number of the point; it counts up for each VM.
                                 at:
                                   type: string
                                   format: date-time
-                                  description: The moment that the point shows.
+                                  description: The time of the recovery point.
                                 kind:
                                   type: string
                                   enum:
                                     - Crash
                                     - Application
-                                  description: "Crash: the disks are as after a loss of power. Application: the guest's file systems
-                                    were frozen."
+                                  description: "Crash: the disks are as after a loss of power. Application: the VM's file systems were
+                                    frozen."
                                 group:
-                                  description: Points of this group with the same time show one moment of all its guests. Absent for a
-                                    point of its own.
+                                  description: Points of this group with the same time are consistent across its VMs. Absent for an
+                                    independent point.
                                   type: string
                                   minLength: 1
                                   maxLength: 317
@@ -2581,8 +2570,7 @@ spec:
                                   minimum: 0
                                   description: How much was sent for the point.
                                 memory:
-                                  description: Whether the vault has the guest's memory of that moment, so that the guest can go on
-                                    from it.
+                                  description: Whether the point includes the VM's memory, so that the VM can resume from it.
                                   type: boolean
                                 lockedUntil:
                                   description: Nobody can remove the point before this time.
@@ -2613,12 +2601,12 @@ spec:
                                 - kind
                                 - bytes
                             x-kubernetes-list-type: atomic
-                            description: Up to 64 points, the youngest first, as the vault listed them last.
+                            description: Up to 64 points, the newest first, as the vault listed them last.
                         required:
                           - state
                           - backlogBytes
                           - points
-                        description: The courier that sends recovery points of the guest from this node; absent where none
+                        description: The DR sender that sends recovery points of the VM from this node; absent where none
                           runs.
                       liveProtection:
                         type: object
@@ -2637,9 +2625,9 @@ spec:
                               - Switch
                               - Moved
                               - Stayed
-                            description: How far the migration is. It ends with Moved or Stayed.
+                            description: The phase of the migration. It ends with Moved or Stayed.
                           reason:
-                            description: Why the guest stayed in its ordinary instance.
+                            description: Why the VM stayed in its original VMI.
                             type: string
                             enum:
                               - CalledOff
@@ -2652,18 +2640,17 @@ spec:
                               - TargetLost
                               - Interrupted
                           message:
-                            description: What is waited for, or why the guest stayed.
+                            description: What the migration is waiting for, or why it failed.
                             type: string
                             minLength: 1
                             maxLength: 1024
                           machine:
-                            description: The processor and the devices of the machine as it runs. The other side's instance is
-                              made to match.
+                            description: The CPU and devices of the running VM. The target VMI is created to match.
                             type: string
                             minLength: 1
                             maxLength: 32768
                           percent:
-                            description: How much of disks and memory the other side has, in percent.
+                            description: How much of disks and memory the other replica has, in percent.
                             type: number
                             minimum: 0
                             maximum: 100
@@ -2672,22 +2659,22 @@ spec:
                             type: integer
                             minimum: 0
                           secondsLeft:
-                            description: How long the rest will take; absent while that is unknown.
+                            description: The estimated time remaining; absent while that is unknown.
                             type: integer
                             minimum: 0
                           pauseMs:
-                            description: How long the guest stood still in the switch, in milliseconds.
+                            description: How long the VM was paused for the switch, in milliseconds.
                             type: integer
                             minimum: 0
                           neededPauseMs:
-                            description: The pause, in milliseconds, in which the memory of a guest that is too busy could have
+                            description: The pause, in milliseconds, in which the memory of a VM that is too busy could have
                               been sent.
                             type: integer
                             minimum: 0
                         required:
                           - attempt
                           - phase
-                        description: The migration of the guest from an ordinary instance, as this side sees it.
+                        description: The migration of the VM from an unprotected VMI, as this replica sees it.
                       conditions:
                         maxItems: 16
                         type: array
@@ -2699,7 +2686,7 @@ spec:
                               minLength: 1
                               maxLength: 316
                               pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                              description: What the condition is about.
+                              description: The type of the condition.
                             status:
                               type: string
                               enum:
@@ -2720,11 +2707,11 @@ spec:
                               minLength: 1
                               maxLength: 1024
                               pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                              description: The reason, for programs.
+                              description: The machine-readable reason.
                             message:
                               type: string
                               maxLength: 32768
-                              description: The reason, for people, with the remedy if there is one.
+                              description: A human-readable message, with the fix if there is one.
                           required:
                             - type
                             - status
@@ -2734,7 +2721,7 @@ spec:
                         x-kubernetes-list-type: map
                         x-kubernetes-list-map-keys:
                           - type
-                        description: "What it found: InSync, QuorumReachable, LatencyWithinBound, DisksHealthy,
+                        description: "Condition types: InSync, QuorumReachable, LatencyWithinBound, DisksHealthy,
                           LinksHealthy."
                     required:
                       - node
@@ -2797,15 +2784,15 @@ spec:
           jsonPath: .spec.mode
         - name: Ready
           type: string
-          description: Whether the guest would survive the loss of either side.
+          description: Whether the VM would survive the loss of either replica.
           jsonPath: .status.conditions[?(@.type=="Ready")].status
         - name: Reason
           type: string
-          description: Why the guest is ready or not.
+          description: Why the VM is ready or not.
           jsonPath: .status.conditions[?(@.type=="Ready")].reason
         - name: Primary
           type: string
-          description: Node that runs the guest.
+          description: Node that runs the VM.
           jsonPath: .status.primary.node
         - name: Standby
           type: string
@@ -2813,7 +2800,7 @@ spec:
           jsonPath: .status.standby.node
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
         - name: In-Sync
           type: string
@@ -2822,7 +2809,7 @@ spec:
           priority: 1
         - name: Term
           type: integer
-          description: How often the guest has changed its owner.
+          description: How often the VM has changed its owner.
           jsonPath: .status.term
           priority: 1
         - name: Latency-P99
@@ -2837,12 +2824,12 @@ spec:
           priority: 1
         - name: Recovery-Point
           type: date
-          description: Time since the newest recovery point that the vault has told of.
+          description: Time since the newest recovery point that the vault has reported.
           jsonPath: .status.disasterRecovery.newestPoint
           priority: 1
         - name: Objective-Met
           type: string
-          description: Whether the guest's services answer their probes in time.
+          description: Whether the VM's services answer their probes in time.
           jsonPath: .status.conditions[?(@.type=="ObjectiveMet")].status
           priority: 1
         - name: Running
@@ -2870,14 +2857,14 @@ spec:
                   enum:
                     - FaultTolerant
                     - HighAvailability
-                  description: "The level of availability; it may change while the guest runs. FaultTolerant: clients
-                    of the guest do not notice the loss of a host. HighAvailability: after the loss
-                    of a host the guest boots on the other node, with every write that was reported
-                    to it as done; planned work moves it live."
+                  description: "The level of availability; it may change while the VM runs. FaultTolerant: clients of
+                    the VM do not notice the loss of a host. HighAvailability: after the loss of a
+                    host the VM boots on the other node, with every acknowledged write; planned
+                    maintenance moves it live."
                 virtualMachineTemplate:
-                  description: A guest that exists only under protection, described like a VirtualMachine. After the
-                    first start of the guest the template can change only while the guest is shut
-                    down, and its volumes cannot change.
+                  description: A VM that exists only under protection, described like a VirtualMachine. After the
+                    first start of the VM the template can change only while the VM is shut down,
+                    and its volumes cannot change.
                   type: object
                   properties:
                     spec:
@@ -2885,7 +2872,7 @@ spec:
                       properties:
                         dataVolumeTemplates:
                           default: []
-                          description: Volumes that are made for the guest. They are filled on the first side; the other side
+                          description: Volumes to create for the VM. They are populated on the first replica; the other
                             receives a copy.
                           maxItems: 64
                           type: array
@@ -2961,7 +2948,7 @@ spec:
                                           message: "must be empty: a passed-through device cannot follow to another host"
                                           fieldPath: .hostDevices
                                   x-kubernetes-preserve-unknown-fields: true
-                                  description: Processors, memory and devices.
+                                  description: CPUs, memory and devices.
                                 livenessProbe:
                                   description: Not supported; must be omitted.
                                   type: object
@@ -2971,13 +2958,13 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                               x-kubernetes-validations:
                                 - rule: "!has(self.livenessProbe)"
-                                  message: "must be left out: both sides start paused, and KubeVirt refuses that together with a
+                                  message: "must be left out: both replicas start paused, and KubeVirt refuses that together with a
                                     liveness probe"
                                   fieldPath: .livenessProbe
                               description: The spec of a VirtualMachineInstance.
                           required:
                             - spec
-                          description: The VirtualMachineInstance. It is made twice, once for each side.
+                          description: The VirtualMachineInstance template. One VMI is created for each replica.
                       required:
                         - template
                       description: The part of a VirtualMachine's spec that Twinrun uses.
@@ -2996,7 +2983,7 @@ spec:
                     - name
                   x-kubernetes-validations:
                     - rule: self == oldSelf
-                      message: "cannot change: make a ProtectedVM for the other VirtualMachine"
+                      message: "cannot change: create a ProtectedVM for the other VirtualMachine"
                   description: An existing VirtualMachine to protect.
                 recoverFrom:
                   type: object
@@ -3006,9 +2993,9 @@ spec:
                       minLength: 1
                       maxLength: 253
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?(\/[a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
-                      description: "The guest as the vault knows it: NAMESPACE/NAME of its ProtectedVM."
+                      description: "The VM as the vault knows it: NAMESPACE/NAME of its ProtectedVM."
                     uid:
-                      description: The uid by which the vault knows the guest; required if the vault has several of that
+                      description: The uid by which the vault knows the VM; required if the vault has several of that
                         name.
                       type: string
                       minLength: 1
@@ -3016,7 +3003,7 @@ spec:
                     at:
                       default: Latest
                       description: "Which recovery point: Latest, a time (the last point before it), or the number of a
-                        point. Latest passes over points whose test has failed."
+                        point. Latest skips points whose test has failed."
                       type: string
                       minLength: 1
                       maxLength: 64
@@ -3026,19 +3013,19 @@ spec:
                       enum:
                         - Test
                         - Takeover
-                      description: "Test: the guest boots in a network that leads nowhere, is not protected, and goes with
-                        the ProtectedVM. Takeover: the guest runs here from now on and is protected;
-                        its former site stands still when it comes back."
+                      description: "Test: the VM boots in an isolated network, is not protected, and is deleted with the
+                        ProtectedVM. Takeover: the VM runs here from now on and is protected; it is
+                        paused at the source site when that site comes back."
                     source:
-                      description: "How its former site is, for a takeover. Lost (default): what the guest wrote after the
-                        point is not in it. Running: the disks are filled while the guest runs
-                        there; then it stands still, and what it has written meanwhile follows."
+                      description: "The state of the source site, for Takeover. Lost (default): writes after the recovery
+                        point are lost. Running: the disks are restored while the VM runs there;
+                        then it is paused, and its remaining changes are copied."
                       type: string
                       enum:
                         - Lost
                         - Running
                     reason:
-                      description: Why it is done. The vault records the reason of a takeover. Another reason repeats a
+                      description: The reason for the recovery. The vault records it for Takeover. Changing it repeats a
                         test.
                       type: string
                       minLength: 1
@@ -3048,14 +3035,14 @@ spec:
                     - use
                   x-kubernetes-validations:
                     - rule: self.use != 'Takeover' || has(self.reason)
-                      message: must say why the guest is to run here
+                      message: must say why the VM is to run here
                       fieldPath: .reason
                     - rule: oldSelf.use != 'Takeover' || self == oldSelf || (!has(oldSelf.uid) && self.use == oldSelf.use
                         && self.guest == oldSelf.guest && self.at == oldSelf.at && has(self.reason)
                         && self.reason == oldSelf.reason && has(self.source) == has(oldSelf.source)
                         && (!has(self.source) || self.source == oldSelf.source))
-                      message: "cannot change after a takeover was asked for: delete the ProtectedVM and make another"
-                  description: A recovery point of the vault of this site, from which the guest is made.
+                      message: "cannot change after Takeover was requested: delete the ProtectedVM and create another"
+                  description: A recovery point of the vault of this site, from which the VM is created.
                 placement:
                   type: object
                   properties:
@@ -3072,7 +3059,7 @@ spec:
                       x-kubernetes-validations:
                         - rule: size(self) != 2 || self[0] != self[1]
                           message: must name two different nodes
-                      description: The names of the two nodes. The guest starts on the first.
+                      description: The names of the two nodes. The VM starts on the first.
                     nodeSelector:
                       type: object
                       additionalProperties:
@@ -3095,7 +3082,7 @@ spec:
                           description: The name of the SplitSitePair.
                       required:
                         - name
-                      description: "A SplitSitePair: each of its two sites gets one side of the guest. A lost side is
+                      description: "A SplitSitePair: each of its two sites gets one replica of the VM. A lost replica is
                         replaced in the same site."
                     apartFrom:
                       type: object
@@ -3106,14 +3093,14 @@ spec:
                       x-kubernetes-validations:
                         - rule: size(self) > 0
                           message: must hold at least one label
-                      description: Labels of other ProtectedVMs of the namespace. This guest shares no node with a guest
-                        that has all of these labels, no matter which of the two is made first. For
-                        replicas that must not be lost together.
+                      description: Labels of other ProtectedVMs of the namespace. This VM shares no node with a VM that
+                        has all of these labels, no matter which of the two is created first. For
+                        VMs that must not be lost together.
                   x-kubernetes-validations:
                     - rule: "[has(self.nodes), has(self.nodeSelector), has(self.splitSitePairRef)].filter(given,
                         given).size() == 1"
                       message: must hold exactly one of nodes, nodeSelector and splitSitePairRef
-                  description: Where the two sides of the guest may be.
+                  description: The nodes that may host the VM's two replicas.
                 storage:
                   default:
                     first:
@@ -3127,7 +3114,7 @@ spec:
                   type: object
                   properties:
                     first:
-                      description: Volumes of the side on which the guest is started.
+                      description: Volumes of the replica on which the VM is started.
                       default:
                         accessModes:
                           - ReadWriteOnce
@@ -3135,8 +3122,8 @@ spec:
                       type: object
                       properties:
                         storageClassName:
-                          description: "The storage class of volumes that are made for this side. Default: the class in the
-                            template, else that of the cluster."
+                          description: "The storage class of volumes that are created for this replica. Default: the class in
+                            the template, else that of the cluster."
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -3144,8 +3131,8 @@ spec:
                         accessModes:
                           default:
                             - ReadWriteOnce
-                          description: The access modes of volumes that are made for this side. Each side has its own volumes,
-                            so ReadWriteOnce is enough.
+                          description: The access modes of volumes that are created for this replica. Each replica has its own
+                            volumes, so ReadWriteOnce is enough.
                           minItems: 1
                           maxItems: 3
                           type: array
@@ -3166,7 +3153,7 @@ spec:
                             - Capacity
                             - Request
                     second:
-                      description: Volumes of the other side.
+                      description: Volumes of the other replica.
                       default:
                         accessModes:
                           - ReadWriteOnce
@@ -3174,8 +3161,8 @@ spec:
                       type: object
                       properties:
                         storageClassName:
-                          description: "The storage class of volumes that are made for this side. Default: the class in the
-                            template, else that of the cluster."
+                          description: "The storage class of volumes that are created for this replica. Default: the class in
+                            the template, else that of the cluster."
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -3183,8 +3170,8 @@ spec:
                         accessModes:
                           default:
                             - ReadWriteOnce
-                          description: The access modes of volumes that are made for this side. Each side has its own volumes,
-                            so ReadWriteOnce is enough.
+                          description: The access modes of volumes that are created for this replica. Each replica has its own
+                            volumes, so ReadWriteOnce is enough.
                           minItems: 1
                           maxItems: 3
                           type: array
@@ -3204,7 +3191,8 @@ spec:
                           enum:
                             - Capacity
                             - Request
-                  description: How volumes of the two sides are made. Volumes that exist already are not changed.
+                  description: How volumes of the two replicas are created. Volumes that exist already are not
+                    changed.
                 checkpoint:
                   default:
                     maxAddedLatencyMs: 50
@@ -3214,45 +3202,44 @@ spec:
                   properties:
                     maxAddedLatencyMs:
                       default: 50
-                      description: The most that protection may add to the latency of the guest's answers, in
-                        milliseconds. If more would be needed, the guest is slowed down; if that is
-                        not enough, the condition LatencyWithinBound is False.
+                      description: The maximum latency that protection may add to the VM's responses, in milliseconds. To
+                        stay within it, the VM is throttled; if that is not enough, the condition
+                        LatencyWithinBound is False.
                       type: integer
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
                       default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy guest gets at least
+                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
                         this long to run."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     maxIntervalMs:
                       default: 1000
-                      description: "The longest time between two checkpoints, in milliseconds: an idle guest has a
-                        checkpoint this often."
+                      description: "The longest time between two checkpoints, in milliseconds: an idle VM has a checkpoint
+                        this often."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     resyncMiBPerSecond:
-                      description: "The most that a copy to a standby that is not in sync may use of the links, in MiB per
-                        second. Default: no limit. While the guest writes to its disks, the copy
-                        works for half of the time at most."
+                      description: "The bandwidth limit for resyncing a standby, in MiB per second. Default: no limit.
+                        While the VM writes to its disks, the resync runs at most half of the time."
                       type: integer
                       minimum: 1
                       maximum: 100000
                     maxSlowdownPercent:
-                      description: "How much a guest may be slowed down when it changes its memory faster than the standby
-                        takes the changes, in percent of its time. Default: 50. If that is not
-                        enough, the guest runs on unprotected, and the reason of the condition
-                        InSync is NotConverging."
+                      description: "The maximum throttling of a VM that dirties memory faster than it can be replicated,
+                        in percent of its run time. Default: 50. If that is not enough, the VM
+                        continues unprotected, and the reason of the condition InSync is
+                        NotConverging."
                       type: integer
                       minimum: 0
                       maximum: 95
                     verifyEvery:
-                      description: "How often memory and disks of the standby are compared with those of the guest while
-                        the guest runs, such as 24h or 7d. Differences are copied again and recorded
-                        as a fault. Default: only on request (kubectl twinrun verify)."
+                      description: "How often the standby's memory and disks are verified against the running primary,
+                        such as 24h or 7d. Differences are copied again and recorded as a fault.
+                        Default: only on request (kubectl twinrun verify)."
                       type: string
                       minLength: 1
                       maxLength: 16
@@ -3261,7 +3248,7 @@ spec:
                     - rule: self.minIntervalMs <= self.maxIntervalMs
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
-                  description: How often the state of the guest is sent to the standby, and with what limits.
+                  description: The frequency and limits of checkpoints, which send the VM's state to the standby.
                 failover:
                   default:
                     reprotect: Automatic
@@ -3272,35 +3259,35 @@ spec:
                       type: integer
                       minimum: 50
                       maximum: 60000
-                      description: "The silence on every link, in milliseconds, after which the other side counts as lost.
-                        Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                      description: "How long all links must be silent before the other replica is considered failed, in
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
                     reprotect:
                       default: Automatic
-                      description: "What happens after the loss of a side. Automatic: a new side is made as soon as the
-                        placement has a node for it. Manual: the guest runs unprotected until this
-                        field is Automatic."
+                      description: "What happens after the loss of a replica. Automatic: a new replica is created as soon
+                        as the placement has a node for it. Manual: the VM runs unprotected until
+                        this field is Automatic."
                       type: string
                       enum:
                         - Automatic
                         - Manual
                     isolateAfterFaults:
                       default: 3
-                      description: "How often a component of a side may fail within an hour. Then it is isolated: it is
-                        not used for a new copy of the guest until a person clears it (kubectl
-                        twinrun faults clear)."
+                      description: "The number of faults within an hour at which a component is isolated: it is not used
+                        for a new replica of the VM until a user clears it (kubectl twinrun faults
+                        clear)."
                       type: integer
                       minimum: 2
                       maximum: 16
                     group:
-                      description: The name of a group. All guests of a group in the namespace have their sides on the
-                        same two nodes, and run on the same node. When one guest changes sides,
-                        after a fault or as planned, the others follow it live. After the loss of
-                        its node the group goes on from states that fit together.
+                      description: The name of a group. All VMs of a group in the namespace have their replicas on the
+                        same two nodes, and run on the same node. When one VM fails over or switches
+                        over, the others follow it live. After the loss of its node the group
+                        resumes from mutually consistent states.
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                  description: How the loss of a side is noticed and repaired.
+                  description: Failure detection and recovery settings.
                 start:
                   default:
                     order: 0
@@ -3309,32 +3296,31 @@ spec:
                   properties:
                     order:
                       default: 0
-                      description: "The order in which guests of the namespace boot after both of their nodes lost power:
+                      description: "The order in which VMs of the namespace boot after both of their nodes lost power:
                         lower numbers first, equal numbers together."
                       type: integer
                       minimum: 0
                       maximum: 1000
                     waitSeconds:
                       default: 300
-                      description: The longest time in seconds that the guest waits for guests with a lower order. A guest
-                        counts as started when it runs and, if it has a readiness probe, is ready.
+                      description: The longest time in seconds that the VM waits for VMs with a lower order. A VM counts
+                        as started when it runs and, if it has a readiness probe, is ready.
                       type: integer
                       minimum: 0
                       maximum: 3600
-                  description: When the guest starts relative to other guests. A takeover never waits.
+                  description: When the VM starts relative to other VMs. A failover never waits.
                 liveProtection:
                   type: object
                   properties:
                     maxPauseMs:
                       default: 300
-                      description: The longest time in milliseconds that sending the rest of the memory may take while the
-                        guest stands still for the switch. A guest that changes much memory needs
-                        more.
+                      description: The maximum time in milliseconds for sending the remaining memory while the VM is
+                        paused for the switch. A VM with a high dirty rate needs more.
                       type: integer
                       minimum: 10
                       maximum: 60000
-                  description: "How a VirtualMachine that runs is brought under protection without a restart: it
-                    migrates to the second node."
+                  description: Settings for protecting a running VirtualMachine without a restart, by migrating it to
+                    the second node.
                 disasterRecovery:
                   type: object
                   properties:
@@ -3349,16 +3335,16 @@ spec:
                           description: The name of the DRPolicy.
                       required:
                         - name
-                      description: The DRPolicy that says where recovery points of the guest go, and how often.
+                      description: The DRPolicy that says where recovery points of the VM go, and how often.
                   required:
                     - policyRef
-                  description: Recovery points at a far site, from which the guest can be started after the loss of
+                  description: Recovery points at a remote site, from which the VM can be started after the loss of
                     this site.
                 monitoring:
                   type: object
                   properties:
                     probes:
-                      description: Requests that are sent to the guest from another node, each once a second.
+                      description: Requests that are sent to the VM from another node, each once a second.
                       maxItems: 8
                       type: array
                       items:
@@ -3369,12 +3355,12 @@ spec:
                             minLength: 1
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                            description: The name of the probe in status, metrics and notices.
+                            description: The name of the probe in status, metrics and notifications.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
-                            description: The TCP port of the guest.
+                            description: The TCP port of the VM.
                           tcp:
                             description: Opens a connection, or exchanges a line. A probe that names no protocol opens a TCP
                               connection.
@@ -3387,7 +3373,7 @@ spec:
                                 minLength: 1
                                 maxLength: 256
                               expect:
-                                description: "A text that the line of the server must contain. Default: any line is right."
+                                description: "A string that the response line must contain. Default: any line is accepted."
                                 type: string
                                 minLength: 1
                                 maxLength: 256
@@ -3409,12 +3395,12 @@ spec:
                                 minLength: 1
                                 maxLength: 256
                               expect:
-                                description: "A text that the line of the server must contain. Default: any line is right."
+                                description: "A string that the response line must contain. Default: any line is accepted."
                                 type: string
                                 minLength: 1
                                 maxLength: 256
                           http:
-                            description: Asks for a page.
+                            description: Sends an HTTP GET request.
                             type: object
                             properties:
                               path:
@@ -3425,7 +3411,7 @@ spec:
                                 maxLength: 1024
                                 pattern: ^\/[!-~]*$
                               expectStatus:
-                                description: "The status of a right answer. Default: any from 200 to 399."
+                                description: "The expected status code. Default: any from 200 to 399."
                                 type: integer
                                 minimum: 100
                                 maximum: 599
@@ -3436,7 +3422,7 @@ spec:
                                 maxLength: 253
                                 pattern: ^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
                           https:
-                            description: Asks for a page over TLS.
+                            description: Sends an HTTP GET request over TLS.
                             type: object
                             properties:
                               path:
@@ -3447,7 +3433,7 @@ spec:
                                 maxLength: 1024
                                 pattern: ^\/[!-~]*$
                               expectStatus:
-                                description: "The status of a right answer. Default: any from 200 to 399."
+                                description: "The expected status code. Default: any from 200 to 399."
                                 type: integer
                                 minimum: 100
                                 maximum: 599
@@ -3483,7 +3469,7 @@ spec:
                                 maxLength: 63
                               query:
                                 default: SELECT 1
-                                description: The statement. Only a statement that writes makes the probe feel the guest's disk.
+                                description: The SQL statement. The probe measures disk latency only if the statement writes.
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
@@ -3512,18 +3498,18 @@ spec:
                               is kept open.
                             type: boolean
                           objective:
-                            description: What users are promised. Without it, the probe is slow when it takes much longer than
-                              it usually does.
+                            description: The service level objective (SLO). Without it, the probe is slow when it takes much
+                              longer than it usually does.
                             type: object
                             properties:
                               latencyMs:
                                 type: integer
                                 minimum: 1
                                 maximum: 10000
-                                description: How soon a request has to be answered, in milliseconds.
+                                description: The target response time, in milliseconds.
                               percent:
                                 default: 99
-                                description: How many of a hundred requests have to be answered so soon.
+                                description: The percentage of requests that must meet the target.
                                 type: integer
                                 minimum: 50
                                 maximum: 100
@@ -3540,8 +3526,8 @@ spec:
                       x-kubernetes-list-map-keys:
                         - name
                     dependsOn:
-                      description: What the guest asks in order to answer. A slowdown that comes from there is put down to
-                        its cause there.
+                      description: The services that the VM depends on. A slowdown in one of them is attributed to its
+                        cause there.
                       maxItems: 8
                       type: array
                       items:
@@ -3564,11 +3550,11 @@ spec:
                             message: must hold either protectedVm or service
                       x-kubernetes-list-type: atomic
                     network:
-                      description: How the prober reaches the guest.
+                      description: How the prober reaches the VM.
                       type: object
                       properties:
                         name:
-                          description: "The guest's network on which it is probed, by its name in the VirtualMachine. Default:
+                          description: "The VM's network on which it is probed, by its name in the VirtualMachine. Default:
                             the first."
                           type: string
                           minLength: 1
@@ -3576,13 +3562,13 @@ spec:
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         attachment:
                           description: "A NetworkAttachmentDefinition of this namespace that gives the prober an address in
-                            that network. Default: the one that the guest uses."
+                            that network. Default: the one that the VM uses."
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     notify:
-                      description: "Labels for the watchdog's notices about this guest, by which Alertmanager chooses
+                      description: "Labels for the watchdog's notifications about this VM, by which Alertmanager chooses
                         receivers: team: payments."
                       type: object
                       additionalProperties:
@@ -3596,8 +3582,8 @@ spec:
                           message: must have names of up to 63 letters, digits and _ that begin with a letter, and none of
                             alertname, incident, severity, source, site, node, component, part,
                             fault, guest, namespace, name
-                  description: Probes of the guest's services. When one gets slow, Twinrun says which layer the time
-                    is lost in.
+                  description: Probes of the VM's services. When one gets slow, Twinrun reports which layer adds the
+                    latency.
               required:
                 - mode
                 - placement
@@ -3608,18 +3594,18 @@ spec:
                     virtualMachineTemplate may change the machine)
                 - rule: has(self.virtualMachineRef) == has(oldSelf.virtualMachineRef) && has(self.recoverFrom) ==
                     has(oldSelf.recoverFrom)
-                  message: "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: make
+                  message: "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: create
                     another ProtectedVM"
-              description: What is protected, where, and how well.
+              description: The VM to protect, its placement and its level of availability.
             status:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is about.
+                  description: The metadata.generation that this status reflects.
                   type: integer
                   minimum: 0
                 conditions:
-                  description: "What there is to know: Ready, Reconciling, Stalled, InSync, QuorumReachable,
+                  description: "Condition types: Ready, Reconciling, Stalled, InSync, QuorumReachable,
                     LatencyWithinBound, DisksHealthy, LinksHealthy, ComponentsHealthy, PlacementMet,
                     RecoveryPointFresh, ObjectiveMet, Running."
                   maxItems: 32
@@ -3632,7 +3618,7 @@ spec:
                         minLength: 1
                         maxLength: 316
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                        description: What the condition is about.
+                        description: The type of the condition.
                       status:
                         type: string
                         enum:
@@ -3653,11 +3639,11 @@ spec:
                         minLength: 1
                         maxLength: 1024
                         pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                        description: The reason, for programs.
+                        description: The machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: The reason, for people, with the remedy if there is one.
+                        description: A human-readable message, with the fix if there is one.
                     required:
                       - type
                       - status
@@ -3680,20 +3666,18 @@ spec:
                   type: string
                   maxLength: 253
                 guest:
-                  description: The name of the guest for agents, engines and the quorum, and the name of its
-                    GuestPair.
+                  description: The name of the VM for agents, engines and the quorum, and the name of its GuestPair.
                   type: string
                   minLength: 1
                   maxLength: 63
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                 term:
-                  description: How often the guest has changed its owner in the quorum's record; every change of sides
-                    adds one.
+                  description: The term in the quorum's record; every failover or switchover increments it.
                   type: integer
                   minimum: 0
                 quorum:
-                  description: The quorum that has the guest's record, as its SplitSitePair named it when the guest
-                    was made. Absent if that is the quorum of the installation.
+                  description: The quorum that has the VM's record, as its SplitSitePair named it when the VM was
+                    created. Absent if that is the quorum of the installation.
                   type: object
                   properties:
                     preferred:
@@ -3717,9 +3701,9 @@ spec:
                           - host
                           - port
                       x-kubernetes-list-type: atomic
-                      description: Replicas of the quorum that the guest began with.
+                      description: Replicas of the VM's initial quorum.
                     alternate:
-                      description: Replicas of a second quorum with its own store. The guest's record may be moved there.
+                      description: Replicas of a second quorum with its own store. The VM's record may be moved there.
                       maxItems: 4
                       type: array
                       items:
@@ -3744,13 +3728,13 @@ spec:
                       enum:
                         - preferred
                         - alternate
-                      description: Which of the two quorums should decide. The guest's record says which one does; the
-                        agents move the record while they reach both quorums.
+                      description: The desired active quorum. The VM's record determines the actual one; the agents move
+                        the record while they reach both quorums.
                   required:
                     - preferred
                     - inForce
                 primary:
-                  description: The side that runs the guest.
+                  description: The replica that runs the VM.
                   type: object
                   properties:
                     node:
@@ -3758,7 +3742,7 @@ spec:
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The node of this side.
+                      description: The node of this replica.
                     vmi:
                       type: object
                       properties:
@@ -3777,7 +3761,7 @@ spec:
                       required:
                         - namespace
                         - name
-                      description: The VirtualMachineInstance of this side.
+                      description: The VirtualMachineInstance of this replica.
                   required:
                     - node
                     - vmi
@@ -3786,10 +3770,10 @@ spec:
                   enum:
                     - Paused
                     - Asleep
-                  description: "Why the guest stands still on the side that runs it: a person paused it, or it sleeps.
-                    Absent while the guest works."
+                  description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
+                    Absent while the VM runs."
                 standby:
-                  description: The side that can take over; absent while there is none.
+                  description: The replica that can take over; absent while there is none.
                   type: object
                   properties:
                     node:
@@ -3797,7 +3781,7 @@ spec:
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The node of this side.
+                      description: The node of this replica.
                     vmi:
                       type: object
                       properties:
@@ -3816,7 +3800,7 @@ spec:
                       required:
                         - namespace
                         - name
-                      description: The VirtualMachineInstance of this side.
+                      description: The VirtualMachineInstance of this replica.
                     lagMs:
                       description: The age in milliseconds of the newest state that the standby has acknowledged; absent
                         while that is unknown.
@@ -3856,7 +3840,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 checkpoint:
-                  description: Figures of the last checkpoints, written every ten seconds at most.
+                  description: Metrics of recent checkpoints, updated at most every ten seconds.
                   type: object
                   properties:
                     epoch:
@@ -3881,7 +3865,7 @@ spec:
                       required:
                         - p50Ms
                         - p99Ms
-                      description: How long the guest stands still at a checkpoint.
+                      description: How long the VM is paused for a checkpoint.
                     addedLatency:
                       type: object
                       properties:
@@ -3896,7 +3880,7 @@ spec:
                       required:
                         - p50Ms
                         - p99Ms
-                      description: How long packets of the guest are held back.
+                      description: How long the VM's output is buffered.
                     dirtyPagesP50:
                       type: number
                       minimum: 0
@@ -3907,7 +3891,7 @@ spec:
                     - addedLatency
                     - dirtyPagesP50
                 disks:
-                  description: The guest's disks.
+                  description: The VM's disks.
                   maxItems: 64
                   type: array
                   items:
@@ -3917,7 +3901,7 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 253
-                        description: The name of the disk in the guest's spec.
+                        description: The name of the disk in the VM's spec.
                       syncPercent:
                         type: number
                         minimum: 0
@@ -3930,7 +3914,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 resync:
-                  description: The copy to the standby that is under way; absent while there is none.
+                  description: The resync in progress, if any.
                   type: object
                   properties:
                     percent:
@@ -3941,16 +3925,16 @@ spec:
                     leftBytes:
                       type: integer
                       minimum: 0
-                      description: How many bytes the standby still lacks.
+                      description: The number of bytes that remain to be copied.
                     secondsLeft:
-                      description: How long the rest will take at the present pace; absent while that is unknown.
+                      description: The estimated time remaining; absent while unknown.
                       type: integer
                       minimum: 0
                   required:
                     - percent
                     - leftBytes
                 verification:
-                  description: Whether memory and disks of the standby are equal to those of the guest, compared by
+                  description: Whether memory and disks of the standby are equal to those of the VM, compared by
                     hashes; absent if they were never compared.
                   type: object
                   properties:
@@ -3975,7 +3959,7 @@ spec:
                           type: integer
                           minimum: 0
                           description: How many bytes of memory and disks were compared; of the disks alone if the standby has
-                            no memory of the guest.
+                            no memory of the VM.
                         differingBytes:
                           type: integer
                           minimum: 0
@@ -3987,7 +3971,7 @@ spec:
                         unknownBytes:
                           type: integer
                           minimum: 0
-                          description: How many bytes could not be compared, because the guest wrote there all the time.
+                          description: How many bytes could not be compared, because the VM wrote there all the time.
                         asked:
                           description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                             the schedule did.
@@ -4014,7 +3998,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: Why, with the remedy.
+                          description: Why, with the fix.
                         asked:
                           description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                             the schedule did.
@@ -4025,33 +4009,32 @@ spec:
                         - at
                         - message
                 lastFailover:
-                  description: The last change of sides that was not planned.
+                  description: The last failover.
                   type: object
                   properties:
                     cause:
                       type: string
                       minLength: 1
                       maxLength: 1024
-                      description: What had failed, as seen by the side that took over.
+                      description: What had failed, as seen by the replica that took over.
                     at:
                       type: string
                       format: date-time
-                      description: When the guest went on.
+                      description: When the VM resumed.
                     durationMs:
-                      description: How long the guest stood still, in milliseconds; absent if it could not be measured.
+                      description: How long the VM was paused, in milliseconds; absent if it could not be measured.
                       type: integer
                       minimum: 0
                     epoch:
                       type: integer
                       minimum: 0
-                      description: The checkpoint from which the guest went on.
+                      description: The checkpoint from which the VM resumed.
                   required:
                     - cause
                     - at
                     - epoch
                 history:
-                  description: "Which node ran the guest when, and whether the guest was protected: the latest change
-                    first."
+                  description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32
                   type: array
                   items:
@@ -4062,7 +4045,7 @@ spec:
                         format: date-time
                         description: When it began.
                       primary:
-                        description: The node that ran the guest from then on; absent if none did.
+                        description: The node that ran the VM from then on; absent if none did.
                         type: string
                         minLength: 1
                         maxLength: 63
@@ -4075,15 +4058,14 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       ready:
                         type: boolean
-                        description: Whether the guest would have survived the loss of either node.
+                        description: Whether the VM would have survived the loss of either node.
                       says:
                         type: string
                         minLength: 1
                         maxLength: 256
-                        description: What had happened.
+                        description: A description of the change.
                       by:
-                        description: The user who had asked for it, for an override of the quorum or the maintenance of a
-                          node.
+                        description: The user who requested the change, for a quorum override or node maintenance.
                         type: string
                         minLength: 1
                         maxLength: 253
@@ -4103,7 +4085,7 @@ spec:
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       description: The name of the group.
                     node:
-                      description: The node on which the guests of the group run, or to which they are moving.
+                      description: The node on which the VMs of the group run, or to which they are moving.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -4121,7 +4103,7 @@ spec:
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             description: The ProtectedVM.
                           primary:
-                            description: The node that runs the guest; absent while no node does.
+                            description: The node that runs the VM; absent while no node does.
                             type: string
                             minLength: 1
                             maxLength: 63
@@ -4131,7 +4113,7 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
-                      description: The guests of the group that have their nodes already, the oldest first.
+                      description: The VMs of the group that have their nodes already, the oldest first.
                   required:
                     - name
                     - members
@@ -4147,17 +4129,17 @@ spec:
                         - Switch
                         - Moved
                         - Refused
-                      description: "Preparing: the second node is made ready. Disks, Memory: these are copied while the
-                        guest runs. Switch: the guest stands still and changes its node. Moved: it
-                        runs under Twinrun. Refused: it runs as before, unprotected."
+                      description: "Preparing: the second node is being prepared. Disks, Memory: these are copied while
+                        the VM runs. Switch: the VM is paused and changes nodes. Moved: it runs
+                        under Twinrun. Refused: it runs as before, unprotected."
                     sourceNode:
-                      description: The node on which the guest ran when the migration began.
+                      description: The node on which the VM ran when the migration began.
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     targetNode:
-                      description: The node to which the guest migrates.
+                      description: The node to which the VM migrates.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -4176,21 +4158,21 @@ spec:
                       type: integer
                       minimum: 0
                     secondsLeft:
-                      description: How long the rest will take; absent while that is unknown.
+                      description: The estimated time remaining; absent while that is unknown.
                       type: integer
                       minimum: 0
                     pauseMs:
-                      description: "With Moved: how long the guest stood still, in milliseconds; absent if it could not be
+                      description: "With Moved: how long the VM was paused, in milliseconds; absent if it could not be
                         measured."
                       type: integer
                       minimum: 0
                     neededPauseMs:
-                      description: "With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the guest
-                        could have moved."
+                      description: "With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the VM could
+                        have moved."
                       type: integer
                       minimum: 0
                     reason:
-                      description: "With Refused: why the guest cannot be protected without a restart."
+                      description: "With Refused: why the VM cannot be protected without a restart."
                       type: string
                       enum:
                         - CalledOff
@@ -4212,7 +4194,7 @@ spec:
                         - DiskNotCopied
                         - AgentOutdated
                     message:
-                      description: What is waited for, or why the guest stayed.
+                      description: What the migration is waiting for, or why it failed.
                       type: string
                       minLength: 1
                       maxLength: 2048
@@ -4221,7 +4203,7 @@ spec:
                       type: string
                       format: date-time
                     instanceUid:
-                      description: The uid of the VirtualMachineInstance that this is about.
+                      description: The UID of the source VirtualMachineInstance.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -4232,8 +4214,7 @@ spec:
                       minimum: 0
                   required:
                     - phase
-                  description: The protection of a VirtualMachine that ran already; absent if the guest was started
-                    under protection.
+                  description: The status of live protection; absent if the VM was started under protection.
                 recovery:
                   type: object
                   properties:
@@ -4241,7 +4222,8 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 2048
-                      description: What was asked for; if spec.recoverFrom says something else, the recovery begins anew.
+                      description: The request being processed; if spec.recoverFrom differs from it, the recovery
+                        restarts.
                     use:
                       type: string
                       enum:
@@ -4252,17 +4234,17 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
-                      description: The guest, as the vault knows it.
+                      description: The VM, as the vault knows it.
                     uid:
                       type: string
                       minLength: 1
                       maxLength: 253
-                      description: The uid of the guest.
+                      description: The uid of the VM.
                     site:
                       type: string
                       minLength: 1
                       maxLength: 253
-                      description: The site that the guest comes from.
+                      description: The site that the VM comes from.
                     point:
                       type: integer
                       minimum: 0
@@ -4270,14 +4252,14 @@ spec:
                     at:
                       type: string
                       format: date-time
-                      description: The moment that the point shows.
+                      description: The time of the recovery point.
                     copiedPoint:
-                      description: The point that the disks were filled from while the guest still ran at its former site.
+                      description: The recovery point from which the disks were restored while the VM still ran at the
+                        source site.
                       type: integer
                       minimum: 0
                     generation:
-                      description: How often the guest was taken over by another site, this takeover included. Absent for
-                        a test.
+                      description: The number of the VM's site failovers, including this one. Absent for a test.
                       type: integer
                       minimum: 0
                     disks:
@@ -4304,7 +4286,7 @@ spec:
                           filledBytes:
                             type: integer
                             minimum: 0
-                            description: How much of the disk is there.
+                            description: The number of bytes restored.
                         required:
                           - name
                           - claim
@@ -4313,13 +4295,13 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
-                      description: The guest's disks.
+                      description: The VM's disks.
                     completedAt:
-                      description: When the disks were filled and the VirtualMachine was made.
+                      description: When the disks were restored and the VirtualMachine was created.
                       type: string
                       format: date-time
                     test:
-                      description: How the test ended.
+                      description: The result of the test.
                       type: object
                       properties:
                         result:
@@ -4328,19 +4310,19 @@ spec:
                             - Passed
                             - Unproven
                             - Failed
-                          description: "Passed: the readiness probe or the agent in the guest has answered. Unproven: the
-                            guest runs, and has neither."
+                          description: "Passed: the readiness probe or the guest agent responded. Unproven: the VM runs, and
+                            has neither."
                         message:
                           type: string
                           minLength: 1
                           maxLength: 4096
-                          description: What was seen.
+                          description: Details of the result.
                         at:
                           type: string
                           format: date-time
-                          description: When it was seen.
+                          description: The time of the result.
                         durationSeconds:
-                          description: How long the guest of the test had existed by then.
+                          description: The age of the test VM at that time.
                           type: integer
                           minimum: 0
                       required:
@@ -4354,7 +4336,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
-                          description: What the vault calls this return.
+                          description: The vault's ID of this failback.
                         phase:
                           type: string
                           enum:
@@ -4366,28 +4348,28 @@ spec:
                             - Returned
                             - CalledOff
                             - Overtaken
-                          description: "Asked: the vault has not agreed yet. Sending: the vault gets what the guest has
-                            written here. Copying: the former site gets it, while the guest runs on.
-                            Stopping: the guest stands still and sends the rest. Finishing: the
-                            former site gets the rest. Returned: the guest belongs to that site
-                            again. CalledOff: the guest stays here. Overtaken: the ProtectedVM is
-                            being deleted, and the guest was started elsewhere during the return."
+                          description: "Asked: the vault has not accepted yet. Sending: the vault receives the VM's changes.
+                            Copying: the source site receives them while the VM runs. Stopping: the
+                            VM is paused and the rest is sent. Finishing: the source site receives
+                            the rest. Returned: that site owns the VM again. CalledOff: cancelled;
+                            the VM stays here. Overtaken: the ProtectedVM is being deleted, and the
+                            VM was started elsewhere during the failback."
                         message:
                           type: string
                           minLength: 1
                           maxLength: 2048
-                          description: The phase in words.
+                          description: A human-readable description of the phase.
                         obstacle:
-                          description: What the return waits for, with the remedy.
+                          description: What blocks the failback, with the fix.
                           type: string
                           minLength: 1
                           maxLength: 2048
                         since:
                           type: string
                           format: date-time
-                          description: When the return was asked for.
+                          description: When the failback was requested.
                         vault:
-                          description: Where the guest's nodes reach the vault; absent until the vault has agreed.
+                          description: Where the VM's nodes reach the vault; absent until the vault has agreed.
                           type: object
                           properties:
                             host:
@@ -4404,7 +4386,7 @@ spec:
                             - host
                             - port
                         crossedBytes:
-                          description: How much has crossed the line to the former site.
+                          description: The number of bytes sent to the source site.
                           type: integer
                           minimum: 0
                       required:
@@ -4412,8 +4394,7 @@ spec:
                         - phase
                         - message
                         - since
-                      description: The guest's return to its former site, which the annotation twinrun.dev/return asks
-                        for.
+                      description: The VM's failback to its source site, requested by the annotation twinrun.dev/return.
                   required:
                     - request
                     - use
@@ -4423,9 +4404,9 @@ spec:
                     - point
                     - at
                     - disks
-                  description: The recovery point that the guest was made from, and how far that is.
+                  description: The recovery point from which the VM is created, and the progress of the recovery.
                 faults:
-                  description: "Components of the guest's sides that failed: those out of service first, then the
+                  description: "Components of the VM's replicas that failed: those out of service first, then the
                     latest faults."
                   maxItems: 32
                   type: array
@@ -4450,12 +4431,12 @@ spec:
                         minLength: 1
                         maxLength: 64
                         pattern: ^[A-Z][A-Za-z0-9]*$
-                        description: How it failed, for programs.
+                        description: The machine-readable fault code.
                       message:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What was seen, for people.
+                        description: A human-readable description of the fault.
                       firstAt:
                         type: string
                         format: date-time
@@ -4484,12 +4465,12 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What Twinrun does about it.
+                        description: The action that Twinrun takes.
                       remedy:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What a person should do.
+                        description: The recommended user action.
                       state:
                         type: string
                         enum:
@@ -4497,10 +4478,10 @@ spec:
                           - OutOfService
                           - InService
                         description: "OutOfService: the component does not work. InService: it works again. Isolated: it
-                          failed again and again, and is not used for a new copy of the guest until
-                          a person clears it (kubectl twinrun faults clear)."
+                          failed repeatedly, and is not used for a new replica until a user clears
+                          it (kubectl twinrun faults clear)."
                       clearedAt:
-                        description: When a person last cleared the component; earlier faults do not count any more.
+                        description: When a user last cleared the component; earlier faults no longer count.
                         type: string
                         format: date-time
                     required:
@@ -4517,8 +4498,7 @@ spec:
                       - state
                   x-kubernetes-list-type: atomic
                 hardwareFaults:
-                  description: Parts of the hardware of the guest's nodes that are not well; absent while there are
-                    none.
+                  description: Hardware faults of the VM's nodes; absent while there are none.
                   maxItems: 32
                   type: array
                   items:
@@ -4540,16 +4520,16 @@ spec:
                         minLength: 1
                         maxLength: 64
                         pattern: ^[A-Z][A-Za-z0-9]*$
-                        description: What is wrong, for programs.
+                        description: The machine-readable fault code.
                       predictsLoss:
                         type: boolean
-                        description: Whether the fault predicts the loss of the node or of its data. If not, it only needs a
-                          person.
+                        description: Whether the fault predicts the loss of the node or of its data. If not, it only needs
+                          attention.
                       message:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What was seen, for people.
+                        description: A human-readable description of the fault.
                       since:
                         type: string
                         format: date-time
@@ -4558,7 +4538,7 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: What a person should do.
+                        description: The recommended user action.
                     required:
                       - node
                       - part
@@ -4580,9 +4560,9 @@ spec:
                     objectiveSeconds:
                       type: integer
                       minimum: 0
-                      description: How old the newest point may become, in seconds.
+                      description: The RPO, in seconds.
                     newestPoint:
-                      description: The moment that the newest point shows; absent while there is none.
+                      description: The time of the latest recovery point; absent while there is none.
                       type: string
                       format: date-time
                     ageSeconds:
@@ -4590,7 +4570,7 @@ spec:
                       type: integer
                       minimum: 0
                     backlogBytes:
-                      description: How much the vault lacks.
+                      description: The number of bytes not yet sent to the vault.
                       type: integer
                       minimum: 0
                     notFrozen:
@@ -4599,12 +4579,12 @@ spec:
                         at:
                           type: string
                           format: date-time
-                          description: When the recovery point was made.
+                          description: When the recovery point was created.
                         message:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: The reason, for people.
+                          description: A human-readable reason.
                       required:
                         - at
                         - message
@@ -4616,19 +4596,19 @@ spec:
                         at:
                           type: string
                           format: date-time
-                          description: When the recovery point was made.
+                          description: When the recovery point was created.
                         message:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: The reason, for people.
+                          description: A human-readable reason.
                       required:
                         - at
                         - message
-                      description: Why the last recovery point does not show the same moment as those of the other guests
-                        in the failover group. Absent if it does, and without a group.
+                      description: Why the last recovery point does not show the same moment as those of the other VMs in
+                        the failover group. Absent if it does, and without a group.
                     lastTest:
-                      description: The vault's last test of a point of the guest; absent before the first one.
+                      description: The vault's last test of a point of the VM; absent before the first one.
                       type: object
                       properties:
                         at:
@@ -4652,8 +4632,8 @@ spec:
                       type: integer
                       minimum: 0
                     points:
-                      description: The points, the youngest first. Of more than 64, the newest 32 and a sample of the
-                        older ones.
+                      description: The points, the newest first. Of more than 64, the newest 32 and a sample of the older
+                        ones.
                       maxItems: 64
                       type: array
                       items:
@@ -4662,21 +4642,21 @@ spec:
                           number:
                             type: integer
                             minimum: 0
-                            description: The number of the point; it counts up for each guest.
+                            description: The number of the point; it counts up for each VM.
                           at:
                             type: string
                             format: date-time
-                            description: The moment that the point shows.
+                            description: The time of the recovery point.
                           kind:
                             type: string
                             enum:
                               - Crash
                               - Application
-                            description: "Crash: the disks are as after a loss of power. Application: the guest's file systems
-                              were frozen."
+                            description: "Crash: the disks are as after a loss of power. Application: the VM's file systems were
+                              frozen."
                           group:
-                            description: Points of this group with the same time show one moment of all its guests. Absent for a
-                              point of its own.
+                            description: Points of this group with the same time are consistent across its VMs. Absent for an
+                              independent point.
                             type: string
                             minLength: 1
                             maxLength: 317
@@ -4685,8 +4665,7 @@ spec:
                             minimum: 0
                             description: How much was sent for the point.
                           memory:
-                            description: Whether the vault has the guest's memory of that moment, so that the guest can go on
-                              from it.
+                            description: Whether the point includes the VM's memory, so that the VM can resume from it.
                             type: boolean
                           lockedUntil:
                             description: Nobody can remove the point before this time.
@@ -4718,14 +4697,14 @@ spec:
                           - bytes
                       x-kubernetes-list-type: atomic
                     countedSince:
-                      description: "Since when lapses are recorded: the first recovery point, or the end of the oldest
-                        lapse left out."
+                      description: "The start of the RPO history: the first recovery point, or the end of the violations
+                        that were dropped."
                       type: string
                       format: date-time
                     lapses:
-                      description: Periods in which the newest point was older than the objective, or in which nobody
-                        knows, the latest first. A period with the reason NotRunning, NotReported,
-                        NotObserved or Superseded counts neither as kept nor as missed.
+                      description: "RPO violations: periods in which the latest point was too old or its age unknown, the
+                        latest first. A period with the reason NotRunning, NotReported, NotObserved
+                        or Superseded counts neither as met nor as missed."
                       maxItems: 32
                       type: array
                       items:
@@ -4752,28 +4731,28 @@ spec:
                   required:
                     - policy
                     - objectiveSeconds
-                  description: The recovery points of the guest; absent without spec.disasterRecovery.
+                  description: The recovery points of the VM; absent without spec.disasterRecovery.
                 monitoring:
                   type: object
                   properties:
                     at:
                       type: string
                       format: date-time
-                      description: When these figures were taken.
+                      description: When these metrics were collected.
                     target:
-                      description: Where the probes go; absent while no address is known.
+                      description: The target of the probes; absent while no address is known.
                       type: object
                       properties:
                         network:
                           type: string
                           minLength: 1
                           maxLength: 253
-                          description: The guest's network, by its name in the VirtualMachine.
+                          description: The VM's network, by its name in the VirtualMachine.
                         address:
                           type: string
                           minLength: 1
                           maxLength: 45
-                          description: The last known address of the guest in that network.
+                          description: The last known address of the VM in that network.
                       required:
                         - network
                         - address
@@ -4796,8 +4775,8 @@ spec:
                               - Slow
                               - Failing
                               - Unknown
-                            description: "Met: it answers in time. Slow: too late. Failing: wrongly or not at all. Unknown: not
-                              measured."
+                            description: "Met: responds in time. Slow: responds too late. Failing: responds incorrectly or not
+                              at all. Unknown: not measured."
                           latencyMs:
                             description: The mean time of the last requests, in milliseconds.
                             type: number
@@ -4807,7 +4786,7 @@ spec:
                             type: number
                             minimum: 0
                           withinPercent:
-                            description: How many of the recent requests met the objective, in percent.
+                            description: The percentage of recent requests that met the SLO.
                             type: number
                             minimum: 0
                             maximum: 100
@@ -4816,7 +4795,7 @@ spec:
                             type: integer
                             minimum: 0
                           trouble:
-                            description: Why the probe fails or is not measured, with the remedy.
+                            description: Why the probe fails or is not measured, with the fix.
                             type: string
                             minLength: 1
                             maxLength: 512
@@ -4826,9 +4805,9 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
-                      description: How each probe is answered.
+                      description: The result of each probe.
                     slowdown:
-                      description: The slowdown that lasts, or else the last one; absent if there was none.
+                      description: The current or most recent slowdown; absent if there was none.
                       type: object
                       properties:
                         probe:
@@ -4893,13 +4872,13 @@ spec:
                                   - StandbyDisk
                                   - ReplicationLink
                                   - Resync
-                                description: Where the time is lost.
+                                description: The source of the latency.
                               ms:
                                 type: number
                                 minimum: 0
                                 description: The layer's part of the extra time, in milliseconds.
                               subject:
-                                description: "Which one it is, such as: volume orders-data on node-a."
+                                description: "The affected resource, such as: volume orders-data on node-a."
                                 type: string
                                 minLength: 1
                                 maxLength: 512
@@ -4915,7 +4894,7 @@ spec:
                           minimum: 0
                           description: What no layer explains, in milliseconds.
                         unmeasured:
-                          description: Layers whose figures are missing.
+                          description: Layers whose metrics are missing.
                           maxItems: 11
                           type: array
                           items:
@@ -4937,7 +4916,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 1024
-                          description: The finding in sentences.
+                          description: A human-readable diagnosis.
                         changes:
                           description: What changed within a minute of the onset. These are facts, not causes.
                           maxItems: 4
@@ -4948,14 +4927,14 @@ spec:
                             maxLength: 256
                           x-kubernetes-list-type: atomic
                         remedy:
-                          description: What to do.
+                          description: The recommended fix.
                           type: object
                           properties:
                             says:
                               type: string
                               minLength: 1
                               maxLength: 512
-                              description: What helps, or why the obvious does not.
+                              description: The recommended action, or why the obvious one would not help.
                             command:
                               description: The command that does it.
                               type: string
@@ -4972,7 +4951,7 @@ spec:
                         - unexplainedMs
                         - says
                     dependencies:
-                      description: What dependsOn names.
+                      description: The state of each entry of dependsOn.
                       maxItems: 8
                       type: array
                       items:
@@ -4983,7 +4962,7 @@ spec:
                             enum:
                               - ProtectedVM
                               - Service
-                            description: What sort of object it is.
+                            description: The kind of the object.
                           name:
                             type: string
                             minLength: 1
@@ -4997,13 +4976,13 @@ spec:
                               - Slow
                               - Failing
                               - Unknown
-                            description: How it answers.
+                            description: The state of the dependency.
                           latencyMs:
                             description: The mean time of its last requests, in milliseconds.
                             type: number
                             minimum: 0
                           trouble:
-                            description: Why it fails or is not measured, with the remedy.
+                            description: Why it fails or is not measured, with the fix.
                             type: string
                             minLength: 1
                             maxLength: 512
@@ -5013,7 +4992,7 @@ spec:
                           - state
                       x-kubernetes-list-type: atomic
                     usage:
-                      description: What the guest has used, the latest day first; kubectl twinrun advise reads it.
+                      description: Daily resource usage, the latest day first; kubectl twinrun advise reads it.
                       maxItems: 64
                       type: array
                       items:
@@ -5027,27 +5006,27 @@ spec:
                           minutesCount:
                             type: integer
                             minimum: 0
-                            description: For how many minutes of the day the guest was measured.
+                            description: For how many minutes of the day the VM was measured.
                           vcpusCount:
                             type: integer
                             minimum: 0
-                            description: The guest's virtual processors.
+                            description: The number of vCPUs.
                           limitCores:
-                            description: How many processors the guest's own limit allows; absent without a limit.
+                            description: The VM's CPU limit, in cores; absent without a limit.
                             type: number
                             minimum: 0
                           busiestHourVcpus:
                             type: number
                             minimum: 0
-                            description: How many virtual processors the guest wanted in its busiest hour, 99th percentile.
+                            description: The 99th percentile of vCPU demand in the VM's busiest hour.
                           busySeconds:
                             type: integer
                             minimum: 0
-                            description: How long its virtual processors ran, together.
+                            description: The total run time of all vCPUs.
                           throttledSeconds:
                             type: integer
                             minimum: 0
-                            description: How long the guest waited because its own limit was used up.
+                            description: How long the VM was throttled by its CPU limit.
                           slowdowns:
                             description: The slowdowns of the day by their causes.
                             maxItems: 11
@@ -5081,8 +5060,7 @@ spec:
                             x-kubernetes-list-map-keys:
                               - layer
                           heldOverObjectiveMinutes:
-                            description: For how many minutes an objective was missed that would have been met had no output
-                              been held.
+                            description: The minutes in which an SLO was missed only because of output buffering.
                             type: integer
                             minimum: 0
                         required:
@@ -5098,9 +5076,9 @@ spec:
                   required:
                     - at
                     - probes
-                  description: What the probes of spec.monitoring found, written every ten seconds at most; absent
-                    without probes.
-              description: The state of the guest and what Twinrun did about it.
+                  description: The results of spec.monitoring, updated at most every ten seconds; absent without
+                    probes.
+              description: The observed state of the VM.
 ---
 # Source: twinrun/templates/crds.yaml
 # Generated from src/api by make generate: change it there.
@@ -5138,15 +5116,15 @@ spec:
       additionalPrinterColumns:
         - name: Ready
           type: string
-          description: Whether both sites can take a side of a guest.
+          description: Whether both sites can take a replica of a VM.
           jsonPath: .status.conditions[?(@.type=="Ready")].status
         - name: Guests
           type: integer
-          description: How many guests use it.
+          description: How many VMs use it.
           jsonPath: .status.guestsCount
         - name: Round trip ms
           type: number
-          description: The longest round trip of a guest's best link, in milliseconds.
+          description: The longest round trip of a VM's best link, in milliseconds.
           jsonPath: .status.roundTripMs
         - name: Max ms
           type: integer
@@ -5154,12 +5132,12 @@ spec:
           jsonPath: .spec.maxRoundTripMs
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
       schema:
         openAPIV3Schema:
           type: object
-          description: Two sites. Every guest that uses the SplitSitePair has one side in each of them.
+          description: Two sites. Every VM that uses the SplitSitePair has one replica in each of them.
           required:
             - spec
           properties:
@@ -5204,7 +5182,7 @@ spec:
                   x-kubernetes-validations:
                     - rule: size(self) != 2 || self[0].nodeSelector != self[1].nodeSelector
                       message: must not select the same nodes twice
-                  description: The two sites. A guest starts in the first.
+                  description: The two sites. A VM starts in the first.
                 quorum:
                   type: object
                   properties:
@@ -5218,13 +5196,13 @@ spec:
                         maxLength: 261
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:.]+\]):[0-9]{1,5}$
                       x-kubernetes-list-type: atomic
-                      description: The address of the quorum computer at a third place. Several addresses are replicas
-                        with one store.
+                      description: The address of the quorum server at a witness site. Several addresses are replicas with
+                        one store.
                     alternate:
-                      description: A second quorum computer with its own store. A guest's record is moved there when a
-                        site does not reach the preferred quorum computer, but both sites reach the
-                        second one. It is moved back when both sites reach the preferred quorum
-                        computer again.
+                      description: A second quorum server with its own store. A VM's record is moved there when a site
+                        does not reach the preferred quorum server, but both sites reach the second
+                        one. It is moved back when both sites reach the preferred quorum server
+                        again.
                       minItems: 1
                       maxItems: 4
                       type: array
@@ -5236,15 +5214,13 @@ spec:
                       x-kubernetes-list-type: atomic
                   required:
                     - preferred
-                  description: Quorum computers for the guests of these sites, instead of the quorum of the
-                    installation. A guest keeps the quorum computers with which it was first
-                    started.
+                  description: Quorum servers for the VMs of these sites, instead of the quorum of the installation. A
+                    VM keeps the quorum servers with which it was first started.
                 maxRoundTripMs:
                   default: 10
                   description: The longest round trip between the sites, in milliseconds. Every acknowledgement takes
-                    one round trip, so it adds to the latency of guests. If it is longer, the
-                    condition RoundTripWithinBound is False, and no new guest is placed on these
-                    sites.
+                    one round trip, so it adds to the latency of VMs. If it is longer, the condition
+                    RoundTripWithinBound is False, and no new VM is placed on these sites.
                   type: integer
                   minimum: 1
                   maximum: 1000
@@ -5255,12 +5231,12 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is about.
+                  description: The metadata.generation that this status reflects.
                   type: integer
                   minimum: 0
                 conditions:
-                  description: "What there is to know: Ready, Reconciling, Stalled, RoundTripWithinBound,
-                    QuorumReachable, LinksHealthy."
+                  description: "Condition types: Ready, Reconciling, Stalled, RoundTripWithinBound, QuorumReachable,
+                    LinksHealthy."
                   maxItems: 32
                   type: array
                   items:
@@ -5271,7 +5247,7 @@ spec:
                         minLength: 1
                         maxLength: 316
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                        description: What the condition is about.
+                        description: The type of the condition.
                       status:
                         type: string
                         enum:
@@ -5292,11 +5268,11 @@ spec:
                         minLength: 1
                         maxLength: 1024
                         pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                        description: The reason, for programs.
+                        description: The machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: The reason, for people, with the remedy if there is one.
+                        description: A human-readable message, with the fix if there is one.
                     required:
                       - type
                       - status
@@ -5326,9 +5302,9 @@ spec:
                       fitNodesCount:
                         type: integer
                         minimum: 0
-                        description: How many of these nodes can take a side of a guest now.
+                        description: How many of these nodes can take a replica of a VM now.
                       quorums:
-                        description: The quorums as this site sees them; absent while no guest has a side in this site.
+                        description: The quorums as this site sees them; absent while no VM has a replica in this site.
                         maxItems: 2
                         type: array
                         items:
@@ -5342,7 +5318,7 @@ spec:
                               description: The role of the quorum server.
                             reachable:
                               type: boolean
-                              description: Whether all guests with a side in this site reach the quorum.
+                              description: Whether all VMs with a replica in this site reach the quorum.
                             latencyMs:
                               description: The longest time that a request to the quorum takes, in milliseconds.
                               type: number
@@ -5350,7 +5326,7 @@ spec:
                             guestsCount:
                               type: integer
                               minimum: 0
-                              description: How many guests with a side in this site have their record in the quorum.
+                              description: How many VMs with a replica in this site have their record in the quorum.
                           required:
                             - seat
                             - reachable
@@ -5366,7 +5342,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 guestsCount:
-                  description: How many guests use this SplitSitePair.
+                  description: How many VMs use this SplitSitePair.
                   type: integer
                   minimum: 0
                 links:
@@ -5385,17 +5361,17 @@ spec:
                       guestsCount:
                         type: integer
                         minimum: 0
-                        description: How many guests have this link.
+                        description: How many VMs have this link.
                       aliveCount:
                         type: integer
                         minimum: 0
-                        description: For how many of these guests the link works.
+                        description: For how many of these VMs the link works.
                       dataCount:
                         type: integer
                         minimum: 0
-                        description: For how many of these guests checkpoints use the link.
+                        description: For how many of these VMs checkpoints use the link.
                       roundTrip:
-                        description: The longest round trip of any guest in the last minute, in milliseconds.
+                        description: The longest round trip of any VM in the last minute, in milliseconds.
                         type: object
                         properties:
                           p50Ms:
@@ -5418,7 +5394,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 roundTripMs:
-                  description: The median round trip of each guest over its best link, and of these the longest, in
+                  description: The median round trip of each VM over its best link, and of these the longest, in
                     milliseconds. Absent while none is measured. Written every ten seconds at most.
                   type: number
                   minimum: 0

@@ -24,7 +24,7 @@ spec:
       additionalPrinterColumns:
         - name: Ready
           type: string
-          description: Whether guests can use it.
+          description: Whether VMs can use it.
           jsonPath: .status.conditions[?(@.type=="Ready")].status
         - name: Reachable
           type: string
@@ -32,23 +32,23 @@ spec:
           jsonPath: .status.conditions[?(@.type=="TargetReachable")].status
         - name: Guests
           type: integer
-          description: How many guests use it.
+          description: How many VMs use it.
           jsonPath: .status.guests.count
         - name: Fresh
           type: integer
-          description: How many guests have a recovery point that is new enough.
+          description: The number of VMs that meet the RPO.
           jsonPath: .status.guests.fresh
         - name: Oldest s
           type: integer
-          description: Of the newest points of all guests, the age of the oldest one, in seconds.
+          description: The highest age of any VM's latest recovery point, in seconds.
           jsonPath: .status.oldestPointSeconds
         - name: Objective s
           type: integer
-          description: How old the newest point of a guest may become, in seconds.
+          description: The RPO, in seconds.
           jsonPath: .spec.recoveryPointObjectiveSeconds
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
         - name: Vault
           type: string
@@ -57,13 +57,13 @@ spec:
           priority: 1
         - name: Within %
           type: number
-          description: For how much of the last 30 days the points were new enough.
+          description: The percentage of the last 30 days in which the RPO was met.
           jsonPath: .status.withinObjectivePercent
           priority: 1
       schema:
         openAPIV3Schema:
           type: object
-          description: Where recovery points of guests go, and how new the newest one has to be.
+          description: "A disaster recovery policy: the destination of recovery points, and the RPO."
           required:
             - spec
           properties:
@@ -96,12 +96,12 @@ spec:
                           description: The name of the Secret, in the namespace in which Twinrun is installed.
                       required:
                         - name
-                      description: A Secret with the certificate of this site (tls.crt), its key (tls.key), and the
-                        authority of the vault's certificate (ca.crt).
+                      description: A Secret with the certificate of this site (tls.crt), its key (tls.key), and the CA of
+                        the vault's certificate (ca.crt).
                   required:
                     - endpoint
                     - credentialsSecretRef
-                  description: The vault that keeps the recovery points.
+                  description: The vault that stores the recovery points.
                 allowedNamespaces:
                   description: "The namespaces whose VMs may begin to use this DRPolicy. VMs that already use it
                     continue. Default: all."
@@ -115,18 +115,17 @@ spec:
                   x-kubernetes-list-type: set
                 recoveryPointObjectiveSeconds:
                   default: 60
-                  description: "How old the newest recovery point of a guest may become, in seconds: so much is lost
-                    at most. A point shows all disks of the guest as a loss of power would leave
-                    them."
+                  description: "The recovery point objective (RPO): the maximum age of a VM's latest recovery point,
+                    in seconds. A recovery point is crash-consistent across all disks of the VM."
                   type: integer
                   minimum: 5
                   maximum: 86400
                 consistency:
                   default: Crash
-                  description: "Application: for one point an hour, the agent in the guest freezes its file systems.
-                    It needs qemu-guest-agent. If the guest cannot be frozen, the point is made all
-                    the same, and status.disasterRecovery.notFrozen of the ProtectedVM says why.
-                    Crash: no point is made so."
+                  description: "Application: for one recovery point an hour, the guest OS freezes its file systems.
+                    This needs qemu-guest-agent. If the freeze fails, the point is still created,
+                    and status.disasterRecovery.notFrozen of the ProtectedVM gives the reason.
+                    Crash: file systems are never frozen."
                   type: string
                   enum:
                     - Crash
@@ -135,12 +134,12 @@ spec:
                   type: object
                   properties:
                     mibPerSecond:
-                      description: "The limit outside of hours, in MiB per second. Default: as much as the line carries."
+                      description: "The limit outside of hours, in MiB per second. Default: no limit."
                       type: integer
                       minimum: 1
                       maximum: 1000000
                     hours:
-                      description: Hours of the day with a limit of their own. If several fit, the first one counts.
+                      description: Time windows with their own limit. The first match applies.
                       minItems: 1
                       maxItems: 16
                       type: array
@@ -176,8 +175,7 @@ spec:
                   x-kubernetes-validations:
                     - rule: has(self.mibPerSecond) || has(self.hours)
                       message: must hold mibPerSecond, hours or both
-                  description: "What all guests of a node together may send to the vault. Default: as much as the line
-                    carries."
+                  description: "The bandwidth limit to the vault, shared by all VMs of a node. Default: no limit."
                 timeZone:
                   description: "The IANA time zone of bandwidth.hours, such as Europe/Berlin. Default: that of the
                     agent's pod, usually UTC."
@@ -195,12 +193,11 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 1440
-                      description: How often a point gets the memory of the guest, in minutes.
+                      description: How often a recovery point includes the VM's memory, in minutes.
                   required:
                     - everyMinutes
-                  description: "Points from which a guest goes on where it was instead of booting. Only guests in
-                    FaultTolerant have them, and only while their standby is in sync. Default: no
-                    memory."
+                  description: "Recovery points from which a VM resumes instead of booting. Only FaultTolerant VMs
+                    have them, and only while their standby is in sync. Default: no memory."
                 tests:
                   type: object
                   properties:
@@ -208,33 +205,33 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 365
-                      description: The days from one test of a guest to the next.
+                      description: The days from one test of a VM to the next.
                   required:
                     - everyDays
-                  description: Asks the vault to boot a point of each guest more often than its own schedule says. A
-                    vault whose scheduled tests are turned off makes none.
+                  description: Asks the vault to boot a point of each VM more often than its own schedule says. A
+                    vault whose scheduled tests are turned off runs none.
                 whenSuperseded:
                   default: Stop
-                  description: "What happens to a guest here after it was started from its recovery points at another
-                    site. Stop: it stands still, so that clients do not find two of it. Alert: it
-                    runs on. Either way no more points are sent."
+                  description: "What happens to a VM here after it was started from its recovery points at another
+                    site. Stop: it is paused, to prevent split brain. Alert: it keeps running.
+                    Either way no more points are sent."
                   type: string
                   enum:
                     - Stop
                     - Alert
               required:
                 - target
-              description: Where recovery points go, and how new the newest one has to be.
+              description: The destination of recovery points, and the RPO.
             status:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is about.
+                  description: The metadata.generation that this status reflects.
                   type: integer
                   minimum: 0
                 conditions:
-                  description: "What there is to know: Ready, Reconciling, Stalled, TargetReachable,
-                    RecoveryPointsFresh, StorageSufficient, RecoveryTested, CertificateExpiring."
+                  description: "Condition types: Ready, Reconciling, Stalled, TargetReachable, RecoveryPointsFresh,
+                    StorageSufficient, RecoveryTested, CertificateExpiring."
                   maxItems: 32
                   type: array
                   items:
@@ -245,7 +242,7 @@ spec:
                         minLength: 1
                         maxLength: 316
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                        description: What the condition is about.
+                        description: The type of the condition.
                       status:
                         type: string
                         enum:
@@ -266,11 +263,11 @@ spec:
                         minLength: 1
                         maxLength: 1024
                         pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                        description: The reason, for programs.
+                        description: The machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: The reason, for people, with the remedy if there is one.
+                        description: A human-readable message, with the fix if there is one.
                     required:
                       - type
                       - status
@@ -281,32 +278,32 @@ spec:
                   x-kubernetes-list-map-keys:
                     - type
                 certificateEndsAt:
-                  description: When the certificate of this site ends; absent while there is no usable one.
+                  description: When this site's certificate expires; absent while there is no usable one.
                   type: string
                   format: date-time
                 guests:
-                  description: The guests with this DRPolicy.
+                  description: The VMs with this DRPolicy.
                   type: object
                   properties:
                     count:
                       type: integer
                       minimum: 0
-                      description: How many guests use the DRPolicy.
+                      description: The number of VMs that use the DRPolicy.
                     fresh:
                       type: integer
                       minimum: 0
-                      description: For how many of them the newest point is as new as the objective wants.
+                      description: The number of those VMs that meet the RPO.
                   required:
                     - count
                     - fresh
                 oldestPointSeconds:
-                  description: Of the newest points of all guests, the age of the oldest one as last reported, in
-                    seconds. Written every ten seconds at most; absent while no guest has a point.
+                  description: The highest reported age of any VM's latest recovery point, in seconds. Updated at most
+                    every ten seconds; absent while no VM has a recovery point.
                   type: integer
                   minimum: 0
                 withinObjectivePercent:
-                  description: For how much of the last 30 days the newest points were as new as the objective wants,
-                    in percent, over all guests. Periods about which nobody knows are left out.
+                  description: The percentage of the last 30 days in which the RPO was met, across all VMs. Periods
+                    without data are excluded.
                   type: number
                   minimum: 0
                   maximum: 100

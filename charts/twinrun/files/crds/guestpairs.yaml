@@ -24,11 +24,11 @@ spec:
       additionalPrinterColumns:
         - name: Guest
           type: string
-          description: Name of the guest.
+          description: Name of the VM.
           jsonPath: .spec.guest
         - name: Primary
           type: string
-          description: Node that runs the guest.
+          description: Node that runs the VM.
           jsonPath: .status.sides[?(@.role=="primary")].node
         - name: State
           type: string
@@ -48,12 +48,12 @@ spec:
           jsonPath: .status.sides[?(@.role=="primary")].syncPercent
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
       schema:
         openAPIV3Schema:
           type: object
-          description: What the two agents of a protected guest need to know. Twinrun writes it; people do not.
+          description: The configuration for the two agents of a protected VM. Managed by Twinrun; do not edit.
           required:
             - spec
           properties:
@@ -73,11 +73,11 @@ spec:
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                   x-kubernetes-validations:
                     - rule: "!self.endsWith('.sock')"
-                      message: must not end in .sock, for it names a directory beside a socket
+                      message: must not end in .sock, because it names a directory beside a socket
                     - rule: self == oldSelf
-                      message: "cannot change: it names the guest's record in the quorum"
-                  description: The name of the guest for agents, engines and the quorum. It is unique in the cluster,
-                    and no other guest ever gets it again.
+                      message: "cannot change: it names the VM's record in the quorum"
+                  description: The VM's name for agents, engines and the quorum. It is unique in the cluster and never
+                    reused.
                 quorum:
                   type: object
                   properties:
@@ -102,9 +102,9 @@ spec:
                           - host
                           - port
                       x-kubernetes-list-type: atomic
-                      description: Replicas of the quorum that the guest began with.
+                      description: Replicas of the VM's initial quorum.
                     alternate:
-                      description: Replicas of a second quorum with its own store. The guest's record may be moved there.
+                      description: Replicas of a second quorum with its own store. The VM's record may be moved there.
                       maxItems: 4
                       type: array
                       items:
@@ -129,16 +129,16 @@ spec:
                       enum:
                         - preferred
                         - alternate
-                      description: Which of the two quorums should decide. The guest's record says which one does; the
-                        agents move the record while they reach both quorums.
+                      description: The desired active quorum. The VM's record determines the actual one; the agents move
+                        the record while they reach both quorums.
                   required:
                     - preferred
                     - inForce
                   x-kubernetes-validations:
                     - rule: self.preferred == oldSelf.preferred && (!has(oldSelf.alternate) || (has(self.alternate) &&
                         self.alternate == oldSelf.alternate))
-                      message: cannot change, for the guest's record is there; only an alternate may be added
-                  description: Quorums for this guest, instead of the quorum of the installation.
+                      message: cannot change, because it stores the VM's record; only an alternate may be added
+                  description: Quorums for this VM, instead of the quorum of the installation.
                 mode:
                   type: string
                   enum:
@@ -152,20 +152,20 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 2147483647
-                      description: The term for which the roles are meant; 1 for a new guest.
+                      description: The term to which the roles apply; 1 for a new VM.
                     primary:
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The node that should run the guest in that term; the other node has the standby.
+                      description: The node that should run the VM in that term; the other node has the standby.
                   required:
                     - term
                     - primary
                   x-kubernetes-validations:
                     - rule: self.term > oldSelf.term || self == oldSelf
                       message: must be meant for a later term than the roles before
-                  description: Which side should be the primary, in the operator's view. The quorum's record decides.
+                  description: The primary that the operator requests. The quorum's record is authoritative.
                 sides:
                   minItems: 2
                   maxItems: 2
@@ -178,7 +178,7 @@ spec:
                         minLength: 1
                         maxLength: 63
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                        description: The node of this side, as the certificate of its agent names it.
+                        description: The replica's node, as named in its agent's certificate.
                       vmi:
                         type: object
                         properties:
@@ -197,7 +197,7 @@ spec:
                         required:
                           - namespace
                           - name
-                        description: The VirtualMachineInstance of this side.
+                        description: The VirtualMachineInstance of this replica.
                       links:
                         minItems: 1
                         maxItems: 8
@@ -210,19 +210,19 @@ spec:
                               minLength: 1
                               maxLength: 63
                               pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                              description: The link's name, the same on both sides.
+                              description: The link's name, the same on both replicas.
                             host:
                               type: string
                               minLength: 1
                               maxLength: 253
-                              description: The address of this side's node on the link.
+                              description: The address of this replica's node on the link.
                           required:
                             - name
                             - host
                         x-kubernetes-list-type: atomic
-                        description: The replication links; the first one is preferred.
+                        description: The replication links. The first link to connect carries the data until it fails.
                       uplinks:
-                        description: "The interfaces of the node over which clients reach the guest. Default: the uplinks in
+                        description: "The interfaces of the node over which clients reach the VM. Default: the uplinks in
                           the configuration of the agent."
                         maxItems: 8
                         type: array
@@ -232,9 +232,9 @@ spec:
                           maxLength: 253
                         x-kubernetes-list-type: set
                       linkMiBPerSecond:
-                        description: "How much all replication links of the node carry together, in MiB per second, as the
-                          node's annotation declares. Guests that need more than their share are
-                          slowed down. Default: no guest is slowed down."
+                        description: "The total bandwidth of the node's replication links, in MiB per second, from the
+                          node's annotation. VMs that exceed their share are throttled. Default: no
+                          throttling."
                         type: number
                         minimum: 0
                     required:
@@ -246,13 +246,13 @@ spec:
                     - node
                   x-kubernetes-validations:
                     - rule: size(self) != 2 || self[0].links.map(link, link.name) == self[1].links.map(link, link.name)
-                      message: must have the same links on both sides, in the same order
-                  description: The two sides of the guest. The order does not say which side runs the guest.
+                      message: must have the same links on both replicas, in the same order
+                  description: The two replicas of the VM. The order does not indicate which is the primary.
                 intent:
                   default: Protect
-                  description: "Protect: keep the guest on both sides. Release: end the protection. The owner goes on
-                    alone, packets of the guest leave at once, and the engines end; the QEMU of the
-                    owner is not touched."
+                  description: "Protect: maintain both replicas. Release: end protection. The owner continues alone,
+                    output is no longer buffered, and the engines exit; the owner's QEMU is not
+                    affected."
                   type: string
                   enum:
                     - Protect
@@ -265,11 +265,11 @@ spec:
                     minLength: 1
                     maxLength: 253
                   x-kubernetes-list-type: set
-                  description: The disks of the guest that are copied, by their names in the VirtualMachineInstance.
-                    In QEMU the device is called ua-NAME.
+                  description: The replicated disks, by their names in the VirtualMachineInstance. In QEMU the device
+                    is called ua-NAME.
                 podDisks:
-                  description: The disks that are in the guest's pod and not on a volume. They are converted to raw
-                    and made equally large on both sides.
+                  description: The disks that are in the VM's pod and not on a volume. They are converted to raw and
+                    made equally large on both replicas.
                   maxItems: 64
                   type: array
                   items:
@@ -281,51 +281,50 @@ spec:
                   type: integer
                   minimum: 1
                   maximum: 65535
-                  description: The port on which the engines of this guest listen on every link.
+                  description: The port on which the engines of this VM listen on every link.
                 checkpoint:
                   type: object
                   properties:
                     maxAddedLatencyMs:
                       default: 50
-                      description: The most that protection may add to the latency of the guest's answers, in
-                        milliseconds. If more would be needed, the guest is slowed down; if that is
-                        not enough, the condition LatencyWithinBound is False.
+                      description: The maximum latency that protection may add to the VM's responses, in milliseconds. To
+                        stay within it, the VM is throttled; if that is not enough, the condition
+                        LatencyWithinBound is False.
                       type: integer
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
                       default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy guest gets at least
+                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
                         this long to run."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     maxIntervalMs:
                       default: 1000
-                      description: "The longest time between two checkpoints, in milliseconds: an idle guest has a
-                        checkpoint this often."
+                      description: "The longest time between two checkpoints, in milliseconds: an idle VM has a checkpoint
+                        this often."
                       type: integer
                       minimum: 1
                       maximum: 60000
                     resyncMiBPerSecond:
-                      description: "The most that a copy to a standby that is not in sync may use of the links, in MiB per
-                        second. Default: no limit. While the guest writes to its disks, the copy
-                        works for half of the time at most."
+                      description: "The bandwidth limit for resyncing a standby, in MiB per second. Default: no limit.
+                        While the VM writes to its disks, the resync runs at most half of the time."
                       type: integer
                       minimum: 1
                       maximum: 100000
                     maxSlowdownPercent:
-                      description: "How much a guest may be slowed down when it changes its memory faster than the standby
-                        takes the changes, in percent of its time. Default: 50. If that is not
-                        enough, the guest runs on unprotected, and the reason of the condition
-                        InSync is NotConverging."
+                      description: "The maximum throttling of a VM that dirties memory faster than it can be replicated,
+                        in percent of its run time. Default: 50. If that is not enough, the VM
+                        continues unprotected, and the reason of the condition InSync is
+                        NotConverging."
                       type: integer
                       minimum: 0
                       maximum: 95
                     verifyEvery:
-                      description: "How often memory and disks of the standby are compared with those of the guest while
-                        the guest runs, such as 24h or 7d. Differences are copied again and recorded
-                        as a fault. Default: only on request (kubectl twinrun verify)."
+                      description: "How often the standby's memory and disks are verified against the running primary,
+                        such as 24h or 7d. Differences are copied again and recorded as a fault.
+                        Default: only on request (kubectl twinrun verify)."
                       type: string
                       minLength: 1
                       maxLength: 16
@@ -334,7 +333,7 @@ spec:
                     - rule: self.minIntervalMs <= self.maxIntervalMs
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
-                  description: How often the state of the guest is sent to the standby, and with what limits.
+                  description: The frequency and limits of checkpoints, which send the VM's state to the standby.
                 failover:
                   type: object
                   properties:
@@ -343,16 +342,16 @@ spec:
                       type: integer
                       minimum: 50
                       maximum: 60000
-                      description: "The silence on every link, in milliseconds, after which the other side counts as lost.
-                        Default: 500 in FaultTolerant, 2000 in HighAvailability."
-                  description: How the loss of a side is noticed.
+                      description: "How long all links must be silent before the other replica is considered failed, in
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                  description: Failure detection settings.
                 fullResync:
-                  description: Whenever this text changes, everything is copied to the standby once more.
+                  description: Any change of this value triggers a full resync.
                   type: string
                   minLength: 1
                   maxLength: 253
                 verify:
-                  description: Whenever this text changes, the standby is compared with the guest.
+                  description: Any change of this value triggers a verification of the standby.
                   type: string
                   minLength: 1
                   maxLength: 253
@@ -386,17 +385,17 @@ spec:
                       type: integer
                       minimum: 5
                       maximum: 86400
-                      description: How old the newest recovery point may become, in seconds.
+                      description: The RPO, in seconds.
                     bandwidth:
                       type: object
                       properties:
                         mibPerSecond:
-                          description: "The limit outside of hours, in MiB per second. Default: as much as the line carries."
+                          description: "The limit outside of hours, in MiB per second. Default: no limit."
                           type: integer
                           minimum: 1
                           maximum: 1000000
                         hours:
-                          description: Hours of the day with a limit of their own. If several fit, the first one counts.
+                          description: Time windows with their own limit. The first match applies.
                           minItems: 1
                           maxItems: 16
                           type: array
@@ -432,8 +431,7 @@ spec:
                       x-kubernetes-validations:
                         - rule: has(self.mibPerSecond) || has(self.hours)
                           message: must hold mibPerSecond, hours or both
-                      description: "What all guests of a node together may send to the vault. Default: as much as the line
-                        carries."
+                      description: "The bandwidth limit to the vault, shared by all VMs of a node. Default: no limit."
                     timeZone:
                       description: The time zone of bandwidth.hours, from the DRPolicy.
                       type: string
@@ -447,7 +445,7 @@ spec:
                         - Crash
                         - Application
                     group:
-                      description: NAMESPACE/NAME of the failover group, whose guests have recovery points of one instant.
+                      description: NAMESPACE/NAME of the failover group, whose VMs have recovery points of one instant.
                       type: string
                       minLength: 1
                       maxLength: 317
@@ -458,12 +456,11 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 1440
-                          description: How often a point gets the memory of the guest, in minutes.
+                          description: How often a recovery point includes the VM's memory, in minutes.
                       required:
                         - everyMinutes
-                      description: "Points from which a guest goes on where it was instead of booting. Only guests in
-                        FaultTolerant have them, and only while their standby is in sync. Default:
-                        no memory."
+                      description: "Recovery points from which a VM resumes instead of booting. Only FaultTolerant VMs
+                        have them, and only while their standby is in sync. Default: no memory."
                     tests:
                       type: object
                       properties:
@@ -471,14 +468,14 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 365
-                          description: The days from one test of a guest to the next.
+                          description: The days from one test of a VM to the next.
                       required:
                         - everyDays
-                      description: Asks the vault to boot a point of each guest more often than its own schedule says. A
-                        vault whose scheduled tests are turned off makes none.
+                      description: Asks the vault to boot a point of each VM more often than its own schedule says. A
+                        vault whose scheduled tests are turned off runs none.
                     whenSuperseded:
                       default: Stop
-                      description: What happens to the guest here while another site runs it, as the DRPolicy says.
+                      description: What happens to the VM here while another site runs it, as the DRPolicy says.
                       type: string
                       enum:
                         - Stop
@@ -490,12 +487,12 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
-                          description: The vault knows the guest by this, also when its protection has ended and begins again.
+                          description: The VM's ID at the vault. It stays the same if protection ends and starts again.
                         name:
                           type: string
                           minLength: 1
                           maxLength: 317
-                          description: NAMESPACE/NAME, for people.
+                          description: The display name, as NAMESPACE/NAME.
                         machine:
                           type: object
                           properties:
@@ -575,8 +572,8 @@ spec:
                             - chipset
                             - disks
                             - nics
-                          description: What it takes to start the guest from its disks somewhere else. The guest boots from
-                            the first disk.
+                          description: The hardware needed to start the VM from its disks elsewhere. The VM boots from the
+                            first disk.
                         manifest:
                           description: The VirtualMachine as JSON, without anything secret. Absent if it is too long.
                           type: string
@@ -592,7 +589,7 @@ spec:
                     - vault
                     - objectiveSeconds
                     - guest
-                  description: Where recovery points of the guest go, and what the vault has to know about the guest.
+                  description: The destination of the VM's recovery points, and the VM's metadata for the vault.
                 liveProtection:
                   type: object
                   properties:
@@ -600,30 +597,28 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 63
-                      description: Whenever this text changes, the migration is tried anew.
+                      description: Any change of this value starts a new migration attempt.
                     sourceNode:
                       type: string
                       minLength: 1
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: The side whose VirtualMachineInstance runs the guest without Twinrun's hook.
+                      description: The replica whose VirtualMachineInstance runs the VM without Twinrun's hook.
                     maxPauseMs:
                       default: 300
-                      description: The longest time in milliseconds that sending the rest of the memory may take while the
-                        guest stands still for the switch. A guest that changes much memory needs
-                        more.
+                      description: The maximum time in milliseconds for sending the remaining memory while the VM is
+                        paused for the switch. A VM with a high dirty rate needs more.
                       type: integer
                       minimum: 10
                       maximum: 60000
                     calledOff:
-                      description: Whether the guest is to stay where it is, unless the quorum has given it to the other
-                        side already.
+                      description: Cancels the migration, unless the quorum has already made the target the owner.
                       type: boolean
                   required:
                     - attempt
                     - sourceNode
-                  description: Present while the guest migrates from an ordinary instance to the other side. No engine
-                    runs on a side until that side reports Moved, or this field is gone.
+                  description: Present while the VM migrates from an unprotected VMI to the other replica. No engine
+                    runs on a replica until that replica reports Moved, or this field is gone.
               required:
                 - guest
                 - mode
@@ -635,11 +630,11 @@ spec:
                 - failover
               x-kubernetes-validations:
                 - rule: self.sides.exists(side, side.node == self.roles.primary)
-                  message: must be the node of a side
+                  message: must be the node of a replica
                   fieldPath: .roles.primary
                 - rule: has(self.quorum) == has(oldSelf.quorum)
-                  message: must keep its quorum, for the guest's record is there
-              description: What both agents need to know about the guest.
+                  message: must keep its quorum, which stores the VM's record
+              description: The VM's configuration for both agents.
             status:
               type: object
               properties:
@@ -679,8 +674,8 @@ spec:
                           - fenced
                           - ended
                           - released
-                        description: "The present role of the side. Ended: the guest shut itself down. Released: the guest
-                          runs unprotected, as spec.intent asks."
+                        description: "The replica's current role. Ended: the guest OS shut down. Released: the VM runs
+                          unprotected, as spec.intent requests."
                       state:
                         type: string
                         minLength: 1
@@ -691,8 +686,8 @@ spec:
                         enum:
                           - Paused
                           - Asleep
-                        description: "Why the guest stands still on the side that runs it: a person paused it, or it sleeps.
-                          Absent while the guest works."
+                        description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
+                          Absent while the VM runs."
                       term:
                         type: integer
                         minimum: 0
@@ -700,7 +695,7 @@ spec:
                       epoch:
                         type: integer
                         minimum: 0
-                        description: The newest checkpoint that this side took or received.
+                        description: The newest checkpoint that this replica took or received.
                       primaryNode:
                         description: The owner in the quorum's record; absent before the first read.
                         type: string
@@ -708,7 +703,7 @@ spec:
                         maxLength: 63
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       wantedShape:
-                        description: "The form of QEMU that the agent waits for: one that runs the guest (primary), or one
+                        description: "The kind of QEMU that the agent is waiting for: one that runs the VM (primary), or one
                           that waits for its state (standby). Absent while the agent has the QEMU
                           that it needs."
                         type: string
@@ -716,7 +711,7 @@ spec:
                           - primary
                           - standby
                       trouble:
-                        description: What prevents this side from working, with the remedy.
+                        description: The error that prevents this replica from working, with the fix.
                         type: string
                         minLength: 1
                         maxLength: 1024
@@ -726,7 +721,7 @@ spec:
                         maximum: 100
                         description: How much of memory and disks the standby has, in percent.
                       resync:
-                        description: The copy to the standby that is under way; absent while there is none.
+                        description: The resync in progress, if any.
                         type: object
                         properties:
                           leftBytes:
@@ -734,7 +729,7 @@ spec:
                             minimum: 0
                             description: How many bytes of memory and disks are still to be copied.
                           secondsLeft:
-                            description: How long the rest will take; absent while that is unknown.
+                            description: The estimated time remaining; absent while that is unknown.
                             type: integer
                             minimum: 0
                         required:
@@ -751,9 +746,9 @@ spec:
                           - held
                           - closed
                           - leased
-                        description: "What happens to packets of the guest. Open: they leave at once. Held: they wait for
-                          the standby. Closed: they are dropped. Leased: they leave at once, until a
-                          time that is prolonged again and again."
+                        description: "The handling of the VM's outgoing packets. Open: sent immediately. Held: buffered
+                          until the standby acknowledges. Closed: dropped. Leased: sent immediately
+                          while a periodically renewed lease is valid."
                       tracker:
                         type: string
                         enum:
@@ -856,8 +851,7 @@ spec:
                           - name
                         description: The replication links, with the shortest of the last round trips in milliseconds.
                       quorums:
-                        description: The quorums of the guest as this side sees them, with the time that a request takes, in
-                          milliseconds.
+                        description: The VM's quorums as seen by this replica, with their latency in milliseconds.
                         maxItems: 2
                         type: array
                         items:
@@ -887,7 +881,7 @@ spec:
                         x-kubernetes-list-map-keys:
                           - seat
                       checkpoint:
-                        description: Figures of the last checkpoints; absent on a side that takes none.
+                        description: Metrics of recent checkpoints; absent on a replica that takes none.
                         type: object
                         properties:
                           perSecond:
@@ -923,7 +917,7 @@ spec:
                           - pause
                           - dirtyPagesP50
                       addedLatency:
-                        description: How long packets of the guest are held back; absent on a side that holds none.
+                        description: How long the VM's output is buffered; absent on a replica that buffers none.
                         type: object
                         properties:
                           p50Ms:
@@ -949,23 +943,22 @@ spec:
                           mibPerSecond:
                             type: number
                             minimum: 0
-                            description: How much the guest's engine sends over the links, in MiB per second, averaged over ten
+                            description: How much the VM's engine sends over the links, in MiB per second, averaged over ten
                               seconds.
                           nodePeakMiBPerSecond:
                             type: number
                             minimum: 0
                             description: The most that all engines of the node have sent together, in MiB per second.
                           heldToMiBPerSecond:
-                            description: The guest's share of the links, in MiB per second, while the guest needs more and is
-                              slowed down; absent otherwise.
+                            description: The VM's bandwidth share, in MiB per second, while the VM is throttled to it; absent
+                              otherwise.
                             type: number
                             minimum: 0
                         required:
                           - mibPerSecond
                           - nodePeakMiBPerSecond
                       override:
-                        description: The last time that a person decided which node owns the guest, from the quorum's
-                          record.
+                        description: The last manual override of the VM's owner, from the quorum's record.
                         type: object
                         properties:
                           who:
@@ -993,7 +986,7 @@ spec:
                           - at
                           - term
                       verification:
-                        description: The comparison of this side's standby with the guest; absent if there was none.
+                        description: The verification of this replica's standby; absent if there was none.
                         type: object
                         properties:
                           percent:
@@ -1017,7 +1010,7 @@ spec:
                                 type: integer
                                 minimum: 0
                                 description: How many bytes of memory and disks were compared; of the disks alone if the standby has
-                                  no memory of the guest.
+                                  no memory of the VM.
                               differingBytes:
                                 type: integer
                                 minimum: 0
@@ -1029,7 +1022,7 @@ spec:
                               unknownBytes:
                                 type: integer
                                 minimum: 0
-                                description: How many bytes could not be compared, because the guest wrote there all the time.
+                                description: How many bytes could not be compared, because the VM wrote there all the time.
                               asked:
                                 description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                                   the schedule did.
@@ -1056,7 +1049,7 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
-                                description: Why, with the remedy.
+                                description: Why, with the fix.
                               asked:
                                 description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                                   the schedule did.
@@ -1069,39 +1062,39 @@ spec:
                       takeoversCount:
                         type: integer
                         minimum: 0
-                        description: How often this side took over.
+                        description: The number of failovers to this replica.
                       lastTakeover:
-                        description: The last takeover by this side.
+                        description: The last failover to this replica.
                         type: object
                         properties:
                           cause:
                             type: string
                             minLength: 1
                             maxLength: 1024
-                            description: What had failed, as seen by this side.
+                            description: The failure, as observed by this replica.
                           at:
                             type: string
                             format: date-time
-                            description: When the guest went on.
+                            description: When the VM resumed.
                           durationMs:
-                            description: How long the guest stood still, in milliseconds; absent if it was not measured.
+                            description: How long the VM was paused, in milliseconds; absent if it was not measured.
                             type: integer
                             minimum: 0
                           term:
                             type: integer
                             minimum: 0
-                            description: The term that began with the takeover.
+                            description: The term that began with the failover.
                           epoch:
                             type: integer
                             minimum: 0
-                            description: The checkpoint from which the guest went on.
+                            description: The checkpoint from which the VM resumed.
                         required:
                           - cause
                           - at
                           - term
                           - epoch
                       faults:
-                        description: Faults of the guest's sides that this agent has seen, the latest first.
+                        description: Faults of the VM's replicas that this agent has seen, the latest first.
                         maxItems: 16
                         type: array
                         items:
@@ -1125,12 +1118,12 @@ spec:
                               minLength: 1
                               maxLength: 64
                               pattern: ^[A-Z][A-Za-z0-9]*$
-                              description: How it failed, for programs.
+                              description: The machine-readable fault code.
                             message:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What was seen, for people.
+                              description: A human-readable description of the fault.
                             firstAt:
                               type: string
                               format: date-time
@@ -1159,12 +1152,12 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What Twinrun does about it.
+                              description: The action that Twinrun takes.
                             remedy:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What a person should do.
+                              description: The recommended user action.
                             state:
                               type: string
                               enum:
@@ -1185,8 +1178,7 @@ spec:
                             - state
                         x-kubernetes-list-type: atomic
                       hardwareFaults:
-                        description: Parts of this node's hardware that are not well, the gravest first; absent while there
-                          are none.
+                        description: This node's hardware faults, the most severe first; absent while there are none.
                         maxItems: 16
                         type: array
                         items:
@@ -1208,16 +1200,16 @@ spec:
                               minLength: 1
                               maxLength: 64
                               pattern: ^[A-Z][A-Za-z0-9]*$
-                              description: What is wrong, for programs.
+                              description: The machine-readable fault code.
                             predictsLoss:
                               type: boolean
-                              description: Whether the fault predicts the loss of the node or of its data. If not, it only needs a
-                                person.
+                              description: Whether the fault predicts the loss of the node or of its data. If not, it only needs
+                                attention.
                             message:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What was seen, for people.
+                              description: A human-readable description of the fault.
                             since:
                               type: string
                               format: date-time
@@ -1226,7 +1218,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 1024
-                              description: What a person should do.
+                              description: The recommended user action.
                           required:
                             - node
                             - part
@@ -1247,10 +1239,10 @@ spec:
                               - copying
                               - current
                               - standsStill
-                            description: "What the courier does. Comparing: it finds out by hashes what the vault lacks."
+                            description: "The state of the DR sender. Comparing: it uses hashes to find the blocks that are
+                              missing at the vault."
                           fresh:
-                            description: Whether the newest point is as new as the objective wants; absent while the vault has
-                              told of none.
+                            description: Whether the latest point meets the RPO; absent while the vault has reported none.
                             type: boolean
                           ageSeconds:
                             description: The age of the newest point when the agent wrote this.
@@ -1259,7 +1251,7 @@ spec:
                           backlogBytes:
                             type: integer
                             minimum: 0
-                            description: How much the vault lacks.
+                            description: The number of bytes not yet sent to the vault.
                           trouble:
                             description: Why there is no newer point.
                             type: object
@@ -1288,12 +1280,12 @@ spec:
                               at:
                                 type: string
                                 format: date-time
-                                description: When the recovery point was made.
+                                description: When the recovery point was created.
                               message:
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
-                                description: The reason, for people.
+                                description: A human-readable reason.
                             required:
                               - at
                               - message
@@ -1305,19 +1297,19 @@ spec:
                               at:
                                 type: string
                                 format: date-time
-                                description: When the recovery point was made.
+                                description: When the recovery point was created.
                               message:
                                 type: string
                                 minLength: 1
                                 maxLength: 1024
-                                description: The reason, for people.
+                                description: A human-readable reason.
                             required:
                               - at
                               - message
-                            description: Why the last recovery point does not show the same moment as those of the other guests
-                              in the failover group. Absent if it does, and without a group.
+                            description: Why the last recovery point does not show the same moment as those of the other VMs in
+                              the failover group. Absent if it does, and without a group.
                           lastTest:
-                            description: The vault's last test of a point of the guest; absent before the first one.
+                            description: The vault's last test of a point of the VM; absent before the first one.
                             type: object
                             properties:
                               at:
@@ -1341,7 +1333,7 @@ spec:
                             type: integer
                             minimum: 0
                           neededMiBPerSecond:
-                            description: What the line would have to carry for the objective.
+                            description: The WAN bandwidth needed to meet the RPO.
                             type: number
                             minimum: 0
                           points:
@@ -1353,21 +1345,21 @@ spec:
                                 number:
                                   type: integer
                                   minimum: 0
-                                  description: The number of the point; it counts up for each guest.
+                                  description: The number of the point; it counts up for each VM.
                                 at:
                                   type: string
                                   format: date-time
-                                  description: The moment that the point shows.
+                                  description: The time of the recovery point.
                                 kind:
                                   type: string
                                   enum:
                                     - Crash
                                     - Application
-                                  description: "Crash: the disks are as after a loss of power. Application: the guest's file systems
-                                    were frozen."
+                                  description: "Crash: the disks are as after a loss of power. Application: the VM's file systems were
+                                    frozen."
                                 group:
-                                  description: Points of this group with the same time show one moment of all its guests. Absent for a
-                                    point of its own.
+                                  description: Points of this group with the same time are consistent across its VMs. Absent for an
+                                    independent point.
                                   type: string
                                   minLength: 1
                                   maxLength: 317
@@ -1376,8 +1368,7 @@ spec:
                                   minimum: 0
                                   description: How much was sent for the point.
                                 memory:
-                                  description: Whether the vault has the guest's memory of that moment, so that the guest can go on
-                                    from it.
+                                  description: Whether the point includes the VM's memory, so that the VM can resume from it.
                                   type: boolean
                                 lockedUntil:
                                   description: Nobody can remove the point before this time.
@@ -1408,12 +1399,12 @@ spec:
                                 - kind
                                 - bytes
                             x-kubernetes-list-type: atomic
-                            description: Up to 64 points, the youngest first, as the vault listed them last.
+                            description: Up to 64 points, the newest first, as the vault listed them last.
                         required:
                           - state
                           - backlogBytes
                           - points
-                        description: The courier that sends recovery points of the guest from this node; absent where none
+                        description: The DR sender that sends recovery points of the VM from this node; absent where none
                           runs.
                       liveProtection:
                         type: object
@@ -1432,9 +1423,9 @@ spec:
                               - Switch
                               - Moved
                               - Stayed
-                            description: How far the migration is. It ends with Moved or Stayed.
+                            description: The phase of the migration. It ends with Moved or Stayed.
                           reason:
-                            description: Why the guest stayed in its ordinary instance.
+                            description: Why the VM stayed in its original VMI.
                             type: string
                             enum:
                               - CalledOff
@@ -1447,18 +1438,17 @@ spec:
                               - TargetLost
                               - Interrupted
                           message:
-                            description: What is waited for, or why the guest stayed.
+                            description: What the migration is waiting for, or why it failed.
                             type: string
                             minLength: 1
                             maxLength: 1024
                           machine:
-                            description: The processor and the devices of the machine as it runs. The other side's instance is
-                              made to match.
+                            description: The CPU and devices of the running VM. The target VMI is created to match.
                             type: string
                             minLength: 1
                             maxLength: 32768
                           percent:
-                            description: How much of disks and memory the other side has, in percent.
+                            description: How much of disks and memory the other replica has, in percent.
                             type: number
                             minimum: 0
                             maximum: 100
@@ -1467,22 +1457,22 @@ spec:
                             type: integer
                             minimum: 0
                           secondsLeft:
-                            description: How long the rest will take; absent while that is unknown.
+                            description: The estimated time remaining; absent while that is unknown.
                             type: integer
                             minimum: 0
                           pauseMs:
-                            description: How long the guest stood still in the switch, in milliseconds.
+                            description: How long the VM was paused for the switch, in milliseconds.
                             type: integer
                             minimum: 0
                           neededPauseMs:
-                            description: The pause, in milliseconds, in which the memory of a guest that is too busy could have
+                            description: The pause, in milliseconds, in which the memory of a VM that is too busy could have
                               been sent.
                             type: integer
                             minimum: 0
                         required:
                           - attempt
                           - phase
-                        description: The migration of the guest from an ordinary instance, as this side sees it.
+                        description: The migration of the VM from an unprotected VMI, as this replica sees it.
                       conditions:
                         maxItems: 16
                         type: array
@@ -1494,7 +1484,7 @@ spec:
                               minLength: 1
                               maxLength: 316
                               pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                              description: What the condition is about.
+                              description: The type of the condition.
                             status:
                               type: string
                               enum:
@@ -1515,11 +1505,11 @@ spec:
                               minLength: 1
                               maxLength: 1024
                               pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                              description: The reason, for programs.
+                              description: The machine-readable reason.
                             message:
                               type: string
                               maxLength: 32768
-                              description: The reason, for people, with the remedy if there is one.
+                              description: A human-readable message, with the fix if there is one.
                           required:
                             - type
                             - status
@@ -1529,7 +1519,7 @@ spec:
                         x-kubernetes-list-type: map
                         x-kubernetes-list-map-keys:
                           - type
-                        description: "What it found: InSync, QuorumReachable, LatencyWithinBound, DisksHealthy,
+                        description: "Condition types: InSync, QuorumReachable, LatencyWithinBound, DisksHealthy,
                           LinksHealthy."
                     required:
                       - node

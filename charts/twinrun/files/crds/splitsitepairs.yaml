@@ -24,15 +24,15 @@ spec:
       additionalPrinterColumns:
         - name: Ready
           type: string
-          description: Whether both sites can take a side of a guest.
+          description: Whether both sites can take a replica of a VM.
           jsonPath: .status.conditions[?(@.type=="Ready")].status
         - name: Guests
           type: integer
-          description: How many guests use it.
+          description: How many VMs use it.
           jsonPath: .status.guestsCount
         - name: Round trip ms
           type: number
-          description: The longest round trip of a guest's best link, in milliseconds.
+          description: The longest round trip of a VM's best link, in milliseconds.
           jsonPath: .status.roundTripMs
         - name: Max ms
           type: integer
@@ -40,12 +40,12 @@ spec:
           jsonPath: .spec.maxRoundTripMs
         - name: Age
           type: date
-          description: Time since the object was made.
+          description: Time since the object was created.
           jsonPath: .metadata.creationTimestamp
       schema:
         openAPIV3Schema:
           type: object
-          description: Two sites. Every guest that uses the SplitSitePair has one side in each of them.
+          description: Two sites. Every VM that uses the SplitSitePair has one replica in each of them.
           required:
             - spec
           properties:
@@ -90,7 +90,7 @@ spec:
                   x-kubernetes-validations:
                     - rule: size(self) != 2 || self[0].nodeSelector != self[1].nodeSelector
                       message: must not select the same nodes twice
-                  description: The two sites. A guest starts in the first.
+                  description: The two sites. A VM starts in the first.
                 quorum:
                   type: object
                   properties:
@@ -104,13 +104,13 @@ spec:
                         maxLength: 261
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:.]+\]):[0-9]{1,5}$
                       x-kubernetes-list-type: atomic
-                      description: The address of the quorum computer at a third place. Several addresses are replicas
-                        with one store.
+                      description: The address of the quorum server at a witness site. Several addresses are replicas with
+                        one store.
                     alternate:
-                      description: A second quorum computer with its own store. A guest's record is moved there when a
-                        site does not reach the preferred quorum computer, but both sites reach the
-                        second one. It is moved back when both sites reach the preferred quorum
-                        computer again.
+                      description: A second quorum server with its own store. A VM's record is moved there when a site
+                        does not reach the preferred quorum server, but both sites reach the second
+                        one. It is moved back when both sites reach the preferred quorum server
+                        again.
                       minItems: 1
                       maxItems: 4
                       type: array
@@ -122,15 +122,13 @@ spec:
                       x-kubernetes-list-type: atomic
                   required:
                     - preferred
-                  description: Quorum computers for the guests of these sites, instead of the quorum of the
-                    installation. A guest keeps the quorum computers with which it was first
-                    started.
+                  description: Quorum servers for the VMs of these sites, instead of the quorum of the installation. A
+                    VM keeps the quorum servers with which it was first started.
                 maxRoundTripMs:
                   default: 10
                   description: The longest round trip between the sites, in milliseconds. Every acknowledgement takes
-                    one round trip, so it adds to the latency of guests. If it is longer, the
-                    condition RoundTripWithinBound is False, and no new guest is placed on these
-                    sites.
+                    one round trip, so it adds to the latency of VMs. If it is longer, the condition
+                    RoundTripWithinBound is False, and no new VM is placed on these sites.
                   type: integer
                   minimum: 1
                   maximum: 1000
@@ -141,12 +139,12 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is about.
+                  description: The metadata.generation that this status reflects.
                   type: integer
                   minimum: 0
                 conditions:
-                  description: "What there is to know: Ready, Reconciling, Stalled, RoundTripWithinBound,
-                    QuorumReachable, LinksHealthy."
+                  description: "Condition types: Ready, Reconciling, Stalled, RoundTripWithinBound, QuorumReachable,
+                    LinksHealthy."
                   maxItems: 32
                   type: array
                   items:
@@ -157,7 +155,7 @@ spec:
                         minLength: 1
                         maxLength: 316
                         pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                        description: What the condition is about.
+                        description: The type of the condition.
                       status:
                         type: string
                         enum:
@@ -178,11 +176,11 @@ spec:
                         minLength: 1
                         maxLength: 1024
                         pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
-                        description: The reason, for programs.
+                        description: The machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: The reason, for people, with the remedy if there is one.
+                        description: A human-readable message, with the fix if there is one.
                     required:
                       - type
                       - status
@@ -212,9 +210,9 @@ spec:
                       fitNodesCount:
                         type: integer
                         minimum: 0
-                        description: How many of these nodes can take a side of a guest now.
+                        description: How many of these nodes can take a replica of a VM now.
                       quorums:
-                        description: The quorums as this site sees them; absent while no guest has a side in this site.
+                        description: The quorums as this site sees them; absent while no VM has a replica in this site.
                         maxItems: 2
                         type: array
                         items:
@@ -228,7 +226,7 @@ spec:
                               description: The role of the quorum server.
                             reachable:
                               type: boolean
-                              description: Whether all guests with a side in this site reach the quorum.
+                              description: Whether all VMs with a replica in this site reach the quorum.
                             latencyMs:
                               description: The longest time that a request to the quorum takes, in milliseconds.
                               type: number
@@ -236,7 +234,7 @@ spec:
                             guestsCount:
                               type: integer
                               minimum: 0
-                              description: How many guests with a side in this site have their record in the quorum.
+                              description: How many VMs with a replica in this site have their record in the quorum.
                           required:
                             - seat
                             - reachable
@@ -252,7 +250,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 guestsCount:
-                  description: How many guests use this SplitSitePair.
+                  description: How many VMs use this SplitSitePair.
                   type: integer
                   minimum: 0
                 links:
@@ -271,17 +269,17 @@ spec:
                       guestsCount:
                         type: integer
                         minimum: 0
-                        description: How many guests have this link.
+                        description: How many VMs have this link.
                       aliveCount:
                         type: integer
                         minimum: 0
-                        description: For how many of these guests the link works.
+                        description: For how many of these VMs the link works.
                       dataCount:
                         type: integer
                         minimum: 0
-                        description: For how many of these guests checkpoints use the link.
+                        description: For how many of these VMs checkpoints use the link.
                       roundTrip:
-                        description: The longest round trip of any guest in the last minute, in milliseconds.
+                        description: The longest round trip of any VM in the last minute, in milliseconds.
                         type: object
                         properties:
                           p50Ms:
@@ -304,7 +302,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 roundTripMs:
-                  description: The median round trip of each guest over its best link, and of these the longest, in
+                  description: The median round trip of each VM over its best link, and of these the longest, in
                     milliseconds. Absent while none is measured. Written every ten seconds at most.
                   type: number
                   minimum: 0
