@@ -1,8 +1,8 @@
 /** Client for qemu-guest-agent, over QEMU's chardev socket. One command at a time. */
 import { randomInt } from "node:crypto";
 import { connect, type Socket } from "node:net";
-import { createInterface } from "node:readline";
 import { messageOf } from "../../lib/failure.ts";
+import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 import { type Freezer, FreezeRefusal } from "./freeze-session.ts";
 
@@ -95,10 +95,14 @@ export class GuestAgentClient implements Freezer {
     };
     socket.on("error", end);
     socket.on("close", () => end(new Error("QEMU has closed the channel to the guest's agent")));
-    const lines = createInterface({ input: socket });
-    lines.on("error", () => undefined); // These are the socket's own errors, passed on.
-    lines.on("line", (line) => {
-      this.#onResponse(parseResponse(line));
+    const lines = new LineSplitter();
+    socket.on("data", (chunk: Buffer) => {
+      for (const line of lines.split(chunk)) {
+        this.#onResponse(parseResponse(line.toString()));
+      }
+      if (lines.pendingBytes > LINE_LENGTH_MAX) {
+        socket.destroy(new Error(`the guest agent sent a line of more than ${LINE_LENGTH_MAX} bytes`));
+      }
     });
     return socket;
   }
