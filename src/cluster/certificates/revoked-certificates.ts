@@ -18,7 +18,7 @@ export async function listRevocations(
     const [service = "", ...name] = key.split(".");
     const revocation = parseRevocation(service, name.join("."), until);
     if (revocation === undefined) {
-      log.error({ key }, `key ${key} of ConfigMap ${NAME} revokes nothing: write node.NAME or site.NAME`);
+      log.error({ entry: key }, `key ${key} of ConfigMap ${NAME} revokes nothing: write node.NAME or site.NAME`);
     }
     return revocation ?? [];
   });

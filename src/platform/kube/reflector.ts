@@ -277,7 +277,7 @@ export class Reflector<T extends KubeObject, Cached = T> {
       try {
         listener(change);
       } catch (error) {
-        this.#log.error({ error, key, plural: this.#options.kind.plural }, "a listener failed");
+        this.#log.error({ error, object: key, plural: this.#options.kind.plural }, "a listener failed");
       }
     }
   }

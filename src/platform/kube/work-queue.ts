@@ -122,7 +122,7 @@ export class WorkQueue {
     const delayMs = this.#state.finish(key, outcome, nowMs);
     const isFailed = outcome.tag === "failed";
     if (isFailed && !this.#stopping.signal.aborted) {
-      this.#log.warn({ key, error: failure, delayMs }, "reconcile failed; retrying");
+      this.#log.warn({ object: key, error: failure, delayMs }, "reconcile failed; retrying");
     }
     this.#options.onFinished?.({ key, durationMs: nowMs - startedAtMs, isFailed });
   }
