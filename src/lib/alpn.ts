@@ -2,7 +2,9 @@
 
 export const REVISION_PREFIX = "twinrun/";
 
-/** The revision of a connection. `agreed` is the protocol that TLS negotiated, and no string if one end offered none. */
+/**
+ * The revision of a connection. `agreed` is the protocol that TLS negotiated; it is not a string if one end offered none.
+ */
 export function parseRevision(agreed: string | false | null | undefined): number {
   const revision =
     typeof agreed === "string" && agreed.startsWith(REVISION_PREFIX) ? Number(agreed.slice(REVISION_PREFIX.length)) : 0;

@@ -1,4 +1,4 @@
-/** Counting bits of 32-bit words, as masks and bitsets need it. */
+/** Bit counting for the 32-bit words of masks and bitsets. */
 
 /** Bits that are set in one word. */
 export function countBits(word: number): number {

@@ -44,7 +44,7 @@ export class Random {
     return Math.floor(this.fraction() * limit);
   }
 
-  /** An integer in [low, high], both included. */
+  /** An integer between `low` and `high`, inclusive. */
   between(low: number, high: number): number {
     return low + this.below(high - low + 1);
   }
