@@ -88,9 +88,9 @@ async function comparePoints({ expected, committed, output }: WriterResult): Pro
 }
 
 test.each([
-  "layersMade",
-  "cut",
-  "pointKept",
+  "layersCreated",
+  "snapshotTaken",
+  "pointCommitted",
   "pointsExpired",
   "layersMerged",
   "layerRenamed",

@@ -81,7 +81,7 @@ export class CourierRunner {
     }
   }
 
-  /** Requests a recovery point now, together with the other guests of the group. */
+  /** Requests a snapshot for a recovery point now, together with the other guests of the group. */
   cutWithGroup(): void {
     this.#courier?.send({ tag: "cutWithGroup" });
   }

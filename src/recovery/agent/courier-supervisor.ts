@@ -153,7 +153,7 @@ export class CourierSupervisor {
         entry.disks = disks;
         entry.courier?.configure(this.#configOf(guest, order));
         if (entry.location !== undefined) {
-          this.#notifyEngine(guest, entry, entry.location); // The new order may change whether the guest must pause.
+          this.#notifyEngine(guest, entry, entry.location); // The new spec may change whether the guest must pause.
         }
       }
     }
@@ -340,7 +340,7 @@ export class CourierSupervisor {
     if (entry.courier === undefined || entry.courier.report?.state === "standsStill") {
       this.#queryLocation(guest, entry, QUERY_TIMEOUT_MS)
         .then((site) => {
-          // The order may have ended during the query.
+          // The spec may have been removed during the query.
           if (this.#guests.get(guest) === entry) {
             this.#recordLocation(guest, site);
           }

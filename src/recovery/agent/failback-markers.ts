@@ -2,7 +2,7 @@
  * Failback markers: record that a failback has started to overwrite a guest's disks, so that nothing boots from mixed
  * histories.
  *
- * A marker must survive a power loss and the removal of the recovery order, so its path cannot come from the order. It
+ * A marker must survive a power loss and the removal of the recovery spec, so its path cannot come from the spec. It
  * is stored next to a file-backed disk, or else in a node directory. All I/O is asynchronous, because a disk's storage
  * may hang.
  */

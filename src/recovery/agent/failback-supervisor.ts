@@ -3,7 +3,7 @@
  *
  * The disks are restored before the guest boots, while nothing else uses them. In a cluster the volumes are only
  * reachable through a pod, so QEMU is started first and waits in prelaunch. Partially restored disks are marked
- * (failback-markers.ts) and are never booted, regardless of the order or the vault's response.
+ * (failback-markers.ts) and are never booted, regardless of the spec or the vault's response.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -81,7 +81,7 @@ export class FailbackSupervisor {
     return this.#marked.has(guest);
   }
 
-  /** Reads the mark from disk, for {@link isMarked}. */
+  /** Reads the marker from disk, for {@link isMarked}. */
   async refreshMark(guest: string): Promise<void> {
     const mark = await this.#marks.find(this.#withDisks(guest));
     if (mark === undefined) {

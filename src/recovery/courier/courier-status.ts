@@ -89,7 +89,7 @@ export class CourierStatus {
     this.#notTogether = isAlone ? { at, message: together?.why ?? TOO_SOON } : undefined;
   }
 
-  /** Forgets earlier attempts to freeze, for when the order no longer asks for frozen points. */
+  /** Resets the freeze state when the spec no longer requests application-consistent points. */
   forgetFreeze(): void {
     this.#freezeTriedAtMs = -Infinity;
     this.#notFrozen = undefined;

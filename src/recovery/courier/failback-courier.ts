@@ -70,7 +70,7 @@ export class FailbackCourier {
     }, REPORT_MS);
   }
 
-  /** Ignores the message: a changed order applies only to the next courier. */
+  /** Ignores the message: a changed spec applies only to the next courier. */
   onMessage(): void {
     return undefined;
   }
@@ -89,7 +89,7 @@ export class FailbackCourier {
     });
     const pollOptions = { order: config.order, superseded: config.superseded, credentials, signal: this.#end.signal };
     let restored: FailbackPoint | undefined;
-    // Each attempt queries the vault, because the point in the order is stale if an earlier courier has restored it.
+    // Each attempt queries the vault, because the point in the configuration is stale if an earlier courier has restored it.
     const restoreNext = async (): Promise<boolean> => {
       const point = await awaitNextPoint(pollOptions, restored);
       if (point === null) {

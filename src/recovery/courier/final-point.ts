@@ -1,4 +1,7 @@
-/** Sends the point that an engine has left when its VM shut down. No engine runs, and the VM's disks may be gone or modified. */
+/**
+ * Sends the final point that an engine saved when its VM shut down. No engine runs, and the VM's disks may be gone or
+ * modified.
+ */
 import { existsSync } from "node:fs";
 import { areUnmodified } from "../../platform/linux/file-stamp.ts";
 import type { FinalPoint } from "../../replication/core/journal/source-port.ts";

@@ -49,7 +49,7 @@ export class GuestCourier {
   readonly #status = new CourierStatus();
   readonly #throttle = new Throttle();
   #config: CourierConfig;
-  /** Aborted to restart the session with a new order. */
+  /** Aborted to restart the session with a new spec. */
   #change = new AbortController();
   #source: SourceLink | undefined;
   #ahead: CutAhead | undefined;
@@ -115,7 +115,7 @@ export class GuestCourier {
     }
   }
 
-  /** Reports the failure, and waits until it is time to try again or the order changes. */
+  /** Reports the failure, and waits until it is time to try again or the spec changes. */
   async #backOff(failure: CourierFailure, signal: AbortSignal): Promise<void> {
     const { detail, message } = failure;
     this.#status.onFailure(failure);
@@ -159,7 +159,7 @@ export class GuestCourier {
     }
   }
 
-  /** A vault that has forgotten a superseded VM would welcome it as a new one, and the agent takes a welcome for a release. */
+  /** A vault without a record of a superseded VM would accept it as a new one, which the agent would treat as a release. */
   async #assertNotForgotten(): Promise<void> {
     const { order, superseded } = this.#config;
     if (superseded === undefined) {
@@ -304,7 +304,7 @@ export class GuestCourier {
   }
 }
 
-/** The part of an order that is sent in `hello`. */
+/** The part of a recovery spec that is sent in `hello`. */
 const describeOrder = ({ guest, objectiveSeconds, tests }: RecoverySpec) => ({
   guest,
   objectiveSeconds,

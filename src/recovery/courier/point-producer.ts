@@ -37,7 +37,7 @@ export type PointProducer = {
   /** Whether the engine has tracked every block that the vault is missing. */
   readonly isKnown: boolean;
   readonly status: CourierStatus;
-  /** The current order, which may change between points. */
+  /** The current recovery spec, which may change between points. */
   readonly order: () => Pick<RecoverySpec, "objectiveSeconds" | "consistency" | "group">;
   /** Called when the status has changed. */
   readonly onChanged: () => void;

@@ -334,7 +334,8 @@ export class Recoveries {
   }
 
   /**
-   * The claim that has it becomes `Lost`, and is deleted afterwards. See syncVolume in Kubernetes' persistent volume controller.
+   * Rebinds the volume. Its previous claim becomes `Lost`, and is deleted afterwards. See syncVolume in Kubernetes'
+   * persistent volume controller.
    */
   async #moveVolume({ volume: name, from, to }: Extract<RecoveryStep, { readonly tag: "moveVolume" }>): Promise<void> {
     const { cluster } = this.#options;

@@ -8,7 +8,7 @@ import { isTimeZone, minuteOfDayAt, parseMinuteOfDay } from "../../../lib/time-z
 
 export type CourierDemand = {
   readonly guest: string;
-  /** Couriers of one policy share one limit; if their orders differ, the lowest counts. */
+  /** Couriers of one policy share one limit; if their specs differ, the lowest counts. */
   readonly order: Pick<RecoverySpec, "policy" | "bandwidth" | "timeZone">;
   readonly isSending: boolean;
 };

@@ -7,7 +7,7 @@
  *     +--the ProtectedVM is deleted, and the guest was started elsewhere meanwhile--> Overtaken
  *
  * From Sending on the guest's agents send its points to that vault (pair-recovery.ts), and that is also how they
- * learn that it must pause. So that order is removed only after the vault has confirmed a cancellation: without
+ * learn that it must pause. So that recovery spec is removed only after the vault has confirmed a cancellation: without
  * it the guest would resume here regardless of the source site.
  */
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
@@ -39,7 +39,7 @@ export type FailbackPlan = {
   readonly recheckAfterMs: number | undefined;
 };
 
-type Intent = "return" | "stay" | "abandon";
+type Intent = "failBack" | "stay" | "abandon";
 type FailbackContext = {
   readonly observed: Observed;
   readonly view: PairView | undefined;
@@ -72,10 +72,12 @@ function readIntent({ protectedVm: { metadata } }: Observed): Intent {
   if (value === "abandon") {
     return "abandon";
   }
-  return value === "true" && metadata.deletionTimestamp === undefined ? "return" : "stay";
+  return value === "true" && metadata.deletionTimestamp === undefined ? "failBack" : "stay";
 }
 
-/** The failback in the agents' order takes precedence over the status. The next one starts after that order is removed. */
+/**
+ * The failback in the GuestPair's recovery spec takes precedence over the status. The next one starts after that is removed.
+ */
 function findCurrent({ observed, recovery, intent }: FailbackContext): State | undefined {
   const { nowMs, protectedVm, pair } = observed;
   const [state, order] = [recovery.return, findFailbackSpec(pair)];
@@ -83,7 +85,7 @@ function findCurrent({ observed, recovery, intent }: FailbackContext): State | u
   if (order !== undefined) {
     return state?.id === order.guest.uid ? state : { id: order.guest.uid, phase: "Sending", since, vault: order.vault };
   }
-  const isNew = intent === "return" && (state === undefined || state.phase === "CalledOff");
+  const isNew = intent === "failBack" && (state === undefined || state.phase === "CalledOff");
   return isNew
     ? { id: `return-${protectedVm.metadata.uid ?? ""}-${nowMs.toString(36)}`, phase: "Asked", since }
     : state;
@@ -91,7 +93,7 @@ function findCurrent({ observed, recovery, intent }: FailbackContext): State | u
 
 function advance(context: FailbackContext, current: State): Transition {
   const { observed, intent } = context;
-  const blocked = intent === "return" && current.phase === "Asked" ? findStartBlocker(context, current) : undefined;
+  const blocked = intent === "failBack" && current.phase === "Asked" ? findStartBlocker(context, current) : undefined;
   if (blocked !== undefined) {
     return blocked;
   }
@@ -138,7 +140,7 @@ function encodeStep({ observed, recovery, intent }: FailbackContext, { id }: Sta
   const { uid, generation = 0 } = recovery;
   const ids = recovery.disks.map(({ name }) => name);
   const disks = toDiskNames(ids).map((sentAs, index) => ({ id: ids[index] ?? "", sentAs }));
-  if (intent === "return") {
+  if (intent === "failBack") {
     return { tag: "followReturn", id, uid, generation, disks };
   }
   // Unlike cancelling an overtaken failback, a deletion is not a decision to run a second copy of the guest.
@@ -178,9 +180,9 @@ function findLocalBlocker({ view, observed }: FailbackContext): string | undefin
     : `the VM's points do not reach the vault: ${problem.message}`;
 }
 
-/** Until the vault accepts, the agents have no order, so no other site can have received the guest. */
+/** Until the vault accepts, the agents have no recovery spec, so no other site can have received the guest. */
 function applyFailure(intent: Intent, current: State, message: string): State {
-  if (intent === "return") {
+  if (intent === "failBack") {
     return { ...current, obstacle: message };
   }
   if (intent === "abandon" || current.phase === "Asked") {
@@ -225,7 +227,7 @@ function encodePlan({ observed, recovery }: FailbackContext, { state, step, poll
   };
 }
 
-/** The pair of a guest without a source is not reconciled, so its order would never be removed. */
+/** The pair of a guest without a source is not reconciled, so its recovery spec would never be removed. */
 const isOrderRemovalPending = (observed: Observed): boolean =>
   findFailbackSpec(observed.pair) !== undefined && findSource(observed).tag === "found";
 

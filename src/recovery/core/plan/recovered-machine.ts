@@ -25,7 +25,7 @@ export type RecoveredVmSpec = {
   readonly omitted: readonly string[];
 };
 
-/** Engines call a disk by QEMU's name of its device. */
+/** Engines identify a disk by its QEMU device name. */
 const toDiskName = (id: string): string =>
   id
     .replace(/^ua-/, "")

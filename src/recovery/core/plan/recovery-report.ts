@@ -30,7 +30,7 @@ const GRACE_MS = 120_000;
 /** The reasons that come from courier reports. */
 const REPORTED = ["FirstCopy", "Late", ...RECOVERY_ERROR_REASONS] as const;
 
-/** The facts from which the verdict on a guest's recovery points is made. */
+/** The inputs of the RecoveryPointFresh condition. */
 type ReportContext = {
   readonly policy: string;
   readonly objectiveSeconds: number | undefined;
@@ -132,7 +132,7 @@ function findFailbackMessage(view: PairView | undefined): string | undefined {
   return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
 }
 
-/** Once the agents have an order they keep sending, whatever happens to the credentials. */
+/** Once the agents have a recovery spec they keep sending, whatever happens to the credentials. */
 function evaluatePolicy(
   { drPolicy, pair, protectedVm }: Observed,
   { policy }: ReportContext,

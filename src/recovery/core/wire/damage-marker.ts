@@ -1,6 +1,6 @@
 /**
- * Sites and operators learn that a point is damaged as a failed test with a fixed prefix. Earlier releases reject unknown fields, but
- * already skip a point whose test has failed.
+ * Damage marker: a damaged point is reported to sites and operators as a failed test with a fixed prefix. Earlier
+ * releases reject unknown fields, but already skip a point whose test has failed.
  */
 import type { PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 

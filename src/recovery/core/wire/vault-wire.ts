@@ -211,7 +211,7 @@ export const aMessageToVault = aVariant({
     frames: aNumber,
     bytes: aNumber,
     /**
-     * Set on the final point of a planned move, after which the guest stays paused: the time of that {@link Whereabouts}.
+     * Set on the final point of a planned move, after which the guest stays paused: the time of that {@link GuestLocation}.
      */
     lastOf: optional(aName),
   },

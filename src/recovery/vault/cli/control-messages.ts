@@ -49,16 +49,16 @@ export type ControlRequest =
       readonly tag: "stop";
       readonly by: string;
       readonly isForced: boolean;
-      readonly givesBack: boolean;
-      readonly patienceMs: number;
+      readonly givesBack: boolean; // Allows the source site to run the guest again.
+      readonly patienceMs: number; // The shutdown timeout.
     })
   | (Named & { readonly tag: "move"; readonly by: string; readonly reason: string })
   | (Named & {
-      readonly tag: "return";
+      readonly tag: "return"; // A failback.
       readonly allowsDamage?: boolean | undefined;
       readonly by: string;
       readonly isForced: boolean;
-      readonly patienceMs: number;
+      readonly patienceMs: number; // The shutdown timeout.
     })
   | { readonly tag: "verify"; readonly guest: string | null }
   | { readonly tag: "report"; readonly sinceMs: number }
@@ -76,7 +76,7 @@ export type VaultGuestStatus = {
   readonly ageSeconds: number;
   readonly objectiveSeconds: number;
   readonly isConnected: boolean;
-  readonly heardAt: string;
+  readonly heardAt: string; // The last contact with the source.
   readonly sourceAheadMs: number;
   readonly pointsCount: number;
   readonly usedBytes: number;

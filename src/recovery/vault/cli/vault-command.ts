@@ -73,7 +73,7 @@ export const VAULT_PROGRAM = {
 
 type Values = FlagValues<typeof VAULT_PROGRAM.flags>;
 type Verb = Exclude<keyof typeof VAULT_PROGRAM.commands, "">;
-/** The verbs that query the S3 store rather than a vault. */
+/** The subcommands that query the S3 store rather than a vault. */
 export type CopyVerb = "copies" | "restore";
 export type VaultVerb = Exclude<Verb, CopyVerb>;
 

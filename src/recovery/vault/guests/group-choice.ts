@@ -62,7 +62,9 @@ type StoredInstant = {
   isStarted: boolean;
 };
 
-/** The newest instant may be that of blank VMs that were recreated after a disaster, so no time decides between them. */
+/**
+ * The newest instant may be that of blank VMs that were recreated after a disaster, so the time cannot be used to choose.
+ */
 function assertUnambiguous(instants: readonly StoredInstant[], group: string): void {
   const members = instants.flatMap(({ guests, size }) => (guests.length === size ? guests : []));
   for (const name of new Set(members.map((member) => member.name))) {

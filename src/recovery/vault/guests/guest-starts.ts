@@ -34,7 +34,7 @@ export type StartRequest = {
 export type StopRequest = {
   readonly by: string;
   readonly isForced: boolean;
-  readonly patienceMs: number;
+  readonly patienceMs: number; // The shutdown timeout, named as in the control request.
   /** The source may run the guest again. */
   readonly givesBack: boolean;
 };
@@ -204,7 +204,7 @@ export class GuestStarts {
     }
     const disks = await guest.store.use((store) => store.stackOverlays(record.disks));
     const cuts = [record.disks];
-    // The record is changed first: a machine that is restarted from here on has all files, whether or not the
+    // The record is changed first: a QEMU that is restarted from here on has all files, whether or not the
     // running one gets to write to the new ones.
     await guest.updateRecord((old) => changeRun(old, (known) => ({ ...known, disks, cuts })));
     const ids = guest.machineAt(record.point).disks.map(({ id }) => id);

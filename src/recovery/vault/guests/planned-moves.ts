@@ -34,7 +34,7 @@ export type MoveRequest = {
 export type VaultFailbackRequest = Omit<MoveRequest, "reason"> & {
   /** Powers the guest off instead of shutting it down. */
   readonly isForced: boolean;
-  readonly patienceMs: number;
+  readonly patienceMs: number; // The shutdown timeout, named as in the control request.
   readonly allowsDamage?: boolean | undefined;
 };
 

@@ -46,7 +46,7 @@ describe("boot evaluation", () => {
     },
     {
       when: "it announces no address",
-      observed: { timedOutAfterSeconds: 300, portState: "nowhere" },
+      observed: { timedOutAfterSeconds: 300, portState: "noAddress" },
       proof: { port: 80 },
       expected: ["Unknown", "300 s", "IPv4"],
     },

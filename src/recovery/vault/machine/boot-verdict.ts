@@ -86,7 +86,7 @@ function evaluateTimeout(observed: BootObservations, proof: BootCriteria | undef
   }
   const { port, text } = proof;
   const hasText = text === undefined || observed.console.includes(text);
-  if (observed.portState === "nowhere" && port !== undefined && hasText) {
+  if (observed.portState === "noAddress" && port !== undefined && hasText) {
     const message =
       `the VM ran for ${seconds} s without announcing its IPv4 address, so port ${port} could not be probed: set ` +
       "proof.address in the vault's configuration";

@@ -52,7 +52,7 @@ const AGENT_MS = 10_000;
 /** The most that clock steps make up for. A guest that is further behind has to set its clock by its own means. */
 const CLOCK_MS_MAX = 24 * 3_600_000;
 
-/** Throws a {@link IncompatibleMemoryFailure} if this QEMU cannot load the guest, and terminates QEMU. */
+/** Throws an {@link IncompatibleMemoryFailure} if this QEMU cannot load the guest, and terminates QEMU. */
 export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
   const { launch, shimPath } = load;
   let shim: Shim | undefined;

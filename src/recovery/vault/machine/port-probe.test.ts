@@ -42,7 +42,7 @@ test("ignores duplicate address detection, and frames from other MAC addresses",
   expect(
     probe.receive(bytes(arpRequest("0a4d0002", "0a4d0001").toString("hex").replaceAll(guest, "525500000202"))),
   ).toEqual([]);
-  expect(probe.state).toBe("nowhere");
+  expect(probe.state).toBe("noAddress");
   expect(probe.receive(Buffer.alloc(60))).toEqual([]);
 });
 

@@ -17,8 +17,8 @@ export type ProbedPort = {
   readonly address?: string | undefined;
 };
 
-/** `nowhere` means that the guest has revealed no address at which it could be probed. */
-export type ProbedPortState = "nowhere" | "none" | "refused" | "open";
+/** `noAddress` means that the guest has revealed no address at which it could be probed. */
+export type ProbedPortState = "noAddress" | "none" | "refused" | "open";
 
 const OWN_MAC = Buffer.from("025457000001", "hex");
 const OWN_PORT = 49_152;
@@ -49,7 +49,7 @@ export class PortProbe {
   }
 
   get state(): ProbedPortState {
-    return this.#guests.size === 0 ? "nowhere" : this.#state;
+    return this.#guests.size === 0 ? "noAddress" : this.#state;
   }
 
   createProbes(): readonly Buffer[] {

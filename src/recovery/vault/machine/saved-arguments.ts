@@ -50,7 +50,7 @@ const DROPPED = new Set([
 ]);
 const AGENT = "org.qemu.guest_agent.0";
 
-/** Throws a {@link IncompatibleMemoryFailure}. */
+/** Throws an {@link IncompatibleMemoryFailure}. */
 export function listSavedArguments(saved: SavedMachine, plan: SavedPlan): readonly string[] {
   assertCompatible(saved, plan);
   const builder = new SavedArgumentBuilder(saved, plan);

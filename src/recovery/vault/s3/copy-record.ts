@@ -14,7 +14,7 @@ export type CopiedPoint = {
   readonly number: number;
   /** This and the other times of the point are in ISO 8601. */
   readonly at: string;
-  readonly keptAt: string;
+  readonly keptAt: string; // When the vault committed the point.
   readonly copiedAt: string;
   readonly lockedUntil: string;
 };

@@ -372,7 +372,7 @@ function memoryOf(host: CourierHost, { name, points, memory, record: { site } }:
 
 /** A uid is the name of a directory. */
 const UID = /^[A-Za-z0-9][-\w.]{0,127}$/;
-/** The most that a site can be configured with. With more, the vault would never say that a guest's points are late. */
+/** The longest RPO that a site can configure. With a longer one, the vault would never report a guest's points as late. */
 const RPO_SECONDS_MAX = 86_400;
 const YEAR_10000_MS = 253_402_300_800_000;
 const isTime = (ms: number): boolean => ms < YEAR_10000_MS;

@@ -1,8 +1,8 @@
 /**
- * Records the hashes of points in the background, one point at a time. The first verification may be days away, and would take
- * damage from before it for good data.
+ * Records the hashes of points in the background, one point at a time. The first verification may be days away, and
+ * would mistake earlier damage for good data.
  *
- * Only points that are kept for long are hashed. The others are soon merged into these.
+ * Only long-term points are hashed. The others are soon merged into these.
  */
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { listChecksumFiles } from "./checksums.ts";

@@ -19,7 +19,7 @@ export type MeasuredSpace = {
 const RESERVE_BYTES_MAX = 2 * 1024 ** 3;
 const RESERVE_SHARE = 20;
 const REMEASURE_BYTES = 16 * 1024 * 1024;
-/** So small a merge may use any free space. It is the only way in which a full volume gains some. */
+/** A merge up to this size may use any free space, because only merges free up a full volume. */
 const SMALL_MERGE_BYTES = 1024 * 1024;
 
 export class FreeSpace {

@@ -397,7 +397,7 @@ export class GuestStore {
       const message = `point ${manifest.number} was not written: ${String(error)}; check the store's volume`;
       throw new VaultStoreFailure("StoreBroken", message, error);
     });
-    await this.#options.onStep?.("pointKept");
+    await this.#options.onStep?.("pointCommitted");
     this.#compactor.start();
     return toStoredPoint(manifest);
   }

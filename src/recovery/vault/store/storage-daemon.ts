@@ -33,11 +33,11 @@ const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "l2-cache-entry-size": TABLE
 /** In a layer, this stores zeros in the tables alone. In its file, it makes holes of the unused slices of a table. */
 const SPARSE = { discard: "unmap", "detect-zeroes": "unmap" } as const;
 
-/** The steps of a snapshot (`snapshot`) and a merge, in order. A kill after any of them must leave all points intact. */
+/** The steps of a snapshot and a merge, in order. A kill after any of them must leave all points intact. */
 export type StoreStep =
-  | "layersMade"
-  | "cut"
-  | "pointKept"
+  | "layersCreated"
+  | "snapshotTaken"
+  | "pointCommitted"
   | "pointsExpired"
   | "layersMerged"
   | "layerRenamed"

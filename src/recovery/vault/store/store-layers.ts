@@ -126,10 +126,10 @@ export class StoreLayers {
     });
     try {
       for (const [index, { open, next }] of snapshots.entries()) {
-        await this.#createLayer(next, present(disks[index], "a cut for each disk").bytes, open);
+        await this.#createLayer(next, present(disks[index], "a snapshot for each disk").bytes, open);
         await this.#openVolatile(next, null);
       }
-      await this.#options.onStep("layersMade");
+      await this.#options.onStep("layersCreated");
       await hold.reached;
       throwFirst(disks);
       await Promise.all(disks.map(({ client }) => client.flush()));
@@ -151,11 +151,11 @@ export class StoreLayers {
     hold.release();
     this.#nextNumber += 1;
     await syncPath(join(this.#options.directory, "layers"));
-    await this.#options.onStep("cut");
+    await this.#options.onStep("snapshotTaken");
     return disks.map(({ id, bytes }, index) => ({
       id,
       bytes,
-      layer: present(snapshots[index], "a cut for each disk").open,
+      layer: present(snapshots[index], "a snapshot for each disk").open,
     }));
   }
 
@@ -360,7 +360,7 @@ export class StoreLayers {
   }
 
   #chainState(chain: number): ChainState {
-    return present(this.#chains.get(chain), "a disk has its row of layers");
+    return present(this.#chains.get(chain), "a disk has a layer chain");
   }
 
   #nextFile = (chain: number): string => layerFile(chain, this.#nextNumber + 1);
