@@ -137,7 +137,10 @@ async function send(socket: Socket, parts: VaultFrameParts): Promise<void> {
   const isFlushed = parts.map((part) => socket.write(part)).at(-1);
   if (isFlushed === false && !socket.destroyed) {
     await new Promise<void>((resolve) => {
-      socket.once("drain", resolve).once("close", resolve);
+      socket.once("close", resolve).once("drain", () => {
+        socket.off("close", resolve);
+        resolve();
+      });
     });
   }
   if (socket.destroyed) {
