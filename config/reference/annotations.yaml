@@ -6,8 +6,8 @@ Node annotations:
     replication-links:
       - NAME=ADDRESS,...
       - >-
-        The node's replication links. The first to connect carries the data until it fails. See docs/guides/replication-network.md. Default: the
-        node's InternalIP.
+        The node's replication links. The first to connect carries the data until it fails.
+        See docs/guides/replication-network.md. Default: the node's InternalIP.
     replication-mib-per-second:
       - NUMBER
       - >-

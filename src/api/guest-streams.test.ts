@@ -27,10 +27,10 @@ test.each([
 
 test("a wrong query is refused by the name of its field", () => {
   expect(parse(`${base}/web/screen`, { preserveSession: "no" })).toMatchObject({
-    says: expect.stringContaining("preserveSession"),
+    message: expect.stringContaining("preserveSession"),
   });
   expect(parse(`${base}/web/screen`, { session: "../../x" })).toMatchObject({
-    says: expect.stringContaining("session"),
+    message: expect.stringContaining("session"),
   });
 });
 

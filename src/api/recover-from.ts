@@ -39,18 +39,18 @@ const request = struct({
         "whose test has failed.",
     ),
   use: oneOf(["Test", "Takeover"]).describe(
-    "Test: the VM boots in an isolated network, is not protected, and is deleted with the ProtectedVM. Takeover: the " +
+    "`Test`: the VM boots in an isolated network, is not protected, and is deleted with the ProtectedVM. `Takeover`: the " +
       "VM runs here from now on and is protected; it is paused at the source site when that site comes back.",
   ),
   source: oneOf(["Lost", "Running"])
     .optional()
     .describe(
-      "The state of the source site, for Takeover. Lost (default): writes after the recovery point are lost. Running: the " +
+      "The state of the source site, for `Takeover`. Lost (default): writes after the recovery point are lost. Running: the " +
         "disks are restored while the VM runs there; then it is paused, and its remaining changes are copied.",
     ),
   reason: text(1_024)
     .optional()
-    .describe("The reason for the recovery. The vault records it for Takeover. Changing it repeats a test."),
+    .describe("The reason for the recovery. The vault records it for `Takeover`. Changing it repeats a test."),
 });
 
 export const recoverFrom = withTransitionRule(
@@ -88,7 +88,7 @@ export const recoveryStatus = struct({
     .describe("The recovery point from which the disks were restored while the VM still ran at the source site."),
   generation: counter()
     .optional()
-    .describe("The number of the VM's site failovers, including this one. Absent for a test."),
+    .describe("The number of the VM's site failovers, including this recovery. Absent for a test."),
   disks: listByKey(
     struct({
       name: text(253).describe("The disk, as the vault knows it."),

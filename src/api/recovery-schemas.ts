@@ -57,7 +57,7 @@ export const recoveryMemory = struct({
 const recoveryTests = struct({
   everyDays: integerInRange(1, 365).describe("The days from one test of a VM to the next."),
 }).describe(
-  "Asks the vault to boot a point of each VM more often than its own schedule says. A vault whose scheduled tests are " +
+  "Asks the vault to boot a point of each VM more often than its own schedule requires. A vault whose scheduled tests are " +
     "turned off runs none.",
 );
 
@@ -142,13 +142,13 @@ export const pairRecovery = struct({
   timeZone: text(64).optional().describe("The time zone of bandwidth.hours, from the DRPolicy."),
   consistency: consistency
     .optional()
-    .describe("Application: one point an hour shows frozen file systems, as the DRPolicy says. Default: Crash."),
+    .describe("Application: one point an hour shows frozen file systems, as set in the DRPolicy. Default: Crash."),
   group: text(317)
     .optional()
     .describe("NAMESPACE/NAME of the failover group, whose VMs have recovery points of one instant."),
   ...recoverySettings.omit({ bandwidth: true, timeZone: true, consistency: true }).shape,
   whenSuperseded: recoverySettings.shape.whenSuperseded.describe(
-    "What happens to the VM here while another site runs it, as the DRPolicy says.",
+    "What happens to the VM here while another site runs it, as set in the DRPolicy.",
   ),
   guest: struct({
     uid: text(63).describe("The VM's ID at the vault. It stays the same if protection ends and starts again."),
@@ -243,7 +243,7 @@ export const courierStatus = struct({
 
 export const disasterRecovery = struct({
   policyRef: struct({ name: shortName().describe("The name of the DRPolicy.") }).describe(
-    "The DRPolicy that says where recovery points of the VM go, and how often.",
+    "The DRPolicy that defines where recovery points of the VM go, and how often.",
   ),
 }).describe("Recovery points at a remote site, from which the VM can be started after the loss of this site.");
 

@@ -1,7 +1,8 @@
 /**
  * The hook process: a sidecar of a virt-launcher pod; its flags are in cluster/hook/hook-flags.ts.
  *
- * To fit the 64 MB and the fifth of a core that KubeVirt gives a sidecar of a VM with Guaranteed QoS, it has to be started as follows:
+ * To fit the 64 MB and the fifth of a core that KubeVirt gives a sidecar of a VM with Guaranteed QoS, it has to be started
+ * as follows:
  *
  *   NODE_COMPILE_CACHE=FOLDER node --max-semi-space-size=1 --max-old-space-size=24 src/main/hook.ts
  *

@@ -56,7 +56,7 @@ export const OPERATOR_PROGRAM = {
     identity: { value: "NAME", required: true, help: "the name of this process in leader election" },
     "hook-image": { value: "IMAGE", required: true, help: "the image of the hook" },
     "hook-mode": { value: enumValue(HOOK_MODES), default: "Sidecar", help: "how KubeVirt runs the hook" },
-    "guests-namespace": { value: "NAME", help: "the shared namespace of release 0.1.0 (default: NAMESPACE-guests)" },
+    "guests-namespace": { value: "NAME", help: "the shared namespace of release 0.1.0 (default: `NAMESPACE-guests`)" },
     "move-replicas": { value: BOOLEAN, default: "true", help: "move replicas out of the shared namespace" },
     "allowed-sidecar-images": { value: "IMAGE,...", help: "other hook sidecars allowed in the shared namespace" },
     "max-replicas-per-node": { value: integerValue(), default: "100", help: "the replica limit of a node; 0 for none" },

@@ -340,7 +340,7 @@ export const buildManyVms = (count: number, moment: Moment): readonly FakeObject
 /** The longest valid object name. */
 export const LONG_NAME = "w".repeat(253);
 
-/** The sample cluster with web called {@link LONG_NAME}, and {@link XSS_PAYLOAD} in every message and in the names of other things. */
+/** The sample cluster with web called {@link LONG_NAME}, and {@link XSS_PAYLOAD} in every message and in all other names. */
 export function buildXssCluster(moment: Moment): readonly FakeObject[] {
   const { web, "orders-db": database } = buildMonitoredShop(moment.nowMs);
   const slowWeb = {

@@ -1,6 +1,6 @@
 /**
- * An upgrade from an earlier release and the rollback, by the commands of docs/guides/upgrade.md, with two VMs under load and one that is
- * shut down. long/upgrade-*.test.ts run it for each release.
+ * An upgrade from an earlier release and the rollback, by the commands of docs/guides/upgrade.md, with two VMs under load
+ * and one that is shut down. long/upgrade-*.test.ts run it for each release.
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has
  * stored is opened by the next one: the guest that is shut down stays so, and starts from its disks when it is asked to.

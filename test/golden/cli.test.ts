@@ -44,7 +44,7 @@ import { buildDrPolicy, buildGuestPair, buildSeenFault, recoveryStatus } from ".
 import { buildVmView, healthyConditions, buildCondition, nowMs } from "../fixtures/ui/vm-views.ts";
 import { expectGolden } from "./golden-text.ts";
 
-const lastFailover = { cause: "no sign of node-a on any link", at: "2026-01-31T08:24:48Z", durationMs: 570, epoch: 41 };
+const lastFailover = { cause: "the primary fell silent", at: "2026-01-31T08:24:48Z", durationMs: 570, epoch: 41 };
 const verification = {
   last: {
     at: "2026-01-31T05:12:00Z",
@@ -54,7 +54,10 @@ const verification = {
     leftBytes: 0,
     unknownBytes: 0,
   },
-  refusal: { at: "2026-01-31T08:01:00Z", message: "there is no standby in sync to compare (this side is syncing)" },
+  refusal: {
+    at: "2026-01-31T08:01:00Z",
+    message: "there is no standby in sync to compare (this replica is syncing): try again once the VM is protected",
+  },
 };
 const group = "shop";
 const vms = [
@@ -69,7 +72,7 @@ const vms = [
       checkpoint: undefined,
     },
     conditions: [
-      buildCondition("Ready", "False", "Synchronising", "the standby receives a whole copy"),
+      buildCondition("Ready", "False", "Synchronising", "the standby is receiving a full copy"),
       buildCondition("InSync", "False", "Synchronising", "63 % of memory and disks"),
     ],
   }),
@@ -142,7 +145,7 @@ const event = (reason: string, at: string, difference: Partial<KubeEvent> = {}):
   reason,
   type: "Normal",
   eventTime: at,
-  note: `${reason} it is`,
+  note: `message of ${reason}`,
   regarding: { kind: "ProtectedVM", namespace: "shop", name: "web" },
   ...difference,
 });
@@ -177,8 +180,8 @@ const faults = [
     count: 3,
     repairedAt: "2026-01-31T08:25:30Z",
     message: "node-a fell silent on all 2 links at once",
-    done: "the guest runs on elsewhere",
-    remedy: "look at its power",
+    done: "the VM runs on the reachable node; this node is resynced when it recovers",
+    remedy: "find out why the node stopped responding: check its power, kernel log and replication network",
   }),
   buildSeenFault({ ...failed, node: "node-b" }),
   buildSeenFault({
@@ -189,7 +192,9 @@ const faults = [
     count: 1,
     repairedAt: "2026-01-31T08:02:40Z",
     clearedAt: "2026-01-31T08:10:00Z",
-    message: "nothing comes over fast",
+    message: "no heartbeats arrive over fast from node-b, while another link works",
+    done: "replication continues over the other links",
+    remedy: "check the cable, the switch and the interface of this link on both nodes",
   }),
 ];
 
@@ -209,7 +214,7 @@ describe("describe", () => {
     {
       ...buildReportedSide("node-b", buildReport({ role: "standby" })),
       ...report,
-      trouble: "QEMU is not there yet: look at pod virt-launcher-web",
+      trouble: "QEMU is not running yet: check pod virt-launcher-web",
       wantedShape: "standby",
     },
   ];
@@ -247,12 +252,12 @@ const policies = [
   buildPolicy(
     "far-away",
     "2026-02-09T08:30:00Z",
-    buildCondition("Ready", "True", "Usable", "guests can use it"),
+    buildCondition("Ready", "True", "Usable", "VMs can use it"),
     buildCondition(
       "TargetReachable",
       "False",
       "Unreachable",
-      "vault.example.org:7443 is not reached from node-b: refused",
+      "vault.example.org:7443 is unreachable from node-b: refused",
     ),
     buildCondition("RecoveryPointsFresh", "False", "Late", "shop/web (VaultUnreachable)"),
   ),
@@ -262,7 +267,7 @@ const policies = [
     buildCondition("Ready", "False", "Stalled", "there is no Secret twinrun/far-away"),
     buildCondition("Stalled", "True", "SecretNotFound", "there is no Secret twinrun/far-away"),
     buildCondition("TargetReachable", "Unknown", "NotReported", "no node has connected to the vault yet"),
-    buildCondition("RecoveryPointsFresh", "Unknown", "NoGuests", "no guest uses it yet"),
+    buildCondition("RecoveryPointsFresh", "Unknown", "NoGuests", "no VM uses it yet"),
   ),
 ];
 

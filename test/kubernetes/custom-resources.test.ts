@@ -44,7 +44,7 @@ const startMsMax = 180_000;
 
 const remedy = findRemedy(["etcd", "kube-apiserver", "kubectl"]);
 if (remedy !== undefined) {
-  process.stderr.write(`SKIPPED test/integration/custom-resources.test.ts: ${remedy}\n`);
+  process.stderr.write(`SKIPPED test/kubernetes/custom-resources.test.ts: ${remedy}\n`);
 }
 
 let plane: ControlPlane;

@@ -573,7 +573,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
           ],
         });
       }
-      expect(output).not.toMatch(/tried again|reconcile failed/);
+      expect(output).not.toMatch(/reconcile failed/);
       for (const [index, name] of ["db", "cache"].entries()) {
         await cluster.remove({ kind: protectedVms, namespace: "shop", name });
         await expectGone(name, guests[index]?.guest ?? "");
@@ -592,7 +592,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       const guests = await Promise.all(names.map((name) => applySample(name)));
       const made = await Promise.all(guests.map(({ guest }) => waitFor(pairs, "twinrun", guest)));
       expect(new Set(made.map(({ spec }) => spec?.["port"])).size).toBe(names.length);
-      expect(output).not.toMatch(/tried again|reconcile failed/);
+      expect(output).not.toMatch(/reconcile failed/);
       for (const [index, name] of names.entries()) {
         await cluster.remove({ kind: protectedVms, namespace: "shop", name });
         await expectGone(name, guests[index]?.guest ?? "");

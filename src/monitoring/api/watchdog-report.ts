@@ -1,6 +1,7 @@
 /**
- * Report of an agent or the operator to the watchdog: JSON in the body of `POST /news`, at most {@link WATCHDOG_REPORT_BYTES_MAX}. The
- * certificate identifies the sender. Fields from a newer version are ignored, and fields that an older version omits are empty.
+ * Report of an agent or the operator to the watchdog: JSON in the body of `POST /news`, at most
+ * {@link WATCHDOG_REPORT_BYTES_MAX}. The certificate identifies the sender. Fields from a newer version are ignored, and
+ * fields that an older version omits are empty.
  *
  *   { runs: ["orders-5f2c"], runsAlone: [], standsBy: ["web-77ab"], ended: [], isCutOff: false,
  *     peersHeard: ["node-b"], peersSilent: [], isQuorumSilent: false, isLeaving: false, faults: [...] }      an agent

@@ -17,7 +17,7 @@ test("a node's hardware comes only from its Node object", () => {
   };
   const node = { ...buildNode("node-a", { labels: { "host-model-cpu.node.kubevirt.io/EPYC": "true" } }), status };
   expect(Object.fromEntries(listNodeHardware(node))).toEqual({
-    Processors: "8, EPYC",
+    CPUs: "8, EPYC",
     Memory: textWith("16 GiB", "15 GiB"),
     System: textWith("KVM"),
     "Replication links": textWith("ring", "192.0.2.1", "lan", "198.51.100.1"),

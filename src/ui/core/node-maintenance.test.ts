@@ -98,14 +98,14 @@ describe("a node in maintenance", () => {
     evaluatePowerOff(facts([pair], cluster));
   const not = (...names: readonly string[]): unknown => ({
     mayBeSwitchedOff: false,
-    says: textWith("node-a", "shop/web", names),
+    message: textWith("node-a", "shop/web", names),
   });
 
-  test("may be switched off when the operator has nothing more to move, and says what is unprotected then", () => {
+  test("may be switched off when the operator has nothing more to move, and reports what is unprotected then", () => {
     const settled = buildPairOn("web", { runsOn: "node-b", settledFor: `node-a@${since}` });
     expect(evaluate(settled)).toEqual({
       mayBeSwitchedOff: true,
-      says: textWith("node-a", "shop/web"),
+      message: textWith("node-a", "shop/web"),
     });
     expect(evaluatePowerOff(facts([], marked))).toEqual({ mayBeSwitchedOff: true, message: textWith("node-a") });
   });
@@ -135,7 +135,7 @@ describe("a node in maintenance", () => {
   test("is distinguished from a node that is not", () => {
     expect(evaluate(buildPairOn("web", { runsOn: "node-a" }), {})).toEqual({
       mayBeSwitchedOff: false,
-      says: textWith("node-a", "1"),
+      message: textWith("node-a", "1"),
     });
   });
 

@@ -1,7 +1,7 @@
 /**
- * The vault that the chart installs, with real agents and the certificates that the operator issues, as docs/guides/dr/failover-and-failback.md
- * describes it. One cluster acts as both sites: the guest moves into it under another name, and returns. The images are
- * those of the Containerfile.
+ * The vault that the chart installs, with real agents and the certificates that the operator issues, as
+ * docs/guides/dr/failover-and-failback.md describes it. One cluster acts as both sites: the guest moves into it under
+ * another name, and returns. The images are those of the Containerfile.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,6 +1,7 @@
 /**
- * A new user follows docs/start/install.md: `make release` to a real registry, then an installation from there, once with Helm and once
- * with install.yaml. The nodes start without Twinrun's images, and the plugin comes from the release's archive.
+ * A new user follows docs/start/install.md: `make release` to a real registry, then an installation from there, once with
+ * Helm and once with install.yaml. The nodes start without Twinrun's images, and the plugin comes from the release's
+ * archive.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";

@@ -1,8 +1,8 @@
 /**
  * Process on the client's host: the product's prober, and the users of one service on a connection of their own.
  *
- * Each message from the parent process is a {@link ClientsRequest}, and is answered with {@link ClientsResponse}. A user whose request
- * fails ends the process, because no injected cause may break the service.
+ * Each message from the parent process is a {@link ClientsRequest}, and is answered with {@link ClientsResponse}. A user
+ * whose request fails ends the process, because no injected cause may break the service.
  */
 import { connect } from "node:net";
 import { createInterface } from "node:readline";

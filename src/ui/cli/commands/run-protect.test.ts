@@ -243,7 +243,7 @@ describe("a migrating VM", () => {
     );
     const { said: output } = await twinrun("describe billing");
     expect(output).toMatch(
-      new RegExp(`Live protection:\n +Phase: +Disks\n +Says: +${message}\n.*\n +Left to copy: +3 GiB`),
+      new RegExp(`Live protection:\n +Phase: +Disks\n +Message: +${message}\n.*\n +Left to copy: +3 GiB`),
     );
     expect((await twinrun("doctor billing")).said).toMatch(new RegExp(`note +LiveProtection: ${message}`));
     expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("unchanged") });
