@@ -42,19 +42,19 @@ async function openVnc(browser: ConsoleBrowser) {
     screens.push(serveFakeVnc(socket, 100 + 50 * sockets.length));
     sockets.push(socket);
   };
-  const { page, errors: said } = await browser.openPage("machines/shop/web/screen");
+  const { page, errors } = await browser.openPage("machines/shop/web/screen");
   await showsGrey(page, 100);
   const received: Buffer[] = [];
   sockets[0]?.on("message", (data: Buffer) => void received.push(data));
   /** The RFB KeyEvent for a key release. */
   const isLetGo = (keysym: number): boolean =>
     Buffer.concat(received).includes(Buffer.of(4, 0, 0, 0, 0, 0, keysym >> 8, keysym & 0xff));
-  return { page, said, sockets, isLetGo, listKeys: () => screens.flatMap(({ keys }) => keys) };
+  return { page, errors, sockets, isLetGo, listKeys: () => screens.flatMap(({ keys }) => keys) };
 }
 
 describePages("the console by keyboard", (browser) => {
   test("the VNC console gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
-    const { page, said, sockets, isLetGo, listKeys } = await openVnc(browser());
+    const { page, errors, sockets, isLetGo, listKeys } = await openVnc(browser());
     await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
     await tabAndEnter(enter);
@@ -75,7 +75,7 @@ describePages("the console by keyboard", (browser) => {
     await showsGrey(page, 150);
     await page.keyboard.type("x");
     await waitForCondition(() => listKeys().at(-1) === 0x78);
-    expect([page.url().endsWith("/screen"), await page.getByRole("dialog").count(), ...said]).toEqual([true, 0]);
+    expect([page.url().endsWith("/screen"), await page.getByRole("dialog").count(), ...errors]).toEqual([true, 0]);
   });
 
   test("keys that a browser intercepts are sent by buttons", async () => {
@@ -94,7 +94,7 @@ describePages("the console by keyboard", (browser) => {
     browser().api.onStream = () => (socket) => {
       socket.on("message", (data: Buffer) => (typed += data.toString()));
     };
-    const { page, errors: said } = await browser().openPage("machines/shop/web/serial");
+    const { page, errors } = await browser().openPage("machines/shop/web/serial");
     await see(page, "Connected.");
     await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
@@ -106,11 +106,11 @@ describePages("the console by keyboard", (browser) => {
     await page.keyboard.press("Enter");
     await page.keyboard.type("x");
     await waitForCondition(() => typed.endsWith("x"));
-    expect([typed, ...said]).toEqual(["gn/?\tx"]);
+    expect([typed, ...errors]).toEqual(["gn/?\tx"]);
   });
 
   test("a VM is protected", async () => {
-    const { page, errors: said } = await browser().openPage("machines");
+    const { page, errors } = await browser().openPage("machines");
     await see(page, "2 of 5 would stop");
     await tabAndEnter(page.getByRole("link", { name: "Protect a VM" }));
     await awaitNodeChoice(page);
@@ -129,7 +129,7 @@ describePages("the console by keyboard", (browser) => {
       metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
       spec: { virtualMachineRef: { name: "billing" } },
     });
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("a disabled button shows its reason while it has the focus", async () => {
@@ -148,7 +148,7 @@ describePages("the console by keyboard", (browser) => {
   });
 
   test("? and a button list the shortcuts, and / finds a VM from any page", async () => {
-    const { page, errors: said } = await browser().openPage("nodes");
+    const { page, errors } = await browser().openPage("nodes");
     await see(page, "replication-1 to node-c");
     const list = page.getByRole("dialog", { name: "Shortcuts" });
     await page.keyboard.press("?");
@@ -161,6 +161,6 @@ describePages("the console by keyboard", (browser) => {
     expect(await hasFocus(findButton(page, "Shortcuts"))).toBe(true);
     await page.keyboard.type("/ledger");
     await page.getByRole("link", { name: "ledger" }).waitFor();
-    expect([await page.getByLabel("Find a name").inputValue(), ...said]).toEqual(["ledger"]);
+    expect([await page.getByLabel("Find a name").inputValue(), ...errors]).toEqual(["ledger"]);
   });
 });

@@ -13,7 +13,7 @@ const withLive =
     const since = ago(Date.now(), 2);
     const conditions =
       stalled === undefined
-        ? [condition("Ready", "False", since, "Creating", "the guest is being protected")]
+        ? [condition("Ready", "False", since, "Creating", "the VM is being protected")]
         : [
             condition("Ready", "False", since, "Stalled", stalled),
             condition("Stalled", "True", since, "RestartNeeded", stalled),

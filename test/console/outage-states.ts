@@ -6,7 +6,7 @@ import { ago, condition } from "./sample-installation.ts";
 
 function withLostNodes(api: FakeApiServer): void {
   const since = ago(Date.now(), 5);
-  const lost = "away for more than 60 s: node-b: it is not Ready; node-c: it is not Ready; bring it back";
+  const lost = "unavailable for more than 60 s: node-b: it is not Ready; node-c: it is not Ready; bring it back";
   const conditions = [
     condition("Ready", "False", since, "Stalled", lost),
     condition("Stalled", "True", since, "NodesMissing", lost),

@@ -151,7 +151,7 @@ const machineStates = {
     act: pressingInMore("End protection"),
     expectedText: "End the protection of web?",
   },
-  "machine-no-right": {
+  "machine-no-permission": {
     path: "machines/shop/web",
     arrange: (api) => {
       api.allowsChanges = false;
@@ -340,7 +340,7 @@ const recoveryStates = {
   points: { path: "machines/shop/web/points", expectedText: "Test it at plant-hamburg" },
   "points-late": { path: "machines/bank/ledger/points", expectedText: /\(LinkTooSlow\), ongoing for/ },
   "points-none": { path: "machines/office/mail/points", expectedText: "Send points" },
-  "points-return": {
+  "points-failback": {
     path: "machines/plant/historian/points",
     arrange: withRecoveredVms,
     expectedText: "Failback to hamburg",
@@ -383,7 +383,7 @@ const formStates = {
     act: pressing("Check"),
     expectedText: /^Primary node must be a name/,
   },
-  "protect-to-mend": {
+  "protect-failed-check": {
     path: "protect",
     arrange: (api) => {
       api.remove(findSample(api, "PersistentVolumeClaim", "billing-system"));

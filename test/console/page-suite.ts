@@ -38,12 +38,12 @@ export async function expectNoDefects(page: Page, errors: readonly string[]): Pr
   const narrow = await listDefects(page);
   // A terminal is entered through the button "Use the keyboard", see keys.test.ts.
   const unreachable = (await listUnreachable(page)).filter((each) => !each.includes("xterm-helper-textarea"));
-  expect({ light, dark, narrow, unreachable, said: errors }).toEqual({
+  expect({ light, dark, narrow, unreachable, errors }).toEqual({
     light: [],
     dark: [],
     narrow: [],
     unreachable: [],
-    said: [],
+    errors: [],
   });
 }
 

@@ -72,7 +72,7 @@ describePages("the console's pages", (browser) => {
   ]);
 
   test("a switchover is confirmed first, sent like the CLI's, and tracked to completion", async () => {
-    const { page, errors: said } = await browser().openPage("machines/shop/web");
+    const { page, errors } = await browser().openPage("machines/shop/web");
     await page.getByRole("button", { name: "Switch over to node-c" }).click();
     const dialog = page.getByRole("dialog", { name: "Switch web over to node-c?" });
     await dialog.getByText("Open connections stay open.").waitFor();
@@ -88,7 +88,7 @@ describePages("the console's pages", (browser) => {
     };
     changeSample(browser().api, "ProtectedVM", "web", moved);
     await see(page, "The VM runs on node-c.");
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("the keyboard alone is enough, and killing a primary requires typing the VM's name", async () => {
@@ -239,7 +239,7 @@ describePages("the console's pages", (browser) => {
 
   test("the map leads from a slow service to its cause, whose remedy is a switchover, and follows the recovery", async () => {
     const { api } = browser();
-    const { page, errors: said } = await openState(browser(), "services");
+    const { page, errors } = await openState(browser(), "services");
     const map = page.getByRole("group", { name: /^shop: 4 services/ });
     const latencies = await map.locator(".tw-map__label").allInnerTexts();
     expect(latencies.toSorted()).toEqual(["0.8 ms", "12.6 ms", "281 ms", "281 ms"]);
@@ -262,7 +262,7 @@ describePages("the console's pages", (browser) => {
     const monitoring = { probes: [{ name: "db", state: "Met" }], slowdown: { until: new Date().toISOString() } };
     changeSample(api, "ProtectedVM", "orders-db", { status: { monitoring } });
     await services.getByText(/^The last slowdown ended/).waitFor();
-    expect([await services.getByText("What to do").count(), ...said]).toEqual([0]);
+    expect([await services.getByText("What to do").count(), ...errors]).toEqual([0]);
   });
 
   test("among thousands of VMs the worst are shown first, and one is found by its name", async () => {
@@ -285,7 +285,7 @@ describePages("the console's pages", (browser) => {
       sockets.push(socket);
       screens.push(serveFakeVnc(socket, 100 + 50 * screens.length));
     };
-    const { page, errors: said } = await browser().openPage("machines/shop/web/screen");
+    const { page, errors } = await browser().openPage("machines/shop/web/screen");
     const showsGrey = (grey: number): Promise<void> =>
       waitUntil(
         page,
@@ -305,7 +305,7 @@ describePages("the console's pages", (browser) => {
     // The failed node also carried the connection, so only the status shows the VM's new node.
     changeSample(browser().api, "ProtectedVM", "web", { status: { primary: { node: "node-d" } } });
     await see(page, "The VM now runs on node-d; reconnected.");
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("a serial console that another user has open can be taken over, and works as a terminal", async () => {
@@ -317,13 +317,13 @@ describePages("the console's pages", (browser) => {
             socket.send(Buffer.from("\u001b[38;2;255;140;0mweb login: \u001b[0m"));
             socket.on("message", (data: Buffer) => void typed.push(data.toString()));
           };
-    const { page, errors: said } = await browser().openPage("machines/shop/web/serial");
+    const { page, errors } = await browser().openPage("machines/shop/web/serial");
     await page.getByRole("button", { name: "Take it over" }).click();
     await page.locator(".xterm-rows").getByText("web login:").waitFor();
     await page.locator(".tw-screen").click();
     await page.keyboard.type("root");
     await waitForCondition(() => typed.join("") === "root");
-    expect([...said, ...(await listDefects(page))]).toEqual([]);
+    expect([...errors, ...(await listDefects(page))]).toEqual([]);
   });
 
   /** The last one, because there is no API server afterwards. */

@@ -45,9 +45,9 @@ mkdirSync(directory, { recursive: true });
 const browser = await ConsoleBrowser.open(chromium);
 try {
   for (const name of requested.length === 0 ? MANUAL_STATES : requested) {
-    const { page, errors: said, close } = await openState(browser, name, appearance);
+    const { page, errors, close } = await openState(browser, name, appearance);
     await page.evaluate("document.fonts.ready.then(() => document.activeElement.blur())");
-    const defects = [...said, ...(await listDefects(page))];
+    const defects = [...errors, ...(await listDefects(page))];
     // The page scrolls inside its frame, so the window has to be as tall as what is in it.
     await page.setViewportSize({ width, height: 520 });
     let height = await page.evaluate<number>("document.documentElement.scrollHeight");

@@ -194,7 +194,13 @@ function addPoints(vm: FakeObject, { nowMs }: Moment, minutes: number): FakeObje
     ? { from: ago(nowMs, 3_000), until: ago(nowMs, 2_996), reason: "VaultUnreachable" }
     : { from: ago(nowMs, minutes - 1), reason: "LinkTooSlow" };
   const fresh = isFresh
-    ? condition("RecoveryPointFresh", "True", ago(nowMs, 2_996), "Fresh", "the newest point is no older than 60 s")
+    ? condition(
+        "RecoveryPointFresh",
+        "True",
+        ago(nowMs, 2_996),
+        "Fresh",
+        "the latest recovery point is no older than 60 s",
+      )
     : condition(
         "RecoveryPointFresh",
         "False",
@@ -233,7 +239,7 @@ export function buildRecoveredVms({ nowMs }: Moment): readonly FakeObject[] {
   const ready = (is: string, reason: string, message: string): Json => ({
     conditions: [condition("Ready", is, ago(nowMs, 4), reason, message)],
   });
-  const test = { result: "Passed", message: "the agent in the guest has answered", at: ago(nowMs, 4) };
+  const test = { result: "Passed", message: "the guest agent responded", at: ago(nowMs, 4) };
   return [
     build("mes-recovery-test", "Test", ready("True", "TestPassed", test.message), { test }),
     build("scada", "Takeover", ready("False", "Creating", "the volumes are filled"), {

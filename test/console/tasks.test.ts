@@ -32,7 +32,7 @@ const listChanges = ({ requests }: FakeApiServer): readonly string[] =>
 describePages("tasks in the console", (browser) => {
   test("a VM is protected only after doctor and a dry run, and despite a failed check only if forced", async () => {
     const { api } = browser();
-    const { page, errors: said } = await openState(browser(), "protect-to-mend");
+    const { page, errors } = await openState(browser(), "protect-failed-check");
     await see(page, "There is no volume billing-system in namespace shop.");
     expect(await page.getByRole("button", { name: "Protect billing" }).getAttribute("aria-disabled")).toBe("true");
     await chooseMachine(page, "shop/render");
@@ -47,11 +47,11 @@ describePages("tasks in the console", (browser) => {
       virtualMachineRef: { name: "billing" },
       placement: { nodes: ["node-b", "node-c"] },
     });
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("a running VM is protected with the entered pause limit, if that is valid", async () => {
-    const { page, errors: said } = await openState(browser(), "protect");
+    const { page, errors } = await openState(browser(), "protect");
     await fill(page, "Maximum migration pause", "5");
     await press(page, "Check");
     await see(page, "must be a whole number from 10 to 60000");
@@ -60,11 +60,11 @@ describePages("tasks in the console", (browser) => {
     await press(page, "Protect billing");
     await page.getByRole("heading", { name: "billing" }).waitFor();
     const { metadata, spec } = parseProtectedVm(findSample(browser().api, "ProtectedVM", "billing"), "it");
-    expect([metadata.annotations, spec.liveProtection, ...said]).toEqual([undefined, { maxPauseMs: 800 }]);
+    expect([metadata.annotations, spec.liveProtection, ...errors]).toEqual([undefined, { maxPauseMs: 800 }]);
   });
 
   test("after a refused live protection, a longer pause or a restart can be allowed", async () => {
-    const { page, errors: said } = await openState(browser(), "live-refused");
+    const { page, errors } = await openState(browser(), "live-refused");
     await confirm(page, "Allow a longer pause");
     await see(page, "Retrying with a pause of up to 1800 ms.");
     await confirm(page, "Restart it once");
@@ -72,12 +72,12 @@ describePages("tasks in the console", (browser) => {
       metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
       spec: { liveProtection: { maxPauseMs: 1_800 } },
     });
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("a VM is created and protected as in its YAML, and is not created twice if its protection is refused at first", async () => {
     const { api } = browser();
-    const { page, errors: said } = await browser().openPage("create", {}, FAILED_REQUEST_LOG);
+    const { page, errors } = await browser().openPage("create", {}, FAILED_REQUEST_LOG);
     await fillNewMachine(page);
     await page.keyboard.press("Enter");
     const displayed = parseAllDocuments(await page.getByLabel("YAML of the objects to create").innerText()).map(
@@ -97,7 +97,7 @@ describePages("tasks in the console", (browser) => {
     expect([findSample(api, "VirtualMachine", "wiki"), findSample(api, "ProtectedVM", "wiki")]).toMatchObject(
       displayed,
     );
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("hardware is changed in four steps, and another tab can continue in between", async () => {
@@ -111,7 +111,7 @@ describePages("tasks in the console", (browser) => {
     // The dialog unmounts with its form as soon as the task is saved, which may be before the protection is removed.
     await waitForCondition(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
     await first.close();
-    const { page, errors: said } = await browser().openPage("machines");
+    const { page, errors } = await browser().openPage("machines");
     await page.getByRole("link", { name: "Continue changing web" }).click();
     await see(page, "web is unprotected. If its node fails, it stops.");
     await confirm(page, "Change it");
@@ -138,7 +138,7 @@ describePages("tasks in the console", (browser) => {
       status: { conditions: [condition("Ready", "True", ago(Date.now(), 0), "Protected", "")] },
     });
     await see(page, "web is protected again.");
-    expect([...first.errors, ...said]).toEqual([]);
+    expect([...first.errors, ...errors]).toEqual([]);
   });
 
   test("the protection stays if a new network would be refused", async () => {
@@ -178,7 +178,7 @@ describePages("tasks in the console", (browser) => {
 
   test("a failback starts after the VM's name is typed, and can be cancelled", async () => {
     const { api } = browser();
-    const { page, errors: said } = await openState(browser(), "points-return");
+    const { page, errors } = await openState(browser(), "points-failback");
     const findRequest = (): string | undefined =>
       readText(findSample(api, "ProtectedVM", "historian"), "metadata", "annotations", "twinrun.dev/return");
     await press(page, "Fail back");
@@ -191,19 +191,19 @@ describePages("tasks in the console", (browser) => {
       id: "return-1",
       phase: "Copying",
       message: "so",
-      obstacle: "no host asks",
+      obstacle: "no host has connected",
       since: ago(Date.now(), 0),
     };
     changeSample(api, "ProtectedVM", "historian", { status: { recovery: { return: known } } });
-    await page.getByText("no host asks", { exact: true }).waitFor();
+    await page.getByText("no host has connected", { exact: true }).waitFor();
     await confirm(page, "Cancel failback");
     expect(findRequest()).toBeUndefined();
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("a VM gets a policy, and is moved by the other cluster's form, which requires its name and records the requester", async () => {
     const { api } = browser();
-    const { page, errors: said } = await openState(browser(), "points-return");
+    const { page, errors } = await openState(browser(), "points-failback");
     await confirm(page, "Send points");
     expect(findSample(api, "ProtectedVM", "historian")).toMatchObject({
       spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
@@ -223,11 +223,11 @@ describePages("tasks in the console", (browser) => {
         recoverFrom: { guest: "plant/historian", use: "Takeover", source: "Running", reason: "hamburg is back" },
       },
     });
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("the report is saved for a spreadsheet, and a test is ended", async () => {
-    const { page, errors: said } = await openState(browser(), "recovery");
+    const { page, errors } = await openState(browser(), "recovery");
     // The state waits for the policy, and the report is built from the VMs.
     await page.getByRole("button", { name: "End the test" }).waitFor();
     const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Save as CSV")]);
@@ -240,12 +240,12 @@ describePages("tasks in the console", (browser) => {
       "shop,web,far-away,60",
     ]);
     await confirm(page, "End the test");
-    expect([...listChanges(browser().api), ...said]).toEqual(["DELETE plant/protectedvms/mes-recovery-test"]);
+    expect([...listChanges(browser().api), ...errors]).toEqual(["DELETE plant/protectedvms/mes-recovery-test"]);
   });
 
   test("a support bundle is saved that tar reads, and no Secret was read for it", async () => {
     const { api } = browser();
-    const { page, errors: said } = await openState(browser(), "doctor-bundle");
+    const { page, errors } = await openState(browser(), "doctor-bundle");
     // The page's own doctor run reads Secrets, so it must finish first.
     await see(page, /^Checked \w+ ago/);
     api.requests.length = 0;
@@ -263,12 +263,12 @@ describePages("tasks in the console", (browser) => {
     expect(api.requests.find((each) => each.path.includes("/log?"))?.path).toMatch(/tailLines=50\b/);
     expect(read("faults.txt")).toContain("disk/orders");
     expect(api.requests.filter((each) => each.path.includes("/secrets"))).toEqual([]);
-    expect([...listChanges(api), ...said]).toEqual([]);
+    expect([...listChanges(api), ...errors]).toEqual([]);
   });
 
   test("the credentials of another site are saved once the operator has issued them, and are never shown", async () => {
     const { api } = browser();
-    const { page, errors: said } = await browser().openPage("recovery");
+    const { page, errors } = await browser().openPage("recovery");
     await press(page, "Credentials for a site");
     await fill(page, "Name of the other site", "hamburg");
     await fill(page, "Name of the Secret there", "to-berlin");
@@ -286,12 +286,12 @@ describePages("tasks in the console", (browser) => {
       data,
     });
     expect(await page.content()).not.toContain(data["tls.key"]);
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("a guest is verified, paused and given another mode, and each result replaces the one before", async () => {
     const { api } = browser();
-    const { page, errors: said } = await browser().openPage("machines/shop/web");
+    const { page, errors } = await browser().openPage("machines/shop/web");
     await openMore(page);
     await confirm(page, "Verify");
     const requested = readText(findSample(api, "ProtectedVM", "web"), "metadata", "annotations", "twinrun.dev/verify");
@@ -320,7 +320,7 @@ describePages("tasks in the console", (browser) => {
     expect(listChanges(api).filter((each) => each.startsWith("PUT"))).toEqual(
       ["pause", "unpause"].map((verb) => `PUT twinrun-guests/virtualmachineinstances/web-node-b/${verb}`),
     );
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("an incident is acknowledged, and a test notification is sent", async () => {

@@ -47,7 +47,7 @@ export function describeTransferPages(depth: "quick" | "all"): void {
             defects.push(...found.map((each) => `${state}: ${each}`));
           }
         });
-        expect({ defects, said: bench.errors.splice(0) }).toEqual({ defects: [], said: [] });
+        expect({ defects, errors: bench.errors.splice(0) }).toEqual({ defects: [], errors: [] });
       },
       SCENARIO_TIMEOUT_MS,
     );

@@ -71,7 +71,7 @@ describePages("the console's views", (browser) => {
     const second = await browser().openSecondApi();
     second.put(...buildManyVms(3, now()));
     // The page shell requests the user's name from the stopped cluster.
-    const { page, errors: said } = await browser().openPage("machines", {}, FAILED_REQUEST_LOG);
+    const { page, errors } = await browser().openPage("machines", {}, FAILED_REQUEST_LOG);
     const others = findOthers(page);
     await others.getByText("Not watched.").waitFor();
     expect(second.requests).toEqual([]);
@@ -88,7 +88,7 @@ describePages("the console's views", (browser) => {
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await see(page, NOT_KNOWN);
     await others.getByText("1 needs attention, 1 not protected yet").waitFor();
-    expect([...said, ...(await listDefects(page))]).toEqual([]);
+    expect([...errors, ...(await listDefects(page))]).toEqual([]);
   });
 
   test("a cluster without VMs shows the others too, and one that refuses the credentials needs a sign-in", async () => {
@@ -103,7 +103,7 @@ describePages("the console's views", (browser) => {
   });
 
   test("the added latency is plotted as metrics arrive, and their age is shown", async () => {
-    const { page, errors: said } = await browser().openPage("machines/shop/web");
+    const { page, errors } = await browser().openPage("machines/shop/web");
     await see(page, "added latency since this page was opened");
     await see(page, "your limit, 50 ms");
     await see(page, /^Metrics unchanged since the page was opened \d+s ago/);
@@ -116,7 +116,7 @@ describePages("the console's views", (browser) => {
     while (!(await page.locator(".tw-hour__head").innerText()).includes("added latency 40 ms, p99 80 ms")) {
       await page.keyboard.press("ArrowRight", { delay: 250 });
     }
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 
   test("any fault is cleared, or those of a node, or all", async () => {
@@ -142,7 +142,7 @@ describePages("the console's views", (browser) => {
     const { api } = browser();
     api.put(...buildPairOfWeb(now()));
     changeSample(api, "ProtectedVM", "web", { spec: { failover: { group: "tills" } } });
-    const { page, errors: said } = await browser().openPage("machines/shop/web");
+    const { page, errors } = await browser().openPage("machines/shop/web");
     await page.getByText("Details", { exact: true }).click();
     await see(page, "standby (protected), term 4, checkpoint 8505213");
     expect(await page.locator(".tw-details dd").allInnerTexts()).toEqual(
@@ -152,7 +152,7 @@ describePages("the console's views", (browser) => {
       ]),
     );
     const requested = api.requests.filter(({ path }) => path.includes("/guestpairs"));
-    expect([...said, ...requested.filter(({ path }) => !path.includes("web-0a1b2c3d"))]).toEqual([]);
+    expect([...errors, ...requested.filter(({ path }) => !path.includes("web-0a1b2c3d"))]).toEqual([]);
     api.forbidden.add("guestpairs");
     await page.reload();
     await page.getByText("Details", { exact: true }).click();
@@ -213,7 +213,7 @@ describePages("the console's views", (browser) => {
   test("a node lists its VMs and the state of its agent", async () => {
     const { api } = browser();
     api.put(...buildPairOfWeb(now()));
-    const { page, errors: said } = await browser().openPage("nodes");
+    const { page, errors } = await browser().openPage("nodes");
     const node = findNode(page, "node-c");
     await node.getByText(/^Its agent is ready[.] It last reported \w+ ago[.]$/).waitFor();
     await node.getByText("Standby of office/mail, shop/orders-db, shop/web.").waitFor();
@@ -226,6 +226,6 @@ describePages("the console's views", (browser) => {
     await node.getByText("Standby of 15 VMs").click();
     await node.getByRole("link", { name: "load/vm-11" }).click();
     await page.getByRole("heading", { name: "vm-11" }).waitFor();
-    expect(said).toEqual([]);
+    expect(errors).toEqual([]);
   });
 });

@@ -70,7 +70,7 @@ test.each(builds)(
     await guest.kill();
     const before = lastPacket;
     await standby.activate(state.subarray(0, stateBytes));
-    await until("the guest goes on to send", () => lastPacket > before + 5);
+    await until("the guest keeps sending", () => lastPacket > before + 5);
     expect(standbyQemu.process.exitCode).toBeNull();
   },
   180_000,

@@ -81,13 +81,13 @@ describe.each(builds)("$name", (build) => {
         ...["-device", "nvme,serial=1"],
       ];
     });
-    const { blockers: obstacles } = await readMachine(guest.qmp);
-    expect(obstacles.map(({ code }) => code).sort()).toEqual([
+    const { blockers } = await readMachine(guest.qmp);
+    expect(blockers.map(({ code }) => code).sort()).toEqual([
       "DeviceWritesMemoryFromOutside",
       "DiskNotRaw",
       "MigrationBlocked", // qcow2, and
       "MigrationBlocked", // nvme.
     ]);
-    expect(obstacles.find(({ code }) => code === "DiskNotRaw")?.message).toContain("more.qcow2");
+    expect(blockers.find(({ code }) => code === "DiskNotRaw")?.message).toContain("more.qcow2");
   });
 });

@@ -83,7 +83,7 @@ function awaitRename(): void {
 async function comparePoints({ expected, committed, output }: WriterResult): Promise<number> {
   const { ids, wrong } = await points.compare(directory);
   expect([expected, committed ?? ids[0]]).toContain(ids[0]);
-  expect({ said: output, wrong }).toEqual({ said: output, wrong: [] });
+  expect({ output, wrong }).toEqual({ output, wrong: [] });
   return ids.length;
 }
 

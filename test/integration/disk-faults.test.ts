@@ -89,7 +89,7 @@ describe("the standby's disk", () => {
     withPair(async (pair) => {
       const { cluster, disks, witnesses, standby } = pair;
       disks[standby].freeze();
-      await cluster.waitFor("the standby is given up", ([view]) => view?.isProtected === false, waitTimeoutMs);
+      await cluster.waitFor("the standby is dropped", ([view]) => view?.isProtected === false, waitTimeoutMs);
       await waitForReplies(witnesses, 100, waitTimeoutMs);
       disks[standby].resume();
       await waitForDisks(pair, "Healthy");

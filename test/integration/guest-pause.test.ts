@@ -42,7 +42,7 @@ test(
         }
       });
       cluster.startQuorum();
-      await cluster.waitFor("it goes on alone", ([view]) => view?.sides.a?.report?.state === "alone", waitTimeoutMs);
+      await cluster.waitFor("it continues alone", ([view]) => view?.sides.a?.report?.state === "alone", waitTimeoutMs);
       await withMonitor(scenario, "a", async (monitor) => {
         expect((await monitor.execute("query-status", {})).running).toBe(true);
       });

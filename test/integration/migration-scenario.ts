@@ -21,13 +21,9 @@ import { createPodCluster, type PodCluster, type PodPlane, type ObservedSide } f
 import { expectNoClientErrors } from "./pod-scenario.ts";
 
 /** The machine of `make kvm` is emulated itself: its link carries little in a pause, and clients would keep its guest busy. */
-const {
-  patienceMs: waitTimeoutMs,
-  maxPauseMs,
-  thinkMs,
-} = {
-  tcg: { patienceMs: 120_000, maxPauseMs: 300, thinkMs: 20 },
-  kvm: { patienceMs: 1_800_000, maxPauseMs: 5_000, thinkMs: 1_000 },
+const { waitTimeoutMs, maxPauseMs, thinkMs } = {
+  tcg: { waitTimeoutMs: 120_000, maxPauseMs: 300, thinkMs: 20 },
+  kvm: { waitTimeoutMs: 1_800_000, maxPauseMs: 5_000, thinkMs: 1_000 },
 }[accelerator.name];
 
 export const MIGRATION_TIMEOUT_MS = waitTimeoutMs;

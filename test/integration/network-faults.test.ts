@@ -110,7 +110,7 @@ test("[announce-while-waiting] a silent guest that waits for its standby gets it
 /** Cuts the link, and waits until both sides report it down. */
 async function loseLink(scenario: Scenario, network: (typeof links)[number]): Promise<void> {
   scenario.lab.cutLink(network);
-  await waitForLinks(scenario, `${network} is given up`, (stats) =>
+  await waitForLinks(scenario, `${network} is reported down`, (stats) =>
     stats.some(({ name, alive }) => name === network && !alive),
   );
 }

@@ -51,7 +51,7 @@ test(
       await send({ tag: "superseded", by: "ann", reason: "the site was flooded" });
       const expectStill = async (): Promise<void> => {
         await cluster.waitFor(
-          "the owner is told why the guest stands still",
+          "the status explains why the guest is paused",
           ([view]) =>
             /\bann\b.*flooded/.test(view?.report?.conditions.find(({ type }) => type === "InSync")?.message ?? ""),
           waitTimeoutMs / 4,

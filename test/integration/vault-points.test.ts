@@ -37,7 +37,7 @@ test(
       configureRecovery(lab, guest.name, { vault, objectiveSeconds });
 
       await waitForPoints(scenario, 2);
-      await cluster.waitFor("the standby pays", ([view]) => hasDuty(view, "b"), stepMs);
+      await cluster.waitFor("the standby sends the points", ([view]) => hasDuty(view, "b"), stepMs);
 
       lab.cutLink("management", "q");
       await sleep(2 * objectiveSeconds * 1000);

@@ -23,7 +23,7 @@ const listThreadNames = (pid: number): readonly string[] =>
 
 /** QEMU falls back to user-space virtio if vhost does not start. */
 async function isVhostStarted(scenario: MigrationScenario): Promise<boolean | undefined> {
-  const path = present(/^(\S+) \[virtio-net\]/m.exec(await scenario.runSourceHmp("info virtio"))?.[1], "the card");
+  const path = present(/^(\S+) \[virtio-net\]/m.exec(await scenario.runSourceHmp("info virtio"))?.[1], "the NIC");
   return (await scenario.source.execute("x-query-virtio-status", { path }))["vhost-started"];
 }
 

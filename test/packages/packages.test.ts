@@ -36,7 +36,7 @@ describe("the npm package", () => {
       cwd: installation,
       encoding: "utf8",
     });
-    return { status, said: stdout + stderr };
+    return { status, output: stdout + stderr };
   };
 
   beforeAll(() => {
@@ -73,14 +73,17 @@ describe("the npm package", () => {
   });
 
   test("[npm-commands] runs each of its commands in that folder", () => {
-    expect(npx("twinrun", "help")).toMatchObject({ status: 0, said: expect.stringContaining("twinrun agent") });
-    expect(npx("twinrun", "start")).toMatchObject({ status: 2, said: expect.stringContaining("twinrun pki") });
-    expect(npx("twinrun", "quorum")).toMatchObject({ status: 2, said: expect.stringContaining("--listen") });
-    expect(npx("twinrun", "agent")).toMatchObject({ status: 2, said: expect.stringContaining("node: ") });
+    expect(npx("twinrun", "help")).toMatchObject({ status: 0, output: expect.stringContaining("twinrun agent") });
+    expect(npx("twinrun", "start")).toMatchObject({ status: 2, output: expect.stringContaining("twinrun pki") });
+    expect(npx("twinrun", "quorum")).toMatchObject({ status: 2, output: expect.stringContaining("--listen") });
+    expect(npx("twinrun", "agent")).toMatchObject({ status: 2, output: expect.stringContaining("node: ") });
     expect(npx("twinrun", "pki", "--dir", "pki", "--quorum", "quorum").status).toBe(0);
     expect(existsSync(join(installation, "pki/quorum-quorum.crt"))).toBe(true);
-    expect(npx("kubectl-twinrun", "help")).toMatchObject({ status: 0, said: expect.stringContaining("doctor") });
-    expect(npx("kubectl_complete-twinrun", "doc")).toMatchObject({ status: 0, said: expect.stringMatching(/^doctor/) });
+    expect(npx("kubectl-twinrun", "help")).toMatchObject({ status: 0, output: expect.stringContaining("doctor") });
+    expect(npx("kubectl_complete-twinrun", "doc")).toMatchObject({
+      status: 0,
+      output: expect.stringMatching(/^doctor/),
+    });
   });
 
   test(

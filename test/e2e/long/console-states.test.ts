@@ -32,7 +32,7 @@ describePages("every state of the console's pages", (browser) => {
         fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() }, XSS_PAYLOAD);
       }
     };
-    const { page, errors: output } = await browser().openPage(path, { width: 390 });
+    const { page, errors } = await browser().openPage(path, { width: 390 });
     if (name === "recover") {
       expect(await page.getByLabel("Source VM", { exact: true }).inputValue()).toBe(XSS_PAYLOAD);
     } else if (name === "protect" || name === "create") {
@@ -45,7 +45,7 @@ describePages("every state of the console's pages", (browser) => {
       await see(page, name === "machines" ? LONG_NAME : XSS_PAYLOAD);
     }
     expect(await page.locator("main img").count()).toBe(0);
-    expect([...output, ...(await listDefects(page))]).toEqual([]);
+    expect([...errors, ...(await listDefects(page))]).toEqual([]);
   });
 
   test("a page that is open when the API server goes away says how old it is, and loses its colour", async () => {

@@ -195,15 +195,15 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
       (await platform.readProtectedVm(guest))?.status?.primary?.node === newPrimary;
     const steps = [
       platform.lab.powerOff(lost),
-      waitUntil("the status says it", isWritten),
-      waitUntil("the page says it", isReported),
+      waitUntil("the status reports the failover", isWritten),
+      waitUntil("the page shows the failover", isReported),
       showsScreen(),
     ];
     const [, writtenMs, reportedMs, screenMs] = await Promise.all(
       steps.map((step) => step.then(() => Date.now() - atMs)),
     );
     log(
-      `the status says it after ${String(writtenMs)} ms, the page after ${String(reportedMs)} ms; the screen goes on after ${String(screenMs)} ms`,
+      `the status reports it after ${String(writtenMs)} ms, the page after ${String(reportedMs)} ms; VNC resumes after ${String(screenMs)} ms`,
     );
     await screen.locator(".tw-head__sentence", { hasText: newPrimary }).waitFor();
     await Promise.all([machine.close(), screen.close()]);

@@ -174,7 +174,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     }
     const [row] = JSON.parse(await runVaultCli("report", "-o", "json")) as ControlResults["report"];
     const returns = (row?.moves ?? []).filter(({ tag }) => tag === "returned");
-    log(`bytes over the line: ${returns.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
+    log(`bytes over the WAN: ${returns.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
     expect(returns.length).toBeGreaterThan(0);
     expect(Math.max(...returns.map(({ bytes }) => bytes))).toBeLessThan(ballast.bytes / 16);
   }

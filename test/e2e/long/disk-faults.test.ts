@@ -106,16 +106,16 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
 
   describe("under the primary", () => {
     test.each([
-      { trouble: "write", what: "a write fails", code: "DiskFailed" },
-      { trouble: "read", what: "a read fails", code: "DiskFailed" },
-      { trouble: "full", what: "there is no room left", code: "DiskFull" },
+      { fault: "write", what: "a write fails", code: "DiskFailed" },
+      { fault: "read", what: "a read fails", code: "DiskFailed" },
+      { fault: "full", what: "there is no space left", code: "DiskFull" },
     ] as const)(
       "$what: the guest fails over without seeing an error, and the record has the fix",
-      async ({ trouble, what, code }) => {
+      async ({ fault, what, code }) => {
         const context = await witness.readContext();
-        await volumes.inject(context.primary, trouble);
+        await volumes.inject(context.primary, fault);
         log(`${what} on ${context.primary}`);
-        const reading = trouble === "read" ? readDisk() : Promise.resolve(4096);
+        const reading = fault === "read" ? readDisk() : Promise.resolve(4096);
         await waitForMove(context);
         expect(await reading).toBe(4096);
         await waitForFault(context.primary, "disk/disk", code);
@@ -155,13 +155,13 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   });
 
   test.each([
-    { trouble: "write", what: "a write fails", reason: "DiskFailed", code: "DiskFailed" },
-    { trouble: "full", what: "there is no room left", reason: "VolumeFull", code: "DiskFull" },
+    { fault: "write", what: "a write fails", reason: "DiskFailed", code: "DiskFailed" },
+    { fault: "full", what: "there is no space left", reason: "VolumeFull", code: "DiskFull" },
   ] as const)(
     "under the standby $what: the guest continues without it, and is protected again when it works",
-    async ({ trouble, what, reason, code }) => {
+    async ({ fault, what, reason, code }) => {
       const { primary, standby } = await witness.readContext();
-      await volumes.inject(standby, trouble);
+      await volumes.inject(standby, fault);
       log(`${what} on ${standby}`);
       await waitForReason("DisksHealthy", reason);
       await waitForFault(standby, "disk/disk", code);

@@ -189,7 +189,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
       (vm) => isReady(vm) && vm.status?.primary?.node === standby,
       lifeMsMax / 2,
     );
-    log(`${name}: whole again on ${standby} and ${moved.status?.standby?.node ?? "no node"}, ${primary} is off`);
+    log(`${name}: protected again on ${standby} and ${moved.status?.standby?.node ?? "no node"}, ${primary} is off`);
     expect([primary, standby]).not.toContain(moved.status?.standby?.node);
     await platform.lab.powerOn(primary);
     await waitForCreated(platform, created);

@@ -56,7 +56,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
     rmSync(directory, { recursive: true });
   }, testMsMax);
 
-  type CommandResult = { readonly status: number | null; readonly said: string };
+  type CommandResult = { readonly status: number | null; readonly output: string };
 
   function start(args: readonly string[]): { readonly child: ChildProcess; readonly ended: Promise<CommandResult> } {
     const child = spawnTwinrun(platform, [...args, "--namespace", tenantNamespace], { TMPDIR: directory });
@@ -69,15 +69,15 @@ describeOnCluster(import.meta.filename)("disk images", () => {
         log(
           `kubectl twinrun ${args.slice(0, 2).join(" ")}: ${status ?? "ended"}, ${output.trim().split("\n").slice(-4).join(" / ")}`,
         );
-        resolve({ status, said: output });
+        resolve({ status, output });
       });
     });
     return { child, ended };
   }
 
   async function twinrun(...args: readonly string[]): Promise<string> {
-    const { status, said: output } = await start(args).ended;
-    expect({ status, said: status === 0 ? "" : output }).toEqual({ status: 0, said: "" });
+    const { status, output } = await start(args).ended;
+    expect({ status, output: status === 0 ? "" : output }).toEqual({ status: 0, output: "" });
     return output;
   }
 
@@ -125,7 +125,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   test(
     "an import does not overwrite existing data",
     async () => {
-      const { status, said: output } = await start(importAs("imported", "source.qcow2", "booting.json")).ended;
+      const { status, output } = await start(importAs("imported", "source.qcow2", "booting.json")).ended;
       expect(status).toBe(3);
       expect(output).toContain("ProtectedVM imported");
     },
@@ -137,7 +137,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
     async () => {
       const refused = await start(["export", "imported", "-f", file("live.qcow2")]).ended;
       expect(refused.status).toBe(3);
-      expect(refused.said).toContain("--live");
+      expect(refused.output).toContain("--live");
       const output = await twinrun("export", "imported", "-f", file("live.qcow2"), "--live", "--yes");
       expect(output).toMatch(/\d[.]\d s\b/); // How long the VM was paused.
       expect(qemuImg("check", "-f", "qcow2", file("live.qcow2"))).toContain("No errors");
@@ -208,7 +208,7 @@ function waitForOutput(child: ChildProcess, expected: RegExp): Promise<void> {
       }
     });
     child.once("close", () => {
-      reject(new Error(`it ended before it said what was waited for: ${output}`));
+      reject(new Error(`it exited before printing the expected output: ${output}`));
     });
   });
 }

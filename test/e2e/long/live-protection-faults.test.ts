@@ -63,7 +63,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   }, faultMsMax);
 
   async function provideMachine(): Promise<OrdinaryMachine> {
-    await waitUntil("what the last fault has ended runs again", () => {
+    await waitUntil("the agents and the quorum are running again", () => {
       const haveAgents = platform.lab.nodeNames.every((node) => listAgents(platform, node).length > 0);
       return haveAgents && listQuorumReplicas(platform).length >= quorumReplicasCount;
     });
@@ -107,15 +107,15 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   async function protectUpTo(context: Context, point: HaltPoint): Promise<void> {
     const halt = arm(context, point);
     await context.machine.protect(point === "memory" ? slowLink : {});
-    await waitUntil(`the migrator stands at ${point}`, () => halt.isReached);
-    log(`${context.machine.name} stands at ${point}`);
+    await waitUntil(`the migrator is halted at ${point}`, () => halt.isReached);
+    log(`${context.machine.name} is halted at ${point}`);
   }
 
   /** Deletes the ProtectedVM. The caller has armed the first point, so that no further attempt moves the guest before that. */
   async function expectLeftAsItWas({ machine, watch, witness, senders, original, release }: Context): Promise<void> {
     const isCalledOff = (): boolean =>
       watch.pair?.spec.liveProtection?.calledOff ?? watch.pair?.spec.liveProtection === undefined;
-    await Promise.all([machine.unprotect(), waitUntil("the migration is called off", isCalledOff).then(release)]);
+    await Promise.all([machine.unprotect(), waitUntil("the migration is cancelled", isCalledOff).then(release)]);
     await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
     await witness.waitForReplies();
     await witness.expectNothingLost();

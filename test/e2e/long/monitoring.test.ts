@@ -105,7 +105,7 @@ async function expectDeletedProbersBack(): Promise<void> {
   // A new prober's first requests have to connect, so they are the likeliest to be taken for slow ones.
   await waitForResponses(10, noteReasons);
   await monitored.waitUntilSloMet();
-  log(`while the probers were made anew, ObjectiveMet had the reasons ${[...reasons].join(", ")}`);
+  log(`while the probers were recreated, ObjectiveMet had the reasons ${[...reasons].join(", ")}`);
   expect([...reasons].filter((reason) => reason !== "Met" && reason !== "NotMeasured")).toEqual([]);
 }
 
@@ -127,7 +127,7 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     await platform.stop();
   }, faultMsMax);
 
-  scenario("both meet their objectives, probed from a pod on each of their nodes", async () => {
+  scenario("both meet their SLOs, probed from a pod on each of their nodes", async () => {
     await monitored.waitUntilHealthy();
     await kubectl(platform, "wait", "protectedvms", ...guests, "--for", "condition=ObjectiveMet", ...inNamespace);
     expect(await listProbers()).toHaveLength(3);
@@ -173,7 +173,7 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expect(findSeries(text, "twinrun_slowdown_cause", { name: shop, layer: "Dependency" })).toBe(1);
   });
 
-  scenario("the next leader goes on with the same slowdown and its cause, without a second event", async () => {
+  scenario("the next leader continues with the same slowdown and its cause, without a second event", async () => {
     const { metadata } = await findLeader(platform);
     await kubectl(platform, "delete", "pod", metadata.name, "--namespace", systemNamespace);
     await waitForResponses(15);
@@ -193,7 +193,7 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     await platform.lab.provideFaultyVolumes().repair(place.node);
   });
 
-  scenario("probing goes on when the database's node loses its power", async () => {
+  scenario("probing continues when the database's node loses its power", async () => {
     await platform.lab.provideFaultyVolumes().repair(place.node);
     const { node } = await monitored.findDatabase();
     await platform.lab.powerOff(node);
@@ -207,7 +207,7 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     await platform.lab.powerOn(node);
   });
 
-  scenario("advise says that it knows the guests for too short a time", async () => {
+  scenario("advise reports that it has too little history", async () => {
     log(await twinrun(platform, "advise", ...inNamespace));
     expect(JSON.parse(await twinrun(platform, "advise", "--output", "json", ...inNamespace))).toMatchObject({
       advice: guests.map((protectedVm) => ({ protectedVm, verdict: "tooEarly" })),

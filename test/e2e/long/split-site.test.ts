@@ -81,7 +81,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     const ref = { kind: kindOf("v1", "Secret"), namespace: systemNamespace, name: "twinrun-ca" };
     const { data = {} } = present(
       await platform.cluster.read<KubeObject & { readonly data?: Readonly<Record<string, string>> }>(ref),
-      "the authority's Secret",
+      "the CA's Secret",
     );
     const read = (key: string): string => Buffer.from(data[key] ?? "", "base64").toString("utf8");
     const authority = { certPem: read("tls.crt"), keyPem: read("tls.key") };
@@ -121,7 +121,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         return value;
       }
       if (Date.now() > deadlineMs) {
-        throw new Error(`${what}: not so in the end, but ${JSON.stringify(value)}`);
+        throw new Error(`${what}: timed out; last value: ${JSON.stringify(value)}`);
       }
       await sleep(500);
     }
@@ -191,7 +191,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     async () => {
       expect(await witness.readContext()).toMatchObject({ primary: "node-a", standby: "node-b" });
       await until("the preferred quorum", readPair, (pair) => isActiveQuorum(pair, "preferred"));
-      const { sites } = await until("both sites' sight", readSites, ({ sites: seen }) =>
+      const { sites } = await until("both sites reach the quorums", readSites, ({ sites: seen }) =>
         (seen ?? []).every(({ quorums: each }) => each?.length === 2 && each.every(({ reachable }) => reachable)),
       );
       note(
@@ -212,14 +212,18 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         (status) => (status.roundTripMs ?? 0) >= distanceMs && conditionOf(status, "LinksHealthy") === "True",
       );
       note(`${distanceMs} ms: measured`, JSON.stringify({ roundTripMs, links }));
-      await witness.injectAndRecover({ what: `${distanceMs} ms, the line is cut`, ends: "there", inject: cutSites });
-      note(`${distanceMs} ms: the line is cut for 5 s`, "no reply lost");
+      await witness.injectAndRecover({
+        what: `${distanceMs} ms, the WAN link is cut`,
+        ends: "there",
+        inject: cutSites,
+      });
+      note(`${distanceMs} ms: the WAN link is cut for 5 s`, "no reply lost");
       await witness.injectAndRecover({
         what: `${distanceMs} ms, the primary's site loses power`,
         ends: "elsewhere",
         inject: (context) => cyclePower(platform, context.primary),
       });
-      note(`${distanceMs} ms: the primary's site is lost`, "the other one goes on");
+      note(`${distanceMs} ms: the primary's site is lost`, "the other one takes over");
     },
     2 * faultMsMax,
   );
@@ -267,7 +271,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         ends: "elsewhere",
         inject: (context) => cyclePower(platform, context.primary),
       });
-      note("then it dies, then the primary's site", "the other one goes on");
+      note("then it dies, then the primary's site", "the other one takes over");
       preferred?.start();
       platform.lab.restoreLink("node-b", "management", "third-1");
       await until("the preferred quorum again", readPair, (pair) => isActiveQuorum(pair, "preferred"));
@@ -289,7 +293,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         quorum.start();
       });
       await until("reached again", readSites, (status) => conditionOf(status, "QuorumReachable") === "True");
-      note("both quorums are away for a while", "the healthy pair goes on");
+      note("both quorums are away for a while", "the healthy pair keeps running");
     },
     faultMsMax,
   );
@@ -340,7 +344,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       await platform.lab.powerOff(primary);
       await platform.lab.powerOn(standby);
       await until(
-        "given up",
+        "the override is accepted",
         () => override(standby),
         (status) => status === 0,
       );
@@ -360,7 +364,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       );
       await platform.lab.powerOn(primary);
       await platform.waitUntilReady(guest, faultMsMax);
-      note("the site that was given up is back", "as the standby");
+      note("the lost site is back", "as the standby");
     },
     3 * faultMsMax,
   );

@@ -164,7 +164,7 @@ describeOnCluster(import.meta.filename)("users", () => {
         const before = client.repliesCount;
         await platform.cluster.remove(refOf(kinds.protectedVm, machine));
         await waitUntil("the ProtectedVM is gone", async () => (await platform.readProtectedVm(machine)) === undefined);
-        log(`given back; ${client.repliesCount - before} replies meanwhile`);
+        log(`released; ${client.repliesCount - before} replies meanwhile`);
         await client.waitForReplies(200);
         await waitUntil("the volumes of the second side are gone", async () => (await listTraces()).length === 0);
         const [now, instance] = [await readMachine(), await readInstance()];
@@ -220,7 +220,7 @@ describeOnCluster(import.meta.filename)("users", () => {
       async () => {
         await platform.apply(manifest);
         await expectHealth(guest, "Progressing");
-        await waitUntil("the operator has looked at it", async () => (await platform.readProtectedVm(guest))?.status);
+        await waitUntil("the operator has reconciled it", async () => (await platform.readProtectedVm(guest))?.status);
         await expectHealth(guest, "(Progressing|Degraded)");
         await platform.waitUntilReady(guest);
         await expectHealth(guest, "Healthy");

@@ -89,7 +89,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     await platform.stop();
   }, faultMsMax);
 
-  scenario("the installation and a new guest are told to nobody, and a test message arrives", async () => {
+  scenario("the installation and a new guest cause no notification, and a test message arrives", async () => {
     await monitored.findDatabase();
     await twinrun(platform, "notify", "test");
     await waitToSee("the test message", () => person.posts.find(({ body }) => body.includes("TwinrunTest")));
@@ -98,25 +98,28 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     expect(listNotices()).toEqual([]);
   });
 
-  scenario("a slow disk is one notice with the volume and a command, and one more when that has helped", async () => {
-    const { node, volume } = await monitored.findDatabase();
-    await platform.waitForProtectedVm(
-      database,
-      (vm) => sloReasonOf(vm) === "Met" && vm.status?.monitoring?.probes[0]?.healthyMs !== undefined,
-    );
-    const [sinceMs, incident] = [Date.now(), `TwinrunServiceSlow service/${tenantNamespace}/${database}`];
-    await platform.lab.provideFaultyVolumes().inject(node, "crowded");
-    const slow = (await waitForNotifications(`firing ${incident}`, sinceMs)).at(-1);
-    expect(slow?.summary).toMatch(new RegExp(`${volume}.*${node}`));
-    const [, command = ""] = /kubectl twinrun (switchover .*)$/.exec(slow?.remedy ?? "") ?? [];
-    await twinrun(platform, ...command.split(" "));
-    await platform.lab.provideFaultyVolumes().repair(node);
-    const heads = listHeads(await waitForNotifications(`resolved ${incident}`, sinceMs));
-    expect(heads.filter((head) => head.includes("Service"))).toEqual([`firing ${incident}`, `resolved ${incident}`]);
-    await waitToSee("no incident is open", async () => (await listOpen()).length === 0 || undefined);
-  });
+  scenario(
+    "a slow disk causes one notification with the volume and a command, and one more when that has helped",
+    async () => {
+      const { node, volume } = await monitored.findDatabase();
+      await platform.waitForProtectedVm(
+        database,
+        (vm) => sloReasonOf(vm) === "Met" && vm.status?.monitoring?.probes[0]?.healthyMs !== undefined,
+      );
+      const [sinceMs, incident] = [Date.now(), `TwinrunServiceSlow service/${tenantNamespace}/${database}`];
+      await platform.lab.provideFaultyVolumes().inject(node, "crowded");
+      const slow = (await waitForNotifications(`firing ${incident}`, sinceMs)).at(-1);
+      expect(slow?.summary).toMatch(new RegExp(`${volume}.*${node}`));
+      const [, command = ""] = /kubectl twinrun (switchover .*)$/.exec(slow?.remedy ?? "") ?? [];
+      await twinrun(platform, ...command.split(" "));
+      await platform.lab.provideFaultyVolumes().repair(node);
+      const heads = listHeads(await waitForNotifications(`resolved ${incident}`, sinceMs));
+      expect(heads.filter((head) => head.includes("Service"))).toEqual([`firing ${incident}`, `resolved ${incident}`]);
+      await waitToSee("no incident is open", async () => (await listOpen()).length === 0 || undefined);
+    },
+  );
 
-  scenario("a node that is switched off in its maintenance is told to nobody", async () => {
+  scenario("a node that is switched off in its maintenance causes no notification", async () => {
     const { node } = await monitored.findDatabase();
     const before = listNotices();
     await twinrun(platform, "maintenance", node, "begin", "--yes", "--reason", "a test");
@@ -130,7 +133,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   });
 
   scenario(
-    "a node that loses its power is one notice with what became of its guest, and one when it is back",
+    "a node that loses its power causes one notification with its guest's outcome, and one when it is back",
     async () => {
       const { node } = await monitored.findDatabase();
       const [sinceMs, incident] = [Date.now(), `TwinrunNodeLost node/${node}`];
@@ -148,7 +151,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     },
   );
 
-  scenario("an incident that is acknowledged is open, and told to nobody", async () => {
+  scenario("an incident that is acknowledged is open, and causes no notification", async () => {
     const { node } = await monitored.findDatabase();
     const [before, incident] = [listNotices(), `node/${node}`];
     expect(await twinrun(platform, "incidents", "ack", incident, "--for", "1h")).toContain(incident);

@@ -61,7 +61,7 @@ test(
       await sleep(QUIET_MS);
       expect(listNotifications()).toEqual([]);
       await cluster.powerOff("b");
-      const lost = await waitToSee("the loss is told", () => listNotifications()[0]);
+      const lost = await waitToSee("the loss is reported", () => listNotifications()[0]);
       const guests = { all: ["orders"], down: [], unprotected: ["orders"], nodes: ["host-a"] };
       expect(lost.labels["alertname"]).toBe("TwinrunNodeLost");
       expect(lost.annotations["summary"]).toContain(formatImpact(guests));
@@ -69,7 +69,7 @@ test(
       await sleep(QUIET_MS);
       cluster.powerOn("b");
       await cluster.waitUntilProtected(waitTimeoutMs);
-      await waitToSee("the end is told", () => listNotifications()[1]);
+      await waitToSee("the resolution is reported", () => listNotifications()[1]);
       await sleep(QUIET_MS);
       const received = listNotifications().map(({ labels, endsAt }) => ({
         incident: labels["incident"],

@@ -6,7 +6,7 @@ import { MIGRATION_TIMEOUT_MS, type MigrationScenario, runMigrationScenario } fr
 
 jest.setTimeout(10 * MIGRATION_TIMEOUT_MS);
 
-type Row = readonly [point: string, strike: (scenario: MigrationScenario) => unknown, reason: string];
+type Row = readonly [point: string, inject: (scenario: MigrationScenario) => unknown, reason: string];
 
 const killTarget = ({ cluster }: MigrationScenario) => cluster.podOf("b").end();
 const replaceAgent = async (scenario: MigrationScenario, host: "a" | "b" = "a") => {
@@ -92,7 +92,7 @@ test("a target aborts when the migration is cancelled and its source is gone", (
     await cluster.waitFor("the target holds", ({ b }) => b?.liveProtection?.phase === "Switch", MIGRATION_TIMEOUT_MS);
     const liveProtection = { attempt: "1", sourceNode: "host-a", maxPauseMs: 300, calledOff: true };
     await cluster.patchPair({ spec: { liveProtection } });
-    await cluster.waitFor("it gives up", ({ b }) => b?.liveProtection?.phase === "Stayed", MIGRATION_TIMEOUT_MS);
+    await cluster.waitFor("it aborts", ({ b }) => b?.liveProtection?.phase === "Stayed", MIGRATION_TIMEOUT_MS);
     expect(cluster.podOf("b").hasExited).toBe(true);
   }));
 

@@ -21,7 +21,7 @@ const MIB = 1024 * 1024;
 
 const remedy = findRemedy(["etcd", "kube-apiserver"]);
 if (remedy !== undefined) {
-  process.stderr.write(`SKIPPED test/integration/pod-disks.test.ts: ${remedy}\n`);
+  process.stderr.write(`SKIPPED test/integration/long/pod-disks.test.ts: ${remedy}\n`);
 }
 
 const fileOfDevice = (lab: Lab, host: PairHost): string => join(lab.diskDirectory(host), "device.raw");

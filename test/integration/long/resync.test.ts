@@ -26,7 +26,7 @@ function withClients(body: (pair: Pair, witnesses: readonly Witness[]) => Promis
 
 /** Waits until the pair is in sync, and returns the resync after the first `count`. */
 async function waitForResync({ lab, cluster, primary }: Pair, count: number): Promise<LoggedResync> {
-  await cluster.waitFor("another copy is whole", () => readResyncs(lab, primary).length > count, waitTimeoutMs);
+  await cluster.waitFor("another resync is complete", () => readResyncs(lab, primary).length > count, waitTimeoutMs);
   await cluster.waitUntilProtected(waitTimeoutMs);
   return present(readResyncs(lab, primary).at(-1), "a copy");
 }

@@ -68,7 +68,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
       expect(await failUntilNotified(site, site.sites.dead, ["node-a", "node-b"])).toContain(formatUnprotected(10));
     },
   },
-  "the line between a site and the third place is cut": {
+  "the link between a site and the witness site is cut": {
     notices: firingAndResolved("TwinrunSiteUnseen site/east"),
     happens: async (site) => {
       expect(await failUntilNotified(site, site.sites.partitioned, ["node-a", "node-b"])).toContain(
@@ -82,7 +82,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
       expect(await failUntilNotified(site, site.sites.dead, EVERYBODY)).toContain(formatVmCount(10));
     },
   },
-  "the third place is cut off: only the heartbeat service tells": {
+  "the witness site is cut off: only the heartbeat service reports it": {
     notices: [],
     happens: async ({ sites, outside }) => {
       EVERYBODY.forEach((source) => sites.partitioned.add(source));
@@ -111,7 +111,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
       await site.waitForNotification(2);
     },
   },
-  "the Alertmanager is dead while a node is lost: the heartbeat fails, and the notice comes when it is back": {
+  "the Alertmanager is dead while a node is lost: the heartbeat fails, and the notification arrives when it is back": {
     notices: NODE_LOST,
     happens: async (site) => {
       const { alertmanager, sites, outside } = site;
@@ -120,28 +120,29 @@ const scenarios: Readonly<Record<string, Scenario>> = {
       await waitToSee("the heartbeat fails", () => outside.posts.find(({ path }) => path === "/beat/fail"), 300_000);
       await alertmanager.start();
       await site.waitForNotification(1);
-      await waitToSee("the heartbeat is well", () => outside.posts.at(-1)?.path === "/beat" || undefined);
+      await waitToSee("the heartbeat succeeds", () => outside.posts.at(-1)?.path === "/beat" || undefined);
       sites.dead.clear();
       await site.waitForNotification(2);
     },
   },
-  "the watchdog dies with an incident open: no false recovery, its heartbeat ends, and the next one tells of the end": {
-    notices: NODE_LOST,
-    happens: async (site) => {
-      const { watchdog, sites, outside } = site;
-      sites.dead.add("node-a");
-      await site.waitForNotification(1);
-      await watchdog.kill();
-      await waitToSee("the agents miss the watchdog", () => !site.listReached().slice(1).includes(true) || undefined);
-      const beatsCount = outside.posts.length;
-      // Alertmanager resolves an alert after five minutes unless its end time is later.
-      await sleep(5.5 * 60_000);
-      expect([outside.posts.length, site.listNotifications().length]).toEqual([beatsCount, 1]);
-      await watchdog.start();
-      sites.dead.clear();
-      await site.waitForNotification(2);
+  "the watchdog dies with an incident open: no false recovery, its heartbeat ends, and the next one reports the resolution":
+    {
+      notices: NODE_LOST,
+      happens: async (site) => {
+        const { watchdog, sites, outside } = site;
+        sites.dead.add("node-a");
+        await site.waitForNotification(1);
+        await watchdog.kill();
+        await waitToSee("the agents miss the watchdog", () => !site.listReached().slice(1).includes(true) || undefined);
+        const beatsCount = outside.posts.length;
+        // Alertmanager resolves an alert after five minutes unless its end time is later.
+        await sleep(5.5 * 60_000);
+        expect([outside.posts.length, site.listNotifications().length]).toEqual([beatsCount, 1]);
+        await watchdog.start();
+        sites.dead.clear();
+        await site.waitForNotification(2);
+      },
     },
-  },
 };
 
 test(
