@@ -93,7 +93,7 @@ describe("the agent's startup timeout", () => {
     );
     await until("it hangs", () => host.output.includes(`"missing":["${missing}"`) || undefined);
     expect(await leap(successor)).toBe(1);
-    await until("it says why", () => host.output.includes('"limitMs":') || undefined);
+    await until("the error is reported", () => host.output.includes('"limitMs":') || undefined);
   });
 
   test("does not stop an agent that has started", async () => {

@@ -58,7 +58,7 @@ function untilRunning(host: AgentHost, not: { enginePid?: number; qemuPid?: numb
 }
 
 function untilReceived(host: AgentHost, tag: string, enginePid?: number): Promise<object> {
-  return until(`the engine hears ${tag}`, () =>
+  return until(`the engine receives ${tag}`, () =>
     host
       .listReceived("web")
       .find((received) => received.message.tag === tag && (enginePid ?? received.enginePid) === received.enginePid),
@@ -163,7 +163,7 @@ describe("a guest that is assigned", () => {
     await gone(before.qemu.pid);
     await host.stop("SIGTERM");
     await host.start();
-    const resting = await until("the guest rests", async () => {
+    const resting = await until("the guest is shut down", async () => {
       const status = await host.guest("web");
       return status?.supervision === "ended" ? status : undefined;
     });
@@ -208,7 +208,7 @@ describe("a guest that is assigned", () => {
     host.script("web", { leaves: { reason: "failed", afterMs: 1 } });
     await host.start();
     await until("four engines have run", () => (host.listReceived("web").length >= 4 ? true : undefined));
-    const error = await until("the trouble shows", async () => (await host.guest("web"))?.trouble ?? undefined);
+    const error = await until("the error is reported", async () => (await host.guest("web"))?.trouble ?? undefined);
     expect(error).toMatch(/fake engine leaves: failed/);
   });
 });
@@ -332,7 +332,7 @@ describe("agent exit", () => {
     host.agent = successor;
     expect(await untilRunning(host)).toMatchObject({ enginePid: spare, qemu: before.qemu });
     expect(listFarewells(host)).toEqual(["keepGuest"]);
-    await until("it says that it has started", () => existsSync(link) || undefined);
+    await until("it has started", () => existsSync(link) || undefined);
     await host.stop("SIGKILL");
     expect(existsSync(link)).toBe(false);
   });
@@ -558,7 +558,7 @@ describe("guests that share links", () => {
     expect(families.get("twinrun_link_share_used_up")?.samples).toMatchObject([{ value: 1 }, { value: 1 }]);
 
     process.kill((await host.guest("web"))?.enginePid ?? 0, "SIGKILL");
-    await until("a new engine has been told", () => shares(host, "web").length >= 3 || undefined);
+    await until("a new engine is notified", () => shares(host, "web").length >= 3 || undefined);
     host.assign(web, { ...db, linkCapacity: undefined });
     await untilShare(host, "web", null);
   });

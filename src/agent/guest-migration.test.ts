@@ -8,10 +8,10 @@ import { silentLog } from "../platform/telemetry/log.ts";
 import { GuestMigration } from "./guest-migration.ts";
 
 /** Responds to an override with a report of all messages received so far. */
-const MIGRATOR = `const heard = [];
+const MIGRATOR = `const received = [];
 process.on("message", ({ tag }) => tag === "force"
-  ? process.send({ tag: "report", report: { attempt: "1", phase: "Waiting", message: heard.join(" ") } })
-  : heard.push(tag));`;
+  ? process.send({ tag: "report", report: { attempt: "1", phase: "Waiting", message: received.join(" ") } })
+  : received.push(tag));`;
 
 let directory: string;
 let migration: GuestMigration;
@@ -22,12 +22,12 @@ afterEach(async () => {
 });
 
 test.each([
-  { role: "source", isCalledOff: true, heard: "configure" },
-  { role: "source", isCalledOff: false, heard: "configure callOff" },
-  { role: "target", isCalledOff: true, heard: "configure callOff" },
+  { role: "source", isCalledOff: true, received: "configure" },
+  { role: "source", isCalledOff: false, received: "configure callOff" },
+  { role: "target", isCalledOff: true, received: "configure callOff" },
 ] as const)(
   "a $role is notified of a cancellation once (before its start: $isCalledOff)",
-  async ({ role, isCalledOff, heard: received }) => {
+  async ({ role, isCalledOff, received }) => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-migration-"));
     const migratorPath = join(directory, "migrator.cjs");
     writeFileSync(migratorPath, MIGRATOR);

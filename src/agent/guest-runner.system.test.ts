@@ -50,7 +50,7 @@ test("no engine starts while it is unknown whether the guest runs: it would have
     adopt: () => (isFull ? Promise.reject(new Error("ENOSPC: no space left on device")) : Promise.resolve(undefined)),
   });
   const started = runner.start();
-  await until("it says why", () => runner.readStatus().trouble?.includes("ENOSPC"));
+  await until("the error is reported", () => runner.readStatus().trouble?.includes("ENOSPC"));
   expect(runner.readStatus()).toMatchObject({ supervision: "starting", enginePid: null });
   isFull = false;
   await started;
@@ -71,7 +71,7 @@ async function startRunner(launcher: Partial<GuestLauncher> = {}): Promise<Guest
 async function sendFromEngine(message: EngineMessage): Promise<void> {
   writeFileSync(pathOf("said"), JSON.stringify(message));
   renameSync(pathOf("said"), pathOf("fake-say.json"));
-  await until("the engine has spoken", () => !existsSync(pathOf("fake-say.json")) || undefined);
+  await until("the engine has sent the message", () => !existsSync(pathOf("fake-say.json")) || undefined);
 }
 
 function listReceived(tag: AgentMessage["tag"]): readonly AgentMessage[] {
@@ -124,7 +124,7 @@ test("a shut-down side rejoins a peer that owns the guest and runs it again, und
   const first = await startRunner();
   await sendFromEngine({ tag: "report", report: buildReport({ term: 3 }) });
   await sendFromEngine(SHUT_DOWN);
-  await until("it rests", () => first.readStatus().supervision === "ended" || undefined);
+  await until("it is shut down", () => first.readStatus().supervision === "ended" || undefined);
   const runner = await startRunner();
   const reportedAt = new Date(Date.now() + 60_000).toISOString();
   const peer = { node: "host-b", role: "primary", state: "alone", primaryNode: "host-b", reportedAt } as const;
@@ -135,20 +135,17 @@ test("a shut-down side rejoins a peer that owns the guest and runs it again, und
 });
 
 test.each([
-  { when: "is freed after a while", recovery: undefined, told: [{ by: null }] },
-  { when: "is not freed if its recovery comes a moment later", recovery: buildRecoveryOrder({}), told: [] },
-])(
-  "a guest that was paused for another site and has no recovery at the start $when",
-  async ({ recovery, told: sent }) => {
-    writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
-    jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
-    const runner = await startRunner();
-    jest.advanceTimersByTime(20_000);
-    runner.reconfigure(buildAssignment({ recovery }));
-    jest.advanceTimersByTime(20_000);
-    jest.useRealTimers();
-    runner.setHealth(true);
-    await until("the engine has heard all", () => listReceived("health")[0]);
-    expect(listReceived("superseded")).toMatchObject(sent);
-  },
-);
+  { when: "is freed after a while", recovery: undefined, sent: [{ by: null }] },
+  { when: "is not freed if its recovery comes a moment later", recovery: buildRecoveryOrder({}), sent: [] },
+])("a guest that was paused for another site and has no recovery at the start $when", async ({ recovery, sent }) => {
+  writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
+  jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
+  const runner = await startRunner();
+  jest.advanceTimersByTime(20_000);
+  runner.reconfigure(buildAssignment({ recovery }));
+  jest.advanceTimersByTime(20_000);
+  jest.useRealTimers();
+  runner.setHealth(true);
+  await until("the engine has received all messages", () => listReceived("health")[0]);
+  expect(listReceived("superseded")).toMatchObject(sent);
+});

@@ -5,23 +5,23 @@ import { silentLog } from "../platform/telemetry/log.ts";
 import type { GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
 
-const given = { movesGuests: true, predictsLoss: true, isPeerSound: true, inSync: "True" };
+const given = { movesGuests: true, predictsLoss: true, isPeerHealthy: true, inSync: "True" };
 
 test.each([
   ["go one after the other, and are not asked again at once", {}, ["db", "web"]],
   ["stay with the policy Report", { movesGuests: false }, []],
   ["stay for a part that only needs a person", { predictsLoss: false }, []],
-  ["stay if the peer ails too", { isPeerSound: false }, []],
+  ["stay if the peer is unhealthy too", { isPeerHealthy: false }, []],
   ["stay while they are not in sync", { inSync: "False" }, []],
 ])("guests %s", (_what, difference, expected) => {
-  const { movesGuests, predictsLoss, isPeerSound, inSync } = { ...given, ...difference };
+  const { movesGuests, predictsLoss, isPeerHealthy, inSync } = { ...given, ...difference };
   const requested: string[] = [];
   const report = { role: "primary", conditions: [{ type: "InSync", status: inSync }] };
   const runnerOf = (guest: string) => ({
     readStatus: () => ({ peerNode: "b", report }) as unknown as GuestStatus,
     requestSwitchover: async () => ({ accepted: requested.push(guest) < 0, message: "not now" }),
   });
-  const heartbeats = { isOwnHardwareHealthy: true, isPeerHealthy: () => isPeerSound };
+  const heartbeats = { isOwnHardwareHealthy: true, isPeerHealthy: () => isPeerHealthy };
   const mover = new HardwareMover({
     movesGuests,
     hardware: { faults: [{ part: "disk/sda", predictsLoss } as HardwareFault] },

@@ -42,7 +42,7 @@ test("a shut-down side receives its peer's reports, and filters the VM's address
   const onAssignments = jest.fn();
   try {
     pairs.source.watch({ onAssignments, onProblem: () => undefined });
-    expect(await until("it has heard", () => rejoin.mock.calls[0])).toEqual([peer]);
+    expect(await until("the report arrives", () => rejoin.mock.calls[0])).toEqual([peer]);
     expect(onAssignments.mock.calls).toMatchObject([[[{ peerNode: "node-a" }]]]);
     expect(update).toHaveBeenLastCalledWith([mac]);
     report = buildReport({ role: "primary" });

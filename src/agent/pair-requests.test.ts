@@ -39,7 +39,7 @@ let directory = "";
 let response: SwitchoverResponse = { accepted: true, message: "" };
 const done: string[] = [];
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), "twinrun-wishes-"));
+  directory = mkdtempSync(join(tmpdir(), "twinrun-requests-"));
   mkdirSync(join(directory, "web"));
   done.length = 0;
   response = { accepted: true, message: "handing over" };

@@ -35,7 +35,7 @@ test.each<{ when: string; difference: object; valid: boolean }>([
   { when: "a time without a zone", difference: { lastTransitionTime: "2026-01-31T09:30:00" }, valid: false },
   { when: "a reason with spaces", difference: { reason: "Not ready" }, valid: false },
   { when: "a reason that is missing", difference: { reason: "" }, valid: false },
-  { when: "a status that is none", difference: { status: "Maybe" }, valid: false },
+  { when: "an invalid status", difference: { status: "Maybe" }, valid: false },
 ])("a condition with $when", ({ difference, valid }) => {
   const calm = { type: "Ready", status: "True", lastTransitionTime: "2026-01-31T08:30:00Z", reason: "Protected" };
   expect(condition.safeParse({ ...calm, message: "all is well", ...difference }).success).toBe(valid);

@@ -24,7 +24,7 @@ type Hook = {
   readonly child: ChildProcess;
   readonly directory: string;
   readonly socketPath: string;
-  readonly said: () => string;
+  readonly output: () => string;
 };
 const hooks: Hook[] = [];
 
@@ -51,14 +51,14 @@ function spawnHook(args: readonly string[] = [], compileCache?: string, containe
   };
   child.stdout.on("data", take);
   child.stderr.on("data", take);
-  const hook = { child, directory, socketPath: join(directory, `twinrun-${container}.sock`), said: () => output };
+  const hook = { child, directory, socketPath: join(directory, `twinrun-${container}.sock`), output: () => output };
   hooks.push(hook);
   return hook;
 }
 
 async function startHook(args: readonly string[] = [], compileCache?: string, container?: string): Promise<Hook> {
   const hook = spawnHook(args, compileCache, container);
-  while (!hook.said().includes("hook listening")) {
+  while (!hook.output().includes("hook listening")) {
     expect(hook.child.exitCode).toBeNull();
     await sleep(10);
   }
@@ -151,7 +151,7 @@ describe("as a Plugin of KubeVirt", () => {
   });
 
   test("it takes no version of hook sidecars", async () => {
-    const { child, said: output } = spawnHook(["--plugin", "--version", "v1alpha3"]);
+    const { child, output } = spawnHook(["--plugin", "--version", "v1alpha3"]);
     expect(await once(child, "close")).toEqual([2, null]);
     expect(output()).toMatch(/^.*--(plugin.*--version|version.*--plugin)/);
   });
@@ -242,7 +242,7 @@ describe("an invalid call", () => {
   });
 
   test("a client that speaks no HTTP/2, or goes away in the middle, does no harm", async () => {
-    const { socketPath, said: output } = await startHook();
+    const { socketPath, output } = await startHook();
     for (const start of ["GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\0".repeat(100)]) {
       const socket = connect(socketPath).on("error", () => undefined);
       await once(socket, "connect");
@@ -261,6 +261,6 @@ describe("an invalid call", () => {
   ])("started with %j it ends with status %i", async (args, status, message) => {
     const hook = spawnHook(args);
     expect(await once(hook.child, "close")).toEqual([status, null]);
-    expect(hook.said()).toContain(message);
+    expect(hook.output()).toContain(message);
   });
 });

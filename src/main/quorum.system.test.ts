@@ -31,16 +31,16 @@ afterAll(() => rm(directory, { recursive: true, force: true }));
 
 type Run = {
   readonly child: ChildProcess;
-  readonly ended: Promise<{ readonly status: number | null; readonly said: string }>;
+  readonly ended: Promise<{ readonly status: number | null; readonly output: string }>;
 };
 
 function start(args: readonly string[]): Run & { readonly port: Promise<number> } {
   const child = spawn(process.execPath, [SCRIPT, ...args], { stdio: ["ignore", "pipe", "pipe"] });
   children.push(child);
   let output = "";
-  const ended = new Promise<{ status: number | null; said: string }>((resolve) => {
+  const ended = new Promise<{ status: number | null; output: string }>((resolve) => {
     child.once("close", (status) => {
-      resolve({ status, said: output });
+      resolve({ status, output });
     });
   });
   const port = new Promise<number>((resolve, reject) => {
@@ -65,7 +65,7 @@ const listen = ["--listen", "127.0.0.1:0"] as const;
 
 describe("the process", () => {
   test("wrong flags: status 2, what is wrong, and the usage", async () => {
-    const { status, said: output } = await start(["--lisen", "a:1"]).ended;
+    const { status, output } = await start(["--lisen", "a:1"]).ended;
     expect(status).toBe(2);
     expect(output).toContain("Unknown option '--lisen'");
     expect(output).toContain("usage: twinrun quorum --listen");
@@ -85,7 +85,7 @@ describe("the process", () => {
 
     const second = await start(args).ended;
     expect(second.status).toBe(1);
-    expect(second.said).toContain(join(directory, "store"));
+    expect(second.output).toContain(join(directory, "store"));
 
     first.child.kill("SIGKILL");
     await first.ended;
@@ -96,7 +96,7 @@ describe("the process", () => {
     });
 
     third.child.kill("SIGTERM");
-    const { status, said: output } = await third.ended;
+    const { status, output } = await third.ended;
     expect(status).toBe(0);
     expect(output).toContain('"signal":"SIGTERM"');
     credentials.close();
@@ -114,7 +114,7 @@ describe("the process", () => {
       "--ca",
       "/c",
     ];
-    const { status, said: output } = await start(args).ended;
+    const { status, output } = await start(args).ended;
     expect(status).toBe(1);
     expect(output).toContain("/nowhere.crt");
   });

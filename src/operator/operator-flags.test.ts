@@ -56,16 +56,16 @@ describe("the operator's flags", () => {
   });
 
   test.each([
-    { args: ["--identity=a", "--hook-image=i"], says: "--namespace" },
-    { args: [...calm, "--max-replicas-per-node=many"], says: "--max-replicas-per-node" },
-    { args: [...calm, "--hook-mode=Webhook"], says: "Sidecar, NetworkBinding, Plugin" },
-    { args: [...calm, "--ports=9-1"], says: "LOW-HIGH" },
-    { args: [...calm, "--metrics=9443"], says: "HOST:PORT" },
-    { args: [...calm, "--quorum=q"], says: "HOST:PORT" },
-    { args: [...calm, "--cert=c"], says: "--key" },
-    { args: [...calm, "--guests-namespace=twinrun"], says: [] },
-    { args: [...calm, "--what"], says: "--what" },
-  ])("$args is refused", ({ args, says: message }) => {
+    { args: ["--identity=a", "--hook-image=i"], message: "--namespace" },
+    { args: [...calm, "--max-replicas-per-node=many"], message: "--max-replicas-per-node" },
+    { args: [...calm, "--hook-mode=Webhook"], message: "Sidecar, NetworkBinding, Plugin" },
+    { args: [...calm, "--ports=9-1"], message: "LOW-HIGH" },
+    { args: [...calm, "--metrics=9443"], message: "HOST:PORT" },
+    { args: [...calm, "--quorum=q"], message: "HOST:PORT" },
+    { args: [...calm, "--cert=c"], message: "--key" },
+    { args: [...calm, "--guests-namespace=twinrun"], message: [] },
+    { args: [...calm, "--what"], message: "--what" },
+  ])("$args is refused", ({ args, message }) => {
     expect(() => parseOperatorFlags(args)).toThrow(FlagFailure);
     expect(() => parseOperatorFlags(args)).toThrow(failureWith("BadFlag", message));
   });

@@ -52,11 +52,11 @@ test.each<[string, Partial<OperatorView>, readonly string[]]>([
   ["runs alone", buildGuest({ runsOn }, "Unprotected", { primary }), ["shop web web-0a1b2c3d node-a 1"]],
   ["is not reported from a dead node", { ...buildGuest({ runsOn }, "NotReported", { primary }), nodes: [] }, []],
   ["has lost both nodes", buildGuest({ runsOn }, "Stalled"), ["shop web web-0a1b2c3d node-a 0"]],
-  ["is not started anew yet", buildGuest({ runsOn }, "NotRunning", { primary }), ["shop web web-0a1b2c3d node-a 0"]],
+  ["is not restarted yet", buildGuest({ runsOn }, "NotRunning", { primary }), ["shop web web-0a1b2c3d node-a 0"]],
   ["shut itself down", buildGuest({ isShutDown: true }, "NotRunning"), []],
   ["was never started", buildGuest({ isNew: true }, "Creating", { term: undefined }), []],
   ["is copied while it runs", buildMigrating("Memory"), []],
-  ["stands still in its switch", buildMigrating("Switch"), ["shop web web-0a1b2c3d node-a 0"]],
+  ["is paused in its cutover", buildMigrating("Switch"), ["shop web web-0a1b2c3d node-a 0"]],
   ["is being deleted", buildGuest({ runsOn }, "Deleting"), []],
 ])("a guest that %s", (_what, view, expected) => {
   expect(read(view, "twinrun_protected_vm_running")).toEqual(expected);

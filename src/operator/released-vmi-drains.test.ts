@@ -107,28 +107,28 @@ function fakeDrain(names: readonly string[], evictionStrategy: string) {
     signal: new AbortController().signal,
   } as unknown as ReleasedVmiOptions;
   const reported = new Map<string, number>();
-  return { status, done, answerAt: (minute: number) => reconcileDrains(options, reported, minute * 60_000) };
+  return { status, done, reconcileAt: (minute: number) => reconcileDrains(options, reported, minute * 60_000) };
 }
 
 test("a VMI that cannot be deleted does not block the drain of the others", async () => {
-  const { done, answerAt } = fakeDrain(["locked", "db"], "None");
-  await answerAt(0);
+  const { done, reconcileAt } = fakeDrain(["locked", "db"], "None");
+  await reconcileAt(0);
   expect(done).toEqual(["ends db"]);
 });
 
 test("a blocked drain is reported repeatedly, because events expire", async () => {
-  const { done, answerAt } = fakeDrain(["db"], "LiveMigrate");
+  const { done, reconcileAt } = fakeDrain(["db"], "LiveMigrate");
   for (const minute of [0, 1, 4, 5, 6]) {
-    await answerAt(minute);
+    await reconcileAt(minute);
   }
   expect(done).toEqual(["DrainWaits", "DrainWaits"]);
 });
 
 test("the next drain that waits for the same instance is reported at once", async () => {
-  const { status, done, answerAt } = fakeDrain(["db"], "LiveMigrate");
+  const { status, done, reconcileAt } = fakeDrain(["db"], "LiveMigrate");
   for (const [minute, drainedFrom] of ["node-a", "", "node-a"].entries()) {
     status.evacuationNodeName = drainedFrom;
-    await answerAt(minute);
+    await reconcileAt(minute);
   }
   expect(done).toEqual(["DrainWaits", "DrainWaits"]);
 });

@@ -471,7 +471,7 @@ const allUnhealthy = { ...inState("Slow", guests.slice(0, 5)), ...inState("Faili
 
 const ofServices: readonly AlertCase[] = [
   {
-    when: "a slowdown stays one alert while its figures change and its cause is found",
+    when: "a slowdown stays one alert while its metrics change and its cause is found",
     series: { ...slowDisk, [diskCause]: "_x22 1x38" },
     atMinute: 12,
     fires: slowedByDisk,

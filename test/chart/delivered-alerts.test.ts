@@ -75,7 +75,7 @@ let monitors: readonly ChartObject[] | undefined;
 const listSummaries = (alerts: readonly FiringAlert[]): readonly string[] =>
   alerts.map(({ annotations }) => annotations["summary"] ?? "").sort();
 
-type Delivery = { readonly prometheus: Prometheus; readonly told: readonly string[] };
+type Delivery = { readonly prometheus: Prometheus; readonly summaries: readonly string[] };
 
 /** Waits until Prometheus fires exactly `expected`, and resolves with what Alertmanager then has delivered. */
 async function deliver(pods: readonly ScrapedPod[], expected: readonly string[]): Promise<Delivery> {
@@ -105,21 +105,24 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
       : undefined;
   });
   await alertmanager.start();
-  await waitToSee("the person is told", () => person.posts[expected.length - 1]);
+  await waitToSee("the receiver is notified", () => person.posts[expected.length - 1]);
   const delivered = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
-  const delivery = { prometheus, told: listSummaries(delivered) };
+  const delivery = { prometheus, summaries: listSummaries(delivered) };
   // On a busy machine a scrape can miss its one second. Other alerts rightly fire then, so the scenario is repeated.
   const isDisturbed =
-    delivery.told.join() !== expected.join() && (await prometheus.countSeries("min_over_time(up[10m]) == 0")) !== 0;
+    delivery.summaries.join() !== expected.join() &&
+    (await prometheus.countSeries("min_over_time(up[10m]) == 0")) !== 0;
   return isDisturbed ? deliver(pods, expected) : delivery;
 }
 
-(remedy === undefined ? describe : describe.skip)("a person is told", () => {
+(remedy === undefined ? describe : describe.skip)("the receiver is notified", () => {
   test.concurrent(
     "[alert-once-per-node] once of a lost node with ten guests, and of that node",
     async () => {
       const expected = ["node-a is lost. Affected VMs: 10."];
-      expect((await deliver([buildOperatorPod(["node-a"]), buildAgentPod(true)], expected)).told).toEqual(expected);
+      expect((await deliver([buildOperatorPod(["node-a"]), buildAgentPod(true)], expected)).summaries).toEqual(
+        expected,
+      );
     },
     WAIT_MS,
   );
@@ -131,7 +134,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
         ...names.map((name) => `VM ${guestOf(name)} is not running. It last ran on node-b.`),
         ...["node-a", "node-b"].map((node) => `${node} is lost. Affected VMs: 10.`),
       ].sort();
-      expect((await deliver([buildOperatorPod(["node-a", "node-b"])], expected)).told).toEqual(expected);
+      expect((await deliver([buildOperatorPod(["node-a", "node-b"])], expected)).summaries).toEqual(expected);
     },
     WAIT_MS,
   );
@@ -140,8 +143,8 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
     "of a slow service and its cause, and the dashboard's panels of probes have data",
     async () => {
       const expected = ["shop/orders is slow: 354ms instead of 94ms. 218ms is caused by volume orders-data on node-a."];
-      const { prometheus, told: delivered } = await deliver([buildOperatorPod([]), buildAgentPod(false)], expected);
-      expect(delivered).toEqual(expected);
+      const { prometheus, summaries } = await deliver([buildOperatorPod([]), buildAgentPod(false)], expected);
+      expect(summaries).toEqual(expected);
       const { panels } = JSON.parse(readFileSync(join(chartPath, "files/dashboard.json"), "utf8")) as {
         readonly panels: readonly { readonly targets: readonly { readonly expr: string }[] }[];
       };
@@ -150,7 +153,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
         .filter(({ expr }) => /twinrun_(probe|slowdown)/.test(expr));
       const counts = await Promise.all(
         queries.map(({ expr }) =>
-          waitToSee(`${expr} has figures`, async () => {
+          waitToSee(`${expr} has data`, async () => {
             const count = await prometheus.countSeries(expr.replace("$guest", "orders-.*"));
             return count === 0 ? undefined : count;
           }),

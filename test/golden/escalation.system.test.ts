@@ -36,9 +36,9 @@ function openIncident(subject: string, severity: "warning" | "critical") {
         [openIncident("node/answered", "critical"), openIncident("node/mild", "warning")],
         Date.now(),
       );
-      await waitToSee("the first receiver is told", () => person.posts[0]);
+      await waitToSee("the first receiver is notified", () => person.posts[0]);
       await deliverNotifications(config, [openIncident("node/grave", "critical")], Date.now());
-      await waitToSee("the second receiver is told", () => person.posts[2]);
+      await waitToSee("the second receiver is notified", () => person.posts[2]);
       const notified = person.posts.map(({ path, body }) => {
         const { alerts } = JSON.parse(body) as { readonly alerts: readonly Alert[] };
         return `${path} ${alerts.map(({ labels }) => labels["incident"]).join()}`;

@@ -120,7 +120,7 @@ function simulate(fail: (sites: FakeSites) => unknown, repair?: (sites: FakeSite
       }
     }
   }
-  throw new Error("nobody is told");
+  throw new Error("no notification was sent");
 }
 
 const listEvents = (sites: FakeSites): WatchdogEvent[] => [
@@ -174,7 +174,7 @@ function findNotification({ posts }: WebReceiver, { code, endedAtMs }: Incident)
 const wrap = (text: string): string => text.replaceAll(/(?=.{111})(.{1,110}) /g, "$1\n");
 
 (hasAlertmanager() ? test : test.skip)(
-  "the page of examples has the notice of every incident, as an Alertmanager delivers it",
+  "the page of examples has the notification of every incident, as an Alertmanager delivers it",
   async () => {
     const page = readFileSync(PAGE, "utf8");
     const over = simulate(failures.NodeLost, ({ dead }) => {

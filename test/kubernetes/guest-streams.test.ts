@@ -76,7 +76,7 @@ async function until(what: string, condition: () => boolean | Promise<boolean>):
   }
 }
 
-describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and serial lines at the API server", () => {
+describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial consoles at the API server", () => {
   let directory: string;
   let plane: ControlPlane;
   let admin: Cluster;
@@ -286,7 +286,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   async function leave({ socket, ended }: ObservedStream): Promise<void> {
     socket.close();
     await ended;
-    await until("nobody looks any more", async () => {
+    await until("all sessions are closed", async () => {
       const leases = await admin.list(kindOf("coordination.k8s.io/v1", "Lease"), { namespace: systemNamespace });
       return leases.items.length === 0 && kubevirt.open.length === 0;
     });
@@ -314,7 +314,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     "a serial console continues on the other side, and a VNC client is asked to reconnect",
     async () => {
       const [line, screen] = await Promise.all([open(alice, "serial"), open(alice, "screen")]);
-      await until("the line is there", () => line.text().includes("shop/web-node-a console"));
+      await until("the serial console is there", () => line.text().includes("shop/web-node-a console"));
       kubevirt.refused.add("shop/web-node-b");
       await runOn("node-b");
       expect(await screen.ended).toEqual({ code: 4001, message: expect.stringContaining("node-b") });
@@ -328,7 +328,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
         );
       };
       kubevirt.refused.clear();
-      await until("the line is that of the other side", () => line.text().includes("shop/web-node-b console"));
+      await until("the serial console is that of the other side", () =>
+        line.text().includes("shop/web-node-b console"),
+      );
       await until("what was typed meanwhile arrives", () => line.text().includes("while it moves"));
       expect(line.text()).toMatch(/\[.*node-b.*\]/);
       const again = await open(alice, "screen");
@@ -343,14 +345,14 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     "a session is displaced only on request, on either replica, and its user learns by whom",
     async () => {
       const first = await open(alice, "serial");
-      await until("the line is there", () => first.text() !== "");
+      await until("the serial console is there", () => first.text() !== "");
       await reach(1);
       await expect(open(admin, "serial")).rejects.toMatchObject({
         detail: { code: "Conflict", says: expect.stringContaining("alice") },
       });
       const second = await open(admin, "serial", { preserveSession: "false" });
       expect(await first.ended).toEqual({ code: 4002, message: expect.stringContaining("admin") });
-      await until("the line is the other's", () => second.text().includes("shop/web-node-a console"));
+      await until("the serial console is the other's", () => second.text().includes("shop/web-node-a console"));
       await leave(second);
       await reach(0);
     },
@@ -386,9 +388,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       const serial = startCommand(kubeconfig, "serial", "web", "-n", "shop");
       const proxy = startCommand(kubeconfig, "screen", "web", "-n", "shop", "--proxy-only");
       const ended = [serial, proxy].map(({ child }) => new Promise((resolve) => child.once("exit", resolve)));
-      await until("the line is shown", () => serial.output().includes("shop/web-node-a console"));
+      await until("the serial console is shown", () => serial.output().includes("shop/web-node-a console"));
       expect(serial.output()).toContain("Press Ctrl+] to leave");
-      await until("the port is said", () => /127[.]0[.]0[.]1::[0-9]+/.test(proxy.output()));
+      await until("the port is printed", () => /127[.]0[.]0[.]1::[0-9]+/.test(proxy.output()));
       const port = Number(/::([0-9]+)/.exec(proxy.output())?.[1]);
       const look = (): { readonly text: () => string; readonly closed: Promise<unknown> } => {
         const viewer = connect(port, "127.0.0.1");
@@ -402,7 +404,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       await before.closed;
       const after = look();
       await until("the viewer sees the screen again", () => after.text().includes("shop/web-node-b vnc"));
-      await until("the line goes on", () => serial.output().includes("shop/web-node-b console"));
+      await until("the serial console resumes", () => serial.output().includes("shop/web-node-b console"));
       serial.child.stdin?.write(Buffer.from([0x1d]));
       proxy.child.kill("SIGINT");
       expect(await Promise.all(ended)).toEqual([0, 0]);

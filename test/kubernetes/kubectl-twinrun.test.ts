@@ -69,14 +69,14 @@ function startKubectl(...args: string[]): {
 const twinrun = (...args: string[]): Promise<CommandResult> => kubectl("twinrun", ...args);
 
 async function send(method: string, path: string, body?: object, type?: string): Promise<Json> {
-  const respond = await plane.admin.send(method, path, {
+  const response = await plane.admin.send(method, path, {
     ...(body === undefined ? {} : { body }),
     ...(type === undefined ? {} : { type }),
   });
-  if (respond.status >= 300) {
-    throw new Error(`${method} ${path}: ${JSON.stringify(respond)}`);
+  if (response.status >= 300) {
+    throw new Error(`${method} ${path}: ${JSON.stringify(response)}`);
   }
-  return respond.body as Json;
+  return response.body as Json;
 }
 
 const vmPath = "/apis/twinrun.dev/v1alpha1/namespaces/shop/protectedvms";
@@ -438,10 +438,10 @@ async function readMark(node: string): Promise<string> {
 
     test("events are those of the ProtectedVM alone, oldest first", async () => {
       await createEvent("Other", "of somebody else", "other");
-      await createEvent("SwitchedOver", "the guest runs on node-a");
+      await createEvent("SwitchedOver", "the VM runs on node-a");
       const { out } = await twinrun("events", "web", "-n", "shop");
       expect(out).toMatch(
-        /^LAST SEEN +TYPE +REASON +OBJECT +MESSAGE\n.*Protected.*\n.*SwitchedOver.*the guest runs on node-a\n$/,
+        /^LAST SEEN +TYPE +REASON +OBJECT +MESSAGE\n.*Protected.*\n.*SwitchedOver.*the VM runs on node-a\n$/,
       );
     });
 
@@ -499,9 +499,9 @@ async function readMark(node: string): Promise<string> {
       const object = { ...buildProtectedVm(), metadata: { name: "mail" } };
       await setStatus(`${vmPath}/mail`, {
         ...object,
-        status: { conditions: [condition("Ready", "False", "Creating", "volumes are being made")] },
+        status: { conditions: [condition("Ready", "False", "Creating", "volumes are being created")] },
       });
-      await waitFor(() => waiting.readStderr().includes("volumes are being made\n"));
+      await waitFor(() => waiting.readStderr().includes("volumes are being created\n"));
       await setStatus(`${vmPath}/mail`, { ...object, status: { conditions: [ready] } });
       expect((await waiting.ended).status).toBe(0);
       await send("DELETE", `${vmPath}/mail`);
@@ -624,12 +624,12 @@ async function readMark(node: string): Promise<string> {
       const because = [...force, "--reason", "the other site burnt down"];
       const unconfirmed = await twinrun(...because);
       expect(unconfirmed).toMatchObject({ status: 3 });
-      expect(unconfirmed.stderr).toMatch(/([A-Z]+ ){3}[^]*--yes/); // The warning is in capitals.
+      expect(unconfirmed.stderr).toMatch(/SPLIT BRAIN[^]*--yes/);
       const annotation = "twinrun.dev/force-owner";
-      const refusing = fulfillRequest(annotation, () => createEvent("OverrideRefused", "node-b may run the guest"));
+      const refusing = fulfillRequest(annotation, () => createEvent("OverrideRefused", "node-b may run the VM"));
       const refused = await twinrun(...because, "--yes");
       expect(refused).toMatchObject({ status: 3, out: "" });
-      expect(refused.stderr).toContain("node-b may run the guest");
+      expect(refused.stderr).toContain("node-b may run the VM");
       expect(JSON.parse(await refusing)).toMatchObject({ node: "node-a", isCertain: false });
       const requested = fulfillRequest(annotation, () => createEvent("OwnerForced", "somebody made node-a the owner"));
       const done = await twinrun(...because, "--yes", "--i-know-the-other-side-is-down");
@@ -688,10 +688,12 @@ async function readMark(node: string): Promise<string> {
       expect(unconfirmed.stderr).toContain("--yes");
       const wrong = await twinrun("faults", "clear", "web", "roof", "-n", "shop", "--yes");
       expect(wrong.stderr).toMatch(/roof.*node-a[/]disk[/]system/);
-      const respond = fulfillRequest("twinrun.dev/clear-faults", () => createEvent("FaultsCleared", "used again"));
+      const response = fulfillRequest("twinrun.dev/clear-faults", () =>
+        createEvent("FaultsCleared", "returned to service: node-a/disk/system"),
+      );
       const cleared = await twinrun("faults", "clear", "web", "node-a/disk/system", "-n", "shop", "--yes");
       expect(cleared).toMatchObject({ status: 0 });
-      expect(await respond).toBe("node-a/disk/system");
+      expect(await response).toBe("node-a/disk/system");
       const typed = ["faults", "clear", "-n", "shop", "web", ""];
       expect((await kubectl("__complete", "twinrun", ...typed)).out).toContain("node-a/disk/system\n");
       await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
@@ -821,9 +823,9 @@ async function startKubelet(): Promise<Server> {
     subject: "/CN=kubelet",
     hosts: ["127.0.0.1"],
   });
-  const server = createServer({ cert: readFileSync(certPath), key: readFileSync(keyPath) }, (request, respond) => {
+  const server = createServer({ cert: readFileSync(certPath), key: readFileSync(keyPath) }, (request, response) => {
     const path = (request.url ?? "").split("?")[0] ?? "";
-    respond.end(`the log of ${path}\nauthorization: Bearer eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl\n`);
+    response.end(`the log of ${path}\nauthorization: Bearer eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl\n`);
   });
   await new Promise<void>((resolve) => {
     server.listen(0, "127.0.0.1", resolve);

@@ -215,13 +215,13 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     });
 
     test.each([
-      { when: "for another node", from: "node-1", ask: "node-2", account: "twinrun-agent", reason: "ForeignNode" },
-      { when: "as another account", from: "node-1", ask: "node-1", account: "intruder", reason: "ForeignAccount" },
-    ])("is denied one $when", async ({ from, ask, account, reason }) => {
+      { when: "for another node", from: "node-1", node: "node-2", account: "twinrun-agent", reason: "ForeignNode" },
+      { when: "as another account", from: "node-1", node: "node-1", account: "intruder", reason: "ForeignAccount" },
+    ])("is denied one $when", async ({ from, node, account, reason }) => {
       startOperator();
       await createAccount(plane, { namespace, name: account, rules: agentRules });
       const requester = await openAgent(from, account);
-      const made = await submitCsr(requester, ask);
+      const made = await submitCsr(requester, node);
       expect(await awaitVerdict(made)).toMatchObject({ type: "Denied", reason });
     });
 

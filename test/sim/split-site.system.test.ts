@@ -36,16 +36,16 @@ const rows: readonly Row[] = [
   { when: "the south is lost", faults: [south], servedBy: "a" },
   { when: "the sites are cut from one another", faults: [cut], servedBy: "a" },
   { when: "the quorum is lost", faults: [quorum], servedBy: "a" },
-  { when: "the north is lost, then the line is cut", faults: [north, cut], servedBy: "b" },
+  { when: "the north is lost, then the WAN link is cut", faults: [north, cut], servedBy: "b" },
   { when: "the north is lost, then the quorum", faults: [north, quorum], servedBy: "b" },
-  { when: "the south is lost, then the line is cut", faults: [south, cut], servedBy: "a" },
+  { when: "the south is lost, then the WAN link is cut", faults: [south, cut], servedBy: "a" },
   { when: "the south is lost, then the quorum", faults: [south, quorum], servedBy: "a" },
-  { when: "cut, then the north is lost, which goes on alone", faults: [cut, north], servedBy: "nobody" },
+  { when: "cut, then the north is lost, which continues alone", faults: [cut, north], servedBy: "nobody" },
   { when: "cut, then the south is lost", faults: [cut, south], servedBy: "a" },
   { when: "cut, then the quorum is lost", faults: [cut, quorum], servedBy: "a" },
   { when: "the quorum is lost, then the north", faults: [quorum, north], servedBy: "nobody" },
   { when: "the quorum is lost, then the south", faults: [quorum, south], servedBy: "nobody" },
-  { when: "the quorum is lost, then the line is cut", faults: [quorum, cut], servedBy: "nobody" },
+  { when: "the quorum is lost, then the WAN link is cut", faults: [quorum, cut], servedBy: "nobody" },
   { when: "both sites are lost, and start from cold", faults: [north, south], servedBy: "nobody" },
   { when: "the north is impaired, then cut", faults: [["impaired", "a"], cut], servedBy: "b", isLikely: true },
   { when: "the south is impaired, then cut", faults: [["impaired", "b"], cut], servedBy: "a", isLikely: true },
@@ -113,10 +113,10 @@ describe("two sites", () => {
   afterAll(() => {
     const width = Math.max(...rows.map(({ when }) => when.length));
     const lines = table.map(([when, servedBy, recoveredMs]) => {
-      return `${when.padEnd(width)}  pass  ${servedBy.padEnd(6)}  whole again after ${(recoveredMs / 1000).toFixed(1)} s at most\n`;
+      return `${when.padEnd(width)}  pass  ${servedBy.padEnd(6)}  protected again after ${(recoveredMs / 1000).toFixed(1)} s at most\n`;
     });
     process.stdout.write(
-      `while it lasts clients hear, with ${DISTANCES_MS.join(", ")} ms between the sites\n${lines.join("")}`,
+      `node that serves clients during the fault, with ${DISTANCES_MS.join(", ")} ms between the sites\n${lines.join("")}`,
     );
   });
 

@@ -10,7 +10,7 @@ test("[points-soak] committed recovery points match the disks, whichever process
   const output: string[] = [];
   const options = { directory, pointsMin: 50, guestsCount: 4, seed: 19, signal: new AbortController().signal };
   const outcome = await PointSoak.run({ ...options, log: (line) => output.push(line) });
-  expect({ said: output, violations: outcome.violations }).toEqual({ said: output, violations: [] });
+  expect({ output, violations: outcome.violations }).toEqual({ output, violations: [] });
   expect(outcome.comparedCount).toBeGreaterThanOrEqual(50);
   expect(outcome.comparedAgainCount).toBeGreaterThan(50);
   expect(Object.keys(outcome.faults).length).toBeGreaterThan(5);

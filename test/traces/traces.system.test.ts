@@ -152,16 +152,16 @@ describe("traces that are refused", () => {
       mode: "FaultTolerant",
       change: ({ event }: { readonly event: SideEvent }, effects: readonly Effect[]): readonly Effect[] =>
         event.tag === "captured" ? [...effects, { tag: "leaseOutput" }] : effects,
-      says: "output passes by a lease",
+      message: "output passes by a lease",
     },
     {
       when: "a guest of HighAvailability that runs on while the quorum is asked",
       mode: "HighAvailability",
       change: (_: unknown, effects: readonly Effect[]): readonly Effect[] =>
         effects.filter(({ tag }) => tag !== "pauseGuest"),
-      says: "the quorum is asked after a loss in protected while the guest runs",
+      message: "the quorum is asked after a loss in protected while the guest runs",
     },
-  ] as const)("of $when, although each engine replays", async ({ mode, change, says: message }) => {
+  ] as const)("of $when, although each engine replays", async ({ mode, change, message }) => {
     const broken: StepFunction = (side, event) => {
       const stepped = step(side, event);
       return { ...stepped, effects: change({ event }, stepped.effects) };
@@ -230,7 +230,7 @@ describe("lines", () => {
     ["an event without its field", event.replace(',"link":"one"', ""), /line.event.link is missing/],
     ["an inherited name for an event", event.replace("linkUp", "toString"), /line.event.tag is none of/],
     ["an epoch below zero", event.replace('"epoch":0', '"epoch":-1'), /not an integer/],
-    ["a time that is none", event.replace('"atMs":1', '"atMs":"1"'), /not a time/],
+    ["an invalid time", event.replace('"atMs":1', '"atMs":"1"'), /not a time/],
   ])("that have %s are refused", (_, line, message) => {
     expect(() => parseTraceLine(line)).toThrow(message);
     expect(() => parseTraceLine(line)).toThrow(TraceFailure);

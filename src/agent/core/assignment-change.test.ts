@@ -38,19 +38,19 @@ test.each<Case>([
     tags: ["restartEngine"],
   },
   {
-    when: "the operator wishes for other roles",
+    when: "the operator requests other roles",
     running: [{ ...web, qemu: { tag: "pod", namespace: "shop" } }],
     desired: [{ ...web, qemu: { tag: "pod", namespace: "shop" }, firstPrimary: "host-b" }],
     tags: ["retuneGuest"],
   },
   {
-    when: "a whole copy is asked for, and clients come by another interface",
+    when: "a full resync is requested, and the uplink changes",
     running: [web],
     desired: [{ ...web, fullResync: "once more", uplinks: ["eth1"] }],
     tags: ["retuneGuest"],
   },
   {
-    when: "somebody says what the links carry",
+    when: "the link capacity is set",
     running: [web],
     desired: [{ ...web, linkCapacity: { ownMiBPerSecond: 100 } }],
     tags: ["retuneGuest"],

@@ -19,7 +19,7 @@ test.each<[string, Partial<PeerRoleReport>, boolean]>([
   ["believes in an earlier term, so that this side may be the owner", { term: 2 }, false],
   ["names another owner", { primaryNode: "node-b" }, false],
   ["is still booting", { state: "booting" }, false],
-  ["rests as well", { role: "ended", state: "ended" }, false],
+  ["is shut down as well", { role: "ended", state: "ended" }, false],
 ])("a shut-down side whose peer %s", (_when, difference, expected) => {
   expect(shouldRejoin(rest, { ...alone, ...difference })).toBe(expected);
 });

@@ -27,7 +27,7 @@ const calm: RoleRequestView = {
 const failing: RoleRequest = { ...request, failoverFrom: "host-a" };
 
 test.each<{ when: string; view: Partial<RoleRequestView>; tags: string[] }>([
-  { when: "nothing is wished for", view: {}, tags: [] },
+  { when: "nothing is requested", view: {}, tags: [] },
   {
     when: "roles of a later term name the peer",
     view: { request: toPeer },
@@ -89,7 +89,7 @@ test.each<{ when: string; view: Partial<RoleRequestView>; tags: string[] }>([
     tags: ["startGuest"],
   },
   { when: "a guest that shut itself down is left alone", view: { isShutDown: true, report: null }, tags: [] },
-  { when: "no engine speaks", view: { request: toPeer, report: null }, tags: [] },
+  { when: "no engine reports", view: { request: toPeer, report: null }, tags: [] },
   {
     when: "a failover from here is asked for",
     view: { request: failing },

@@ -175,7 +175,7 @@ describe("what is written", () => {
       shows: { trouble: "no pod" },
     },
     {
-      when: "the trouble is a long story",
+      when: "the error is very long",
       view: { trouble: "x".repeat(5_000) },
       shows: { trouble: "x".repeat(1_024) },
     },
@@ -263,13 +263,13 @@ describe("when it is written", () => {
   }>([
     { when: "nothing changes", view: {}, sinceMs: 59_000, decision: "no" },
     {
-      when: "figures change, a moment ago",
+      when: "stats change, a moment ago",
       view: { report: stats },
       sinceMs: 5_000,
       decision: "no",
     },
     {
-      when: "figures change, a while ago",
+      when: "stats change, a while ago",
       view: { report: stats },
       sinceMs: 15_000,
       decision: "withStats",
@@ -293,7 +293,7 @@ describe("when it is written", () => {
       decision: "atOnce",
     },
     {
-      when: "trouble comes",
+      when: "an error appears",
       view: { trouble: "no pod" },
       sinceMs: 0,
       decision: "atOnce",
@@ -348,9 +348,9 @@ describe("when it is written", () => {
 
   const { checkpoint } = buildReport();
   test.each<{ when: string; report: Parameters<typeof buildReport>[0]; decision: string }>([
-    { when: "a figure doubles", report: { checkpoint: { ...checkpoint, perSecond: 50 } }, decision: "withStats" },
+    { when: "a metric doubles", report: { checkpoint: { ...checkpoint, perSecond: 50 } }, decision: "withStats" },
     {
-      when: "a figure falls to half",
+      when: "a metric falls to half",
       report: { checkpoint: { ...checkpoint, perSecond: 12 } },
       decision: "withStats",
     },
@@ -359,7 +359,7 @@ describe("when it is written", () => {
       report: { addedLatency: { ...buildReport().addedLatency, p99Ms: 90 } },
       decision: "no",
     },
-    { when: "a figure wavers", report: { checkpoint: { ...checkpoint, perSecond: 30 } }, decision: "no" },
+    { when: "a metric wavers", report: { checkpoint: { ...checkpoint, perSecond: 30 } }, decision: "no" },
     { when: "a round trip doubles that is none", report: { links: [{ ...link, rttMs: 0.9 }] }, decision: "no" },
     { when: "a copy comes along", report: { syncPercent: 98 }, decision: "withStats" },
     { when: "only the epoch moves", report: { epoch: 99 }, decision: "no" },

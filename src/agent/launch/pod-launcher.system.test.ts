@@ -152,7 +152,7 @@ describe("an engine that requests a QEMU", () => {
     strangers.add(posing.pid);
     const wait = newWait();
     const starting = start("primary", wait);
-    await until("it has looked often", () => wait.waitsCount > 5 || undefined);
+    await until("it has polled repeatedly", () => wait.waitsCount > 5 || undefined);
     const pod = startPod("primary");
     expect((await starting).found.pid).toBe(pod.pid);
     expect(posing.hasExited).toBe(false);
@@ -239,7 +239,7 @@ describe("an engine that requests a QEMU", () => {
       const status = "<domstatus state='paused' reason='starting up' pid='7'>";
       const pod = startPod("primary", { prepare: `echo "${status}" >/${folder}/shop_web.xml` });
       const starting = start("primary", wait);
-      await until("it has looked often", () => wait.waitsCount > 5 || undefined);
+      await until("it has polled repeatedly", () => wait.waitsCount > 5 || undefined);
       writeFileSync(pod.pathOf(`${folder}/shop_web.xml`), "<domstatus state='paused' reason='user' pid='7'>");
       expect((await starting).found.pid).toBe(pod.pid);
     },
@@ -256,7 +256,7 @@ describe("an engine that requests a QEMU", () => {
     ];
     const wait = newWait();
     const starting = start("primary", wait);
-    await until("it has looked often", () => wait.waitsCount > 5 || undefined);
+    await until("it has polled repeatedly", () => wait.waitsCount > 5 || undefined);
     expect(others.map(({ hasExited }) => hasExited)).toEqual([false, false, false, false]);
     wait.cancel();
     await expect(starting).rejects.toThrow();
@@ -339,7 +339,7 @@ test("a QEMU that dies is reported once; one that was killed on demand is not", 
   const pod = startPod("standby");
   await start("standby");
   await pod.end();
-  await until("its death is told", () => deaths.length > 0 || undefined);
+  await until("its exit is reported", () => deaths.length > 0 || undefined);
   const next = startPod("standby");
   await start("standby");
   await launcher.kill(guest);

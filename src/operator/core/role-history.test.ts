@@ -34,7 +34,7 @@ test("an entry is added when the primary changes, and when the standby appears, 
   const running = recordRoleChange(first, statusOf({ primary: "node-a" }), at(1_000));
   const ready = recordRoleChange(running, statusOf(whole), at(2_000));
   expect(recordRoleChange(ready, statusOf(whole), at(3_000))).toBe(ready);
-  const eventMessage = "node-b took over, after the guest stood still for 900 ms: node-a is silent";
+  const eventMessage = "node-b took over, after the VM was paused for 900 ms: node-a is silent";
   expect(recordRoleChange(ready, statusOf({ primary: "node-b" }), at(4_000, { eventMessage }))).toEqual([
     { at: "1970-01-01T00:00:04Z", primary: "node-b", ready: false, says: eventMessage },
     { at: "1970-01-01T00:00:02Z", primary: "node-a", standby: "node-b", ready: true, says: "protected" },

@@ -174,7 +174,7 @@ describe("link and quorum status", () => {
       south: { preferred: false, inForce: "alternate" },
       message: "QuorumReachable True Reachable",
     },
-  ])("$when => $says", ({ north, south, message }) => {
+  ])("$when => $message", ({ north, south, message }) => {
     const conditions = formatConditions(observe({ pairs: [build(north, south)] }));
     expect(conditions).toEqual(expect.arrayContaining([message, "LinksHealthy False LinkDown"]));
   });

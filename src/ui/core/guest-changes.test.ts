@@ -4,7 +4,7 @@ import { offerPolicy, offerRestart, offerStart } from "./guest-changes.ts";
 
 const stalledFor = (reason: string) => ({
   ...buildVmView(),
-  status: { conditions: [buildCondition("Stalled", "True", reason, "mend it")] },
+  status: { conditions: [buildCondition("Stalled", "True", reason, "fix it")] },
 });
 
 test("only a guest that is shut down is started, and only one that waits for it is restarted", () => {

@@ -5,23 +5,23 @@ import { sortMachines, summarizeMachines, summarizeProtection, toSentence } from
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
-const notReady = buildCondition("Ready", "False", "Unprotected", "no second side can be made");
+const notReady = buildCondition("Ready", "False", "Unprotected", "no standby can be created");
 const stalled = buildCondition("Stalled", "True", "NodesMissing", "only node-a is ready: switch node-b on again");
 const without = { standby: undefined, resync: undefined, disks: [] };
 
 const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
   [
-    "a whole pair",
+    "a healthy pair",
     buildVmView(),
     { tone: "good", word: "Protected", sentence: "If either node fails now, web keeps running on the other one." },
   ],
   [
-    "a whole pair that boots anew",
+    "a healthy pair that reboots",
     buildVmView({ spec: { mode: "HighAvailability" } }),
     { tone: "good", sentence: "If either node fails now, web boots on the other one with no disk writes lost." },
   ],
   [
-    "a whole pair that could not fail over",
+    "a healthy pair that could not fail over",
     buildVmView({
       conditions: healthyConditions.map((each) =>
         each.type === "QuorumReachable"
@@ -53,7 +53,7 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
   [
     "a guest that was shut down",
     buildVmView({ conditions: [notReady], status: { ...without, primary: undefined } }),
-    { tone: "off", word: "Not running", sentence: "No second side can be made." },
+    { tone: "off", word: "Not running", sentence: "No standby can be created." },
   ],
   [
     "a guest that cannot be protected at all",
@@ -73,8 +73,8 @@ describe("protection summary", () => {
   });
 
   test.each([
-    ["True", "a second side is made", textWith("web", "node-a")],
-    ["False", "the cluster is as the spec wants it", "web runs on node-a alone."],
+    ["True", "a standby is being created", textWith("web", "node-a")],
+    ["False", "the cluster matches the spec", "web runs on node-a alone."],
   ] as const)(
     "for a VM without a standby, only work in progress is shown: Reconciling=%s",
     (status, message, sentence) => {

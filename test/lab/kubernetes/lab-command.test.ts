@@ -12,7 +12,7 @@ const script = new URL("lab-command.ts", import.meta.url).pathname;
 const isPossible = findRemedy(["etcd", "kube-apiserver", "kubelet", "kube-proxy", "kubectl", "helm"]) === undefined;
 const describeLab = isPossible && findDebianRoot() !== undefined ? describe : describe.skip;
 
-describeLab("a lab that stays for a person", () => {
+describeLab("the interactive lab", () => {
   let directory: string;
 
   beforeAll(() => {

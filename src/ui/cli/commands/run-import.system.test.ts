@@ -56,7 +56,7 @@ async function twinrun(...words: readonly string[]) {
     ownVersion: "0.1.0",
     signal: new AbortController().signal,
   });
-  return { status, said: output.join("\n"), printed: printed.join("\n") };
+  return { status, output: output.join("\n"), printed: printed.join("\n") };
 }
 
 const GUEST = ["--name", "imported", "--nodes", "node-a,node-b", "--memory", "1Gi"];
@@ -72,44 +72,35 @@ test.each([
   {
     what: "no YAML",
     text: "spec: [\n",
-    says: ["--template", "YAML", "template.yaml", "2"],
+    message: ["--template", "YAML", "template.yaml", "2"],
   },
-  { what: "empty", text: "", says: ["--template", "ProtectedVM"] },
+  { what: "empty", text: "", message: ["--template", "ProtectedVM"] },
   {
     what: "of two guests",
     text: "kind: ProtectedVM\n---\nkind: ProtectedVM\n",
-    says: ["--template", "ProtectedVM", "template.yaml", "2"],
+    message: ["--template", "ProtectedVM", "template.yaml", "2"],
   },
-])("a template that is $what is refused with a clear message", async ({ text, says: message }) => {
-  const { said: output } = await twinrun("import", disk, ...GUEST, "--template", write("template.yaml", text));
+])("a template that is $what is refused with a clear message", async ({ text, message }) => {
+  const { output } = await twinrun("import", disk, ...GUEST, "--template", write("template.yaml", text));
   expect(output).toEqual(textWith(message));
 });
 
 test.each([
-  { flags: ["--memory", "2GB"], says: [] },
-  { flags: ["--network", "Office-LAN"], says: "--network" },
-  { flags: ["--nodes", "node-a,node-x"], says: "node-x" },
+  { flags: ["--memory", "2GB"], message: [] },
+  { flags: ["--network", "Office-LAN"], message: "--network" },
+  { flags: ["--nodes", "node-a,node-x"], message: "node-x" },
 ])(
   "[import-invalid-flags] an import with $flags is refused before a disk is read or a volume is made",
-  async ({ flags, says: message }) => {
+  async ({ flags, message }) => {
     const before = api.objects.length;
-    const { said: output } = await twinrun(
-      "import",
-      disk,
-      ...GUEST,
-      ...flags,
-      "--work-dir",
-      directory,
-      "--image",
-      "twinrun",
-    );
+    const { output } = await twinrun("import", disk, ...GUEST, ...flags, "--work-dir", directory, "--image", "twinrun");
     expect(output).toEqual(textWith(message));
     expect(api.objects).toHaveLength(before);
   },
 );
 
 test("a directory is refused with what to name instead", async () => {
-  expect((await twinrun("import", directory, ...GUEST)).said).toEqual(textWith());
+  expect((await twinrun("import", directory, ...GUEST)).output).toEqual(textWith());
 });
 
 test.each([
@@ -122,14 +113,14 @@ test.each([
   // The descriptor and the manifest are three parts each: header, content and padding.
   const ova = write("web.ova", Buffer.concat(hasSums ? parts : parts.toSpliced(3, 3)));
   jest.replaceProperty(process, "env", { ...process.env, PATH: directory });
-  const { said: output } = await twinrun("import", ova, ...GUEST, "--work-dir", directory, "--image", "twinrun");
+  const { output } = await twinrun("import", ova, ...GUEST, "--work-dir", directory, "--image", "twinrun");
   expect(output).toEqual(textWith("qemu-img"));
 });
 
 test.each([
-  { what: "is a folder", name: "exports.ova", says: [] },
-  { what: "lies in no folder", name: "missing/web.ova", says: "missing" },
-])("an export to a file that $what is refused at once", async ({ name, says: message }) => {
+  { what: "is a folder", name: "exports.ova", message: [] },
+  { what: "lies in no folder", name: "missing/web.ova", message: "missing" },
+])("an export to a file that $what is refused at once", async ({ name, message }) => {
   mkdirSync(join(directory, "exports.ova"), { recursive: true });
-  expect((await twinrun("export", "imported", "-f", join(directory, name))).said).toEqual(textWith(message));
+  expect((await twinrun("export", "imported", "-f", join(directory, name))).output).toEqual(textWith(message));
 });

@@ -94,10 +94,10 @@ test("shows open incidents and their remedies, as reported by the watchdog's pod
         severity: "critical",
         labels: {},
         notice: {
-          users: "All 5 guests run on.",
+          users: "All 5 VMs are running.",
           failed: "node-a is lost",
           done: "d",
-          remedy: "see to it",
+          remedy: "check its power",
           details: [],
         },
         startedAtMs: nowMs - 60_000,
@@ -108,7 +108,11 @@ test("shows open incidents and their remedies, as reported by the watchdog's pod
   writeWatchFile(stateDirectory, { version: 1, state, notices: [] });
   const result = await type("incidents");
   expect(result).toEqual(
-    textWith(/node\/node-a +critical +\d\w+ +All 5 guests run on[.] node-a is lost/, "see to it", varying(/\d\w+ +/)),
+    textWith(
+      /node\/node-a +critical +\d\w+ +All 5 VMs are running[.] node-a is lost/,
+      "check its power",
+      varying(/\d\w+ +/),
+    ),
   );
   expect(JSON.parse(await type("incidents -o json"))).toMatchObject({ open: [{ incident: "node/node-a" }], over: [] });
 });

@@ -48,9 +48,9 @@ beforeEach(() => {
   api.put(...buildSampleCluster({ nowMs: Date.now() }), buildRunningInstance("shop/billing", "node-b"));
 });
 
-type RunResult = { readonly status: number; readonly said: string };
+type RunResult = { readonly status: number; readonly output: string };
 
-/** `said` has results, progress and errors in their order. */
+/** `output` has results, progress and errors in their order. */
 function start(line: string, ...words: readonly string[]) {
   const lines: string[] = [];
   const log = (text: string): void => void lines.push(text);
@@ -68,7 +68,7 @@ function start(line: string, ...words: readonly string[]) {
     environment: { KUBECONFIG: kubeconfig },
     ownVersion: "0.1.0",
     signal: stop.signal,
-  }).then((status): RunResult => ({ status, said: lines.join("\n") }));
+  }).then((status): RunResult => ({ status, output: lines.join("\n") }));
   let seenCount = 0;
   /** Waits for the next line that contains all `names`. */
   const see = async (...names: readonly string[]): Promise<void> => {
@@ -87,7 +87,7 @@ const twinrun = (line: string, ...words: readonly string[]): Promise<RunResult> 
 const PROTECT = "protect billing --nodes node-b,node-c";
 const nodes = { sourceNode: "node-b", targetNode: "node-c" };
 const DISKS = "waiting for the copy of the disks from node-b to node-c";
-const creating = [buildCondition("Ready", "False", "Creating", "the pair is being made")];
+const creating = [buildCondition("Ready", "False", "Creating", "the pair is being created")];
 const ready = [buildCondition("Ready", "True", "Protected", "the standby on node-b is in sync")];
 const side = (node: string): Json => ({ node, vmi: { namespace: "shop", name: "billing" } });
 
@@ -107,7 +107,7 @@ function refuse(more: Json = {}): void {
 test("[protect-instance-type] a VM with an instance type is refused at once, and nothing is made", async () => {
   changeSample(api, "VirtualMachine", "billing", { spec: { instancetype: { name: "u1.medium" } } });
   const before = api.objects.length;
-  const { status, said: output } = await twinrun(`${PROTECT} --allow-restart`);
+  const { status, output } = await twinrun(`${PROTECT} --allow-restart`);
   expect([status, api.objects.length]).toEqual([3, before]);
   expect(output).toEqual(textWith("u1.medium"));
 });
@@ -136,9 +136,9 @@ describe("protect of a VM that runs", () => {
     await see("waiting for the quorum");
     const arrival = ["node-c", "212 ms"];
     report({ phase: "Moved", pauseMs: 212 });
-    await see(...arrival, "the pair is being made");
+    await see(...arrival, "the pair is being created");
     report({ phase: "Moved", pauseMs: 212 }, { conditions: ready, primary: side("node-c"), standby: side("node-b") });
-    const { status, said: output } = await ended;
+    const { status, output } = await ended;
     expect(status).toBe(0);
     expect(output.split("\n")[0]).toEqual(textWith(/note +Restart:/));
     expect(output.split("\n").slice(-3)).toEqual([
@@ -157,7 +157,7 @@ describe("protect of a VM that runs", () => {
   ])("that %s makes nothing, and offers the restart", async (_what, change, why) => {
     changeSample(api, "VirtualMachineInstance", "billing", change);
     const before = api.objects.length;
-    const { status, said: output } = await twinrun(PROTECT);
+    const { status, output } = await twinrun(PROTECT);
     expect([status, api.objects.length]).toEqual([3, before]);
     expect(output).toEqual(textWith(why));
     expect(output.split("\n").at(-1)).toBe(`  kubectl twinrun ${PROTECT} --allow-restart`);
@@ -168,7 +168,7 @@ describe("protect of a VM that runs", () => {
     const first = start(`${PROTECT} --wait --timeout 5m`);
     await first.see("protectedvm.twinrun.dev/billing created");
     refuse({ neededPauseMs: 1_800 });
-    const { status, said: output } = await first.ended;
+    const { status, output } = await first.ended;
     expect([status, output]).toEqual([3, expect.stringContaining("RestartNeeded: its memory changes too fast")]);
     const [longer = "", restart = ""] = [...output.matchAll(/^ {2}kubectl twinrun (.*)$/gm)].map(([, line]) => line);
     const given = `${PROTECT} --timeout 300000ms --wait`;
@@ -182,7 +182,7 @@ describe("protect of a VM that runs", () => {
     });
     refuse({ neededPauseMs: 90_000 });
     const again = await second.ended;
-    expect([again.status, again.said.includes("longer"), again.said.includes("90000")]).toEqual([3, false, false]);
+    expect([again.status, again.output.includes("longer"), again.output.includes("90000")]).toEqual([3, false, false]);
 
     const third = start(restart);
     await third.see("operator");
@@ -202,14 +202,14 @@ describe("protect of a VM that runs", () => {
       annotations: { "twinrun.dev/try-again": "2026-11-27T12:00:00Z" },
     });
     refuse({ generation: 1, since: "2026-11-27T23:00:00Z" });
-    expect(await ended).toEqual({ status: 3, said: expect.stringContaining("its memory changes too fast") });
+    expect(await ended).toEqual({ status: 3, output: expect.stringContaining("its memory changes too fast") });
   });
 
   test("starts the migration of a guest that has waited for its restart since an earlier release", async () => {
     await twinrun(PROTECT);
     refuse();
     changeSample(api, "ProtectedVM", "billing", { status: { liveProtection: null } });
-    expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("configured") });
+    expect(await twinrun("protect billing")).toEqual({ status: 0, output: expect.stringContaining("configured") });
     expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({ spec: { liveProtection: { maxPauseMs: 300 } } });
   });
 
@@ -225,7 +225,7 @@ describe("protect of a VM that runs", () => {
     await twinrun(PROTECT);
     refuse();
     const before = JSON.stringify(api.objects);
-    expect(await twinrun(line)).toEqual({ status, said: textWith(message) });
+    expect(await twinrun(line)).toEqual({ status, output: textWith(message) });
     expect(JSON.stringify(api.objects)).toBe(before);
   });
 });
@@ -238,20 +238,20 @@ describe("a migrating VM", () => {
   test("has its progress in status, describe and doctor", async () => {
     report({ phase: "Disks", message: DISKS, percent: 43.9, secondsLeft: 74, leftBytes: 3 * 2 ** 30 });
     const message = `${DISKS}: 43 %, about 74s left`;
-    expect((await twinrun("status billing -o wide")).said).toMatch(
+    expect((await twinrun("status billing -o wide")).output).toMatch(
       new RegExp(`False +Creating,Disks .* 43% .*${message}`),
     );
-    const { said: output } = await twinrun("describe billing");
+    const { output } = await twinrun("describe billing");
     expect(output).toMatch(
       new RegExp(`Live protection:\n +Phase: +Disks\n +Message: +${message}\n.*\n +Left to copy: +3 GiB`),
     );
-    expect((await twinrun("doctor billing")).said).toMatch(new RegExp(`note +LiveProtection: ${message}`));
-    expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("unchanged") });
+    expect((await twinrun("doctor billing")).output).toMatch(new RegExp(`note +LiveProtection: ${message}`));
+    expect(await twinrun("protect billing")).toEqual({ status: 0, output: expect.stringContaining("unchanged") });
   });
 
   test("fails doctor when it is paused for longer than it may", async () => {
     report({ phase: "Switch", since: new Date(Date.now() - 60 * 60_000).toISOString() });
-    expect((await twinrun("doctor billing")).said).toMatch(/FAIL +LiveProtection: .*60m[^]*--force-owner NODE/);
+    expect((await twinrun("doctor billing")).output).toMatch(/FAIL +LiveProtection: .*60m[^]*--force-owner NODE/);
   });
 
   test.each([
@@ -262,6 +262,6 @@ describe("a migrating VM", () => {
   ])("in phase %s is told what a forced owner %s means", async (phase, node, status, message) => {
     report({ phase });
     const ran = await twinrun(`failover billing --force-owner ${node} --reason fire`);
-    expect(ran).toEqual({ status, said: textWith(message) });
+    expect(ran).toEqual({ status, output: textWith(message) });
   });
 });

@@ -40,19 +40,19 @@ describe("a valid command line", () => {
 
 describe("an invalid command line gets an error that names the argument and the fix", () => {
   test.each([
-    { line: "statsu", says: ["statsu", "status"] },
-    { line: "frobnicate", says: "status, describe, protect" },
-    { line: "status --wacth", says: ["--wacth", "--watch"] },
-    { line: "status --yes", says: ["status", "--yes", "unprotect, failover"] },
-    { line: "describe", says: ["NAME", "kubectl twinrun describe web -n shop"] },
-    { line: "describe a b", says: "NAME" },
-    { line: "version a", says: [] },
-    { line: "status -o html", says: "--output of status must be table or wide or json or yaml or name, not html" },
-    { line: "switchover web --timeout soon", says: ["--timeout", "500ms", "30s", "5m", "soon"] },
-    { line: "logs --tail all", says: ["--tail", "all"] },
-    { line: "status --namespace=", says: "--namespace" },
-    { line: "status -n", says: "argument missing" },
-  ])("$line", ({ line, says: message }) => {
+    { line: "statsu", message: ["statsu", "status"] },
+    { line: "frobnicate", message: "status, describe, protect" },
+    { line: "status --wacth", message: ["--wacth", "--watch"] },
+    { line: "status --yes", message: ["status", "--yes", "unprotect, failover"] },
+    { line: "describe", message: ["NAME", "kubectl twinrun describe web -n shop"] },
+    { line: "describe a b", message: "NAME" },
+    { line: "version a", message: [] },
+    { line: "status -o html", message: "--output of status must be table or wide or json or yaml or name, not html" },
+    { line: "switchover web --timeout soon", message: ["--timeout", "500ms", "30s", "5m", "soon"] },
+    { line: "logs --tail all", message: ["--tail", "all"] },
+    { line: "status --namespace=", message: "--namespace" },
+    { line: "status -n", message: "argument missing" },
+  ])("$line", ({ line, message }) => {
     expect(() => parse(line)).toThrow(CliFailure);
     expect(() => parse(line)).toThrow(failureWith("UsageWrong", message));
   });
@@ -82,21 +82,21 @@ describe("the ProtectedVM of a command line", () => {
   test.each([
     {
       line: "protect web --nodes node-a",
-      says: ["UsageWrong", "--nodes", "--nodes node-a,node-b", '"node-a"'],
+      message: ["UsageWrong", "--nodes", "--nodes node-a,node-b", '"node-a"'],
     },
-    { line: "protect web --nodes a,a", says: ["UsageWrong", "--nodes"] },
-    { line: "protect web --nodes a,b --selector x=y", says: ["UsageWrong", "--nodes", "--selector"] },
-    { line: "protect web --selector rack", says: ["UsageWrong", "--selector", "KEY=VALUE", '"rack"'] },
+    { line: "protect web --nodes a,a", message: ["UsageWrong", "--nodes"] },
+    { line: "protect web --nodes a,b --selector x=y", message: ["UsageWrong", "--nodes", "--selector"] },
+    { line: "protect web --selector rack", message: ["UsageWrong", "--selector", "KEY=VALUE", '"rack"'] },
     {
       line: "protect web --nodes a,b --detection-timeout 1ms",
-      says: ["InputInvalid", "spec.failover.detectionTimeoutMs", "50"],
+      message: ["InputInvalid", "spec.failover.detectionTimeoutMs", "50"],
     },
     {
       line: "protect web --nodes a,b --mode ha",
-      says: ["InputInvalid", "spec.mode", "FaultTolerant", "HighAvailability"],
+      message: ["InputInvalid", "spec.mode", "FaultTolerant", "HighAvailability"],
     },
-    { line: "protect Web --nodes a,b", says: ["InputInvalid", "metadata.name"] },
-  ])("$line", ({ line, says: message }) => {
+    { line: "protect Web --nodes a,b", message: ["InputInvalid", "metadata.name"] },
+  ])("$line", ({ line, message }) => {
     expect(() => draft(line)).toThrow(failureWith(message));
   });
 });

@@ -158,8 +158,8 @@ describe("import", () => {
     expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
     expect(listMade()).toEqual(["web-disk"]);
     expect(await startFakePage(importing("protect")).last).toMatchObject({ tag: "done" });
-    expect({ made: listMade(), writes: cluster.countFrames("write") }).toEqual({
-      made: ["web-disk", "web"],
+    expect({ created: listMade(), writes: cluster.countFrames("write") }).toEqual({
+      created: ["web-disk", "web"],
       writes: 3,
     });
     expect([...cluster.users]).toEqual(["one"]);
@@ -194,50 +194,50 @@ describe("import", () => {
     {
       what: "a nonexistent node",
       request: importing("copy", {}, { nodes: "node-a,node-z" }),
-      says: "node-z",
+      message: "node-z",
     },
-    { what: "no memory", request: importing("copy", {}, { memory: undefined }), says: "--memory" },
+    { what: "no memory", request: importing("copy", {}, { memory: undefined }), message: "--memory" },
     {
       what: "an invalid name",
       request: importing("copy", { isVolumeOnly: true, texts: { name: ".." } }),
-      says: "--name",
+      message: "--name",
     },
     {
       what: "an invalid namespace",
       request: importing("copy", { namespace: "a/b" }),
-      says: "namespace",
+      message: "namespace",
     },
     {
       what: "a flag for files of the server",
       request: importing("copy", {}, { "work-dir": "/tmp" }),
-      says: /work-dir/,
+      message: /work-dir/,
     },
     {
       what: "an invalid template",
       request: importing("copy", { template: { name: "a.yaml", content: 1 } }),
-      says: "a.yaml",
+      message: "a.yaml",
     },
-    { what: "another cluster", request: importing("copy", { cluster: "four" }), says: [] },
+    { what: "another cluster", request: importing("copy", { cluster: "four" }), message: [] },
     {
       what: "a missing permission",
       request: importing("copy"),
       denied: "get pods/exec",
-      says: ["pods/exec", "shop"],
+      message: ["pods/exec", "shop"],
     },
-  ])("$what is refused before anything is created or read", async ({ request, denied = "", says: message }) => {
+  ])("$what is refused before anything is created or read", async ({ request, denied = "", message }) => {
     cluster.denied.add(denied);
     const { last, received } = startFakePage(request);
     expect(await last).toMatchObject({ tag: "failed", isPassing: false, says: textWith(message) });
-    expect({ made: listMade(), heard: received.filter(({ tag }) => tag !== "beat").length }).toEqual({
-      made: [],
-      heard: 1,
+    expect({ created: listMade(), receivedCount: received.filter(({ tag }) => tag !== "beat").length }).toEqual({
+      created: [],
+      receivedCount: 1,
     });
   });
 
   test.each([
-    { what: "short", change: (right: Buffer) => right.subarray(32), says: [] },
-    { what: "long", change: (right: Buffer) => Buffer.concat([right, right]), says: [] },
-  ])("a response that is too $what ends the import", async ({ change, says: message }) => {
+    { what: "short", change: (right: Buffer) => right.subarray(32), message: [] },
+    { what: "long", change: (right: Buffer) => Buffer.concat([right, right]), message: [] },
+  ])("a response that is too $what ends the import", async ({ change, message }) => {
     const { last } = startFakePage(importing("copy"), { respond: (...requested) => change(respondFrom(...requested)) });
     expect(await last).toMatchObject({ tag: "failed", says: textWith(message) });
     expect(cluster.countFrames("write")).toBe(0);
@@ -268,14 +268,14 @@ describe("export", () => {
   });
 
   test.each([
-    { what: "without the user's confirmation", request: exporting({ isLive: false }), says: ["db", "node-a"] },
+    { what: "without the user's confirmation", request: exporting({ isLive: false }), message: ["db", "node-a"] },
     {
       what: "for a user who could not resume it",
       request: exporting(),
       denied: "update virtualmachineinstances/unpause",
-      says: [],
+      message: [],
     },
-  ])("a running guest is not read $what", async ({ request, denied = "", says: message }) => {
+  ])("a running guest is not read $what", async ({ request, denied = "", message }) => {
     cluster.denied.add(denied);
     expect(await startFakePage(request).last).toMatchObject({ tag: "failed", says: textWith(message) });
     expect(cluster.frames).toEqual([]);

@@ -22,15 +22,15 @@ const summed = { http: { ...http.http, checksum: "sha256:0a1b" } };
 const image = (end: string): Json => ({ registry: { url: `docker://images.example/tools${end}` } });
 
 test.each([
-  { when: "it was fetched", source: http, pair: pairWith(), says: [[]] },
-  { when: "it was fetched by a tag", source: image(":1"), pair: pairWith(), says: [[]] },
-  { when: "it was fetched by a digest", source: image("@sha256:0a1b"), pair: pairWith(), says: [] },
-  { when: "it was fetched with a checksum", source: summed, pair: pairWith(), says: [] },
-  { when: "it is yet to be fetched", source: summed, pair: { tag: "absent" }, says: [] },
-  { when: "it was made empty", source: http, pair: pairWith(["iso"]), says: ["iso"] },
-  { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, says: [[]] },
-  { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), says: [[]] },
-])("a CD on a volume, when $when", ({ source, pair, says: message }) => {
+  { when: "it was fetched", source: http, pair: pairWith(), message: [[]] },
+  { when: "it was fetched by a tag", source: image(":1"), pair: pairWith(), message: [[]] },
+  { when: "it was fetched by a digest", source: image("@sha256:0a1b"), pair: pairWith(), message: [] },
+  { when: "it was fetched with a checksum", source: summed, pair: pairWith(), message: [] },
+  { when: "it is yet to be fetched", source: summed, pair: { tag: "absent" }, message: [] },
+  { when: "it was made empty", source: http, pair: pairWith(["iso"]), message: ["iso"] },
+  { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, message: [[]] },
+  { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), message: [[]] },
+])("a CD on a volume, when $when", ({ source, pair, message }) => {
   const instance = {
     domain: { devices: { autoattachPodInterface: false, disks: [{ name: "iso", cdrom: {} }] } },
     volumes: [{ name: "iso", dataVolume: { name: "web-iso" } }],
@@ -41,11 +41,11 @@ test.each([
 });
 
 test.each([
-  { own: "LiveMigrate", ofCluster: undefined, says: [[]] },
-  { own: null, ofCluster: "LiveMigrate", says: [[]] },
-  { own: "LiveMigrateIfPossible", ofCluster: "LiveMigrate", says: [] },
-  { own: null, ofCluster: undefined, says: [] },
-])("a later drain, with evictionStrategy $own and $ofCluster in the cluster", ({ own, ofCluster, says: message }) => {
+  { own: "LiveMigrate", ofCluster: undefined, message: [[]] },
+  { own: null, ofCluster: "LiveMigrate", message: [[]] },
+  { own: "LiveMigrateIfPossible", ofCluster: "LiveMigrate", message: [] },
+  { own: null, ofCluster: undefined, message: [] },
+])("a later drain, with evictionStrategy $own and $ofCluster in the cluster", ({ own, ofCluster, message }) => {
   const encodeSpec = (evictionStrategy: string | null): Json => ({ template: { spec: { evictionStrategy } } });
   const annotations = { "twinrun.dev/original": JSON.stringify(encodeSpec(own)) };
   const virtualMachine = known({ metadata: { annotations }, spec: encodeSpec("External") });
@@ -54,13 +54,13 @@ test.each([
 });
 
 test.each([
-  { useEmulation: true, cpu: { cores: 4 }, says: ["4 CPUs"] },
-  { useEmulation: true, cpu: { sockets: 2, threads: 2 }, says: ["4 CPUs"] },
-  { useEmulation: true, cpu: { cores: 1 }, says: [] },
-  { useEmulation: undefined, cpu: { cores: 4 }, says: [] },
+  { useEmulation: true, cpu: { cores: 4 }, message: ["4 CPUs"] },
+  { useEmulation: true, cpu: { sockets: 2, threads: 2 }, message: ["4 CPUs"] },
+  { useEmulation: true, cpu: { cores: 1 }, message: [] },
+  { useEmulation: undefined, cpu: { cores: 4 }, message: [] },
 ])(
   "[doctor-emulation-abort] QEMU's abort in a boot, with useEmulation $useEmulation and $cpu",
-  ({ useEmulation, cpu, says: message }) => {
+  ({ useEmulation, cpu, message }) => {
     const virtualMachine = known({ metadata: {}, spec: { template: { spec: { domain: { cpu } } } } });
     const kubevirts = known([{ metadata: {}, spec: { configuration: { developerConfiguration: { useEmulation } } } }]);
     expect(listWarnings("Emulation", { virtualMachine }, { kubevirts })).toEqual(

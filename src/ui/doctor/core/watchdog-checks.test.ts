@@ -15,7 +15,7 @@ test.each<[string, Known<IncidentReport> | undefined, Names | undefined]>([
   ["it hears everybody", report(ago(25)), "ok"],
   ["it was never reached", report(null), ["warning", "node-a"]],
   ["it is not reached any more", report(ago(300)), ["warning", "node-a"]],
-  ["it stands still", report(ago(3_600), ago(3_600)), ["failure", "60m"]],
+  ["it hangs", report(ago(3_600), ago(3_600)), ["failure", "60m"]],
   ["its pod does not run", { tag: "absent" }, "failure"],
   ["it may not be asked", { tag: "unknown", why: "forbidden" }, ["note", "forbidden"]],
 ])("doctor reports a watchdog that %s", (_when, watchdog, message) => {
