@@ -182,7 +182,11 @@ describe("protect of a VM that runs", () => {
     });
     refuse({ neededPauseMs: 90_000 });
     const again = await second.ended;
-    expect([again.status, again.output.includes("longer"), again.output.includes("90000")]).toEqual([3, false, false]);
+    expect([again.status, again.output.includes("with a pause of"), again.output.includes("90000")]).toEqual([
+      3,
+      false,
+      false,
+    ]);
 
     const third = start(restart);
     await third.see("operator");
