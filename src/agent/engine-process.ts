@@ -41,7 +41,7 @@ const WARM_UP_TIMEOUT_MS = 20_000;
 export function forkEngine(program: EngineProgram, runDirectory: string): ChildProcess {
   return forkDetached(program.path, NODE_FLAGS, {
     ...programEnvironment(program),
-    // A checkpoint learns of the stop through a thread of the pool: it must not queue behind reads of disks.
+    // A checkpoint detects QEMU's stop on a pool thread, which must not queue behind disk reads.
     UV_THREADPOOL_SIZE: "12",
     [ENGINE_MARKER]: runDirectory,
   });
@@ -70,8 +70,8 @@ export class EngineProcess extends IpcChild<AgentMessage> {
       }
       // Otherwise a message could not be sent, because the channel is closing: the exit follows.
     });
-    // "exit" may come before the last messages were read; "close" waits for the channel as well, but a grandchild could
-    // hold it open for ever. So: after the exit, one more turn of the loop once the channel says that it is closed.
+    // "exit" may fire before the last messages are read. "close" waits for the channel, but a grandchild could hold it
+    // open forever. So wait for "disconnect" after the exit, plus one event loop turn.
     child.on("exit", (code, signal) => {
       const exitStatus = signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
       if (child.connected) {

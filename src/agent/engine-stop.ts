@@ -15,7 +15,7 @@ export type StopOrder = {
 /** Grace period after `keepGuest` for the engine to get the quorum's response and detach from QEMU, before it is killed. */
 const KEEP_GUEST_MS = 5_000;
 
-/** Resolves with `ended`, which has to resolve when the engine has ended. */
+/** Stops the engine. `ended` must resolve when it has exited. */
 export async function stopEngine(
   engine: EngineProcess,
   ended: Promise<void>,

@@ -7,7 +7,7 @@
  *                              +-- released --> released --release cancelled------+
  *                              +-- stop(), remove() --> stopped
  *
- * A guest that is protected while it runs is `migrating` in place of `running`, until its migration lets an engine start.
+ * During live protection the state is `migrating` instead of `running`, until the migration lets an engine start.
  *
  * Invariants:
  * - At most one engine of the guest at any time.
@@ -218,7 +218,7 @@ export class EngineSupervisor {
     this.#options.onChanged();
   }
 
-  /** Runs even while the agent stops: the next agent must not boot a guest that switched itself off meanwhile. */
+  /** Runs even while the agent stops: the next agent must not boot a guest that shut itself down meanwhile. */
   #saveFinalState({ reason, message }: EngineEnded): void {
     if (reason === "ended") {
       const shutdown: SideShutdown = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
@@ -239,7 +239,7 @@ export class EngineSupervisor {
   }
 
   #planNext(ended: EngineEnded): void {
-    // A new engine would boot a guest that switched itself off just before its engine was to be replaced.
+    // A new engine would boot a guest that shut itself down just before its engine was to be replaced.
     const isAtOnce = this.#restartAtOnce && ended.reason !== "ended";
     this.#restartAtOnce = false;
     if (isAtOnce) {

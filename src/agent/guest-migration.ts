@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - A guest has at most one migrator, and never a migrator and an engine.
- * - An attempt that has left a marker file is completed before anything else starts, even if its order is gone: the
+ * - An attempt that has left a journal is completed before anything else starts, even if its spec is gone: the
  *   source may be frozen, and the target may have the only copy of the guest.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -27,7 +27,7 @@ import { readMigrationJournal } from "../live-protection/migrator/migration-jour
 export type MigrationDependencies = {
   /** Path of the migrator's entry point, main/migrator.ts. */
   readonly migratorPath: string;
-  /** Finds the QEMU of an ordinary instance on this node. */
+  /** Finds the QEMU of an unprotected VMI on this node. */
   readonly findSource: (
     instance: MigrationSpec["instance"],
     launcherPods: EngineConfig["launcherPods"],
@@ -42,7 +42,7 @@ export type GuestMigrationOptions = MigrationDependencies & {
   /** Returns the guest's current engine configuration. */
   readonly config: () => EngineConfig;
   readonly log: Log;
-  /** Called on a new report, or when the result of {@link GuestMigration.follow} may have changed. */
+  /** Called on a new report, or when the result of {@link GuestMigration.reconcile} may have changed. */
   readonly onChanged: () => void;
 };
 
@@ -86,7 +86,7 @@ export class GuestMigration {
     return known ?? { attempt, phase: hasMoved ? "Moved" : "Waiting" };
   }
 
-  /** To be called while no engine runs, whenever the order may have changed. Returns whether the engine has to wait. */
+  /** To be called while no engine runs, whenever the spec may have changed. Returns whether the engine has to wait. */
   reconcile(order: MigrationSpec | undefined): boolean {
     if (this.#migrator === undefined && this.#backoffTimer === undefined) {
       const next = this.#findUnfinished(order);
@@ -173,7 +173,7 @@ export class GuestMigration {
       MIGRATOR_MARKER,
       runDirectory,
     );
-    // A source reads the cancellation from its order; a target needs a message.
+    // A source reads the cancellation from its spec; a target needs a message.
     const cancelReason = order.role === "source" && order.isCalledOff ? "asked" : undefined;
     const migrator: Migrator = { process, order, ended: Promise.withResolvers(), cancelReason };
     process.onMessage = (message) => {

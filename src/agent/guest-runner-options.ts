@@ -39,7 +39,7 @@ export type GuestRunnerOptions = {
   readonly migration: MigrationDependencies;
   readonly listener: GuestListener;
   readonly log: Log;
-  /** Something in the status has changed. */
+  /** Called when the guest's status has changed. */
   readonly onChanged: () => void;
   /**
    * Called before a boot. Returns the other site that runs the guest, if a quick check finds one. Rejects with a

@@ -235,7 +235,7 @@ export class GuestRunner {
   }
 
   /**
-   * Starts the engine once the migration allows it. An engine without a guest is stopped if a migration is ordered later.
+   * Starts the engine once the migration allows it. An engine without a guest is stopped if a migration is requested later.
    */
   #reconcileMigration(): void {
     const hasGuest = this.#supply.found !== undefined && this.#supervisor.report?.role !== "standby";
@@ -462,7 +462,10 @@ export class GuestRunner {
     }
   }
 
-  /** Under Kubernetes the operator does it, which knows from KubeVirt whether the guest is frozen (cluster/core/sides/thaw.ts). */
+  /**
+   * On Kubernetes the operator thaws the guest, because KubeVirt tells it whether the guest is frozen
+   * (cluster/core/sides/thaw.ts).
+   */
   #thawTakenOver({ from, to }: EngineTransition): void {
     const hasResumed = from === "activating" && to === "alone";
     const mayBeFrozen = this.#assignment.recovery?.consistency === "Application";

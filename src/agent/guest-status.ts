@@ -26,7 +26,7 @@ export type GuestStatus = {
   readonly trouble: string | null;
   /** Null while no engine runs, rather than stale. */
   readonly report: EngineReport | null;
-  /** Set while the assignment orders a migration. */
+  /** Set while the assignment requests a migration. */
   readonly migration?: MigrationReport | undefined;
   /** Round trips on the links to the peer in the last minute. The agent measures and adds them. */
   readonly roundTrips?:

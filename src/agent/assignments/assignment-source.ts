@@ -8,7 +8,7 @@
 import type { GuestAssignment } from "../../replication/core/assignment.ts";
 
 export interface AssignmentSource {
-  /** The directory on a disk that this source puts into every recovery order; absent if each order names its own. */
+  /** The on-disk directory that this source sets in every recovery spec; absent if each spec has its own. */
   readonly recoveryDirectory?: string;
   watch(listener: AssignmentListener): void;
   close(): void;

@@ -2,7 +2,7 @@
  * Assignment diff: plans the actions that take this node's guests from the current to the desired assignments.
  *
  * A guest that has left the set is removed, with its QEMU if the agent owns it. Changes of the mode, latency contract,
- * detection timeout or recovery order are sent to the running engine, as are release, full resync and verify requests.
+ * detection timeout or recovery spec are sent to the running engine, as are release, full resync and verify requests.
  * Other settings that an engine reads at startup (links, port, peer, tracker) restart the engine, which briefly
  * interrupts protection but never the guest. Changes of QEMU's own configuration (qemu, disks) wait until that QEMU
  * exits: no reboot was requested, and an engine must not be given disks that its QEMU lacks. On Kubernetes the first

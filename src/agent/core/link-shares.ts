@@ -35,7 +35,9 @@ export function shareLinks(
   );
 }
 
-/** Raises the shares of all guests together. A guest stops when it has what it needs, or when one of its links is full. */
+/**
+ * Progressive filling: raises all shares together. A guest is saturated once its demand is met or one of its links is full.
+ */
 function fillLinks(demands: readonly LinkDemand[], capacities: ReadonlyMap<string, number>): Map<string, number> {
   const left = new Map(capacities);
   const allocated = new Map<string, number>();
@@ -56,7 +58,7 @@ function fillLinks(demands: readonly LinkDemand[], capacities: ReadonlyMap<strin
   return allocated;
 }
 
-/** Finds the level at which the links of each node are full if all rising guests keep rising. */
+/** Divides each node's remaining capacity equally among the unsaturated guests that use it. */
 function findLevels(rising: readonly LinkDemand[], left: ReadonlyMap<string, number>): ReadonlyMap<string, number> {
   const counts = new Map<string, number>();
   rising.flatMap(({ nodes }) => nodes).forEach((node) => counts.set(node, (counts.get(node) ?? 0) + 1));

@@ -80,7 +80,7 @@ export function planPair(
     return undefined;
   }
   const { guest, mode, port, checkpoint, failover, roles } = spec;
-  // A pair that was restored from a backup has no status, but its notes show that the guest has run.
+  // A pair that was restored from a backup has no status, but its annotations show that the guest has run.
   const recordedTerm = readRecordedTerm(notes);
   const reports = status?.sides ?? [];
   const hadRecord = recordedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);

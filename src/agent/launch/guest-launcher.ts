@@ -36,7 +36,7 @@ export interface GuestLauncher {
    * True if an unassigned guest's QEMU is killed. False for pods: a guest must not die because an API object was invisible.
    */
   readonly ownsGuests: boolean;
-  /** Guests that have or may have a QEMU here, assigned or not, which is this launcher's to remove. */
+  /** Lists the guests, assigned or not, that may have a QEMU here which this launcher must clean up. */
   listGuests(): readonly string[];
   /** Returns the guest's live QEMU, if any, and cleans up stray ones. Throws while the state cannot be determined. */
   adopt(assignment: GuestAssignment): Promise<LaunchedGuest | undefined>;

@@ -8,7 +8,7 @@
  *   qmp.sock    QEMU's monitor
  *   qemu.log    QEMU's output; rotated when it grows beyond 4 MiB, the last part is kept in qemu.log.1
  *
- * QEMU gets an environment made for it: TWINRUN_GUEST, TWINRUN_NODE and TWINRUN_RUN_DIRECTORY mark it as ours (strays are
+ * QEMU gets a dedicated environment: TWINRUN_GUEST, TWINRUN_NODE and TWINRUN_RUN_DIRECTORY mark it as ours (strays are
  * found by them; the run directory keeps apart what belongs to other agents of this host), LD_PRELOAD loads the shim. It
  * has a session of its own, so no signal for the agent's terminal or group reaches it.
  */
