@@ -27,7 +27,7 @@ export const condition = struct({
 
 export type Condition = z.output<typeof condition>;
 
-/** Whether a condition of an object of Kubernetes, or of an engine's report, is True. */
+/** Checks whether a condition of a Kubernetes object or an engine report is True. */
 export const isTrue = (
   conditions: readonly { readonly type: string; readonly status: string }[] | undefined,
   type: string,
@@ -97,7 +97,7 @@ export const PROTECTED_VM_REASONS = {
     "Creating",
     /** The guest runs and its standby is receiving a full copy. */
     "Synchronising",
-    /** The guest runs without a standby: one was lost, or none could be made. */
+    /** The guest runs without a standby: one was lost, or none could be created. */
     "Unprotected",
     /** The guest runs unprotected because it dirties memory faster than it can be replicated. The copy is retried. */
     "NotConverging",
@@ -163,7 +163,7 @@ export const PROTECTED_VM_REASONS = {
     "NodesMissing",
     /** There is no SplitSitePair of the name in placement.splitSitePairRef. */
     "SplitSitePairNotFound",
-    /** The sites of that SplitSitePair are farther apart than it allows, as its other guests have found out. */
+    /** The round trip between that SplitSitePair's sites exceeds its limit, as measured by its other guests. */
     "SitesTooFar",
     /** Its group's nodes, less those excluded by placement.apartFrom, cannot host it. */
     "GroupElsewhere",
@@ -175,7 +175,7 @@ export const PROTECTED_VM_REASONS = {
     "PortsMissing",
     /** The two nodes have no CPU model or machine type in common. */
     "NodesDiffer",
-    /** A volume cannot be made or is too small for its disk. */
+    /** A volume cannot be created or is too small for its disk. */
     "StorageUnusable",
     /** A volume that the guest is to boot from is gone, or is not the one that it wrote to. */
     "VolumeLost",
@@ -187,9 +187,9 @@ export const PROTECTED_VM_REASONS = {
     "PointNotFound",
     /** The guest's data may not be read in this namespace. */
     "RecoveryNotAllowed",
-    /** A volume cannot be filled from the recovery point, or the guest cannot be made of it. */
+    /** A volume cannot be populated from the recovery point, or the guest cannot be created from it. */
     "RecoveryFailed",
-    /** Objects of KubeVirt or Twinrun that the operator has to write are refused by the API server. */
+    /** The API server rejects KubeVirt or Twinrun objects that the operator has to write. */
     "Refused",
   ],
   InSync: [
@@ -243,7 +243,7 @@ export const PROTECTED_VM_REASONS = {
     "LinkDown",
     /** The links work, but the peer refuses this side. */
     "Refused",
-    /** The links work, but the sites are farther apart than their SplitSitePair allows; the operator finds that out. */
+    /** The links work, but the round trip exceeds the SplitSitePair's limit. Set by the operator. */
     "RoundTripExceeded",
     NOT_REPORTED,
   ],
@@ -251,7 +251,7 @@ export const PROTECTED_VM_REASONS = {
   ComponentsHealthy: [
     /** No component is out of service. */
     "Healthy",
-    /** Something is out of service; status.faults has what, why, and what to do. */
+    /** A component is out of service; status.faults has the cause and the fix. */
     "OutOfService",
     /** A component failed repeatedly, and is not used until a user clears it. */
     "Isolated",
@@ -262,13 +262,13 @@ export const PROTECTED_VM_REASONS = {
   ],
   /** Affinity and anti-affinity to other guests. */
   PlacementMet: [
-    /** The guest is with its group, and apart from those it is to be apart from. */
+    /** The guest runs with its group, and its anti-affinity rules are met. */
     "Met",
     /** The guest has no sides yet. */
     "NotPlaced",
     /** The guest is not with its group; the message says where it is and what it waits for. */
     "GroupScattered",
-    /** The guest shares a node with another one, although one of the two is to be apart from the other. */
+    /** The guest shares a node with another one, in violation of an anti-affinity rule. */
     "NotApart",
   ],
   /** Age of the vault's latest recovery point against the DRPolicy's RPO. */
@@ -286,7 +286,7 @@ export const PROTECTED_VM_REASONS = {
     "PolicyNotReady",
     /** allowedNamespaces of the DRPolicy does not include the namespace. */
     "PolicyNotAllowed",
-    /** No side runs the guest, so that there is nothing to make points of. */
+    /** No side runs the guest, so no recovery points are taken. */
     "NotRunning",
     NOT_REPORTED,
   ],
@@ -309,7 +309,7 @@ export const PROTECTED_VM_REASONS = {
     "Down",
     /** The VM was shut down, or runs at another site. */
     "Stopped",
-    /** Unknown: no replica runs the VM yet, or any more. It may run as an ordinary instance of KubeVirt. */
+    /** Unknown: no replica runs the VM yet, or any more. It may run as an unprotected VMI. */
     "Unmanaged",
     NOT_REPORTED,
   ],
@@ -317,15 +317,15 @@ export const PROTECTED_VM_REASONS = {
 
 /** Every reason of a SplitSitePair's conditions, by type. */
 export const SPLIT_SITE_PAIR_REASONS = {
-  /** SitesFit: each site has a node that could have a side. NodesMissing: a site has none. */
+  /** SitesFit: each site has a node that can host a side. NodesMissing: a site has none. */
   Ready: ["SitesFit", "NodesMissing"],
-  /** The operator makes nothing for a SplitSitePair, so there is never anything to wait for. */
+  /** The operator creates nothing for a SplitSitePair, so there is never anything to wait for. */
   Reconciling: ["Settled"],
   /** SitesOverlap: a node has the labels of both sites. */
   Stalled: ["NotStalled", "SitesOverlap"],
   /** NotMeasured: no guest uses the sites, or none has a link yet. */
   RoundTripWithinBound: ["WithinBound", "BoundExceeded", "NotMeasured"],
-  /** Unreachable: a site does not reach the quorum that is in force for a guest. */
+  /** Unreachable: a site does not reach a guest's active quorum. */
   QuorumReachable: ["Reachable", "Unreachable", NOT_REPORTED],
   /** LinkDown: a link between the sites does not work for a guest. */
   LinksHealthy: ["Healthy", "LinkDown", NOT_REPORTED],
@@ -334,9 +334,9 @@ export const SPLIT_SITE_PAIR_REASONS = {
 /** Every reason of a DRPolicy's conditions, by type. */
 export const DR_POLICY_REASONS = {
   Ready: ["Usable", "Stalled"],
-  /** The operator makes nothing that takes time. */
+  /** The operator has no long-running work for a DRPolicy. */
   Reconciling: ["Settled"],
-  /** SecretUnusable: the Secret lacks an entry, or its entries do not belong together. */
+  /** SecretUnusable: the Secret lacks an entry, or its entries do not match. */
   Stalled: ["NotStalled", "SecretNotFound", "SecretUnusable", "CertificateExpired"],
   /** The reason comes from the nodes that send recovery points of guests. */
   TargetReachable: ["Reachable", "Unreachable", NOT_REPORTED],

@@ -32,7 +32,7 @@ export type CustomResource = {
   readonly columns: readonly PrinterColumn[];
 };
 
-/** The column that ends every table of kubectl. */
+/** The last column of every kubectl table. */
 export const ageColumn: PrinterColumn = {
   name: "Age",
   type: "date",
@@ -62,7 +62,7 @@ type ObjectShape<Kind extends string, Spec extends z.ZodType, Status extends z.Z
   status: z.ZodOptional<Status>;
 };
 
-/** A whole object of a kind, as it is read from the API server or from a file. */
+/** Builds the schema of a complete object, as read from the API server or a file. */
 export function objectOf<Kind extends string, Spec extends z.ZodType, Status extends z.ZodType>(
   kind: Kind,
   spec: Spec,

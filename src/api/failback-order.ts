@@ -1,4 +1,4 @@
-/** Identifies the recovery order of a failback. Separate from the schemas, because the courier must not load zod. */
+/** Identifies the recovery spec of a failback. Separate from the schemas, because the courier must not load zod. */
 
 /** The policy name in a GuestPair during and after a failback. */
 export const FAILBACK_POLICY = "twinrun-return";

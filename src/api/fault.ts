@@ -53,7 +53,7 @@ export const fault = struct({
 
 export type FaultStatus = z.output<typeof fault>;
 
-/** Undefined if the value is no fault, or a fault of another version. */
+/** Returns undefined if the value is not a fault record of this version. */
 export function parseSeenFault(value: unknown): SeenFault | undefined {
   const parsed = seenFault.safeParse(value);
   return parsed.success ? parsed.data : undefined;

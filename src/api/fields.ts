@@ -42,7 +42,7 @@ export function shortName(): z.ZodString {
   );
 }
 
-/** The name of an object of Kubernetes (RFC 1123 subdomain). */
+/** The name of a Kubernetes object (RFC 1123 subdomain). */
 export function objectName(): z.ZodString {
   return text(253, "the name of an object").regex(
     NAME_PATTERN,
@@ -62,7 +62,7 @@ export function time(): z.ZodISODateTime {
 
 type Lengths = { readonly min?: number; readonly max: number };
 
-/** A list that is replaced as a whole; its order means something. */
+/** An ordered list that server-side apply replaces as a whole. */
 export function sequence<Item extends z.ZodType>(item: Item, lengths: Lengths): z.ZodArray<Item> {
   return bounded(item, lengths).meta({ "x-kubernetes-list-type": "atomic" });
 }

@@ -41,7 +41,7 @@ export type GuestBlocker = {
     | "RebootStaysInPlace"
     /** The guest can be protected, but this combination is untested. */
     | "FirmwareVariablesElsewhere";
-  /** The guest is refused, or only less well protected than its owner may think. */
+  /** `refused` prevents protection; `limited` only warns that protection is incomplete. */
   readonly severity: "refused" | "limited";
   /** The path below the VirtualMachineInstance, such as `spec.domain.devices.gpus`. */
   readonly field: string;
@@ -84,7 +84,7 @@ export function findPresetBlocker(virtualMachineSpec: Json): PresetBlocker | und
     : undefined;
 }
 
-/** The name is missing where KubeVirt finds it out from a volume. */
+/** The name is missing if KubeVirt infers it from a volume. */
 const formatPreset = (what: string, preset: unknown): string => `${what} ${readText(preset, "name") ?? "of a volume"}`;
 
 /** `enabled: false` counts as unset, as in `tpm`. */
@@ -256,7 +256,7 @@ function findBindingRefusal(each: Json): Pick<GuestBlocker, "code" | "message" |
   return undefined;
 }
 
-/** Images that KubeVirt makes in the pod when it starts. */
+/** Images that KubeVirt creates in the pod when it starts. */
 const POD_IMAGES = ["containerDisk", "emptyDisk"];
 
 const ephemeralDisk = (kind: string): Pick<GuestBlocker, "code" | "severity" | "message" | "remedy"> => ({

@@ -26,14 +26,14 @@ export const hasSideSuffix = (name: string, suffix: string): boolean => name.end
 /** A name has to end with a letter or digit. */
 const shorten = (name: string, length: number): string => name.slice(0, length).replace(/[-.]+$/, "");
 
-/** Makes a UUID of version 5 from the text. */
+/** Derives a version 5 UUID from the text. */
 export const uuidOf = (text: string): string => encodeUuid(sha256(text));
 
 const KUBEVIRT_NAMESPACE = "6a1a24a1-4061-4607-8bf4-a3963d0c5895";
 
 /**
- * The UUID that KubeVirt gives the machine of a VirtualMachine that names none. From 1.6 on KubeVirt writes it into the
- * VirtualMachine; before, it works it out at each start.
+ * The firmware UUID that KubeVirt gives a VirtualMachine without one. Since 1.6 KubeVirt writes it into the
+ * VirtualMachine; earlier versions compute it at each start.
  */
 export function kubevirtUuidOf(virtualMachine: string): string {
   const namespace = KUBEVIRT_NAMESPACE.replaceAll("-", "").match(/../g) ?? [];
@@ -52,7 +52,7 @@ function encodeUuid(digits: string): string {
   ].join("-");
 }
 
-/** Makes a locally administered unicast MAC address, which is always the same for this guest and interface. */
+/** Derives a locally administered unicast MAC address, which is always the same for this guest and interface. */
 export function macOf(uid: string, interfaceName: string): string {
   const digits = sha256(`${uid}/${interfaceName}`);
   return ["02", ...[0, 2, 4, 6, 8].map((at) => digits.slice(at, at + 2))].join(":");

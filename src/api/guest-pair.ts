@@ -2,13 +2,13 @@
  * GuestPair: the agents' configuration of a protected guest. The operator writes the spec, each agent its own item of
  * status.sides, people only read it.
  *
- * From one spec both agents make their assignment (assignment.ts): `links` of the side with the agent's own node give
+ * From one spec both agents derive their assignment (assignment.ts): `links` of the side with the agent's own node give
  * local addresses, the other side gives the peer's. QEMU is started by KubeVirt, not by the agent, so there is no command
  * line: the agent finds the QEMU of its guest and node by what the hook put into its environment (vmi-contract.ts), and asks
  * that QEMU where the named disks are. Until there is one of the shape the engine needs, `wantedShape` in the agent's report
  * asks the operator for a VirtualMachineInstance of that shape.
  *
- * That QEMU must be in a launcher pod whose uid is in the pair's notes (cluster/core/pair/launcher-pods.ts).
+ * That QEMU must be in a launcher pod whose uid is in the pair's annotations (cluster/core/pair/launcher-pods.ts).
  *
  * The owner is stored in the quorum's record, never here: the operator may be late or gone. `roles` counts only against the
  * term of the record:
@@ -18,7 +18,7 @@
  *   roles.term > record's term   the owner hands over to roles.primary, once it is in sync
  *
  * Status is written when something changed and every ten seconds at most, never per epoch. Agents apply it server-side, each
- * under a field manager of its own, so that neither takes away what the other wrote. There is no Ready for the pair as a
+ * under a field manager of its own, so that neither removes the other's fields. There is no Ready for the pair as a
  * whole, because no agent sees both sides; the ProtectedVM has that condition.
  */
 import { z } from "zod";

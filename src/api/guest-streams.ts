@@ -3,10 +3,10 @@
  * API. A client opens them at the API server with a WebSocket:
  *
  *   GET /apis/subresources.twinrun.dev/v1alpha1/namespaces/NAMESPACE/protectedvms/NAME/{screen,serial}
- *       ?preserveSession=false    take it from whoever has it; otherwise the answer is 409 while somebody has it
- *       ?session=ID               the same for every connection of one window, which therefore never waits for itself
+ *       ?preserveSession=false    disconnect the current user; otherwise the response is 409 while it is in use
+ *       ?session=ID               shared by all connections of one window, so that it never conflicts with itself
  *
- * Binary messages are bytes of the stream (RFB for the screen), cut anywhere. Text messages come from the server and on the serial
+ * Binary messages are bytes of the stream (RFB for VNC), split anywhere. Text messages come from the server and on the serial
  * console only: a message for the user. The close code determines whether to reconnect, see {@link STREAM_CLOSES}.
  *
  * The group is not that of ProtectedVMs, because the API server serves a version of a group from one place only.
@@ -21,12 +21,12 @@ export const STREAM_PROTOCOL = "stream.twinrun.dev";
 export const STREAM_KINDS = ["screen", "serial"] as const;
 export type StreamKind = (typeof STREAM_KINDS)[number];
 
-/** The close codes of a WebSocket by which the server says why a stream ends; any other code means that it broke. */
+/** WebSocket close codes that give the reason why the server ends a stream. Any other code means a broken connection. */
 export const STREAM_CLOSES = {
-  /** The server stops: connect again at once, to another replica. */
+  /** The server is shutting down: reconnect immediately, to another replica. */
   stops: 1001,
   broken: 1011,
-  /** The guest has changed sides: connect again at once. */
+  /** The guest has failed over or switched over: reconnect immediately. */
   moved: 4001,
   /** Another user has taken over the stream: do not reconnect automatically. */
   takenOver: 4002,

@@ -59,7 +59,7 @@ export const liveProtection = struct({ maxPauseMs }).describe(
 const REFUSAL_REASONS = [
   /** The guest's address or its connections belong to its pod. */
   "PodNetwork",
-  /** The instance is not what its VirtualMachine describes. */
+  /** The VMI differs from its VirtualMachine's template. */
   "InstanceDiffers",
   /** The guest is paused. */
   "GuestPaused",
@@ -67,9 +67,9 @@ const REFUSAL_REASONS = [
   "NoTargetNode",
   /** The second node would start an earlier QEMU than the one that runs the guest. */
   "LauncherOlder",
-  /** The instance on the second node does not start. */
+  /** The VMI on the second node does not start. */
   "TargetNotStarted",
-  /** The node that runs the guest cannot have a side of it. */
+  /** The node that runs the guest cannot host a side of it. */
   "SourceNodeUnfit",
   /** The second node would have an empty disk in place of a read-only one. */
   "DiskNotCopied",

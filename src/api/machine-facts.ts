@@ -6,7 +6,7 @@
  * them already), and how disks and network cards are served (cache, error policy, I/O threads, vhost).
  */
 
-/** An element of a domain: its attributes as `@name`, its text as `#text`, and its children by their name. */
+/** Guest-visible settings ("facts") of a domain XML element: attributes as `@name`, text as `#text`, and children by name. */
 export type MachineFacts = { readonly [name: string]: string | readonly MachineFacts[] };
 
 /** The allowed facts of one element. */

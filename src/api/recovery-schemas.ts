@@ -14,11 +14,11 @@ export const RECOVERY_ERROR_REASONS = [
   "LogFull",
 ] as const;
 
-/** The most recovery points that a status lists. */
+/** Maximum number of recovery points in a status. */
 export const LISTED_POINTS_MAX = 64;
-/** The most characters of a vault's or a courier's message that a status repeats. */
+/** Maximum length of a vault's or courier's message in a status. */
 export const RECOVERY_MESSAGE_LENGTH_MAX = 1_024;
-/** The most characters of the VirtualMachine that is sent along with the points. */
+/** Maximum length of the VirtualMachine manifest that is sent with the points. */
 export const VM_MANIFEST_LENGTH_MAX = 128 * 1_024;
 
 export const rpoSecondsSchema = integerInRange(5, 86_400);
@@ -129,7 +129,7 @@ type RecoverySettings = z.output<typeof recoverySettings>;
 export const pickRecoverySettings = (spec: RecoverySettings): RecoverySettings =>
   Object.fromEntries(Object.entries(spec).filter(([key]) => key in recoverySettings.shape)) as RecoverySettings;
 
-/** The part of a GuestPair's spec that agents make a RecoverySpec of. */
+/** The part of a GuestPair's spec from which agents build a RecoverySpec. */
 export const pairRecovery = struct({
   policy: shortName().describe("The DRPolicy. The credentials for the vault have its name in the agent's files."),
   vault: struct({
@@ -142,7 +142,7 @@ export const pairRecovery = struct({
   timeZone: text(64).optional().describe("The time zone of bandwidth.hours, from the DRPolicy."),
   consistency: consistency
     .optional()
-    .describe("Application: one point an hour shows frozen file systems, as set in the DRPolicy. Default: Crash."),
+    .describe("Application: file systems are frozen for one point per hour. From the DRPolicy. Default: Crash."),
   group: text(317)
     .optional()
     .describe("NAMESPACE/NAME of the failover group, whose VMs have recovery points of one instant."),
@@ -200,7 +200,7 @@ const notFrozen = struct({
   at: time().describe("When the recovery point was created."),
   message: text(RECOVERY_MESSAGE_LENGTH_MAX).describe("A human-readable reason."),
 }).describe(
-  "Why the last recovery point that was to show frozen file systems does not. Absent if it does, and with consistency Crash.",
+  "Why the file systems were not frozen at the last attempt. Absent if they were, and with consistency Crash.",
 );
 
 const notTogether = struct({

@@ -10,13 +10,13 @@ export const requestAnnotations = {
   failoverFrom: "twinrun.dev/failover-from",
   /** With the value "true" a guest that shut itself down starts again from its disks. */
   start: "twinrun.dev/start",
-  /** An OverrideRequest, encoded: a node is to own the guest although the quorum would not let it. */
+  /** An encoded OverrideRequest, which makes a node the owner against the quorum's rules. */
   forceOwner: "twinrun.dev/force-owner",
   /** `all`, or the COMPONENT, NODE or NODE/COMPONENT that may be used again although it failed repeatedly. */
   clearFaults: "twinrun.dev/clear-faults",
 } as const;
 
-/** Stays on the ProtectedVM: the last override that was carried out, as it was asked for. */
+/** Persistent ProtectedVM annotation: the request of the last applied override. */
 export const LAST_OVERRIDE_ANNOTATION = "twinrun.dev/last-override";
 
 /**
@@ -110,7 +110,7 @@ export const REPLICATION_LINKS_ANNOTATION = "twinrun.dev/replication-links";
  */
 export const MAINTENANCE_ANNOTATION = "twinrun.dev/maintenance";
 
-/** GuestPair annotation: the maintenance for which the operator has nothing more to move of this guest. */
+/** GuestPair annotation: the ID of the node maintenance for which this guest needs no further move. */
 export const SETTLED_ANNOTATION = "twinrun.dev/settled-for";
 
 /** On the ProtectedVM: "true" allows one restart of a VirtualMachine that runs. */

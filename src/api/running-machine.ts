@@ -111,7 +111,7 @@ export function collectFacts(xml: string, element: XmlElement, rule: FactRule): 
   return facts;
 }
 
-/** Libvirt names the devices that have no alias of a user, and ignores such names in a domain that it is given. */
+/** Libvirt generates aliases for devices without a user alias, and ignores such aliases in its input. */
 const isLibvirtAlias = (element: XmlElement): boolean =>
   element.name === "alias" && readAttribute(element, "name")?.startsWith("ua-") !== true;
 

@@ -86,7 +86,7 @@ function mapValues<Value>(
 
 function rewrite(node: Record<string, unknown>): void {
   if (node["additionalProperties"] === false || isOpen(node)) {
-    delete node["additionalProperties"]; // Pruning what is unknown is the API server's default, keeping it has a keyword.
+    delete node["additionalProperties"]; // The API server prunes unknown fields by default; preserving them has its own keyword.
   }
   if (isOpen(node) && Object.keys(node["properties"] ?? {}).length === 0) {
     delete node["properties"];

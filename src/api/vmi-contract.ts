@@ -44,7 +44,7 @@ export const QMP_PATH_IN_POD = "/var/run/kubevirt-private/twinrun.qmp";
 /** The environment of a QEMU that the hook prepared; the agent looks for it in /proc. */
 export const qemuEnvironment = { guest: "TWINRUN_GUEST", node: "TWINRUN_NODE" } as const;
 
-/** A directory of the pod that QEMU and the engine share for sockets and pipes; the agent makes it, owned by QEMU's user. */
+/** A directory of the pod that QEMU and the engine share for sockets and pipes; the agent creates it, owned by QEMU's user. */
 export const SHARED_DIRECTORY_IN_POD = "/var/run/kubevirt-private/twinrun";
 
 /** The name of a disk's or an interface's device in QEMU; libvirt calls it a user alias. */
