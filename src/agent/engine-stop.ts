@@ -5,11 +5,11 @@ import type { EngineProcess } from "./engine-process.ts";
 export type StopOrder = {
   readonly timeoutMs: number;
   /**
-   * The treatment of a guest that runs here. `moves`: switch over. `movesInTime`: the same, but the guest stays if that
-   * times out. `stays`: the quorum lets it continue here alone. `untouched`: the engine exits without contacting the
+   * The treatment of a guest that runs here. `switchover`: switch over. `switchoverOrStay`: the same, but the guest stays if that
+   * times out. `stay`: the quorum lets it continue here alone. `untouched`: the engine exits without contacting the
    * peer or the quorum.
    */
-  readonly guest: "moves" | "movesInTime" | "stays" | "untouched";
+  readonly guest: "switchover" | "switchoverOrStay" | "stay" | "untouched";
 };
 
 /** Grace period after `keepGuest` for the engine to get the quorum's response and detach from QEMU, before it is killed. */
@@ -32,9 +32,9 @@ export async function stopEngine(
     engine.send({ tag: "keepGuest" });
     timer = setTimeout(kill, KEEP_GUEST_MS);
   };
-  const limitMs = guest === "stays" ? timeoutMs + KEEP_GUEST_MS : timeoutMs;
-  let timer = setTimeout(guest === "movesInTime" ? keep : kill, limitMs);
-  engine.send(guest === "stays" ? { tag: "keepGuest" } : { tag: "stop", handOver: guest !== "untouched" });
+  const limitMs = guest === "stay" ? timeoutMs + KEEP_GUEST_MS : timeoutMs;
+  let timer = setTimeout(guest === "switchoverOrStay" ? keep : kill, limitMs);
+  engine.send(guest === "stay" ? { tag: "keepGuest" } : { tag: "stop", handOver: guest !== "untouched" });
   await ended;
   clearTimeout(timer);
 }

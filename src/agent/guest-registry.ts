@@ -38,7 +38,7 @@ export class GuestRegistry {
       case "startGuest":
         this.#startGuest(action.assignment);
         break;
-      case "retuneGuest":
+      case "reconfigureGuest":
         runner?.reconfigure(action.assignment);
         break;
       case "restartEngine":
@@ -47,7 +47,7 @@ export class GuestRegistry {
       case "awaitNextStart":
         runner?.awaitNextStart(action.assignment);
         break;
-      case "followRelease":
+      case "reconcileRelease":
         runner?.reconcileRelease();
         break;
       case "removeGuest":

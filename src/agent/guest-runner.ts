@@ -294,7 +294,7 @@ export class GuestRunner {
    */
   stop(timeoutMs: number, hasSuccessor = false): Promise<void> {
     const stays = hasSuccessor && this.#supervisor.report?.state === "protected";
-    return this.#stop({ timeoutMs, guest: stays ? "stays" : "movesInTime" });
+    return this.#stop({ timeoutMs, guest: stays ? "stay" : "switchoverOrStay" });
   }
 
   #stop(order: StopOrder): Promise<void> {
@@ -313,7 +313,7 @@ export class GuestRunner {
     if (this.#supervisor.state === "migrating") {
       await this.#supervisor.finishMigration();
     }
-    await this.#stop({ timeoutMs, guest: ownsGuests ? "moves" : "untouched" });
+    await this.#stop({ timeoutMs, guest: ownsGuests ? "switchover" : "untouched" });
     // If the guest comes back here later, this state would be out of date.
     this.#supervisor.removeEndedFile();
     removeStateFile(join(this.#runDirectory, DISK_FAULTS_FILE));

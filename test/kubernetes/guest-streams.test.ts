@@ -260,7 +260,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
     await admin.applyStatus({ apiVersion, kind, metadata: pair.metadata, status } as KubeObject, "test");
     await until(`the operator knows that ${node} runs the guest`, () => {
       const found = new GuestSides(caches, systemNamespace).find("shop", "web");
-      return found.tag === "runs" && found.side.node === node;
+      return found.tag === "running" && found.side.node === node;
     });
   }
 

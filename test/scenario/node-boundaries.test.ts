@@ -83,7 +83,9 @@ describe("launcher pods", () => {
     const before = listAssignments(scenario, "node-b");
     expect(readAccepted(scenario)).toBeUndefined();
     await run(scenario, "wait 1");
-    expect(planAssignmentChange(before, listAssignments(scenario, "node-b"))).toMatchObject([{ tag: "retuneGuest" }]);
+    expect(planAssignmentChange(before, listAssignments(scenario, "node-b"))).toMatchObject([
+      { tag: "reconfigureGuest" },
+    ]);
     const first = readActive(scenario);
     expect(readAccepted(scenario)).toEqual(first);
     await run(scenario, "delete-vmi second/web; wait 6");

@@ -16,7 +16,7 @@ test.each<Case>([
     when: "the contract changes",
     running: [web],
     desired: [{ ...web, checkpoint: { ...web.checkpoint, maxAddedLatencyMs: 20 } }],
-    tags: ["retuneGuest"],
+    tags: ["reconfigureGuest"],
   },
   { when: "the peer changes", running: [web], desired: [{ ...web, peerNode: "host-c" }], tags: ["restartEngine"] },
   {
@@ -41,37 +41,37 @@ test.each<Case>([
     when: "the operator requests other roles",
     running: [{ ...web, qemu: { tag: "pod", namespace: "shop" } }],
     desired: [{ ...web, qemu: { tag: "pod", namespace: "shop" }, firstPrimary: "host-b" }],
-    tags: ["retuneGuest"],
+    tags: ["reconfigureGuest"],
   },
   {
     when: "a full resync is requested, and the uplink changes",
     running: [web],
     desired: [{ ...web, fullResync: "once more", uplinks: ["eth1"] }],
-    tags: ["retuneGuest"],
+    tags: ["reconfigureGuest"],
   },
   {
     when: "the link capacity is set",
     running: [web],
     desired: [{ ...web, linkCapacity: { ownMiBPerSecond: 100 } }],
-    tags: ["retuneGuest"],
+    tags: ["reconfigureGuest"],
   },
   {
     when: "recovery points are asked for",
     running: [web],
     desired: [{ ...web, recovery: buildRecoveryOrder() }],
-    tags: ["retuneGuest"],
+    tags: ["reconfigureGuest"],
   },
   {
     when: "the guest is to be released",
     running: [web],
     desired: [{ ...web, isReleasing: true }],
-    tags: ["retuneGuest", "followRelease"],
+    tags: ["reconfigureGuest", "reconcileRelease"],
   },
   {
     when: "the guest is to be protected again, elsewhere",
     running: [{ ...web, isReleasing: true }],
     desired: [{ ...web, peerNode: "host-c", isReleasing: false }],
-    tags: ["restartEngine", "followRelease"],
+    tags: ["restartEngine", "reconcileRelease"],
   },
 ])("$when => $tags", ({ running, desired, tags }) => {
   expect(planAssignmentChange(running, desired).map(({ tag }) => tag)).toEqual(tags);

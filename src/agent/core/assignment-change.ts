@@ -13,11 +13,11 @@ import type { GuestAssignment } from "../../replication/core/assignment.ts";
 
 export type AssignmentAction =
   | { readonly tag: "startGuest"; readonly assignment: GuestAssignment }
-  | { readonly tag: "retuneGuest"; readonly assignment: GuestAssignment }
+  | { readonly tag: "reconfigureGuest"; readonly assignment: GuestAssignment }
   | { readonly tag: "restartEngine"; readonly assignment: GuestAssignment }
   | { readonly tag: "awaitNextStart"; readonly assignment: GuestAssignment }
   /** Follows the action that applies the assignment. */
-  | { readonly tag: "followRelease"; readonly guest: string }
+  | { readonly tag: "reconcileRelease"; readonly guest: string }
   | { readonly tag: "removeGuest"; readonly guest: string };
 
 export function planAssignmentChange(
@@ -47,11 +47,11 @@ function planEngineChange(before: GuestAssignment, assignment: GuestAssignment):
   if (differs(qemuStartOf(before), qemuStartOf(assignment))) {
     return [{ tag: "awaitNextStart", assignment }];
   }
-  return differs(liveSettingsOf(before), liveSettingsOf(assignment)) ? [{ tag: "retuneGuest", assignment }] : [];
+  return differs(liveSettingsOf(before), liveSettingsOf(assignment)) ? [{ tag: "reconfigureGuest", assignment }] : [];
 }
 
 function planRelease(before: GuestAssignment, { guest, isReleasing = false }: GuestAssignment): AssignmentAction[] {
-  return isReleasing === (before.isReleasing ?? false) ? [] : [{ tag: "followRelease", guest }];
+  return isReleasing === (before.isReleasing ?? false) ? [] : [{ tag: "reconcileRelease", guest }];
 }
 
 function liveSettingsOf(assignment: GuestAssignment): unknown {

@@ -205,7 +205,7 @@ function findSwitchoverReason(
   if (follows !== undefined) {
     return { cause: follows, reason: "Following" };
   }
-  return request?.tag === "leave" ? { cause: request.reason, reason: "Evacuating" } : undefined;
+  return request?.tag === "switchover" ? { cause: request.reason, reason: "Evacuating" } : undefined;
 }
 
 function planRenewal({ request }: WorkPlan): {

@@ -49,7 +49,7 @@ export const findReplacement = (
   findOtherPlacement(
     subject,
     view,
-    (side) => request?.tag === "giveUp" || needsReplacement(subject.observed, view, side),
+    (side) => request?.tag === "relocateStandby" || needsReplacement(subject.observed, view, side),
   ) ?? findHealthierPlacement(subject, view);
 
 /** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */

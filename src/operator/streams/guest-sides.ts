@@ -8,8 +8,8 @@ import { type ObjectCaches, findCachedPair } from "../../cluster/informers/objec
 export type PrimaryLookup =
   | { readonly tag: "missing" }
   /** The guest is being made or is off, or this process has only just started. */
-  | { readonly tag: "nowhere" }
-  | { readonly tag: "runs"; readonly pair: GuestPair; readonly side: StreamSide };
+  | { readonly tag: "notRunning" }
+  | { readonly tag: "running"; readonly pair: GuestPair; readonly side: StreamSide };
 
 export type GuestSidesCaches = {
   readonly protectedVms: Pick<ObjectCaches["protectedVms"], "get" | "isSynced">;
@@ -30,12 +30,12 @@ export class GuestSides {
   find(namespace: string, name: string): PrimaryLookup {
     const protectedVm = this.#caches.protectedVms.get(keyOf({ namespace, name }));
     if (protectedVm === undefined) {
-      return this.#caches.protectedVms.isSynced ? { tag: "missing" } : { tag: "nowhere" };
+      return this.#caches.protectedVms.isSynced ? { tag: "missing" } : { tag: "notRunning" };
     }
     // The guest's name is not taken from the status, which others than the operator may write.
     const pair = findCachedPair(this.#caches, this.#namespace, protectedVm.metadata);
     const side = pair && this.#findSide(pair);
-    return pair === undefined || side === undefined ? { tag: "nowhere" } : { tag: "runs", pair, side };
+    return pair === undefined || side === undefined ? { tag: "notRunning" } : { tag: "running", pair, side };
   }
 
   /** Calls back when the result of {@link GuestSides.find} may have changed. Returns an unsubscribe function. */

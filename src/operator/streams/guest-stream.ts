@@ -95,7 +95,7 @@ export class GuestStream {
   #checkSide(): void {
     const side = this.#options.findSide();
     if (side !== undefined) {
-      this.#dispatch({ tag: "runs", side });
+      this.#dispatch({ tag: "primaryObserved", side });
     }
   }
 
@@ -110,15 +110,15 @@ export class GuestStream {
       case "open":
         void this.#open(effect.side);
         return;
-      case "tell":
+      case "notify":
         this.#options.client.send(effect.message);
         return;
       case "close":
         void this.#close(effect.why, effect.message);
         return;
-      case "wake":
+      case "setTimer":
         clearTimeout(this.#wake);
-        this.#wake = setTimeout(() => this.#dispatch({ tag: "woke" }), effect.afterMs);
+        this.#wake = setTimeout(() => this.#dispatch({ tag: "timerExpired" }), effect.afterMs);
     }
   }
 
@@ -150,7 +150,7 @@ export class GuestStream {
     socket.once("close", () => {
       if (this.#side === socket) {
         this.#side = undefined;
-        this.#dispatch({ tag: "brokeOff" });
+        this.#dispatch({ tag: "disconnected" });
         // KubeVirt ends the stream at once when another client has taken it over.
         void this.#renewClaim();
       }
@@ -198,7 +198,7 @@ export class GuestStream {
 
   async #checkPermission(): Promise<void> {
     if ((await this.#tryRequest(this.#options.isAuthorized)) === false) {
-      this.#dispatch({ tag: "rightLost" });
+      this.#dispatch({ tag: "permissionLost" });
     }
   }
 

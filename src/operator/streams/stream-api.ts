@@ -39,7 +39,7 @@ const STREAMS_MAX = 128;
 const STREAMS_PER_USER_MAX = 16;
 const RETRY_SECONDS = 1;
 
-type RunningGuest = Extract<PrimaryLookup, { tag: "runs" }>;
+type RunningGuest = Extract<PrimaryLookup, { tag: "running" }>;
 
 export class StreamApi {
   readonly #options: StreamApiOptions;
@@ -62,7 +62,7 @@ export class StreamApi {
     if (found.tag === "missing") {
       return refuse({ reason: "NotFound", message: `there is no ProtectedVM ${name} in namespace ${namespace}` });
     }
-    if (found.tag === "nowhere") {
+    if (found.tag === "notRunning") {
       return refuse(unavailable(`no replica runs ${name} now; kubectl twinrun status ${name} says why`));
     }
     const reserveSlot = this.#reserveSlot(user.name);
@@ -152,7 +152,7 @@ export class StreamApi {
       openSide: (side, signal) => openSideStream(cluster, kind, side, { preservesSession: true, signal }),
       findSide: () => {
         const found = sides.find(namespace, name);
-        return found.tag === "runs" ? found.side : undefined;
+        return found.tag === "running" ? found.side : undefined;
       },
       onSideChange: (listener) => sides.onChange(claim.pair, listener),
       renewClaim: () => claims.renew(claim),

@@ -30,7 +30,7 @@ const CONNECTIONS_MAX = 512;
 const MESSAGE_BYTES_MAX = 1024 * 1024;
 
 type Parsed =
-  | { readonly tag: "asks"; readonly user: ApiUser; readonly request: GuestStreamRequest }
+  | { readonly tag: "valid"; readonly user: ApiUser; readonly request: GuestStreamRequest }
   | { readonly tag: "refused"; readonly refusal: StreamRefusal };
 
 export class StreamServer {
@@ -151,7 +151,7 @@ export class StreamServer {
     const user = readApiUser(headersDistinct, this.#frontProxy);
     return user === undefined
       ? { tag: "refused", refusal: { reason: "Unauthorized", message: "the API server did not identify the user" } }
-      : { tag: "asks", user, request: parsed.request };
+      : { tag: "valid", user, request: parsed.request };
   }
 }
 

@@ -7,27 +7,27 @@ export type FaultEntry = {
   readonly remedy: string;
   /**
    * Recovery condition. working: the side's engine and QEMU run again. inSync: the side is back in sync. disksHealthy:
-   * the side's current engine reports healthy disks. told: the component that detected the fault reports the repair
+   * the side's current engine reports healthy disks. explicitRepair: the component that detected the fault reports the repair
    * explicitly.
    */
-  readonly endsWith: "working" | "inSync" | "disksHealthy" | "told";
+  readonly endsWith: "working" | "inSync" | "disksHealthy" | "explicitRepair";
 };
 
 export const FAULTS: Readonly<Record<FaultCode, FaultEntry>> = {
   HostSilent: {
     done: "the VM runs on the reachable node; this node is resynced when it recovers",
     remedy: "find out why the node stopped responding: check its power, kernel log and replication network",
-    endsWith: "told",
+    endsWith: "explicitRepair",
   },
   NodeAway: {
     done: "the replica moves to another eligible node, if there is one",
     remedy: "restore the node: kubectl describe node shows why it is NotReady",
-    endsWith: "told",
+    endsWith: "explicitRepair",
   },
   AgentSilent: {
     done: "the replica is not used until its agent recovers",
     remedy: "check why the agent pod on the node is not running: kubectl describe pod, kubectl logs --previous",
-    endsWith: "told",
+    endsWith: "explicitRepair",
   },
   EngineFailed: {
     done: "the engine was restarted; meanwhile the other replica ran the VM, or the VM's output was buffered",
@@ -65,16 +65,16 @@ export const FAULTS: Readonly<Record<FaultCode, FaultEntry>> = {
     remedy:
       "check that node for memory errors (mcelog, rasdaemon, the BMC) and volume errors; if it recurs, move the replica to " +
       "another node, and report it",
-    endsWith: "told",
+    endsWith: "explicitRepair",
   },
   LinkDown: {
     done: "replication continues over the other links",
     remedy: "check the cable, the switch and the interface of this link on both nodes",
-    endsWith: "told",
+    endsWith: "explicitRepair",
   },
   UplinkDown: {
     done: "VMs that are in sync move to the node whose uplink works",
     remedy: "check the cable, the switch and the interface of this uplink",
-    endsWith: "told",
+    endsWith: "explicitRepair",
   },
 };

@@ -129,7 +129,7 @@ export function listRepairs(
     working: isWorking(report),
     inSync: isTrue(report.conditions, "InSync"),
     disksHealthy: isTrue(report.conditions, "DisksHealthy"),
-    told: false,
+    explicitRepair: false,
   };
   return records
     .filter((record) => record.node === node && record.state === "OutOfService")
@@ -143,7 +143,7 @@ export function listRepairs(
 
 /** Unknown codes, stored by another release, end only with an explicit repair. */
 const recoveryConditionOf = (code: string): (typeof FAULTS)[FaultCode]["endsWith"] =>
-  (FAULTS as Readonly<Record<string, (typeof FAULTS)[FaultCode] | undefined>>)[code]?.endsWith ?? "told";
+  (FAULTS as Readonly<Record<string, (typeof FAULTS)[FaultCode] | undefined>>)[code]?.endsWith ?? "explicitRepair";
 
 const IDLE_STATES: ReadonlySet<string> = new Set([
   "coldWaiting",

@@ -45,7 +45,8 @@ export const isWorkingAgent = (pod: Pod): boolean =>
   !isTerminating(pod) && findCondition(pod, "Ready")?.status === "True";
 
 /** The first reason found why no side may be placed on a node. */
-export type NodeBlocker = "notReady" | "maintained" | "cordoned" | "notSchedulable" | "agentMissing" | "agentNotReady";
+export type NodeBlocker =
+  "notReady" | "inMaintenance" | "cordoned" | "notSchedulable" | "agentMissing" | "agentNotReady";
 
 /** `agents` may include pods on other nodes. */
 export function findNodeBlocker(node: ClusterNode, agents: readonly Pod[]): NodeBlocker | undefined {
@@ -53,7 +54,7 @@ export function findNodeBlocker(node: ClusterNode, agents: readonly Pod[]): Node
     return "notReady";
   }
   if (findMaintenance(node) !== undefined) {
-    return "maintained";
+    return "inMaintenance";
   }
   if (node.spec?.unschedulable === true) {
     return "cordoned";
@@ -70,7 +71,7 @@ export function findNodeBlocker(node: ClusterNode, agents: readonly Pod[]): Node
 
 const BLOCKER_MESSAGES: Readonly<Record<NodeBlocker, string>> = {
   notReady: "it is not Ready",
-  maintained: "it is in maintenance",
+  inMaintenance: "it is in maintenance",
   cordoned: "it is cordoned",
   notSchedulable: `KubeVirt does not run VMs on it (label ${SCHEDULABLE_LABEL})`,
   agentMissing: "it has no ready Twinrun agent",

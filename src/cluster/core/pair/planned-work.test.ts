@@ -101,7 +101,12 @@ describe("maintenance", () => {
       maintained: ["node-a"],
       is: { request: undefined, turn: at(0), says: textWith("node-a") },
     },
-    { when: "it has had its turn for two seconds", maintained: ["node-a"], turnAgoMs: 2_000, is: { request: "leave" } },
+    {
+      when: "it has had its turn for two seconds",
+      maintained: ["node-a"],
+      turnAgoMs: 2_000,
+      is: { request: "switchover" },
+    },
     {
       when: "another has waited for longer",
       maintained: ["node-a"],
@@ -114,16 +119,21 @@ describe("maintenance", () => {
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "zoo", turnAt: at(3_000) }],
-      is: { request: "leave" },
+      is: { request: "switchover" },
     },
     {
       when: "another has had its turn for too long",
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "db", turnAt: at(600_000) }],
-      is: { request: "leave" },
+      is: { request: "switchover" },
     },
-    { when: "its own turn is over", maintained: ["node-a"], turnAgoMs: 600_000, is: { request: undefined, turn: at(0) } },
+    {
+      when: "its own turn is over",
+      maintained: ["node-a"],
+      turnAgoMs: 600_000,
+      is: { request: undefined, turn: at(0) },
+    },
     { when: "it has no second copy", maintained: ["node-a"], isInSync: false, is: nothing },
     { when: "its second copy is about to end", maintained: ["node-a"], isGoing: true, is: nothing },
     {
@@ -152,7 +162,7 @@ describe("maintenance", () => {
       substitute: true,
       turnAgoMs: 3_000,
       others: [{}],
-      is: { request: "giveUp", settledFor: undefined },
+      is: { request: "relocateStandby", settledFor: undefined },
     },
     { when: "nobody says that he runs it", maintained: ["node-b"], runsOn: undefined, is: nothing },
     {
@@ -177,7 +187,7 @@ describe("outdated launchers", () => {
   const both = { outdated: ["node-a", "node-b"], turnAgoMs: 3_000 };
   test.each<Case & { readonly is: object }>([
     { when: "of both sides: the standby first", ...both, is: { request: "renew" } },
-    { when: "of the primary only: the guest moves", ...both, outdated: ["node-a"], is: { request: "leave" } },
+    { when: "of the primary only: the guest moves", ...both, outdated: ["node-a"], is: { request: "switchover" } },
     {
       when: "while another guest is not whole",
       ...both,

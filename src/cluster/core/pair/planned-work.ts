@@ -35,9 +35,9 @@ export type WorkRequest =
   /** Starts a replica's successor; see sides/namespace-move.ts. */
   | { readonly tag: "prepare"; readonly reason: string; readonly actions: readonly Action[] }
   /** Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. */
-  | { readonly tag: "leave"; readonly reason: string; readonly isUrgent?: boolean }
+  | { readonly tag: "switchover"; readonly reason: string; readonly isUrgent?: boolean }
   /** Moves the standby to another node, although it is in sync. */
-  | { readonly tag: "giveUp"; readonly reason: string }
+  | { readonly tag: "relocateStandby"; readonly reason: string }
   /** Recreates the standby's VMI. */
   | { readonly tag: "renew"; readonly reason: string; readonly vmi: Vmi };
 
@@ -96,9 +96,11 @@ function findRequest(
     return applyHardwarePolicy(observed, view, findRelocation({ substitute, misplaced, move }) ?? renewal);
   }
   if (isSideInMaintenance(primary)) {
-    return isSideInMaintenance(standby) ? undefined : { tag: "leave", reason: `${primary.node} is in maintenance` };
+    return isSideInMaintenance(standby)
+      ? undefined
+      : { tag: "switchover", reason: `${primary.node} is in maintenance` };
   }
-  return substitute === undefined ? undefined : { tag: "giveUp", reason: `${standby.node} is in maintenance` };
+  return substitute === undefined ? undefined : { tag: "relocateStandby", reason: `${standby.node} is in maintenance` };
 }
 
 /** Evacuating degraded hardware takes precedence, and no other request may move the guest back onto it. */
@@ -109,16 +111,16 @@ function applyHardwarePolicy(
 ): WorkRequest | undefined {
   const reason = findEvacuationReason(observed, view);
   if (reason !== undefined) {
-    return { tag: "leave", reason, isUrgent: true };
+    return { tag: "switchover", reason, isUrgent: true };
   }
-  return request?.tag === "leave" && shouldAvoidStandby(observed, view) ? undefined : request;
+  return request?.tag === "switchover" && shouldAvoidStandby(observed, view) ? undefined : request;
 }
 
 function findRelocation({ substitute, misplaced, move }: WorkInput): WorkRequest | undefined {
   if (misplaced === undefined || substitute === undefined) {
     return move;
   }
-  return { tag: misplaced.side === "primary" ? "leave" : "giveUp", reason: misplaced.reason };
+  return { tag: misplaced.side === "primary" ? "switchover" : "relocateStandby", reason: misplaced.reason };
 }
 
 /** The standby is renewed first, so that the guest then moves to a side that is new already. */
@@ -129,17 +131,19 @@ function findRenewal(primary: PairSide, standby: PairSide): WorkRequest | undefi
   if (standby.vmi !== undefined && standby.isOutdated) {
     return { tag: "renew", reason: `the launcher of its standby on ${standby.node} is outdated`, vmi: standby.vmi };
   }
-  return primary.isOutdated ? { tag: "leave", reason: `its launcher on ${primary.node} is outdated` } : undefined;
+  return primary.isOutdated ? { tag: "switchover", reason: `its launcher on ${primary.node} is outdated` } : undefined;
 }
 
 /** Finds what prevents the guest from being queued. */
 function findBlocker(observed: Observed, view: PairView, request: WorkRequest): string | undefined {
   const unmet =
-    request.tag === "leave" ? findSwitchoverBlocker(view) : findUnmetFailoverCondition(view.primary?.report);
+    request.tag === "switchover" ? findSwitchoverBlocker(view) : findUnmetFailoverCondition(view.primary?.report);
   if (unmet !== undefined) {
     return `for ${unmet}`;
   }
-  return request.tag === "leave" && request.isUrgent === true ? undefined : findClusterBlocker(observed, view, request);
+  return request.tag === "switchover" && request.isUrgent === true
+    ? undefined
+    : findClusterBlocker(observed, view, request);
 }
 
 function findClusterBlocker(
@@ -151,7 +155,7 @@ function findClusterBlocker(
   const drainingNode = sides.find(isSideInMaintenance)?.node;
   if (drainingNode !== undefined) {
     const isFirst =
-      request.tag !== "giveUp" || !others.some((other) => other.primary === drainingNode && other.isRedundant);
+      request.tag !== "relocateStandby" || !others.some((other) => other.primary === drainingNode && other.isRedundant);
     return isFirst || primary === undefined ? undefined : `until no VM runs on ${drainingNode} any more`;
   }
   const maintenanceNode = nodes.find((node) => findMaintenance(node) !== undefined);

@@ -129,7 +129,7 @@ function planProtected(context: GuestContext, view: PairView, { old, successor }
   }
   const reason = describeMove(old);
   if (view.primary === old) {
-    return { request: { tag: "leave", reason } };
+    return { request: { tag: "switchover", reason } };
   }
   // The primary's report may not show yet that the old standby has ended.
   return old.vmi === undefined ? { retiredNode: old.node } : { request: { tag: "renew", reason, vmi: old.vmi } };

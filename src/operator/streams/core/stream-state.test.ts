@@ -15,7 +15,7 @@ const sideOn = (node: string, uid?: string): StreamSide => ({
   uid,
 });
 const [a, b] = [sideOn("node-a"), sideOn("node-b")];
-const runsOn = (side: StreamSide): StreamEvent => ({ tag: "runs", side });
+const runsOn = (side: StreamSide): StreamEvent => ({ tag: "primaryObserved", side });
 
 /** Each effect in a word or two, in the order in which the events caused them. */
 function follow(kind: StreamKind, ...events: readonly StreamEvent[]): readonly string[] {
@@ -33,15 +33,15 @@ function formatEffect(effect: StreamEffect): string {
       return `open ${effect.side.node}`;
     case "close":
       return `close ${effect.why}`;
-    case "tell":
+    case "notify":
       return effect.message;
-    case "wake":
+    case "setTimer":
       return `wake ${effect.afterMs}`;
   }
 }
 
-const brokeOff: StreamEvent = { tag: "brokeOff" };
-const woke: StreamEvent = { tag: "woke" };
+const brokeOff: StreamEvent = { tag: "disconnected" };
+const woke: StreamEvent = { tag: "timerExpired" };
 const opened: StreamEvent = { tag: "opened" };
 const refused: StreamEvent = { tag: "refused" };
 
@@ -77,6 +77,8 @@ test("opening the new side's serial console is retried for a limited time", () =
 });
 
 test("a user who loses the stream or the permission is notified once", () => {
-  expect(follow("serial", { tag: "claimed", by: "bob" }, { tag: "rightLost" }, brokeOff)).toEqual(["close takenOver"]);
-  expect(follow("screen", { tag: "rightLost" })).toEqual(["close forbidden"]);
+  expect(follow("serial", { tag: "claimed", by: "bob" }, { tag: "permissionLost" }, brokeOff)).toEqual([
+    "close takenOver",
+  ]);
+  expect(follow("screen", { tag: "permissionLost" })).toEqual(["close forbidden"]);
 });

@@ -24,29 +24,29 @@ export type ConsoleStreamState = {
   readonly kind: StreamKind;
   /** The side whose stream the client has, had, or is to get. */
   readonly side: StreamSide;
-  readonly state: "flows" | "lost" | "opens" | "closed";
+  readonly state: "connected" | "lost" | "connecting" | "closed";
   /** The number of failed attempts to open this side's stream. */
   readonly refusals: number;
 };
 
 export type StreamEvent =
-  | { readonly tag: "runs"; readonly side: StreamSide }
+  | { readonly tag: "primaryObserved"; readonly side: StreamSide }
   | { readonly tag: "opened" }
   | { readonly tag: "refused" }
-  | { readonly tag: "brokeOff" }
+  | { readonly tag: "disconnected" }
   /** The timer of the last `wake` effect has expired. */
-  | { readonly tag: "woke" }
+  | { readonly tag: "timerExpired" }
   /** Somebody else has claimed the stream. */
   | { readonly tag: "claimed"; readonly by: string }
-  | { readonly tag: "rightLost" };
+  | { readonly tag: "permissionLost" };
 
 export type StreamEffect =
   /** Closes the previous side's stream and opens this side's. */
   | { readonly tag: "open"; readonly side: StreamSide }
-  | { readonly tag: "tell"; readonly message: string }
+  | { readonly tag: "notify"; readonly message: string }
   | { readonly tag: "close"; readonly why: StreamClose; readonly message: string }
   /** Replaces any pending timer. */
-  | { readonly tag: "wake"; readonly afterMs: number };
+  | { readonly tag: "setTimer"; readonly afterMs: number };
 
 export type StreamStep = { readonly stream: ConsoleStreamState; readonly effects: readonly StreamEffect[] };
 
@@ -58,7 +58,7 @@ const REFUSALS_MAX = 60;
 export const initConsoleStream = (kind: StreamKind, side: StreamSide): ConsoleStreamState => ({
   kind,
   side,
-  state: "flows",
+  state: "connected",
   refusals: 0,
 });
 
@@ -67,24 +67,24 @@ export function stepConsoleStream(stream: ConsoleStreamState, event: StreamEvent
     return { stream, effects: [] };
   }
   switch (event.tag) {
-    case "runs":
+    case "primaryObserved":
       return isSameSide(stream.side, event.side)
         ? { stream: { ...stream, side: { ...event.side, uid: event.side.uid ?? stream.side.uid } }, effects: [] }
         : follow(stream, event.side);
     case "opened":
       return {
-        stream: { ...stream, state: "flows", refusals: 0 },
-        effects: [{ tag: "tell", message: `The VM runs on ${stream.side.node} now.` }],
+        stream: { ...stream, state: "connected", refusals: 0 },
+        effects: [{ tag: "notify", message: `The VM runs on ${stream.side.node} now.` }],
       };
     case "refused":
       return retry(stream);
-    case "brokeOff":
-      return { stream: { ...stream, state: "lost" }, effects: [{ tag: "wake", afterMs: LOST_TIMEOUT_MS }] };
-    case "woke":
+    case "disconnected":
+      return { stream: { ...stream, state: "lost" }, effects: [{ tag: "setTimer", afterMs: LOST_TIMEOUT_MS }] };
+    case "timerExpired":
       return wake(stream);
     case "claimed":
       return close(stream, "takenOver", `${event.by} has taken it over`);
-    case "rightLost":
+    case "permissionLost":
       return close(stream, "forbidden", `you may not open the VM's ${stream.kind} any more`);
   }
 }
@@ -93,18 +93,18 @@ function follow(stream: ConsoleStreamState, side: StreamSide): StreamStep {
   if (stream.kind === "screen") {
     return close(stream, "moved", `the VM runs on ${side.node} now: connect again`);
   }
-  return { stream: { ...stream, side, state: "opens", refusals: 0 }, effects: [{ tag: "open", side }] };
+  return { stream: { ...stream, side, state: "connecting", refusals: 0 }, effects: [{ tag: "open", side }] };
 }
 
 function retry(stream: ConsoleStreamState): StreamStep {
   const refusals = stream.refusals + 1;
   return refusals > REFUSALS_MAX
     ? close(stream, "broken", `${stream.side.node} runs the VM, but KubeVirt does not open its ${stream.kind}`)
-    : { stream: { ...stream, refusals }, effects: [{ tag: "wake", afterMs: RETRY_MS }] };
+    : { stream: { ...stream, refusals }, effects: [{ tag: "setTimer", afterMs: RETRY_MS }] };
 }
 
 function wake(stream: ConsoleStreamState): StreamStep {
-  if (stream.state === "opens") {
+  if (stream.state === "connecting") {
     return { stream, effects: [{ tag: "open", side: stream.side }] };
   }
   if (stream.state !== "lost") {

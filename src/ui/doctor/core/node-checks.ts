@@ -25,7 +25,7 @@ export function findNodeIneligibility(node: Node, pods: readonly PodView[]): Nod
       return findProbeIneligibility(name, agents);
     case "notReady":
       return { why: `${name} is not Ready`, remedy: `find out why: kubectl describe node ${name}` };
-    case "maintained":
+    case "inMaintenance":
       return { why: `${name} is in maintenance`, remedy: `kubectl twinrun maintenance ${name} end` };
     case "cordoned":
       return { why: `${name} is cordoned`, remedy: `kubectl uncordon ${name}` };
