@@ -59,6 +59,6 @@ export async function readOperatorOutage(
   );
 }
 
-/** The VM as it may be shown: Unknown unless an operator keeps its status current. */
+/** Masks the VM's conditions as Unknown if no operator keeps its status current. */
 export const verifyVmStatus = async (reader: Reader, vm: ProtectedVmView): Promise<ProtectedVmView> =>
   maskVm(vm, await readOperatorOutage(reader, [vm]));

@@ -110,7 +110,7 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
 
 const reportsInSync = (side: PairSide | undefined): boolean => isTrue(side?.report?.conditions, "InSync");
 
-/** Works also for a guest that has no sides yet, or none any more. */
+/** Merges the guest's faults. `sides` may be empty. */
 export function listFaults(observed: Observed, sides: readonly PairSide[]): readonly FaultStatus[] {
   const { protectedVm, previous, nodes, agents, nowMs } = observed;
   return mergeFaults({

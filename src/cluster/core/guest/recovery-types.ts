@@ -1,4 +1,4 @@
-/** Observed state and planned steps of a recovery from the vault. See decide/recovery. */
+/** Observed state and planned steps of a recovery from the vault. */
 import type { Json } from "../../../lib/json-merge.ts";
 import type { ObjectName } from "../objects/cluster-objects.ts";
 import type {

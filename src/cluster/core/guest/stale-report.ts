@@ -1,6 +1,6 @@
 /**
  * Staleness check for the primary's last report. This affects only the status: the operator waits longer before it acts,
- * see `isSilent` in pair-view.ts.
+ * see `isUnresponsive` in pair-view.ts.
  */
 import { isNodeReady, type NodeState } from "../objects/node-eligibility.ts";
 import type { PairView } from "./pair-view.ts";
@@ -10,7 +10,7 @@ import type { Observed } from "./plan-types.ts";
 const REPORT_AGE_MAX_MS = 300_000;
 /**
  * An outage of the API server ends the operator's leadership, and Kubernetes marks healthy nodes as not Ready right afterwards.
- * A node that is marked so early in a leadership is therefore left to `isSilent`.
+ * A node that is marked so early in a leadership is therefore left to `isUnresponsive`.
  */
 const SETTLING_MS = 30_000;
 

@@ -63,7 +63,9 @@ export function maskConditions<T extends WithConditions>(object: T, outage: Oper
   return { ...object, status: { ...object.status, conditions } };
 }
 
-/** The outage also counts as protected in neither the history nor the recovery report. The result of a recovery test stays valid. */
+/**
+ * Also marks the outage as unprotected in the history and unobserved in the RPO report. A recovery test's result stays valid.
+ */
 export function maskVm(vm: ProtectedVmView, outage: OperatorOutage | undefined): ProtectedVmView {
   if (outage === undefined || vm.spec?.recoverFrom?.use === "Test") {
     return vm;

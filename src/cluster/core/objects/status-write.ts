@@ -61,7 +61,7 @@ export function withoutMetrics(status: ProtectedVmStatus): unknown {
       disks: recovery.disks.map(({ name, claim }) => ({ name, claim })),
       return: recovery.return && { ...recovery.return, crossedBytes: 0 },
     },
-    hasFigures: checkpoint !== undefined,
+    hasMetrics: checkpoint !== undefined,
     disks: disks?.map(({ name }) => name),
     faults: faults?.map((record) => ({ ...record, count: 0, lastAt: "" })),
     // This condition's message contains a latency, so it counts as a metric.
