@@ -81,7 +81,7 @@ function logWait(roll: AgentRoll, lastLogged: string, log: Log): string {
   return message;
 }
 
-/** Returns the plan and the times that it rests on; undefined while too little is known. */
+/** Returns the planned step and the timestamps that it is based on; undefined until the DaemonSet's status is current. */
 async function rollAgents(
   options: AgentRollerOptions,
   before: RollTimes | undefined,

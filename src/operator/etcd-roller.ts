@@ -35,7 +35,7 @@ export async function runEtcdRollout(options: EtcdRollerOptions): Promise<void> 
   }
 }
 
-/** None where the chart has installed no etcd. */
+/** Lists the members of the chart's etcd; empty if it is not installed. */
 export async function listEtcdMembers({
   cluster,
   namespace,

@@ -43,7 +43,7 @@ import { newGuestName } from "../cluster/core/objects/vm-identity.ts";
 import { chooseGuestName } from "../cluster/core/guest/guest-choice.ts";
 import { takeOverFields } from "../platform/kube/field-ownership.ts";
 
-/** Something that has to be copied is not there. */
+/** A referenced Secret or ConfigMap cannot be copied. */
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
 
 export type KubeClusterOptions = {
@@ -126,7 +126,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       findVolume: (each) => caches.volumes.get(each),
       findDataVolume: (each) => caches.dataVolumes.get(find(each)),
       hasDataVolumes: caches.hasDataVolumes,
-      // Few guests need these: those that are placed, and those for which there is planned work.
+      // Lazy getters, because only placement and planned work need these.
       get usedPorts() {
         return listUsedPorts(others());
       },
@@ -178,7 +178,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       .map((rival) => parseProtectedVm(rival, keyOf(rival.metadata)));
   }
 
-  /** Lists only the neighbours that can matter: for most guests these are the few that want to be apart from others. */
+  /** Lists only the neighbours that can matter: for most guests these are the few with anti-affinity rules. */
   #listNeighbours({ metadata: { namespace = "", uid: own }, spec }: ProtectedVm): readonly Neighbour[] {
     const { placement, failover, start } = spec;
     const dependsOnOthers = placement.apartFrom !== undefined || failover.group !== undefined || start.order > 0;

@@ -9,7 +9,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 
 export type FailPointEnvironment = Readonly<Record<string, string | undefined>>;
 
-/** Undefined where no fail points are wanted. */
+/** Returns undefined if fail points are disabled. */
 export function openFailPoints(
   environment: FailPointEnvironment,
   die: () => void,

@@ -39,7 +39,7 @@ export type OperatorFlags = {
   readonly vault: VaultFlags | undefined;
   /** OTLP destination for probe metrics. */
   readonly otlp: WebTarget | undefined;
-  /** Undefined where no guest is to be probed. */
+  /** Undefined if probing is disabled. */
   readonly probing: ProberSettings | undefined;
 };
 

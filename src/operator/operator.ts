@@ -45,13 +45,13 @@ export type OperatorOptions = {
   readonly servesStreams: boolean;
   /** Whether a watchdog receives reports about the nodes. */
   readonly hasWatchdog: boolean;
-  /** Undefined where no guest is to be probed. */
+  /** Undefined if probing is disabled. */
   readonly probing?: { readonly settings: ProberSettings; readonly peers: MonitoringPeers } | undefined;
   /** Also exports the probes' metrics under OpenTelemetry's names. */
   readonly otlp?: OtlpExporter | undefined;
   readonly quorumRecords: QuorumRecords;
   readonly recoveries: Recoveries;
-  /** Different for every process that ever ran. */
+  /** Leader election identity, unique to this process. */
   readonly identity: string;
   /** Is called after every action with the action's tag. */
   readonly afterAction?: ((step: string) => void) | undefined;

@@ -37,7 +37,7 @@ export interface ProtectedVmCluster {
 
 export type ReconcilerOptions = {
   readonly cluster: ProtectedVmCluster;
-  /** Milliseconds of the epoch, for times in objects. */
+  /** Unix time in milliseconds. */
   readonly nowMs: () => number;
   readonly log: Log;
   /** Is called after every action with the action's tag. */
@@ -181,7 +181,7 @@ export class ProtectedVmReconciler {
 
 type Description = { readonly action: string; readonly object?: string };
 
-/** An action in a few words. */
+/** Summarizes an action for the log. */
 export function describe(action: Action): Description {
   switch (action.tag) {
     case "createObject":

@@ -15,7 +15,7 @@ export type SplitSiteReconcilerOptions = {
   readonly namespace: string;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
-  /** Milliseconds of the epoch, for times in objects. */
+  /** Unix time in milliseconds. */
   readonly nowMs: () => number;
 };
 

@@ -40,7 +40,7 @@ export type AgentRollView = {
   readonly nowMs: number;
   /** When the rollout to the current desired version was first observed. */
   readonly startedAtMs: number;
-  /** When an agent was replaced last in this roll; `startedAtMs` before the first. */
+  /** When an agent was replaced last in this rollout; `startedAtMs` before the first. */
   readonly lastStepMs: number;
 };
 
@@ -189,6 +189,6 @@ function findPrerequisiteOf(pair: PairSummary, node: string): string | undefined
   if (hasProtocolSkew && primary !== undefined) {
     return failoverBlocker;
   }
-  // It runs here, or nobody knows where.
+  // The primary is on this node, or unknown.
   return primary === undefined || primary === node ? "a second complete copy" : undefined;
 }

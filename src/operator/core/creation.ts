@@ -90,7 +90,7 @@ const stall = (stalled: NonNullable<Findings["stalled"]>, actions: readonly Acti
   events: [],
 });
 
-/** For a guest without a pair that cannot be protected. Its VirtualMachine may have been held for a migration before. */
+/** For a guest without a pair that cannot be protected. Its VirtualMachine may have been reserved for a migration before. */
 export function planUnprotectable(subject: GuestContext, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
   const before = subject.observed.previous?.liveProtection;
   const liveProtection = before?.phase === "Preparing" ? undefined : before;

@@ -14,7 +14,7 @@ export type EtcdMember = {
 
 export type EtcdPod = {
   readonly name: string;
-  /** The pod has another version than its StatefulSet wants. */
+  /** The pod's revision differs from its StatefulSet's update revision. */
   readonly isOutdated: boolean;
   /** When the pod became ready; undefined while it is not ready. */
   readonly readySinceMs: number | undefined;

@@ -7,7 +7,7 @@ import { matchesClearRequest, listCountedIncidents } from "../../cluster/core/fa
 import type { Action, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 
-/** The message of a condition is limited to this length, because it is not the place for every detail. */
+/** Maximum length of the condition's message. `status.faults` has the details. */
 const MESSAGE_MAX = 4_096;
 
 /** Not based on `state`: an isolated component may work, and only needs a user to clear it. */

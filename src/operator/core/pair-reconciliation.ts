@@ -194,7 +194,7 @@ function planCopyGarbage({ identity }: GuestContext, { pair }: PairView, desired
   return isShared(pair) && !isShared(desired) ? [{ tag: "deleteCopies", guest: identity.guest }] : [];
 }
 
-/** A group changes sides at once; planned work waits for its turn. */
+/** A group switches over immediately; planned work waits for its turn. */
 function findSwitchoverReason(
   observed: Observed,
   { request }: WorkPlan,

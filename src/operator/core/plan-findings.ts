@@ -10,7 +10,7 @@ export type Findings = {
   readonly view: PairView | undefined;
   readonly faults: readonly FaultStatus[];
   readonly stalled?: { readonly reason: StalledReason; readonly message: string } | undefined;
-  /** What the operator waits for while something is made. */
+  /** The pending step of a creation, as a phrase that follows "waiting for". */
   readonly waitsFor?: string | undefined;
   /** The waiting ends after this time, even if nothing else happens. */
   readonly settlesInMs?: number | undefined;
@@ -20,13 +20,13 @@ export type Findings = {
   readonly work?: string | undefined;
   /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
   readonly deferred?: string | undefined;
-  /** What will not follow the VM at a failover, with the fix. */
+  /** Warning about networks that cannot fail over with the VM, with the fix. */
   readonly warning?: string | undefined;
   /** Message about the progress of the deletion. */
   readonly deleting?: string | undefined;
-  /** Left out where nothing is being recovered. */
+  /** Omitted if no recovery is in progress. */
   readonly recovery?: RecoveryStatus | undefined;
-  /** Left out where nothing new is known of a migration. */
+  /** Omitted to retain the previous migration status. */
   readonly liveProtection?: ProtectedVmStatus["liveProtection"];
   /** The condition Ready of a guest that is not meant to be protected. */
   readonly ready?: Verdict<ReadyReason> | undefined;

@@ -57,7 +57,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   };
   const { generation } = observed.protectedVm.metadata;
   const { previous, nowMs } = observed;
-  // Remembered when the pair is gone, until the record is, too.
+  // Retained after the pair is deleted, so that the quorum record can be deleted too.
   const quorum = observed.pair === undefined ? previous?.quorum : observed.pair.spec.quorum;
   const monitoring = reportMonitoring(observed);
   const status: ProtectedVmStatus = {
@@ -196,7 +196,7 @@ function encodeRoles({ primary, standby, term }: PairView): Pick<PairStatus, "te
 
 type Verification = ProtectedVmStatus["verification"];
 
-/** After a change of sides the new primary may know of no verification, or only of an older one. The last known result is kept. */
+/** After a failover or switchover the new primary may have no result, or an older one, so the latest is kept. */
 export function encodeVerification(
   reported: Verification,
   previous: Verification,
@@ -223,7 +223,7 @@ function encodeReport(
   };
 }
 
-/** Round trips move all the time. They must not be the only reason to write the status of a guest that takes no checkpoints. */
+/** Round trips fluctuate constantly. They alone must not cause status writes for a guest that takes no checkpoints. */
 const encodeLinks = ({ links, checkpoint }: PairReport): NonNullable<ProtectedVmStatus["links"]> =>
   links.map(({ name, alive, carriesData, rttMs }) => ({
     name,

@@ -171,7 +171,7 @@ function planFinalizer(metadata: ObjectMeta, { uid }: GuestIdentity): readonly A
     : [{ tag: "applyFinalizer", annotations: { [ID_ANNOTATION]: id } }];
 }
 
-/** A ProtectedVM that an API server gave out has a name, a namespace and a uid. */
+/** A stored ProtectedVM always has a name, a namespace and a uid. */
 function identify({ protectedVm: { metadata }, pair, guest }: Observed): GuestIdentity {
   const { name, namespace = "", uid: objectUid = "" } = metadata;
   const uid = findVmId(pair, metadata) ?? objectUid;

@@ -44,7 +44,7 @@ const discardIfStale = (ready: Verdict<ReadyReason>, stale: string | undefined):
     ? ready
     : { status: "Unknown", reason: "NotReported", message: stale };
 
-/** The sides of a guest that runs at another site try to boot it again and again, and are not allowed to. */
+/** While another site runs the guest, the local sides keep attempting boots, which are refused. */
 function decideElsewhere(
   { view, deleting }: Findings,
   recovery: RecoveryReport | undefined,
@@ -76,7 +76,7 @@ function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict
     : decideReadyOf({ ...view, mode }, view.primary, findings);
 }
 
-/** No side says that it runs the guest. */
+/** Decides Ready when no side reports being the primary. */
 function decideUnready(findings: Findings): Verdict<ReadyReason> {
   const { view, stalled } = findings;
   if (stalled !== undefined) {

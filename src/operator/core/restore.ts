@@ -258,7 +258,7 @@ function planPairUpdate(
   return isApplied(view.pair, pair) ? [] : [{ tag: "applyPair", pair }];
 }
 
-/** Users delete a half-restored ProtectedVM to try again, so everything else stays unless they give it up. */
+/** Users delete a half-restored ProtectedVM to try again, so everything else stays unless they set the discard annotation. */
 function planAbort(observed: Observed, view: PairView | undefined): PartialPlan {
   const deleting = isDiscarded(observed)
     ? `the restore is abandoned, because of the annotation ${DISCARD_DISKS_ANNOTATION}`

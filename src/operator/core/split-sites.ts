@@ -65,8 +65,8 @@ export const withoutSiteMetrics = ({ roundTripMs, links, sites, ...others }: Spl
 });
 
 /**
- * The median over the best of the links that work, in milliseconds; undefined while none was measured. Agents measure it once a
- * second; before they have, the shortest that the engines saw of their own heartbeats has to do.
+ * The median round trip of the best live link, in milliseconds; undefined if none was measured. Agents measure it once
+ * a second. Until they have, the minimum of the engines' heartbeats is used.
  */
 export function findRoundTrip(report: PairReport | undefined): number | undefined {
   const known = (report?.links ?? []).flatMap(({ alive, rttMs, roundTrip }) => {
@@ -103,7 +103,7 @@ function encodeSite({ splitSitePair, nodes, agents, pairs }: ObservedSites, name
   const own = nodes.filter((node) => findSite(node, splitSitePair.spec.sites)?.name === name);
   const states = own.map(({ metadata }) => readNodeState(metadata.name, nodes, agents));
   const fit = states.filter(({ blocker }) => blocker === undefined);
-  // If a node is away, the last report of its agent is not true any more.
+  // The last report from an unavailable node is stale.
   const present = states.filter(({ unavailableSinceMs: awaySinceMs }) => awaySinceMs === undefined);
   const quorums = listQuorums(pairs, new Set(present.map((state) => state.name)));
   return {

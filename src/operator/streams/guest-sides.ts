@@ -7,7 +7,7 @@ import { type ObjectCaches, findCachedPair } from "../../cluster/informers/objec
 
 export type PrimaryLookup =
   | { readonly tag: "missing" }
-  /** The guest is being made or is off, or this process has only just started. */
+  /** The guest is being created or is off, or this process has only just started. */
   | { readonly tag: "notRunning" }
   | { readonly tag: "running"; readonly pair: GuestPair; readonly side: StreamSide };
 

@@ -56,6 +56,6 @@ export async function openSideStream(
   throw timeouts.at(-1) ?? refusals.at(-1);
 }
 
-/** KubeVirt has no code for it, only these words of virt-handler. */
+/** KubeVirt has no error code for this, only virt-handler's message. */
 export const isVncInUse = (error: unknown): boolean =>
   error instanceof KubeFailure && /active vnc connection/i.test(error.message);

@@ -155,7 +155,7 @@ export class StreamServer {
   }
 }
 
-/** Takes any text, where the class URL throws. */
+/** Accepts any input, unlike the URL constructor, which throws. */
 function splitUrl(url: string): { readonly path: string; readonly query: ReadonlyMap<string, string> } {
   const [path = "", ...rest] = url.split("?");
   return { path, query: new Map(new URLSearchParams(rest.join("?"))) };

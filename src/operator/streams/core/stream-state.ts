@@ -5,9 +5,9 @@
  * ends of RFB remember what they have agreed on and what was drawn, and the other side's QEMU knows nothing of that. Its client is
  * told to connect again, which takes it a moment.
  *
- *   flows --the other side runs the guest--> serial: opens --opened--> flows;  VNC: closed (moved)
- *   flows --broke off--> lost --the other side runs the guest--> as above
- *                        lost --nothing for ten seconds--> closed
+ *   connected --the other side runs the guest--> serial: connecting --opened--> connected;  VNC: closed (moved)
+ *   connected --disconnected--> lost --the other side runs the guest--> as above
+ *                               lost --nothing for ten seconds--> closed
  */
 import type { StreamClose, StreamKind } from "../../../api/guest-streams.ts";
 import type { ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -34,7 +34,7 @@ export type StreamEvent =
   | { readonly tag: "opened" }
   | { readonly tag: "refused" }
   | { readonly tag: "disconnected" }
-  /** The timer of the last `wake` effect has expired. */
+  /** The timer of the last `setTimer` effect has expired. */
   | { readonly tag: "timerExpired" }
   /** Somebody else has claimed the stream. */
   | { readonly tag: "claimed"; readonly by: string }
@@ -110,7 +110,7 @@ function wake(stream: ConsoleStreamState): StreamStep {
   if (stream.state !== "lost") {
     return { stream, effects: [] };
   }
-  // KubeVirt gives a serial line to whoever came last. A client that came back by itself would take it from a user of virtctl.
+  // KubeVirt gives a serial console to the latest client, so an automatic reconnect would take it from a virtctl user.
   return stream.kind === "serial"
     ? close(
         stream,
