@@ -23,6 +23,10 @@ const STATES: Readonly<Record<Tone, string>> = {
   good: "Protected",
 };
 
+/** Values of `?state=` that differ from the tone's name. They must not change, because users bookmark these URLs. */
+const STATE_PARAMS: Readonly<Partial<Record<Tone, string>>> = { needsAttention: "needsYou", pending: "mending" };
+const stateParamOf = (tone: Tone): string => STATE_PARAMS[tone] ?? tone;
+
 type Filter = { readonly text: string; readonly state: string; readonly namespace: string };
 
 /** The filter is stored in the URL, so that it can be shared. */
@@ -50,7 +54,7 @@ export function MachinesPage(): ReactNode {
     return sorted.filter(
       ({ vm: { metadata }, summary }) =>
         `${metadata.namespace ?? ""}/${metadata.name}`.includes(text) &&
-        (deferred.state === "" || summary.tone === deferred.state) &&
+        (deferred.state === "" || stateParamOf(summary.tone) === deferred.state) &&
         (deferred.namespace === "" || metadata.namespace === deferred.namespace),
     );
   }, [sorted, deferred.text, deferred.state, deferred.namespace]);
@@ -102,7 +106,7 @@ export function MachinesPage(): ReactNode {
         <FilterSelect
           label="State"
           value={filter.state}
-          options={TONES.map((tone) => [tone, STATES[tone]])}
+          options={TONES.map((tone) => [stateParamOf(tone), STATES[tone]])}
           onChange={(state) => {
             change({ state });
           }}
