@@ -1,5 +1,5 @@
 /**
- * Vault entry point. `twinrun vault --config FILE` stores the recovery points that sites send; `twinrun vault VERB ...`
+ * Vault entry point. `twinrun vault --config FILE` stores the recovery points that sites send; `twinrun vault COMMAND ...`
  * queries the local vault, or the S3 store with its copies. See vault-command.ts for the flags and vault-config.ts for
  * the file.
  *
@@ -45,7 +45,7 @@ function statusOf(error: unknown): number {
 
 try {
   const command = readCommand();
-  // The server and the S3 client are loaded on demand: they would nearly double the time of a verb such as `start`.
+  // The server and the S3 client are loaded on demand: they would nearly double the time of a command like `start`.
   if (command.tag === "serve") {
     await (await import("./vault-service.ts")).serveVault(command.configPath);
   } else if (isCopyCommand(command)) {

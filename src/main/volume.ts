@@ -56,7 +56,7 @@ async function serve(access: string, path: string): Promise<boolean> {
   });
 }
 
-/** The operator reads the lines in the pod's log. */
+/** Restores a recovery point into the volume. The operator reads the progress and errors (`trouble`) from the pod's log. */
 async function fill(words: readonly string[]): Promise<void> {
   const { command, args, flags } = parseSubcommand(VOLUME_PROGRAM, words);
   assert(command === "fill", "the caller has checked the command");

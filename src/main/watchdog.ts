@@ -1,6 +1,6 @@
 /**
  * Watchdog entry point. `twinrun watchdog --config FILE` monitors the nodes from a witness site and sends
- * notifications; `twinrun watchdog VERB ...` shows open incidents. See monitoring/watchdog/watchdog-command.ts for the
+ * notifications; `twinrun watchdog COMMAND ...` shows open incidents. See monitoring/watchdog/watchdog-command.ts for the
  * flags and monitoring/api/watchdog-config.ts for the file.
  *
  * Exits cleanly on SIGTERM and SIGINT; the next process resumes open incidents. Exit status 2: invalid flags or

@@ -100,7 +100,7 @@ export const BUNDLE_LINES_MAX = 2_000;
 const TAIL_RULE = `a whole number from 1 to ${BUNDLE_LINES_MAX}`;
 
 const json = z.record(z.string(), z.unknown(), "an object");
-/** The server accepts only the calls that the pages have a button for. */
+/** The server accepts only the calls that the frontend needs. `isDry` requests a server-side dry run. */
 const callRequest = z.discriminatedUnion("verb", [
   z.strictObject({
     verb: z.literal("create"),

@@ -1,4 +1,4 @@
-/** The fields of `describe`, which the console shows as the details of a machine. */
+/** The fields of `describe`, which the console shows as a VM's details. */
 import { decideDetectionMs } from "../../api/fault-tolerance.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";

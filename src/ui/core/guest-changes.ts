@@ -114,7 +114,7 @@ export function offerOtherMode(vm: ProtectedVmView): GuestChange {
   };
 }
 
-/** Without a policy no more points are sent. */
+/** Sets the DRPolicy, or stops sending recovery points if `policy` is undefined. */
 export function offerPolicy(vm: ProtectedVmView, policy: string | undefined): GuestChange {
   const { name } = vm.metadata;
   if (policy === undefined) {

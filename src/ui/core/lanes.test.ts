@@ -23,21 +23,21 @@ describe("the last hour", () => {
         node: "node-a",
         intervals: [
           { part: "lost", fromMs: ms(20), toMs: ms(50) },
-          { part: "runs", fromMs: ms(10), toMs: ms(20) },
+          { part: "primary", fromMs: ms(10), toMs: ms(20) },
         ],
       },
       {
         node: "node-b",
         intervals: [
-          { part: "holds", fromMs: ms(10), toMs: ms(20) },
-          { part: "runs", fromMs: ms(20), toMs: ms(70) },
+          { part: "standby", fromMs: ms(10), toMs: ms(20) },
+          { part: "primary", fromMs: ms(20), toMs: ms(70) },
         ],
       },
       {
         node: "node-c",
         intervals: [
-          { part: "copies", fromMs: ms(30), toMs: ms(40) },
-          { part: "holds", fromMs: ms(40), toMs: ms(70) },
+          { part: "syncing", fromMs: ms(30), toMs: ms(40) },
+          { part: "standby", fromMs: ms(40), toMs: ms(70) },
         ],
       },
     ]);

@@ -2,7 +2,7 @@
 import type { FaultStatus } from "../../api/fault.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
-/** The roles from `at` until the next entry. */
+/** The roles from `at` until the next entry. `says` is the message that describes the change. */
 export type RoleHistoryEntry = {
   readonly at: string;
   readonly primary?: string | undefined;
@@ -30,8 +30,8 @@ export function listRoleHistory({ status }: ProtectedVmView): readonly RoleHisto
   return [{ at: ready.lastTransitionTime, primary, standby, ready: ready.status === "True", says: ready.message }];
 }
 
-/** `runs`: primary. `holds`: standby in sync. `copies`: standby resyncing. `lost`: node down. */
-export type LaneState = "runs" | "holds" | "copies" | "lost";
+/** A node's role. A `standby` is in sync; a `syncing` one is not yet. */
+export type LaneState = "primary" | "standby" | "syncing" | "lost";
 export type LaneInterval = { readonly part: LaneState; readonly fromMs: number; readonly toMs: number };
 export type Lane = { readonly node: string; readonly intervals: readonly LaneInterval[] };
 export type Span = { readonly fromMs: number; readonly toMs: number };
@@ -77,9 +77,9 @@ function listPeriods(
 
 function findState({ primary, standby, ready }: RoleHistoryEntry, node: string): LaneState | undefined {
   if (node === primary) {
-    return "runs";
+    return "primary";
   }
-  return node === standby ? (ready ? "holds" : "copies") : undefined;
+  return node === standby ? (ready ? "standby" : "syncing") : undefined;
 }
 
 function mergeAdjacent(intervals: readonly LaneInterval[]): readonly LaneInterval[] {

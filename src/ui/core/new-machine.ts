@@ -49,7 +49,7 @@ export const canBeTemplate = ({ metadata, status }: VirtualMachineView): boolean
 export const hasIsoVolume = ({ source, address }: MachineFields): boolean =>
   source === "iso" && !address.startsWith(REGISTRY);
 
-/** `template` is the machine that `fields.template` names, if there is one. */
+/** `template` is the VM that `fields.template` names, if it exists. */
 export function validateMachineFields(fields: MachineFields, template: VirtualMachineView | undefined): FieldErrors {
   const common = {
     namespace: validateName(fields.namespace),

@@ -7,7 +7,7 @@ export type NewProtection = {
   readonly virtualMachine: string;
   readonly mode: string;
   readonly placement: Readonly<Record<string, unknown>>;
-  /** A running machine is restarted once, instead of being protected while it runs. */
+  /** A running VM is restarted once, instead of being protected while it runs. */
   readonly mayRestart: boolean;
   readonly more?: Readonly<Record<string, unknown>>;
 };

@@ -5,11 +5,11 @@ import { type MachineView, type Tone, TONES } from "./protection-summary.ts";
 /** Each uses one of a tab's few watches, and streams all its ProtectedVMs. */
 const WATCHED_MAX = 8;
 
-export type OtherCluster = { readonly name: string; readonly tag: "watched" | "unasked" | "signedOut" };
+export type OtherCluster = { readonly name: string; readonly tag: "watched" | "unwatched" | "signedOut" };
 
 /**
- * `opened` are the clusters that the user has asked for, the latest first. On a laptop no other is watched, because the first
- * request to a context of a kubeconfig may start its sign-in program.
+ * `opened` lists the clusters that the user has opened, latest first. A local console watches no others, because the
+ * first request to a kubeconfig context may start its credential plugin.
  */
 export function listOtherClusters(
   { clusters, signsInWith }: ConsoleClusters,
@@ -25,7 +25,7 @@ export function listOtherClusters(
   const watched = [...candidates].slice(0, WATCHED_MAX);
   return others.map(({ name, isSignedIn }) => ({
     name,
-    tag: watched.includes(name) ? "watched" : isSignedIn ? "unasked" : "signedOut",
+    tag: watched.includes(name) ? "watched" : isSignedIn ? "unwatched" : "signedOut",
   }));
 }
 

@@ -24,7 +24,7 @@ export type MapNode = {
 /** `to` is the key of a node. */
 export type MapEdge = { readonly to: string; readonly latencyMs: number | undefined };
 
-/** By their keys, the worst first. */
+/** Nodes by key, worst first. */
 export type ServiceMap = ReadonlyMap<string, MapNode>;
 
 type Named = Pick<MapNode, "kind" | "namespace" | "name">;

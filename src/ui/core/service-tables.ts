@@ -88,7 +88,7 @@ export const probeColumns: readonly Column<ProbeView>[] = [
   { head: "ROUND-TRIPS", cell: ({ found }) => found?.roundTripsCount?.toString() ?? NONE },
 ];
 
-/** For the rows of the service map that are edges. */
+/** Columns for the edges of the service map. */
 export const dependencyColumns: readonly Column<MapRow>[] = [
   { head: "MACHINE", cell: ({ node, from }) => `${node.namespace}/${from?.node.name ?? ""}` },
   { head: "DEPENDS-ON", cell: ({ node }) => formatMapNodeName(node) },

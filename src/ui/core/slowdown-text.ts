@@ -31,7 +31,7 @@ export type ShareView = {
   /** The affected instance of the layer; empty if there is only one. */
   readonly subject: string;
   readonly ms: number;
-  /** Its part of all shares, from 0 to 1. */
+  /** The fraction of the total latency, from 0 to 1. */
   readonly fraction: number;
   readonly role: "cause" | "other" | "unexplained";
 };

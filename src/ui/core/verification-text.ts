@@ -1,4 +1,4 @@
-/** Texts about the comparison of a standby with its guest. */
+/** Formatting of standby verification results. */
 import type { VerificationStatus } from "../../api/verification.ts";
 import { formatAgeOf } from "../../lib/age.ts";
 import { formatSize } from "../../lib/size.ts";
@@ -23,7 +23,7 @@ export function formatVerifyOutcome({
   return `DIFFERED: ${formatSize(differingBytes)} of ${compared}; ${left}${unknown}`;
 }
 
-/** A cell of a table: `never`, `43%` while a comparison is under way, else its age, with a word if the sides were not equal. */
+/** Formats a table cell: `never`, the progress (`43%`), or the age of the last result, marked if the replicas differed. */
 export function formatVerified(verification: VerificationStatus | undefined, nowMs: number): string {
   const { percent, last } = verification ?? {};
   if (percent !== undefined) {

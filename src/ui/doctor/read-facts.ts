@@ -116,7 +116,7 @@ function joinKnown<T>(facts: readonly Known<readonly T[]>[]): Known<readonly T[]
 const readAccount = (context: DoctorContext, namespace: string): Promise<Known<ServiceAccount>> =>
   tryLookup(findObject<ServiceAccount>(context, { kind: kinds.serviceAccount, namespace, name: "default" }));
 
-/** kubemacpool's own webhook, by the beginning of its name. */
+/** Detects kubemacpool by the name prefix of its webhook. */
 async function readHasMacPool({ cluster, call }: DoctorContext): Promise<boolean> {
   const path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
   const { items } = await cluster.readPath<{ readonly items: readonly KubeObject[] }>(path, undefined, call);

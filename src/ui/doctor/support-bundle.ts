@@ -157,7 +157,7 @@ function mergeKinds(collected: readonly Collected[]): readonly Collected[] {
   });
 }
 
-/** Reads one container after the other: a bundle may take its time, and the kubelets have other work. */
+/** Reads the logs sequentially, to limit the load on the kubelets. */
 async function readLogs(
   { cluster, call }: DoctorContext,
   pods: readonly PodView[],

@@ -37,7 +37,7 @@ export async function amendProtection(session: Session, vm: ProtectedVmView): Pr
   terminal.print([`protectedvm.twinrun.dev/${name} configured${dryRun ? " (dry run)" : ""}`]);
 }
 
-/** The operator would refuse a second ProtectedVM too, in a condition of that one. */
+/** Rejects early what the operator would report only in a condition of a second ProtectedVM. */
 function assertAmendable(invocation: Invocation, vm: ProtectedVmView): void {
   const { name, namespace = "default", deletionTimestamp } = vm.metadata;
   const machine = `VirtualMachine ${invocation.names[0] ?? ""}`;

@@ -28,7 +28,7 @@ export async function runComplete(
   );
 }
 
-type Lookup = Extract<CompletionPlan, { tag: "ask" }>;
+type Lookup = Extract<CompletionPlan, { tag: "lookup" }>;
 
 async function lookUpNames(lookup: Lookup, environment: NodeJS.ProcessEnv): Promise<readonly Suggestion[]> {
   const { source, prefix, flags } = lookup;

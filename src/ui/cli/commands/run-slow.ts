@@ -21,7 +21,7 @@ import { readOperatorOutage } from "../../../cluster/informers/operator-health.t
 type Selection = {
   readonly namespace: string | undefined;
   readonly vms: readonly ProtectedVmView[];
-  /** The guest that the command line names, if it names one. */
+  /** The VM named on the command line, if any. */
   readonly named: ProtectedVmView | undefined;
   readonly style: ReportStyle;
 };

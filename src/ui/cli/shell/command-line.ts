@@ -144,7 +144,7 @@ function notEmpty(name: FlagName, value: string): string {
   return value;
 }
 
-/** Finds a name that differs from the word in at most two letters of five. */
+/** Finds the closest name, if its edit distance is at most 40% of its length. */
 function findNearest<Name extends string>(word: string, names: readonly Name[]): Name | undefined {
   const ranked = names.map((name) => ({ name, distance: measureDistance(word, name) }));
   const [best] = ranked.toSorted((one, other) => one.distance - other.distance);

@@ -42,7 +42,7 @@ describe("completion candidates", () => {
     { line: "protect web --nodes node-a,no", what: "node", prefix: "node-a,no", flags: {} },
     { line: "status --context=east -n ", what: "namespace", prefix: "", flags: { context: "east" } },
   ])("names come from the cluster: $line", ({ line, what: source, prefix, flags }) => {
-    expect(planCompletion(words(line))).toEqual({ tag: "ask", source, prefix, flags });
+    expect(planCompletion(words(line))).toEqual({ tag: "lookup", source, prefix, flags });
   });
 
   test.each([
@@ -50,7 +50,7 @@ describe("completion candidates", () => {
     { line: "faults clear w", given: ["clear"] },
     { line: "faults clear -n shop web node-a/", given: ["clear", "web"] },
   ])("fault completion depends on the preceding arguments: $line", ({ line, given }) => {
-    expect(planCompletion(words(line))).toMatchObject({ tag: "ask", source: "fault", given });
+    expect(planCompletion(words(line))).toMatchObject({ tag: "lookup", source: "fault", given });
   });
 
   test("a list is completed after its last comma, without duplicates", () => {

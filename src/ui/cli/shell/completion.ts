@@ -26,7 +26,7 @@ export type Suggestion = { readonly word: string; readonly description?: string 
 export type CompletionPlan =
   | { readonly tag: "words"; readonly candidates: readonly Suggestion[] }
   | {
-      readonly tag: "ask";
+      readonly tag: "lookup";
       readonly source: Exclude<CompletionSource, "file">;
       readonly prefix: string;
       readonly flags: GivenFlags;
@@ -77,7 +77,7 @@ function planLookup(source: CompletionSource | undefined, current: string, flags
   if (source === undefined) {
     return { tag: "words", candidates: [] };
   }
-  return source === "file" ? { tag: "files" } : { tag: "ask", source, prefix: current, flags };
+  return source === "file" ? { tag: "files" } : { tag: "lookup", source, prefix: current, flags };
 }
 
 function planFlag(before: readonly string[], current: string): CompletionPlan {
@@ -107,7 +107,7 @@ function planArgument(before: readonly string[], current: string, flags: GivenFl
     return choose(words, current);
   }
   const plan = given.length < max ? planLookup(completes, current, flags) : { tag: "words" as const, candidates: [] };
-  return plan.tag === "ask" && plan.source === "fault" ? { ...plan, given } : plan;
+  return plan.tag === "lookup" && plan.source === "fault" ? { ...plan, given } : plan;
 }
 
 /** Returns the fixed choices for the argument at this position, if it has any. */

@@ -116,7 +116,7 @@ export function formatFinding({ level, check, message, remedy }: Finding, paint:
   return remedy === undefined ? lines : [...lines, `        -> ${oneLine(remedy)}`];
 }
 
-/** Writes the totals of the findings, such as `12 ok, 1 to fix`. */
+/** Formats the totals of the findings, such as `12 ok, 1 to fix`. */
 export function formatFindingTotals(counts: Counts, paint: Palette): string {
   const parts = [
     `${counts.ok} ok`,

@@ -22,9 +22,9 @@ const TOP = 12;
 const AXIS_HEIGHT = 22;
 const RIGHT = 12;
 const LANE_LABELS: Readonly<Record<LaneState, string>> = {
-  runs: "primary",
-  holds: "standby",
-  copies: "standby, syncing",
+  primary: "primary",
+  standby: "standby",
+  syncing: "standby, syncing",
   lost: "down",
 };
 
@@ -229,7 +229,7 @@ function Legend({ hasCurve }: { readonly hasCurve: boolean }): ReactNode {
   return (
     <ul className="tw-legend">
       {hasCurve && <LatencyLegend />}
-      {(["runs", "holds", "copies", "lost"] as const).map((part) => (
+      {(["primary", "standby", "syncing", "lost"] as const).map((part) => (
         <li key={part}>
           <svg width="26" height="12" aria-hidden="true">
             <rect className={`tw-lane tw-lane--${part}`} x="1" y="1" width="24" height="10" rx="2.5" />

@@ -14,7 +14,7 @@ import "./other-clusters.css";
 /** A kubeconfig may have dozens of contexts, which would push the VMs off the page. */
 const EXPANDED_MAX = 3;
 const NEEDS_SIGN_IN = "Sign-in required.";
-const WITHOUT_FEED = { watched: "Loading", unasked: "Not watched.", signedOut: NEEDS_SIGN_IN } as const;
+const WITHOUT_FEED = { watched: "Loading", unwatched: "Not watched.", signedOut: NEEDS_SIGN_IN } as const;
 
 /** The current cluster gets priority on the socket, but only briefly: its API server may never respond. */
 const HEAD_START_MS = 2_000;
@@ -49,7 +49,7 @@ export const OtherClusters = memo(function OtherClusters({ isLoading }: { readon
       ) : (
         <Row cluster={name} message={WITHOUT_FEED[tag]} />
       )}
-      {tag === "unasked" && (
+      {tag === "unwatched" && (
         <Button
           variant="link"
           onPress={() => {
