@@ -156,7 +156,7 @@ describe("refusals", () => {
   };
   const ephemeral = overlay("/var/run/kubevirt-private/vmi-disks/data/disk.img");
 
-  test.each<[xml: string, code: DomainBlocker["code"], says: Names]>([
+  test.each<[xml: string, code: DomainBlocker["code"], message: Names]>([
     [domain("<launchSecurity type='sev'/>"), "MemoryEncrypted", "launchSecurity"],
     [domain("", "<interface type='vhostuser'/>"), "DeviceWritesMemoryFromOutside", "interface (vhostuser)"],
     [domain("", "<interface type='vdpa'/>"), "DeviceWritesMemoryFromOutside", "masquerade"],

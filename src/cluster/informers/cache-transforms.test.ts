@@ -34,15 +34,15 @@ const terminated = {
 };
 
 test.each([
-  { when: "an image volume is missing", state: { terminated }, says: ["StartError: exec", "no such file"] },
+  { when: "an image volume is missing", state: { terminated }, message: ["StartError: exec", "no such file"] },
   {
     when: "an image cannot be had",
     state: { waiting: { reason: "ImagePullBackOff", message: 'Back-off pulling image "a"' } },
-    says: /ImagePullBackOff: Back-off pulling image "a"$/,
+    message: /ImagePullBackOff: Back-off pulling image "a"$/,
   },
-  { when: "it has just been made", state: { waiting: { reason: "PodInitializing" } }, says: undefined },
-  { when: "all is well", state: { running: { startedAt: "2026-11-28T02:00:00Z" } }, says: undefined },
-])("[pod-start-error] the pod's error is reported when $when", ({ state, says: message }) => {
+  { when: "it has just been made", state: { waiting: { reason: "PodInitializing" } }, message: undefined },
+  { when: "all is well", state: { running: { startedAt: "2026-11-28T02:00:00Z" } }, message: undefined },
+])("[pod-start-error] the pod's error is reported when $when", ({ state, message }) => {
   const pod = {
     apiVersion: "v1",
     kind: "Pod",

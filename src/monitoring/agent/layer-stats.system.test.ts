@@ -51,7 +51,7 @@ function open(paths: Partial<LayerStatsOptions> = { proc: join(root, "proc"), sy
 
 /** Reads the stats in the form that the operator receives. */
 const read = async (...names: readonly string[]): Promise<NodeStats> =>
-  parseNodeStats(JSON.parse(JSON.stringify(await open().read(names))), "the figures");
+  parseNodeStats(JSON.parse(JSON.stringify(await open().read(names))), "the stats");
 const readWeb = async (): Promise<SideStats> => present((await read("web")).guests[0], "the guest");
 
 beforeEach(() => {

@@ -74,7 +74,7 @@ class FakeNodes {
   #report(node: string, report: object): void {
     this.#watchdog.receiveReport(
       `node/${node}`,
-      present(parseWatchdogReport(JSON.stringify(report)), "the news are valid"),
+      present(parseWatchdogReport(JSON.stringify(report)), "the report is valid"),
     );
   }
 
@@ -150,10 +150,10 @@ test(
     await watchdog.start();
     const nodes = new FakeNodes(watchdog, { web: 1 });
     nodes.lost.add("web");
-    await waitToSee("the heartbeat is one", () => outside.posts.find(({ path }) => path === "/beat"));
+    await waitToSee("a heartbeat arrives", () => outside.posts.find(({ path }) => path === "/beat"));
     await waitToSee("the heartbeat becomes a failure", () => outside.posts.find(({ path }) => path === "/beat/fail"));
     hook.status = 200;
-    await waitToSee("the webhook was told", () => hook.posts[0]);
+    await waitToSee("the webhook was notified", () => hook.posts[0]);
     nodes.lost.delete("web");
     await waitToSee("the webhook received the resolution", () => hook.posts[1]);
     nodes.close();

@@ -45,11 +45,11 @@ describe("a path of a process with another root", () => {
   });
 
   test.each([
-    { path: "/loop/file", says: "40" },
-    { path: "/deep".repeat(70), says: "64" },
-    { path: "/var/run/gone", says: /ENOENT.*twinrun-root-\w+\/run\/gone'/ },
-    { path: "/etc/own/a", says: /ENOTDIR/ },
-  ])("is refused (case $#), and no descriptor stays open", ({ path, says: message }) => {
+    { path: "/loop/file", message: "40" },
+    { path: "/deep".repeat(70), message: "64" },
+    { path: "/var/run/gone", message: /ENOENT.*twinrun-root-\w+\/run\/gone'/ },
+    { path: "/etc/own/a", message: /ENOTDIR/ },
+  ])("is refused (case $#), and no descriptor stays open", ({ path, message }) => {
     const before = readdirSync("/proc/self/fd").length;
     expect(() => walkInRoot(root, path)).toThrow(failureWith("Error", message));
     expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before);

@@ -14,14 +14,14 @@ type Case = {
 };
 
 test.each<Case>([
-  { when: "a guest of an older shim on a kernel without the mend", isMissed: true },
+  { when: "a guest of an older shim on a kernel without the fix", isMissed: true },
   {
     when: "soft-dirty bits, whatever the kernel",
     method: "softDirty",
     rules: { reportsUnmapped: true },
     isMissed: true,
   },
-  { when: "a kernel with the mend", rules: { reportsUnmapped: true }, isMissed: false },
+  { when: "a kernel with the fix", rules: { reportsUnmapped: true }, isMissed: false },
   { when: "a shim that keeps huge pages out", given: { isNeverHuge: true }, isMissed: false },
   { when: "memory that nobody shares", given: { shared: false }, isMissed: false },
   { when: "a host that has none", rules: { areAllowed: false }, isMissed: false },

@@ -246,11 +246,11 @@ describe("protocol negotiation", () => {
   });
 
   test.each([
-    ["an end of before there were revisions", undefined, undefined, 0],
-    ["a listener of before", undefined, REVISION_PROTOCOLS, 0],
-    ["a dialler of before", REVISION_PROTOCOLS, undefined, 0],
-    ["a dialler of later", REVISION_PROTOCOLS, ["twinrun/99", ...REVISION_PROTOCOLS], PROTOCOL_REVISION],
-    ["a listener of later", ["twinrun/99", ...REVISION_PROTOCOLS], REVISION_PROTOCOLS, PROTOCOL_REVISION],
+    ["a peer that predates revisions", undefined, undefined, 0],
+    ["an older listener", undefined, REVISION_PROTOCOLS, 0],
+    ["an older dialler", REVISION_PROTOCOLS, undefined, 0],
+    ["a newer dialler", REVISION_PROTOCOLS, ["twinrun/99", ...REVISION_PROTOCOLS], PROTOCOL_REVISION],
+    ["a newer listener", ["twinrun/99", ...REVISION_PROTOCOLS], REVISION_PROTOCOLS, PROTOCOL_REVISION],
   ])("%s is connected to", async (_who, listens, dials, revision) => {
     const sockets: TLSSocket[] = [];
     const { port } = await listen({ protocols: listens, onSocket: (socket) => sockets.push(socket) });

@@ -61,8 +61,8 @@ describe("a request", () => {
       mode: 0o755,
     });
     const { requestPem } = await generateCsr(identity);
-    const program = `import { readRequest } from ${JSON.stringify(new URL("pki.ts", import.meta.url).href)};
-      console.log((await readRequest(${JSON.stringify(requestPem)})).isSigned);`;
+    const program = `import { parseCsr } from ${JSON.stringify(new URL("pki.ts", import.meta.url).href)};
+      console.log((await parseCsr(${JSON.stringify(requestPem)})).isSigned);`;
     const output = execFileSync(process.execPath, ["--input-type=module", "--eval", program], {
       env: { ...process.env, PATH: `${directory}:${searchPath}` },
       encoding: "utf8",

@@ -90,10 +90,10 @@ async function watch(events: readonly string[]): Promise<readonly string[]> {
 test.each([
   ["a checkpoint", ["(", "STOP", "RESUME", ")"], []],
   ["a checkpoint that the shim keeps quiet", ["(", ")"], []],
-  ["somebody pauses the guest and lets it go on", ["STOP", "RESUME"], ["stopped", "resumed"]],
+  ["another client pauses and resumes the guest", ["STOP", "RESUME"], ["stopped", "resumed"]],
   ["somebody pauses it just before a checkpoint, which then stops nothing", ["(", "STOP", ")"], ["stopped"]],
   ["somebody pauses it before the checkpoint is answered", ["(", "STOP", "RESUME", "STOP", ")"], ["stopped"]],
-  ["somebody lets it go on during one", ["(", "RESUME", ")"], ["resumed"]],
+  ["another client resumes it during one", ["(", "RESUME", ")"], ["resumed"]],
   ["it is shut down during one", ["(", "STOP", "SHUTDOWN", "RESUME", ")"], ["shutDown"]],
   [
     "a second checkpoint, after it was paused in the first",

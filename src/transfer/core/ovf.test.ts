@@ -82,12 +82,12 @@ describe("deployment configurations", () => {
         .map((name) => `<Configuration ovf:id="${name}"${name === marked ? ' ovf:default="true"' : ""}/>`)
         .join("")}</DeploymentOptionSection><VirtualSystem `,
     );
-  test.each<{ what: string; marked: string; wanted?: string; cores: number; mib: number }>([
+  test.each<{ what: string; marked: string; requested?: string; cores: number; mib: number }>([
     { what: "the default", marked: "usual", cores: 8, mib: 1024 },
     { what: "[ovf-first-size] the first where none is marked", marked: "", cores: 1, mib: 1024 },
-    { what: "the one that the user wants", marked: "usual", wanted: "large", cores: 8, mib: 16_384 },
-  ])("$what", ({ marked, wanted, cores, mib }) => {
-    expect(parseOvf(offer(marked), wanted)).toMatchObject({
+    { what: "the one that the user wants", marked: "usual", requested: "large", cores: 8, mib: 16_384 },
+  ])("$what", ({ marked, requested, cores, mib }) => {
+    expect(parseOvf(offer(marked), requested)).toMatchObject({
       cores,
       memoryBytes: mib * 2 ** 20,
       configuration: { all: ["tiny", "usual", "large"] },

@@ -36,8 +36,12 @@ test("a pax header gives the file after it its size", () => {
 test.each<{ what: string; block: Uint8Array; name: string }>([
   { what: "in UTF-8", block: header("Prüfstand.ovf", 1), name: "Prüfstand.ovf" },
   { what: "in the code page of Windows", block: header("Pr", 1, [[2, "\xfcfstand.ovf"]]), name: "Prüfstand.ovf" },
-  { what: "in a folder", block: header("./exported/web.ovf", 1), name: "exported/web.ovf" },
-  { what: "with its folder in the prefix", block: header("web.ovf", 1, [[345, "exported"]]), name: "exported/web.ovf" },
+  { what: "in a directory", block: header("./exported/web.ovf", 1), name: "exported/web.ovf" },
+  {
+    what: "with its directory in the prefix",
+    block: header("web.ovf", 1, [[345, "exported"]]),
+    name: "exported/web.ovf",
+  },
 ])("a name $what", ({ block, name }) => {
   expect(parseTarHeader(block)).toEqual({ tag: "file", name, bytes: 1 });
 });
@@ -53,11 +57,11 @@ test("names that do not fit into the header: of pax, as a Mac and Python write t
 });
 
 test.each([
-  { what: "[tar-directory] the folder itself", block: header("./", 0, [[156, "5"]]) },
-  { what: "a folder", block: header("exported/", 0, [[156, "5"]]) },
-  { what: "a folder of the oldest form", block: header("exported/", 0, [[156, "\0"]]) },
+  { what: "[tar-directory] the directory itself", block: header("./", 0, [[156, "5"]]) },
+  { what: "a directory", block: header("exported/", 0, [[156, "5"]]) },
+  { what: "a directory of the oldest form", block: header("exported/", 0, [[156, "\0"]]) },
   { what: "a Mac's attributes", block: header("./._web.ovf", 0) },
-  { what: "a Mac's view of a folder", block: header("exported/.DS_Store", 0) },
+  { what: "a Mac's view of a directory", block: header("exported/.DS_Store", 0) },
   { what: "what pax says of all files", block: header("pax_global_header", 0, [[156, "g"]]) },
 ])("skipped: $what", ({ block }) => {
   expect(parseTarHeader(block)).toEqual({ tag: "passedOver", bytes: 0 });

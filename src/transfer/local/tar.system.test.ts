@@ -15,9 +15,9 @@ const tar = (...args: string[]) => spawnSync("tar", args, { input: encodeTar(fil
 
 test("tar reads the names it was given", () => {
   const { stdout, stderr } = tar("--quoting-style=literal", "-tf", "-");
-  expect({ names: stdout.toString().trimEnd().split("\n"), said: stderr.toString() }).toEqual({
+  expect({ names: stdout.toString().trimEnd().split("\n"), stderr: stderr.toString() }).toEqual({
     names: files.map(({ path }) => path),
-    said: "",
+    stderr: "",
   });
 });
 

@@ -153,7 +153,7 @@ const list = (side: Omit<CurrentSide, "isRunning">, of: ProtectedVmView, pair?: 
   listGuestDisks({ vm: of, pair, side: { ...side, isRunning: true }, machine }).map(
     ({ disk, namespace, claim }) => `${disk} ${namespace}/${claim}`,
   );
-/** The second mark is not derived from the uid, as after a restore. */
+/** The second suffix is not derived from the uid, as after a restore. */
 const [markA, markB] = [sideSuffix("u-1", "node-a"), "abcdef"];
 
 describe("the volumes of its disks", () => {

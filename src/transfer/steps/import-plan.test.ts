@@ -259,7 +259,7 @@ describe("the command line wins over the template, and the template over the OVF
   const cards = { interfaces: [{ name: "lan", bridge: {}, model: "virtio" }] };
   test.each<{ what: string; own: Json; flags?: readonly string[]; hasOvf?: false; path: string; is: unknown }>([
     {
-      what: "--cpus counts all processors",
+      what: "--cpus counts all CPUs",
       own: { cpu: { sockets: 2, threads: 2, model: "Haswell" } },
       flags: ["--cpus", "6"],
       path: "cpu",
@@ -271,7 +271,7 @@ describe("the command line wins over the template, and the template over the OVF
       path: "cpu",
       is: { cores: 4, model: "Haswell" },
     },
-    { what: "processors as resources", own: { resources: small }, hasOvf: false, path: "cpu", is: undefined },
+    { what: "CPUs as resources", own: { resources: small }, hasOvf: false, path: "cpu", is: undefined },
     { what: "memory as a resource", own: { resources: small }, path: "memory", is: undefined },
     {
       what: "the most memory is not the memory",
@@ -354,9 +354,9 @@ describe("a volume of an earlier import of the same image", () => {
 
   test.each<{ what: string; given: Partial<FoundVolume>; does: string }>([
     { what: "there is none yet", given: {}, does: "copies" },
-    { what: "it was broken off", given: { claim: begun }, does: "copies" },
-    { what: "it is whole: a guest may have written to it", given: { claim: whole }, does: "keeps" },
-    { what: "it is whole and to be written over", given: { claim: whole, isOverwriting: true }, does: "copies" },
+    { what: "it was interrupted", given: { claim: begun }, does: "copies" },
+    { what: "it is complete: a guest may have written to it", given: { claim: whole }, does: "keeps" },
+    { what: "it is complete and to be overwritten", given: { claim: whole, isOverwriting: true }, does: "copies" },
     { what: "it holds another image", given: { claim: claimOf({ "twinrun.dev/imported": "ffff" }) }, does: "copies" },
     { what: "a pod uses another volume", given: { claim: begun, pods: [podOn("db-disk")] }, does: "copies" },
     {

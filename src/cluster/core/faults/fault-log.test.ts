@@ -157,7 +157,7 @@ describe("by what its engine reports", () => {
   const slow = { type: "DisksHealthy", status: "False", reason: "DiskSlow", message: "slow" } as const;
   test.each<[string, FaultCode, Partial<EngineReport>, number, boolean]>([
     ["a disk is repaired once the side is in sync", "DiskFailed", {}, 10, true],
-    ["not at once: that it was in sync may be old news", "DiskFailed", {}, 9, false],
+    ["not at once, because the in-sync report may be stale", "DiskFailed", {}, 9, false],
     ["a disk is not while the side is alone", "DiskFailed", alone, 60, false],
     ["a QEMU is while the side runs the guest alone", "QemuDied", alone, 10, true],
     [
@@ -182,7 +182,7 @@ describe("by what its engine reports", () => {
       true,
     ],
     ["a slow disk is not while it is seen to be slow", "DiskSlow", { conditions: [slow] }, 60, false],
-    ["a silent host is whenever somebody says so", "HostSilent", {}, 60, false],
+    ["a silent host is only by an explicit repair event", "HostSilent", {}, 60, false],
   ])("%s", (...[, code, difference, seconds, isRepaired]) => {
     const records = follow([[0, failed(code)]]);
     const seen = { node: "node-a", report: buildReport(difference), nowMs: startMs + seconds * 1_000 };

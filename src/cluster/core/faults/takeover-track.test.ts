@@ -74,7 +74,7 @@ test.each<{
     cause: undefined,
   },
   {
-    when: "a primary goes alone for want of a standby",
+    when: "a primary continues alone after losing its standby",
     steps: [["arbitrating", "alone", "quorumAnswered"]],
     cause: undefined,
   },

@@ -34,14 +34,14 @@ test.each([
 });
 
 test.each([
-  { when: "none", preset: {}, says: undefined },
-  { when: "an instance type", preset: { instancetype: { name: "u1.small" } }, says: [] },
+  { when: "none", preset: {}, message: undefined },
+  { when: "an instance type", preset: { instancetype: { name: "u1.small" } }, message: [] },
   {
     when: "a preference",
     preset: { preference: { name: "fedora" } },
-    says: "fedora",
+    message: "fedora",
   },
-])("defaults that KubeVirt applies only to a VirtualMachine's own VMI: $when", ({ preset, says: message }) => {
+])("defaults that KubeVirt applies only to a VirtualMachine's own VMI: $when", ({ preset, message }) => {
   const virtualMachine = { metadata: { name: "web" }, spec: { ...preset, template: { spec: { domain: {} } } } };
   const protectedVm = { metadata: {}, spec: { virtualMachineRef: { name: "web" } } };
   const observed = { protectedVm, virtualMachine, conflictingVms: [], settings: { hookMode: "Sidecar" } };
@@ -62,17 +62,17 @@ const withSidecar = (sidecar: Json): Json => ({
 test.each([
   { hookMode: "NetworkBinding", when: "a bridge", template: withCard({ bridge: {} }) },
   { hookMode: "NetworkBinding", when: "Twinrun's binding", template: withCard({ binding: { name: "twinrun" } }) },
-  { hookMode: "NetworkBinding", when: "no bridge", template: withCard({ masquerade: {} }), says: [] },
+  { hookMode: "NetworkBinding", when: "no bridge", template: withCard({ masquerade: {} }), message: [] },
   { hookMode: "Sidecar", when: "no bridge", template: withCard({ masquerade: {} }) },
   { hookMode: "Sidecar", when: "a sidecar of its own", template: withSidecar({ image: "other" }) },
-  { hookMode: "Sidecar", when: "a sidecar's script", template: withSidecar({ configMap: {} }), says: "ConfigMap" },
+  { hookMode: "Sidecar", when: "a sidecar's script", template: withSidecar({ configMap: {} }), message: "ConfigMap" },
   {
     hookMode: "Sidecar",
     when: "a sidecar's volume",
     template: withSidecar({ pvc: {} }),
-    says: "PersistentVolumeClaim",
+    message: "PersistentVolumeClaim",
   },
-])("hook requirements in mode $hookMode: a guest with $when", ({ hookMode, template, says: message }) => {
+])("hook requirements in mode $hookMode: a guest with $when", ({ hookMode, template, message }) => {
   const protectedVm = { metadata: {}, spec: { virtualMachineTemplate: { spec: { template } } } };
   const observed = { protectedVm, settings: { hookMode } } as unknown as Parameters<typeof findSource>[0];
   expect(findSource(observed)).toMatchObject(

@@ -62,11 +62,15 @@ test("an unresponsive side is not a standby unless the primary is in sync with i
 });
 
 test.each([
-  { when: "the engine that ran the guest is being replaced", said: { role: "starting", state: "stopping" }, is: true },
-  { when: "it was fenced, for the other side has the guest", said: { role: "fenced", state: "ended" }, is: true },
-  { when: "the other side is on its way to run it", said: { role: "standby", state: "activating" }, is: true },
-  { when: "a standby waits", said: { role: "standby", state: "waiting" }, is: false },
-] as const)("between two engines: $when", ({ said: reported, is }) => {
+  {
+    when: "the engine that ran the guest is being replaced",
+    reported: { role: "starting", state: "stopping" },
+    is: true,
+  },
+  { when: "it was fenced, for the other side has the guest", reported: { role: "fenced", state: "ended" }, is: true },
+  { when: "the other side is on its way to run it", reported: { role: "standby", state: "activating" }, is: true },
+  { when: "a standby waits", reported: { role: "standby", state: "waiting" }, is: false },
+] as const)("between two engines: $when", ({ reported, is }) => {
   const waiting = report("node-b", { role: "standby", state: "waiting" }, 1_000);
   expect(view([report("node-a", reported, 1_000), waiting]).isInTransition).toBe(is);
   // An old report does not indicate a transition.

@@ -44,7 +44,7 @@ describe("the machine two nodes have in common", () => {
       machine: { type: "pc-q35-rhel9.6.0", cpuModel: "Haswell" },
     },
     {
-      when: "an emulating node lists processors without 64 bits",
+      when: "an emulating node lists 32-bit CPU models",
       first: { models: ["486", "Westmere", "coreduo", "n270"] },
       second: { models: ["486", "Westmere", "coreduo", "n270"] },
       machine: { cpuModel: "Westmere" },

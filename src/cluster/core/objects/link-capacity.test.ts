@@ -21,7 +21,7 @@ test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readon
   { when: "nobody uses it", uses: [] },
   { when: "nobody has measured it", uses: [use(900, { isLate: true, peaks: new Map() })] },
   { when: "it carries what it carried before, and nobody waits", uses: [use(900)] },
-  { when: "somebody waits, for reasons of his own", uses: [use(100, { isLate: true }), use(50)] },
+  { when: "a guest is late for another reason", uses: [use(100, { isLate: true }), use(50)] },
   { when: "its guests are elsewhere", uses: [use(900, { isLate: true, nodes: ["node-b", "node-c"] })] },
   { when: "more is declared than was measured", uses: [use(900, { isLate: true })], declared: "5000" },
 ])("capacity is available: $when", ({ uses, declared }) => {
@@ -29,8 +29,8 @@ test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readon
 });
 
 test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readonly declared?: string }>([
-  { when: "one is loud and late", uses: [use(900, { isLate: true })] },
-  { when: "a neighbour of a loud one is late", uses: [use(900), use(1, { isLate: true })] },
+  { when: "a high-traffic guest is late", uses: [use(900, { isLate: true })] },
+  { when: "the neighbour of a high-traffic guest is late", uses: [use(900), use(1, { isLate: true })] },
   { when: "many together", uses: [use(300), use(200), use(250, { isLate: true })] },
   { when: "what is declared is used up, though nobody waits yet", uses: [use(400), use(350)], declared: "1000" },
   { when: "what is declared is no number", uses: [use(900, { isLate: true })], declared: "plenty" },

@@ -22,19 +22,19 @@ test.each<{ when: string; slices: readonly EndpointSlice[]; hosts: readonly stri
     hosts: ["10.0.0.2", "10.0.0.1"],
   },
   {
-    when: "one is ending",
+    when: "one is terminating",
     slices: [
       slice({ addresses: ["10.0.0.1"], conditions: { terminating: true, serving: true } }, { addresses: ["10.0.0.2"] }),
     ],
     hosts: ["10.0.0.2"],
   },
   {
-    when: "all are ending",
+    when: "all are terminating",
     slices: [slice({ addresses: ["10.0.0.1"], conditions: { terminating: true } })],
     hosts: ["10.0.0.1"],
   },
   {
-    when: "one stands in two slices",
+    when: "one is listed in two slices",
     slices: [slice({ addresses: ["10.0.0.1"] }), slice({ addresses: ["10.0.0.1"] })],
     hosts: ["10.0.0.1"],
   },

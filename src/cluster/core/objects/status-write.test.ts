@@ -22,13 +22,13 @@ test.each<{
 }>([
   { what: "the first one", to: waitingFor("a"), does: write },
   { what: "nothing new", from: waitingFor("a"), to: waitingFor("a"), does: { tag: "keep" } },
-  { what: "a condition that turns", from: waitingFor("a"), to: waitingFor("a", "True"), ageMs: 0, does: write },
-  { what: "other words so soon", from: waitingFor("a"), to: waitingFor("b"), ageMs: 300, does: later(700) },
-  { what: "other words after a second", from: waitingFor("a"), to: waitingFor("b"), ageMs: 1_000, does: write },
-  { what: "other words than somebody else's", from: waitingFor("a"), to: waitingFor("b"), does: write },
-  { what: "a figure after a second", from: synced(1), to: synced(2), ageMs: 1_000, does: later(9_000) },
-  { what: "a figure in words", from: late("4 ms"), to: late("5 ms"), ageMs: 1_000, does: later(9_000) },
-  { what: "a figure after ten seconds", from: synced(1), to: synced(2), ageMs: 10_000, does: write },
+  { what: "a changed condition status", from: waitingFor("a"), to: waitingFor("a", "True"), ageMs: 0, does: write },
+  { what: "a new message within a second", from: waitingFor("a"), to: waitingFor("b"), ageMs: 300, does: later(700) },
+  { what: "a new message after a second", from: waitingFor("a"), to: waitingFor("b"), ageMs: 1_000, does: write },
+  { what: "a new message after another leader's write", from: waitingFor("a"), to: waitingFor("b"), does: write },
+  { what: "a metric after a second", from: synced(1), to: synced(2), ageMs: 1_000, does: later(9_000) },
+  { what: "a metric in a message", from: late("4 ms"), to: late("5 ms"), ageMs: 1_000, does: later(9_000) },
+  { what: "a metric after ten seconds", from: synced(1), to: synced(2), ageMs: 10_000, does: write },
 ])("$what", ({ from, to, ageMs, does }) => {
   const status = (part: Partial<ProtectedVmStatus>): ProtectedVmStatus => ({ ...buildVmView().status, ...part });
   const nowMs = 60_000;

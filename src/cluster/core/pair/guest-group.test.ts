@@ -60,7 +60,7 @@ test.each<{ readonly when: string; readonly members: readonly Member[]; readonly
     node: a,
   },
   {
-    when: "nobody says that he runs the one that moves",
+    when: "the member that is switching over has no primary",
     members: [
       { name: "db", note: settledOn(a, "db", "web") },
       { name: "web", runsOn: a },

@@ -17,13 +17,13 @@ type Case = {
   readonly outdated?: readonly string[];
   readonly isInSync?: boolean;
   /** The standby's instance was deleted. */
-  readonly isGoing?: boolean;
+  readonly isTerminating?: boolean;
   readonly runsOn?: string | undefined;
   readonly turnAgoMs?: number;
   readonly others?: readonly Partial<PairSummary>[];
   /** A node that has been down for a long time. */
   readonly lost?: string;
-  readonly isQuorumAway?: boolean;
+  readonly isQuorumUnreachable?: boolean;
   readonly uplinkDownOn?: string;
   readonly substitute?: boolean;
   readonly renews?: boolean;
@@ -32,7 +32,7 @@ type Case = {
 const uplinkDown = { component: "uplink/lan", state: "OutOfService", message: "lan is down" };
 
 function plan(given: Omit<Case, "when">) {
-  const { maintained = [], outdated = [], isInSync = true, isGoing = false, others = [], renews = true } = given;
+  const { maintained = [], outdated = [], isInSync = true, isTerminating = false, others = [], renews = true } = given;
   const runsOn = "runsOn" in given ? given.runsOn : "node-a";
   const mark = encodeMaintenance({ by: "", since: "then", reason: "", wasCordoned: false });
   const nodes = ["node-a", "node-b", "node-c"].map((name): ClusterNode => ({
@@ -50,7 +50,7 @@ function plan(given: Omit<Case, "when">) {
       blocker: maintained.includes(node) ? "in maintenance" : undefined,
     },
     report: {
-      conditions: [{ type: "QuorumReachable", status: given.isQuorumAway === true ? "False" : "True" }],
+      conditions: [{ type: "QuorumReachable", status: given.isQuorumUnreachable === true ? "False" : "True" }],
       faults: node === given.uplinkDownOn ? [{ ...uplinkDown, node }] : [],
     },
   })) as unknown as [PairSide, PairSide];
@@ -61,7 +61,7 @@ function plan(given: Omit<Case, "when">) {
     sides,
     hasShutDown: false,
     isInSync,
-    isRedundant: isInSync && !isGoing,
+    isRedundant: isInSync && !isTerminating,
     primary: sides.find(({ node }) => node === runsOn),
   } as unknown as PairView;
   const briefs = others.map((other): PairSummary => ({
@@ -87,10 +87,10 @@ function plan(given: Omit<Case, "when">) {
     substitute: given.substitute === true ? nodes[2] : undefined,
     misplaced: undefined,
   });
-  return { request: work.request?.tag, turn: work.turnAt, says: work.message, settledFor: work.settledFor };
+  return { request: work.request?.tag, turn: work.turnAt, message: work.message, settledFor: work.settledFor };
 }
 
-const nothing = { request: undefined, turn: undefined, says: undefined, settledFor: undefined };
+const nothing = { request: undefined, turn: undefined, message: undefined, settledFor: undefined };
 const settled = { ...nothing, settledFor: "node-b@then" };
 
 describe("maintenance", () => {
@@ -99,7 +99,7 @@ describe("maintenance", () => {
     {
       when: "the node that runs it is",
       maintained: ["node-a"],
-      is: { request: undefined, turn: at(0), says: textWith("node-a") },
+      is: { request: undefined, turn: at(0), message: textWith("node-a") },
     },
     {
       when: "it has had its turn for two seconds",
@@ -112,7 +112,7 @@ describe("maintenance", () => {
       maintained: ["node-a"],
       turnAgoMs: 3_000,
       others: [{ guest: "db", turnAt: at(4_000) }],
-      is: { request: undefined, says: textWith("node-a", "db") },
+      is: { request: undefined, message: textWith("node-a", "db") },
     },
     {
       when: "another has waited for as long, and comes later by name",
@@ -135,7 +135,7 @@ describe("maintenance", () => {
       is: { request: undefined, turn: at(0) },
     },
     { when: "it has no second copy", maintained: ["node-a"], isInSync: false, is: nothing },
-    { when: "its second copy is about to end", maintained: ["node-a"], isGoing: true, is: nothing },
+    { when: "its second copy is about to end", maintained: ["node-a"], isTerminating: true, is: nothing },
     {
       when: "clients could not reach it on the other",
       maintained: ["node-a"],
@@ -143,7 +143,7 @@ describe("maintenance", () => {
       turnAgoMs: 3_000,
       is: {
         ...nothing,
-        says: textWith("node-a", "node-b", "lan"),
+        message: textWith("node-a", "node-b", "lan"),
       },
     },
     { when: "both its nodes are", maintained: ["node-a", "node-b"], is: nothing },
@@ -154,7 +154,7 @@ describe("maintenance", () => {
       substitute: true,
       turnAgoMs: 3_000,
       others: [{ primary: "node-b" }],
-      is: { ...nothing, says: textWith("node-b") },
+      is: { ...nothing, message: textWith("node-b") },
     },
     {
       when: "its standby's is, there is another, and no guest runs there",
@@ -164,7 +164,7 @@ describe("maintenance", () => {
       others: [{}],
       is: { request: "relocateStandby", settledFor: undefined },
     },
-    { when: "nobody says that he runs it", maintained: ["node-b"], runsOn: undefined, is: nothing },
+    { when: "no side reports that it is primary", maintained: ["node-b"], runsOn: undefined, is: nothing },
     {
       when: "its standby is being copied elsewhere",
       isInSync: false,
@@ -172,7 +172,7 @@ describe("maintenance", () => {
       is: { ...nothing, turn: at(30_000) },
     },
     {
-      when: "it has left, and cannot be whole before the end",
+      when: "it has left, and cannot be redundant before the end",
       maintained: ["node-b"],
       isInSync: false,
       turnAgoMs: 30_000,
@@ -189,13 +189,13 @@ describe("outdated launchers", () => {
     { when: "of both sides: the standby first", ...both, is: { request: "renew" } },
     { when: "of the primary only: the guest moves", ...both, outdated: ["node-a"], is: { request: "switchover" } },
     {
-      when: "while another guest is not whole",
+      when: "while another guest is not redundant",
       ...both,
       others: [{ isRedundant: false }],
       is: { request: undefined, turn: undefined },
     },
     {
-      when: "though another guest has not become whole for ten minutes",
+      when: "though another guest has not become redundant for ten minutes",
       ...both,
       others: [{ isRedundant: false, syncChangedAt: at(600_000) }],
       is: { request: "renew" },
@@ -210,10 +210,10 @@ describe("outdated launchers", () => {
     {
       when: "while the quorum does not answer",
       ...both,
-      isQuorumAway: true,
+      isQuorumUnreachable: true,
       is: {
         ...nothing,
-        says: textWith("node-b"),
+        message: textWith("node-b"),
       },
     },
     { when: "of the standby, where no client can reach it", ...both, uplinkDownOn: "node-b", is: { request: "renew" } },
@@ -226,7 +226,7 @@ describe("outdated launchers", () => {
     {
       when: "of both sides, and the standby's is about to end: the turn is kept",
       ...both,
-      isGoing: true,
+      isTerminating: true,
       is: { ...nothing, turn: at(3_000) },
     },
     { when: "when that is not wanted", ...both, renews: false, is: nothing },

@@ -47,7 +47,7 @@ function findBlocker(given: Partial<Case>): string | undefined {
 test.each<Case>([
   { when: "it runs" },
   { when: "it is ready", ready: "True" },
-  { when: "it rests", role: "ended" },
+  { when: "it is shut down", role: "ended" },
   { when: "it comes in the same turn", order: 5, role: "starting" },
   { when: "this one has waited for long enough", role: "starting", startAt: at(0), waitSeconds: 60 },
   { when: "this one waits for nobody", role: "starting", waitSeconds: 0 },
@@ -59,7 +59,7 @@ test.each<Case>([
   { when: "it has not begun", role: "starting" },
   { when: "it boots", state: "booting" },
   { when: "it is not ready", ready: "False" },
-  { when: "what it says is from before its node went down", reportedAt: at(9) },
+  { when: "its report predates the restart of its node", reportedAt: at(9) },
   { when: "this one waits not long enough", role: "starting", startAt: at(1), waitSeconds: 60 },
 ])("waits: $when", (given) => {
   expect(findBlocker(given)).toEqual(textWith("db", "spec.start"));

@@ -11,17 +11,17 @@ const waiting = textWith("VirtualMachineInstance shop/web");
 const blame = (...names: readonly string[]): object => textWith("VirtualMachineInstance shop/web", "sidecar", names);
 
 test.each([
-  { when: "none", sidecars: [], says: waiting },
+  { when: "none", sidecars: [], message: waiting },
   {
     when: "only Twinrun's of an earlier release",
     sidecars: [encodeOwnSidecar("registry.example/twinrun-hook:1")],
-    says: waiting,
+    message: waiting,
   },
-  { when: "another one", sidecars: [{ image: "example/disks:1" }], says: blame("example/disks:1") },
-  { when: "one without an image", sidecars: [{ args: [] }], says: blame("KubeVirt") },
+  { when: "another one", sidecars: [{ image: "example/disks:1" }], message: blame("example/disks:1") },
+  { when: "one without an image", sidecars: [{ args: [] }], message: blame("KubeVirt") },
 ])(
   "[foreign-sidecar-named] a hook sidecar that may have undone the edit of the domain is named: $when",
-  ({ sidecars, says: message }) => {
+  ({ sidecars, message }) => {
     const context = {
       observed: { launchers: [], settings: { hookImage } },
       source: { annotations: { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }, spec: {} },

@@ -10,7 +10,7 @@ const WAITING = { latencyMs: 280 };
 /** Guests that each depend on one other, and know its findings of the round before. */
 function connect(needs: Readonly<Record<string, string | undefined>>): {
   guest: (name: string) => SyntheticGuest;
-  live: (seconds: number, circumstances: Readonly<Record<string, Conditions>>) => void;
+  advance: (seconds: number, circumstances: Readonly<Record<string, Conditions>>) => void;
 } {
   const guests = Object.entries(needs).map(([name, protectedVm]) => {
     const dependsOn = protectedVm === undefined ? [] : [{ protectedVm }];
@@ -18,7 +18,7 @@ function connect(needs: Readonly<Record<string, string | undefined>>): {
   });
   return {
     guest: (name) => present(new Map(guests).get(name), name),
-    live: (seconds, circumstances) => {
+    advance: (seconds, circumstances) => {
       for (let passed = 0; passed < seconds; passed += 5) {
         const dependencies = Object.fromEntries(guests.map(([name, { status }]) => [name, status]));
         guests.forEach(([name, guest]) => guest.run(5, circumstances[name], (round) => ({ ...round, dependencies })));
@@ -28,10 +28,10 @@ function connect(needs: Readonly<Record<string, string | undefined>>): {
 }
 
 test("a guest that waits for a slow dependency names that one's cause and remedy, through a chain", () => {
-  const { guest, live } = connect({ web: "orders", orders: "ledger", ledger: undefined });
-  live(10, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
+  const { guest, advance } = connect({ web: "orders", orders: "ledger", ledger: undefined });
+  advance(10, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
   expect(guest("orders").effects).toMatchObject([{ tag: "slowdownBegan", slowdown: { causes: ["Dependency"] } }]);
-  live(20, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
+  advance(20, { web: WAITING, orders: WAITING, ledger: SLOW_DISK });
   expect(guest("web").slowdown).toMatchObject({
     says: textWith("web", "10:42 UTC", "280 ms", "40", "240", "240 ms", "orders", "ledger", "ledger-data", "node-a"),
     remedy: { command: "kubectl twinrun switchover ledger --to node-b -n shop" },
@@ -42,10 +42,10 @@ test("a guest that waits for a slow dependency names that one's cause and remedy
 });
 
 test("a new leader still follows the dependency when the slowdown changes its size", () => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
-  live(60, { orders: WAITING, ledger: SLOW_DISK });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
+  advance(60, { orders: WAITING, ledger: SLOW_DISK });
   ["orders", "ledger"].forEach((name) => guest(name).changeLeader());
-  live(60, { orders: { latencyMs: 880 }, ledger: { latencyMs: 880, diskMs: 283 } });
+  advance(60, { orders: { latencyMs: 880 }, ledger: { latencyMs: 880, diskMs: 283 } });
   expect(guest("orders").slowdown).toMatchObject({
     latencyMs: 880,
     says: textWith("ledger", "ledger-data", "node-a"),
@@ -55,23 +55,23 @@ test("a new leader still follows the dependency when the slowdown changes its si
 
 test("a dependency that slowed later, or much less, is not the cause", () => {
   const later = connect({ orders: "ledger", ledger: undefined });
-  later.live(60, { orders: WAITING });
-  later.live(60, { orders: WAITING, ledger: SLOW_DISK });
+  later.advance(60, { orders: WAITING });
+  later.advance(60, { orders: WAITING, ledger: SLOW_DISK });
   const less = connect({ orders: "ledger", ledger: undefined });
-  less.live(60, { orders: WAITING, ledger: { latencyMs: 85, diskMs: 18 } });
+  less.advance(60, { orders: WAITING, ledger: { latencyMs: 85, diskMs: 18 } });
   expect([later, less].map(({ guest }) => guest("orders").slowdown.causes)).toEqual([[], []]);
 });
 
 test("a dependency is not blamed for more than it slowed", () => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
-  live(60, { orders: { latencyMs: 640 }, ledger: SLOW_DISK });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
+  advance(60, { orders: { latencyMs: 640 }, ledger: SLOW_DISK });
   expect(guest("orders").slowdown).toMatchObject({ causes: [], unexplainedMs: 360 });
 });
 
 test("a dependency that is fast again is not blamed, though its slowdown has not ended yet", () => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
-  live(30, { ledger: SLOW_DISK });
-  live(20, { orders: WAITING });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
+  advance(30, { ledger: SLOW_DISK });
+  advance(20, { orders: WAITING });
   expect([guest("ledger").slowdown.until, guest("orders").slowdown.shares]).toEqual([undefined, []]);
 });
 
@@ -86,14 +86,14 @@ test.each<[string, Conditions, Conditions, string]>([
   ["is busy by itself", { latencyMs: 200, vcpuRun: 0.9 }, WAITING, "GuestLoad"],
   ["has lost far less, and much of that on its link", { latencyMs: 140, pathMs: 61 }, SLOW_DISK, "ClientLink"],
 ])("a slow dependency has no share of a guest that %s", (_, orders, ledger, layer) => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
-  live(60, { orders, ledger });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
+  advance(60, { orders, ledger });
   expect(guest("orders").slowdown.shares).toMatchObject([{ layer }]);
 });
 
 test("what a dependency loses to the same node is not charged to a guest that does not wait for CPUs", () => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
-  live(60, { orders: { latencyMs: 120 }, ledger: { latencyMs: 100, vcpuWait: 0.8, mainLoopWait: 0.16 } });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
+  advance(60, { orders: { latencyMs: 120 }, ledger: { latencyMs: 100, vcpuWait: 0.8, mainLoopWait: 0.16 } });
   expect([guest("ledger").slowdown.causes, guest("orders").slowdown.shares]).toEqual([["NodeProcessor"], []]);
 });
 
@@ -105,15 +105,15 @@ test("a dependency that has always missed its objective has not slowed", () => {
 });
 
 test("a guest's own layers come before a dependency that suffers from the same", () => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
-  live(60, { orders: SLOW_DISK, ledger: SLOW_DISK });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
+  advance(60, { orders: SLOW_DISK, ledger: SLOW_DISK });
   expect(guest("orders").slowdown.causes).toEqual(["Disk"]);
 });
 
 test("a dependency behind the same narrow link adds to the link's share", () => {
-  const { guest, live } = connect({ orders: "ledger", ledger: undefined });
+  const { guest, advance } = connect({ orders: "ledger", ledger: undefined });
   const narrow = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
-  live(60, { orders: { ...narrow, latencyMs: 440 }, ledger: narrow });
+  advance(60, { orders: { ...narrow, latencyMs: 440 }, ledger: narrow });
   expect(guest("orders").slowdown.shares).toMatchObject([{ layer: "ReplicationLink", ms: 400 }]);
 });
 
@@ -127,14 +127,14 @@ test("a dependency is not blamed for what may lie below both, unless its cause i
 });
 
 test.each([{ a: "b", b: "a" }, { a: "b", b: "c", c: "a" }, { a: "a" }])("the cycle %j ends, and stays so", (needs) => {
-  const { guest, live } = connect(needs);
+  const { guest, advance } = connect(needs);
   const all = { a: WAITING, b: WAITING, c: WAITING };
   const listSentences = (): readonly string[] => Object.keys(needs).map((name) => guest(name).slowdown.says);
-  live(60, all);
+  advance(60, all);
   const sentences = listSentences();
   expect(guest("a").slowdown.causes).toEqual([]);
   for (let round = 0; round < 5; round += 1) {
-    live(5, all);
+    advance(5, all);
     expect(listSentences()).toEqual(sentences);
   }
 });

@@ -27,7 +27,7 @@ class Guest {
     this.atMs = Date.parse(at);
   }
 
-  live(minutes: number, { run = 1, wait = 0, throttled = 0, requestMs = 30 }: Load = {}): void {
+  advance(minutes: number, { run = 1, wait = 0, throttled = 0, requestMs = 30 }: Load = {}): void {
     for (let left = Math.round((minutes * 60_000) / ROUND_MS); left > 0; left -= 1) {
       const { runMs, waitMs, throttledMs, holdsCount } = this.totals;
       this.atMs += ROUND_MS;
@@ -58,7 +58,7 @@ class Guest {
   /** The days as they are listed once the guest has been unmeasured for long enough. */
   list(): readonly UsageDay[] {
     this.side.isMeasured = false;
-    this.live(10);
+    this.advance(10);
     this.side.isMeasured = true;
     return listUsageDays(this.record);
   }
@@ -95,7 +95,7 @@ class Guest {
 
 test("a day has the guest's CPU time, demand and throttling, in a form that the API accepts", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
-  guest.live(60, { run: 1, wait: 0.5, throttled: 0.2 });
+  guest.advance(60, { run: 1, wait: 0.5, throttled: 0.2 });
   const usage = guest.list();
   expect(usage).toEqual([
     {
@@ -117,17 +117,17 @@ test.each([
 ])("a peak of %d s in each hour makes the 99th percentile %d", (seconds, vcpus) => {
   const guest = new Guest("2026-03-02T08:00:00Z");
   for (let hour = 0; hour < 3; hour += 1) {
-    guest.live(0.5);
-    guest.live(seconds / 60, { run: 3 });
-    guest.live(59.5 - seconds / 60);
+    guest.advance(0.5);
+    guest.advance(seconds / 60, { run: 3 });
+    guest.advance(59.5 - seconds / 60);
   }
   expect(guest.list()[0]?.busiestHourVcpus).toBe(vcpus);
 });
 
 test("midnight begins another day", () => {
   const guest = new Guest("2026-03-02T23:30:00Z");
-  guest.live(29.9, { run: 3 });
-  guest.live(20);
+  guest.advance(29.9, { run: 3 });
+  guest.advance(20);
   expect(guest.list()).toMatchObject([
     { day: "2026-03-03", minutesCount: 20, busiestHourVcpus: 1 },
     { day: "2026-03-02", minutesCount: 30, busiestHourVcpus: 3 },
@@ -140,42 +140,42 @@ test.each([
   ["totals that went back", {}, 0],
 ])("%s costs one window, and adds nothing that was not used", (_what, side, runMs) => {
   const guest = new Guest("2026-03-02T08:00:00Z");
-  guest.live(10);
+  guest.advance(10);
   Object.assign(guest.side, side);
   guest.totals.runMs = runMs;
-  guest.live(10);
+  guest.advance(10);
   expect(guest.list()).toMatchObject([{ busySeconds: 1_190, busiestHourVcpus: 1 }]);
 });
 
 test("time in which the agent was unreachable is not measured", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
-  guest.live(10);
+  guest.advance(10);
   guest.list();
-  guest.live(10);
+  guest.advance(10);
   expect(guest.list()).toMatchObject([{ minutesCount: 20 }]);
 });
 
 test("a day is reset when the guest is resized", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
-  guest.live(10, { run: 4 });
+  guest.advance(10, { run: 4 });
   Object.assign(guest.side, { instance: "2", vcpusCount: 5 });
-  guest.live(5);
+  guest.advance(5);
   expect(guest.list()).toMatchObject([{ vcpusCount: 5, minutesCount: 5, busiestHourVcpus: 1 }]);
 });
 
 test("a new leader continues the day, and a slowdown that both leaders saw is counted once", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
   guest.beginSlowdown("Disk");
-  guest.live(10.1, { run: 3 });
+  guest.advance(10.1, { run: 3 });
   guest.changeLeader();
   guest.beginSlowdown("GuestLoad", "Disk");
-  guest.live(10.1);
+  guest.advance(10.1);
   guest.changeLeader();
-  guest.live(1);
+  guest.advance(1);
   guest.endSlowdown();
-  guest.live(10.1);
+  guest.advance(10.1);
   guest.changeLeader();
-  guest.live(1);
+  guest.advance(1);
   const slowdowns = [
     { layer: "GuestLoad", count: 1 },
     { layer: "Disk", count: 1 },
@@ -186,9 +186,9 @@ test("a new leader continues the day, and a slowdown that both leaders saw is co
 test("a slowdown that never ends counts for each day that it fills", () => {
   const guest = new Guest("2026-03-01T23:50:00Z");
   guest.beginSlowdown("GuestLoad");
-  guest.live(20);
+  guest.advance(20);
   guest.atMs = Date.parse("2026-03-02T23:50:00Z");
-  guest.live(20);
+  guest.advance(20);
   expect(guest.list().map(({ slowdowns }) => slowdowns)).toEqual([
     undefined,
     [{ layer: "GuestLoad", count: 1 }],
@@ -198,9 +198,9 @@ test("a slowdown that never ends counts for each day that it fills", () => {
 
 test("late requests count against held output only if they would have been in time without it", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
-  guest.live(1);
-  guest.live(7, { requestMs: 85 });
-  guest.live(5, { requestMs: 95 });
+  guest.advance(1);
+  guest.advance(7, { requestMs: 85 });
+  guest.advance(5, { requestMs: 95 });
   expect(guest.list()[0]?.heldOverObjectiveMinutes).toBe(7);
 });
 
@@ -208,13 +208,13 @@ test("the list changes every ten minutes at most, and the record does not grow",
   const guest = new Guest("2026-03-02T08:00:00Z");
   const lists = new Set<string>();
   for (let minute = 0; minute < 59; minute += 1) {
-    guest.live(1, { run: minute / 20 });
+    guest.advance(1, { run: minute / 20 });
     lists.add(JSON.stringify(listUsageDays(guest.record)));
   }
   expect([lists.size, guest.record.peaks.length]).toEqual([6, 8]);
   for (let day = 0; day < 100; day += 1) {
     guest.atMs += 86_400_000;
-    guest.live(0.25);
+    guest.advance(0.25);
   }
   const days = guest.list();
   expect([days.length, days[0]?.day]).toEqual([USAGE_DAYS_MAX, "2026-06-10"]);

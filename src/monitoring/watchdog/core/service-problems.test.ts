@@ -84,7 +84,7 @@ function simulate(...intervals: readonly Interval[]): readonly Alert[] {
       .filter(([, received]) => received !== null)
       .map(([source, received]) => ({
         source,
-        report: present(parseWatchdogReport(JSON.stringify(received)), "valid news"),
+        report: present(parseWatchdogReport(JSON.stringify(received)), "a valid report"),
       }));
     for (const endMs = nowMs + seconds * 1_000; nowMs < endMs; nowMs += 5_000) {
       for (const event of events) {
@@ -111,7 +111,7 @@ const [SLOW, FAILING, OVER] = ["TwinrunServiceSlow", "TwinrunServiceFailing", "o
 const takenOver = { a: null, b: { runsAlone: db, peersSilent: ["node-a"] } };
 
 test("a slow service is one notification with message and remedy, however its values change, and one more at its end", () => {
-  const slower = [buildVm("db", "Slow", { slowdown: { ...waitsFor("Service pay"), says: "Other figures." } })];
+  const slower = [buildVm("db", "Slow", { slowdown: { ...waitsFor("Service pay"), says: "Other values." } })];
   const alerts = simulate({ vms: slow }, { vms: slower }, { vms: well });
   expect(list(alerts)).toEqual([SLOW, OVER]);
   expect(alerts[0]?.annotations).toMatchObject({
@@ -244,7 +244,7 @@ describe("a tenant's labels", () => {
     const changed = [buildVm("db", "Slow", { notify: { team: "other" } })];
     const [opened, ended] = simulate({ vms: labelled("Slow") }, { vms: changed }, { vms: well });
     expect(ended?.labels).toEqual(opened?.labels);
-    const adopted = present(parseAlert(present(opened, "a notice")), "it is an incident");
+    const adopted = present(parseAlert(present(opened, "a notification")), "it is an incident");
     expect(encodeAlert(adopted, { details: false }, 0).labels).toEqual(opened?.labels);
   });
 });

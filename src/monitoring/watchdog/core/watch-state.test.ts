@@ -17,7 +17,7 @@ import {
 } from "./watch-state.ts";
 
 const buildReport = (report: object): WatchdogReport =>
-  present(parseWatchdogReport(JSON.stringify(report)), "the news are valid");
+  present(parseWatchdogReport(JSON.stringify(report)), "the report is valid");
 
 /** The report of each source at a given second; undefined if it is silent. */
 type Scenario = Readonly<Record<string, (second: number) => object | undefined>>;
@@ -409,7 +409,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
   const happening = fc.record({
     waits: fc.constantFrom(5, 20, 70),
     source: fc.constantFrom(...names.map((name) => `node/${name}`), "operator", "monitoring", "outside"),
-    news: report,
+    fields: report,
   });
   const settings: WatchSettings = {
     sites: { east: ["node-a", "node-b"], west: ["node-c"] },
@@ -437,7 +437,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
           step({ tag: "timePassed" });
         }
       };
-      for (const { waits, source, news: fields } of happenings) {
+      for (const { waits, source, fields } of happenings) {
         wait(waits);
         step(
           source === "outside"
