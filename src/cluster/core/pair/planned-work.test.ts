@@ -201,7 +201,7 @@ describe("outdated launchers", () => {
       is: { request: "renew" },
     },
     {
-      when: "though another guest is not whole, whose node is lost",
+      when: "though another guest is not redundant, whose node is lost",
       ...both,
       lost: "node-c",
       others: [{ isRedundant: false, nodes: ["node-a", "node-c"] }],
