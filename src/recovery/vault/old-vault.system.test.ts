@@ -45,7 +45,9 @@ test.each(["plain", "encrypted"])(
     bench = await VaultBench.create([{ service: "site", name: "here" }]);
     const old = extract(kind);
     const encryption = kind === "plain" ? {} : { encryptionKeyPath: join(bench.directory, "key") };
-    const config = { sites: { here: { memory: true } }, retention: { recentMax: 5 }, ...encryption };
+    // The run time of this process counts as age. With the default window, the point of the run would stay after 7.5 minutes.
+    const retention = { recent: "12h", recentMax: 5 };
+    const config = { sites: { here: { memory: true } }, retention, ...encryption };
     const vault = await bench.start(config);
     const guest = present(vault.guests[0], "the VM");
     expect(guest.history.events).toMatchObject([{ tag: "started", reason: "drill" }]);
