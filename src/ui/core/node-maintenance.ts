@@ -131,7 +131,7 @@ export function evaluatePowerOff(facts: MaintenanceFacts): SwitchOffVerdict {
     const others = waiting.length === 1 ? "" : `, and ${waiting.length - 1} more`;
     return {
       mayBeSwitchedOff: false,
-      message: `${name} must not be switched off yet: ${first.guest} awaits ${first.awaits ?? ""}${others}`,
+      message: `${name} must not be switched off yet: ${first.guest} is waiting for ${first.awaits ?? ""}${others}`,
     };
   }
   const unprotected = guests.filter(({ here }) => here === "standby").map(({ guest }) => guest);

@@ -136,5 +136,5 @@ test("the time without an operator counts neither as protected nor as within the
   const vm = maskVm({ ...abandoned, status }, { since, message: "no operator" });
   const nowMs = Date.parse(since) + HOUR_MS;
   expect(measureProtected(listRoleHistory(vm), { fromMs: Date.parse(at), toMs: nowMs })).toBe(50);
-  expect(summarizeVms([vm], { nowMs })[0]?.summary).toMatchObject({ keptMs: HOUR_MS, unknownMs: HOUR_MS });
+  expect(summarizeVms([vm], { nowMs })[0]?.summary).toMatchObject({ metMs: HOUR_MS, unknownMs: HOUR_MS });
 });

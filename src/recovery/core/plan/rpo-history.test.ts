@@ -33,7 +33,7 @@ test("the record begins with the first point, and knows when the points were lat
   expect(lapsesOf(status)).toEqual(["VaultUnreachable 08:12-08:20"]);
   expect(summarizeRpo(status, { fromMs: 0, nowMs: startMs + 60_000 * 50 })).toEqual({
     sinceMs: startMs + 600_000,
-    keptMs: 32 * 60_000,
+    metMs: 32 * 60_000,
     missedMs: 8 * 60_000,
     unknownMs: 0,
     missedCount: 1,
@@ -53,14 +53,14 @@ test("unobserved time counts as neither met nor missed", () => {
   );
   expect(lapsesOf(status)).toEqual(["Late 09:15-09:21", "NotRunning 09:10-09:15", "NotObserved 08:01-09:01"]);
   const summary = summarizeRpo(status, { fromMs: 0, nowMs: startMs + 60_000 * 91 });
-  expect(summary).toMatchObject({ keptMs: 20 * 60_000, missedMs: 6 * 60_000, unknownMs: 65 * 60_000 });
+  expect(summary).toMatchObject({ metMs: 20 * 60_000, missedMs: 6 * 60_000, unknownMs: 65 * 60_000 });
   expect(computeCompliancePercent(summary === undefined ? [] : [summary])).toBe(76.92);
 });
 
 test("an ongoing violation counts only within the requested period", () => {
   const status = replay({ minute: 0, reason: "Fresh", newest: 0 }, { minute: 10, reason: "VaultFull" });
   expect(summarizeRpo(status, { fromMs: startMs + 60_000 * 25, nowMs: startMs + 60_000 * 30 })).toMatchObject({
-    keptMs: 0,
+    metMs: 0,
     missedMs: 300_000,
     worstAgeSeconds: 21 * 60,
   });

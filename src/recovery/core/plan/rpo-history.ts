@@ -75,7 +75,7 @@ function continueViolation(lapses: readonly RpoViolation[], reason: string, now:
 export type RpoSummary = {
   /** The start of the available data within the requested period. */
   readonly sinceMs: number;
-  readonly keptMs: number;
+  readonly metMs: number;
   readonly missedMs: number;
   readonly unknownMs: number;
   readonly missedCount: number;
@@ -106,7 +106,7 @@ export function summarizeRpo(
   const longestMs = Math.max(...missed.map(({ lastedMs }) => lastedMs));
   return {
     sinceMs,
-    keptMs: Math.max(0, nowMs - sinceMs - missedMs - unknownMs),
+    metMs: Math.max(0, nowMs - sinceMs - missedMs - unknownMs),
     missedMs,
     unknownMs,
     missedCount: missed.length,
@@ -117,9 +117,9 @@ export function summarizeRpo(
 
 /** A percentage with two decimals; undefined without data. */
 export function computeCompliancePercent(summaries: readonly RpoSummary[]): number | undefined {
-  const [keptMs, missedMs] = (["keptMs", "missedMs"] as const).map((part) =>
+  const [metMs, missedMs] = (["metMs", "missedMs"] as const).map((part) =>
     summaries.reduce((sum, summary) => sum + summary[part], 0),
   ) as [number, number];
   // Rounded down, so that 100 means all of the time.
-  return keptMs + missedMs === 0 ? undefined : Math.floor((10_000 * keptMs) / (keptMs + missedMs)) / 100;
+  return metMs + missedMs === 0 ? undefined : Math.floor((10_000 * metMs) / (metMs + missedMs)) / 100;
 }
