@@ -73,7 +73,7 @@ function findSourceFailure(
   return blocker === undefined || isOwnPause(migration, blocker) ? undefined : { ...blocker, sequel: "beginAnew" };
 }
 
-/** KubeVirt may take the stop before the switch for a pause. */
+/** KubeVirt may report the migration's own stop before the switch as a paused VM. */
 const isOwnPause = ({ sourceReport }: Migration, { reason }: LiveProtectionBlocker): boolean =>
   reason === "GuestPaused" && ["Memory", "Switch"].includes(sourceReport?.phase ?? "");
 

@@ -11,7 +11,7 @@ import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 
 export type MigratingNotes = GuestNotes & { readonly migration: MigrationNote };
 
-/** The note of an attempt that begins now. */
+/** Creates the stored record of a new attempt. */
 export function encodeAttempt(
   { protectedVm, nowMs }: Observed,
   { instanceUid, devices }: Pick<MigrationNote, "instanceUid" | "devices">,
@@ -59,7 +59,7 @@ export function encodeMigratingPair(
   };
 }
 
-/** Empty if the pair is like that already. */
+/** Returns no actions if the pair is up to date. */
 export function planMigratingPair(identity: GuestIdentity, { pair }: PairView, change: Change): readonly Action[] {
   const desired = encodeMigratingPair(identity, pair, change);
   return isApplied(pair, desired) ? [] : [{ tag: "applyPair", pair: desired }];

@@ -16,7 +16,7 @@ export type Migration = {
   readonly instance: Vmi | undefined;
 };
 
-/** Undefined for a guest that has arrived long ago, or never migrated. */
+/** Returns undefined if no migration is in progress. */
 export function viewMigration(view: PairView): Migration | undefined {
   const note = view.notes.migration ?? reconstructNote(view);
   if (note === undefined) {
