@@ -12,7 +12,7 @@ const IDLE_TIMEOUT_MS = 5_000;
 const LINE_BYTES_MAX = 512 * 1024;
 
 export class ControlLink {
-  /** Resolves with why the link has ended. */
+  /** Resolves with the reason when the connection closes. */
   readonly closed: Promise<string>;
   readonly #socket: TLSSocket;
   readonly #lines = new LineSplitter();

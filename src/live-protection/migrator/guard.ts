@@ -14,7 +14,7 @@ import type { Log } from "../../platform/telemetry/log.ts";
 
 /** libvirt drops the command of a client that has disconnected, so the shell stays for a moment. */
 const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
-/** Where the chart mounts the node's control groups, and where they are without a container. */
+/** The node's cgroup root: as mounted by the chart, and on a plain host. */
 const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
 
 /** Returns a function that stops the guard. */
@@ -53,7 +53,7 @@ export async function startGuard(place: LibvirtTarget, qemuPid: number, log: Log
   }
 }
 
-/** A container's runtime kills whatever is in the container's control groups, so the guard goes into those of QEMU. */
+/** The container runtime kills every process in the container's cgroups, so the guard joins QEMU's. */
 function joinControlGroups(pid: number, qemuPid: number): void {
   const list = (member: number): readonly string[] => (readProcText(`/proc/${member}/cgroup`) ?? "").split("\n");
   const own = list(pid);

@@ -29,7 +29,7 @@ export function writeMigrationJournal(runDirectory: string, journal: MigrationJo
   writeStateFile(pathOf(runDirectory), { version: VERSION, bootId: readBootId(), ...journal });
 }
 
-/** Undefined if there is none of this boot. */
+/** Returns undefined if no journal was written since the host booted. */
 export function readMigrationJournal(runDirectory: string): MigrationJournal | undefined {
   const found = readStateFile(pathOf(runDirectory)) as (MigrationJournal & Record<string, unknown>) | undefined;
   return found?.["version"] === VERSION && found["bootId"] === readBootId() ? found : undefined;

@@ -69,7 +69,7 @@ export class TargetQemu {
     return blocker;
   }
 
-  /** QEMU reads the size again when it activates the disk. Returns why the size cannot be had, if so. */
+  /** Resizes the image to match the source, and returns any blocker. QEMU rereads the size when it activates the disk. */
   #fitSize({ id, device, path, isResizable, bytesInQemu }: ResolvedDisk, offer: Offer): readonly string[] {
     const bytes = offer.disks.find((disk) => disk.device === id)?.bytes;
     if (bytes === bytesInQemu) {
@@ -151,7 +151,7 @@ export class TargetQemu {
     await this.#qmp.execute("cont", {});
   }
 
-  /** From here on the guest may have been seen. */
+  /** Releases the buffered output. From here on clients may have seen the guest. */
   async openOutput(): Promise<void> {
     this.#shim.gate.openAndRelease();
     await announceGuest(this.#qmp);
