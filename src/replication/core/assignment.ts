@@ -15,7 +15,7 @@
  *   agent  -> retuned              the mode, latency limits, detection timeout or recovery settings changed, or a full
  *                                  resync or a verification of the standby is requested
  *   engine -> freezeWished         freeze or thaw the guest's file systems (journal/freeze.ts); response: freezeNews
- *   engine -> groupCutUpdated         progress of a group's simultaneous recovery points (journal/group-cut.ts)
+ *   engine -> groupCutNews         progress of a group's simultaneous recovery points (journal/group-cut.ts)
  *   agent  -> groupCut             the engine's next step for those points
  *   agent  -> superseded           another site runs the guest: it is paused on both sides here until that ends
  *   agent  -> linkShared           the engine's share of link bandwidth among the node's guests
