@@ -42,7 +42,7 @@ const outOfSyncKeysOf = ({ status }: IndexedVm): readonly string[] =>
   status?.conditions?.some(({ type, status: value }) => type === "InSync" && value === "True") === true ? [] : [""];
 
 export const VM_INDEXES = {
-  probed: (object: IndexedVm) => (hasProbes(object) ? [""] : []),
+  probed: (object: IndexedVm): readonly string[] => (hasProbes(object) ? [""] : []),
   incomplete: outOfSyncKeysOf,
   machine: machineKeysOf,
   sites: sitePairKeysOf,

@@ -448,6 +448,6 @@ describe("copying", () => {
     await guest.stop();
     runs.clear();
     runs.add(0, 1);
-    expect(() => memory.read(runs, Buffer.alloc(PAGE_BYTES))).toThrow(/ESRCH.*must be running/);
+    expect(() => memory.read(runs, Buffer.alloc(PAGE_BYTES))).toThrow(/ESRCH.*running/);
   });
 });

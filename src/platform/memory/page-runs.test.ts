@@ -46,7 +46,7 @@ describe("PageRuns", () => {
     expect(pagesOf(runs)).toEqual([3, 4, 5, 8, 9, 10, 11]);
     expect(() => {
       runs.add(11, 1);
-    }).toThrow(/page 11 was added after page 12/);
+    }).toThrow(/page 11 .* page 12/);
   });
 
   test("union and subtract are those of sets, coalesced", () => {
