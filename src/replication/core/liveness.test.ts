@@ -18,7 +18,7 @@ test("a silent link times out, and not before the predicted time", () => {
   expect(nextLinkTimeoutMs(liveness, 1_100, limits.silenceMs)).toBe(300);
   expect(stepLiveness(liveness, 1_400, look).actions).toEqual([]);
   const { actions, liveness: left } = stepLiveness(liveness, 1_401, look);
-  expect(actions).toEqual([{ tag: "giveUp", link: "r0" }]);
+  expect(actions).toEqual([{ tag: "timedOut", link: "r0" }]);
   expect(nextLinkTimeoutMs(left, 1_401, limits.silenceMs)).toBe(69);
   expect(nextLinkTimeoutMs(left, 2_000, limits.silenceMs)).toBe(0);
   expect(nextLinkTimeoutMs({}, 2_000, limits.silenceMs)).toBeUndefined();

@@ -34,7 +34,7 @@ export type LivenessAction =
       readonly echo: number;
       readonly waitedUs: number;
     }
-  | { readonly tag: "giveUp"; readonly link: string };
+  | { readonly tag: "timedOut"; readonly link: string };
 
 const SENT_HISTORY_MAX = 16;
 const RTT_SAMPLES_MAX = 8;
@@ -101,7 +101,7 @@ export function stepLiveness(
   const next: Record<string, LinkLiveness> = {};
   for (const [link, state] of Object.entries(liveness)) {
     if (nowMs - state.lastSeenAtMs > limits.silenceMs) {
-      actions.push({ tag: "giveUp", link });
+      actions.push({ tag: "timedOut", link });
       continue;
     }
     if (nowMs - state.sentAtMs < limits.heartbeatMs) {

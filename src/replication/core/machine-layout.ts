@@ -94,8 +94,8 @@ function findUnreplicatedDisk(primary: MachineLayout, standby: MachineLayout): L
 }
 
 /**
- * After a failover the VM has all of a larger disk, and no longer fits the other one. Only a pair that has never been in sync is
- * refused: one that was protected is better off with one more failover than with none.
+ * Refuses a larger standby disk: after a failover the VM would use all of it, and no longer fit the smaller one. Only a
+ * pair that has never been in sync is refused: for one that was protected, one more failover is better than none.
  */
 function findLargerDisk(
   primary: MachineLayout,

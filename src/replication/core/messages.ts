@@ -42,7 +42,7 @@ export const FIRST_RELEASE_PROTOCOL = 4;
 /** After a failure the guest either continues without loss or boots on the other node. */
 export type AvailabilityMode = "FaultTolerant" | "HighAvailability";
 
-/** One synchronisation of one standby; chosen by the primary, never used twice for a guest (term, then a count). */
+/** The id of one replication session with a standby. The primary chooses it, and never reuses it for a guest. */
 export type SessionId = string;
 
 /** The virtual CPUs of a replica; see cpu-layout.ts. */
@@ -57,13 +57,15 @@ const aCpu = anObject({
   hasTscScaling: aBoolean,
 });
 
-/** The hardware that must match on both sides for the standby to resume the primary's state. */
+/** The hardware (`shape` in messages) that must match on both sides for the standby to resume the primary's state. */
 export type MachineLayout = ParsedBy<typeof aLayout>;
 const aLayout = anObject({
   qemuVersion: aName,
   machine: aName,
   ramBlocks: aList(anObject({ name: aName, bytes: aNumber })),
-  /** Null is a standby's disk that takes the size of the primary's. machine-layout.ts has the rules for the others. */
+  /**
+   * `bytes` is null for a standby's disk that is resized to match the primary's. See machine-layout.ts for the other rules.
+   */
   disks: aList(anObject({ id: aName, bytes: orNull(aNumber) })),
   /** QEMU device models and their counts, in a fixed order. State of a missing device cannot be loaded. */
   devices: aList(anObject({ model: aName, count: aNumber })),
@@ -71,7 +73,7 @@ const aLayout = anObject({
   cpu: optional(aCpu),
 });
 
-/** A complete epoch that a running standby has: the basis of a delta. */
+/** The last complete epoch of a running standby (`holds` in messages): the basis of a delta resync. */
 export type StandbyPosition = ParsedBy<typeof aStandbyPosition>;
 const aStandbyPosition = anObject({ session: aName, epoch: aNumber });
 

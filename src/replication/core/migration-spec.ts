@@ -17,7 +17,7 @@ import type { MigrationAbortReason } from "../../lib/migration-abort-reasons.ts"
 import type { Endpoint, TlsFiles } from "../../lib/endpoint.ts";
 import type { Override } from "./quorum-record.ts";
 
-/** One attempt to protect a guest while it runs. */
+/** One attempt to protect a running guest; `order` in the migrator's configuration. */
 export type MigrationSpec = {
   /** Unique id of the attempt. */
   readonly attempt: string;
@@ -54,7 +54,7 @@ export type MigrationReport = {
   readonly secondsLeft?: number | undefined;
   /** With `Moved`: the guest's downtime; absent unless both its start and end were observed. */
   readonly pauseMs?: number | undefined;
-  /** With `MemoryTooBusy`: the pause in which QEMU expects to send the rest. */
+  /** With `MemoryTooBusy`: the downtime that QEMU expects for sending the remaining memory. */
   readonly neededPauseMs?: number | undefined;
   /** The latest manual override of the owner. */
   readonly override?: Override | undefined;

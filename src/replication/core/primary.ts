@@ -60,7 +60,7 @@ export function enterOwner(draft: Draft, found: FoundGuestState): Draft {
     return arbitrate(draft.add({ tag: "openLinks", as: "dial" }), null, mayBootElsewhere);
   }
   if (draft.side.record?.peerState === "InSync") {
-    // The standby may hold the memory that is lost here: it is better than our disks alone.
+    // The standby may still have the memory that was lost here, and resuming is better than booting from the local disks.
     return draft.becomePrimary({ tag: "coldWaiting", requesting: false }).arm("coldGrace").arm("look");
   }
   return requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }));
@@ -604,7 +604,7 @@ function whileArbitrating(draft: Draft, event: SideEvent, state: In<"arbitrating
       }
       return event.timer === "retry" ? retryRequest(draft) : draft;
     case "received":
-      // In HighAvailability there is no way to run with the output held.
+      // HighAvailability cannot run with buffered output.
       return event.message.tag === "welcome" && draft.side.mode === "FaultTolerant"
         ? onWelcomeWhileArbitrating(draft, event.link, event.message, state)
         : draft;

@@ -152,18 +152,20 @@ export function decideQuorumRequest(record: QuorumRecord | undefined, request: Q
     : decideMembersRequest(unlessPlaceholder(record), request);
 }
 
-/** A name without a record goes to the first node that uses it: the quorum has no list of VMs. */
+/**
+ * Checks whether `node` may change the record. Any node may claim a name without one, because the quorum has no list of VMs.
+ */
 export const mayChangeRecord = (record: QuorumRecord | undefined, node: string): boolean =>
   record === undefined || (record.reservedFor?.includes(node) ?? isSide(record, node));
 
-/** A placeholder only carries a reservation. */
+/** Returns the record, or undefined for a placeholder, which only carries a reservation. */
 export const unlessPlaceholder = (record: QuorumRecord | undefined): QuorumRecord | undefined =>
   record?.version === 0 ? undefined : record;
 
 /** Not a valid node name, so that an older engine cannot settle a placeholder. */
 const NO_NODE = "-";
 
-/** A replaced node is a third node too, and learns from the reason that it has to read the record again. */
+/** Returns the refusal for a node outside the pair. A replaced node learns from it that it has to read the record again. */
 function findThirdNodeRefusal(
   record: QuorumRecord | undefined,
   { change, expectedVersion }: QuorumRequest,
@@ -177,7 +179,7 @@ function findThirdNodeRefusal(
   return change.tag === "takeOver" ? "NotPeer" : "NotOwner";
 }
 
-/** The version stays, because readers compare it with the other quorum's. */
+/** Reserves the VM's name for two nodes. The version is unchanged, because readers compare it with the other quorum's. */
 function decideReservation(
   record: QuorumRecord | undefined,
   { guest, by, expectedVersion }: QuorumRequest,
@@ -275,7 +277,7 @@ function decideSettle(current: QuorumRecord | undefined, request: QuorumRequest,
   return granted(next(frozen, request, { movedTo: undefined, reservedFor: undefined }));
 }
 
-/** More changes than any term has. */
+/** An upper bound on the record changes in one term. */
 const VERSIONS_PER_TERM = 1_000_000_000;
 
 function forceRecord(

@@ -1,5 +1,5 @@
 /**
- * Protocol revisions: compatible extensions of PROTOCOL_VERSION. It stays, because a pair's engines are upgraded one after the
+ * Protocol revisions: compatible extensions of PROTOCOL_VERSION. That is fixed, as a pair's engines are upgraded one after the
  * other and must interoperate meanwhile: an extension is used only on a connection that has negotiated it.
  *
  * The two ends negotiate in the TLS handshake (ALPN, RFC 7301): the client offers every revision

@@ -1,5 +1,5 @@
 /**
- * States, events and effects of the state machine in side.ts, primary.ts and standby.ts. Their tags are stored in traces.
+ * States, events and effects of the state machine in side.ts, primary.ts and standby.ts. Traces store their tags and fields.
  *
  * The state machine has no clock. Time enters only as `timerFired`, so that the exhaustive model can fire any armed
  * timer at any moment. liveness.ts turns heartbeats into `linkUp` and `linkDown`.
@@ -41,7 +41,7 @@ export type LostBy = "closed" | "silent";
 /** The state in which a new engine found its guest. */
 export type FoundGuestState = "none" | "incoming" | "running";
 
-/** A quorum request without a definite response yet. */
+/** A quorum request without a definite response yet; the `ask` field of a side. */
 export type PendingQuorumRequest = {
   readonly request: QuorumRequest;
   /** The shell is currently sending it or awaiting the response. */
@@ -199,7 +199,7 @@ export type SideEvent =
   | { readonly tag: "activateFailed" }
   | { readonly tag: "healthChanged"; readonly isImpaired: boolean }
   | { readonly tag: "switchoverAsked" }
-  /** This event is sent while the quorum can be reached, because a session may have to end for the change of mode. */
+  /** Requests a mode change. Sent only while the quorum is reachable, because the change may end the session. */
   | { readonly tag: "modeAsked"; readonly mode: AvailabilityMode }
   /**
    * Requests the removal of protection. Repeated after every event while the quorum is reachable, because only a side

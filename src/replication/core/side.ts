@@ -37,7 +37,7 @@ import { Draft } from "./step.ts";
 
 export type SideIdentity = Pick<Side, "guest" | "node" | "peer" | "createsRecord" | "mode" | "nonce">;
 
-/** A side before its first event. */
+/** Returns the initial state of a side, before its first event. */
 export function startSide(identity: SideIdentity): Side {
   return {
     ...identity,

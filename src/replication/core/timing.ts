@@ -2,7 +2,7 @@
  * Timeouts, all derived from the one setting that users have: the detection timeout.
  *
  * A live primary that lost its standby must reach the quorum first, so its silence limit is shorter, and the standby
- * adds a grace period. A standby requests the takeover at most `standbySilenceMs` + `graceMs` after a host is lost.
+ * adds a grace period. A standby requests the takeover at most `standbySilenceMs` + `graceMs` after a host fails.
  *
  * In a partition the healthier side should continue, but the sides cannot communicate, so each waits according to its
  * own health. With a detection timeout of 600 ms, they contact the quorum after this much silence:

@@ -48,7 +48,7 @@ export class AgentRequests {
         return;
       case "guestDied":
         if (this.#parts.guest?.found.pid === message.pid) {
-          this.#parts.watch.killQemu("the agent saw it end");
+          this.#parts.watch.killQemu("the agent saw it exit");
         }
         return;
       case "retuned":
@@ -144,7 +144,7 @@ export class AgentRequests {
   /** Without a switchover QEMU is left as it is, because the guest has not been assigned elsewhere. */
   #onStopRequested(handOver: boolean): void {
     if (handOver && this.#parts.watch.isShuttingDown) {
-      return; // This engine ends with the guest, and a copy made now would shut down at the other side, too.
+      return; // This engine exits with the guest, and a guest that is switched over now would shut down on the other side, too.
     }
     if (handOver) {
       this.#isStopPending = true;
@@ -165,7 +165,7 @@ export class AgentRequests {
     }
   }
 
-  /** A disk that failed once is not trusted any more by this engine. */
+  /** Reports health changes to the state machine. A failed disk counts until it is marked as repaired. */
   updateHealth(): void {
     const isImpaired = this.#isNodeImpaired || this.#parts.disks.listFailed().length > 0;
     if (isImpaired !== this.#parts.side.isImpaired) {
@@ -173,9 +173,7 @@ export class AgentRequests {
     }
   }
 
-  /**
-   * Asks for the release only while the quorum is reachable; otherwise the pair would split and rejoin over and over.
-   */
+  /** Requests the release only while the quorum is reachable; otherwise the pair would split and rejoin repeatedly. */
   requestRelease(): void {
     if (this.#isReleasing && this.#canQuorumDecide) {
       this.#parts.post({ tag: "releaseAsked" });
@@ -193,7 +191,7 @@ export class AgentRequests {
 
   /**
    * Returns why a switchover is refused, or undefined. It needs the quorum, because the guest is paused until the
-   * quorum has answered.
+   * quorum has responded.
    */
   #findSwitchoverBlocker(): string | undefined {
     if (this.#parts.watch.isShuttingDown) {

@@ -1,6 +1,6 @@
 /** Acknowledgement delay on a standby, used while the guests of a consistency group capture a common recovery point. */
 export class DelayedAcknowledgements {
-  /** Undefined while acknowledgements pass without waiting. */
+  /** The queued sends; undefined while acknowledgements are not delayed. */
   #waiting: (() => void)[] | undefined;
 
   /** Calls `send` now, or once acknowledgements are no longer delayed. */

@@ -362,8 +362,8 @@ export class EngineParts {
   }
 
   /**
-   * Ends the session for a move. A standby tells its primary that it cannot follow; the primary then continues alone, and
-   * is asked for the guest's last point.
+   * Ends the session for a planned move to another site. A standby reports itself stale; the primary then continues
+   * alone, and sends the guest's final point.
    */
   #leavePair(): void {
     const session = sessionOf(this.side);

@@ -90,7 +90,7 @@ export class EngineRecovery {
     }, BITMAP_RENEW_MS).unref();
   }
 
-  /** False when there is no other side, or one that does not know the frame. */
+  /** Returns false if there is no peer, or it does not support the frame. */
   #sendToPeer(parts: FrameParts, revision: number): boolean {
     const { links, side } = this.#options;
     const connection = links.connection(linkOf(side()) ?? "");
@@ -105,7 +105,7 @@ export class EngineRecovery {
     return this.source.report;
   }
 
-  /** Applies the recovery order. Undefined disables recovery points. */
+  /** Applies the recovery spec. Undefined disables recovery points. */
   configure(order: EngineConfig["recovery"]): void {
     const unseen = this.#unseenWrites;
     this.#isEnabled = order !== undefined;
@@ -156,7 +156,7 @@ export class EngineRecovery {
     this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#markUnseenWrites : undefined);
   }
 
-  /** Suspends recovery points until the mirrors run again and the writes that went unseen are marked. */
+  /** Suspends recovery points until the mirrors run again and the unmirrored writes are marked. */
   onMirrorLost(): void {
     void this.source.markUnseenWrites(this.#markUnseenWrites);
   }
@@ -172,7 +172,7 @@ export class EngineRecovery {
     return (await this.#unseenWrites?.take(mark)) ?? false;
   };
 
-  /** Undefined if there is no QEMU, or no recovery points are made of this guest. */
+  /** Undefined if there is no QEMU, or recovery points are disabled. */
   get #unseenWrites(): UnmirroredWrites | undefined {
     const { guest, primaryDisks, standbyDisks } = this.#options.attached;
     if (guest === undefined || !this.#isEnabled) {

@@ -286,7 +286,8 @@ export class Engine {
     // If no engine follows this one, QEMU must be left as if none had ever attached.
     const isLast = reason === "released" || this.#requests.isLeaving;
     if (reason === "released") {
-      this.#parts.links.close(); // The standby announces the guest when its links end, which has to be while QEMU here still does.
+      // The standby announces the guest when its links close; the local QEMU must still be announcing it then.
+      this.#parts.links.close();
     }
     if (reason !== "ended") {
       void this.#parts.recovery.close();
@@ -294,7 +295,7 @@ export class Engine {
     const finalPointSaved = reason === "ended" ? this.#parts.recovery.onGuestShutdown() : Promise.resolve();
     void (isLast ? this.#parts.attached.detach() : finalPointSaved).finally(() => {
       this.#parts.options.sendToAgent({ tag: "exiting", reason, message });
-      // The last messages to the peer, such as that the guest died, need a moment to leave.
+      // The last messages to the peer, such as that the guest died, need time to be sent.
       this.#parts.links.close();
       setTimeout(() => {
         this.#parts.trace?.end();

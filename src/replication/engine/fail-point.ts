@@ -1,10 +1,10 @@
 /**
  * Fail points: kill a process at a named step of the protocol, for tests on real guests.
  *
- * Armed only where the environment says TWINRUN_FAIL_POINTS=1. Then the file `fail-point` in the engine's run directory is
- * polled a few times a second: one line "<step> <victim> [skip]", where the step is the tag of an effect (side-state.ts)
- * or of an event, the victim is `engine`, `guest` or `both`, and `skip` says how often to pass the step first. The file is
- * removed when it was read, so a fail point fires once.
+ * Enabled only by TWINRUN_FAIL_POINTS=1. The file `fail-point` in the engine's run directory is then polled several
+ * times a second. It has one line, "<step> <victim> [skip]": the step is the tag of an effect or an event
+ * (side-state.ts), the victim is `engine`, `guest` or `both`, and `skip` is the number of hits to ignore first. The
+ * file is removed once it is read, so a fail point fires once.
  */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 /**
- * Relays the messages about freezing a guest (replication/core/journal/freeze.ts) between the side that makes its recovery
- * points and the side that runs it, whose agent does the freezing.
+ * Freeze relay: forwards file system freeze messages (replication/core/journal/freeze.ts) between the side that creates
+ * a guest's recovery points and the side that runs it, whose agent performs the freeze.
  */
 import type { FreezeUpdate, FreezeRequest, FreezeMessage } from "../core/journal/freeze.ts";
 import type { RecoverySource } from "./journal/recovery-source.ts";
@@ -48,7 +48,7 @@ export class FreezeRelay {
     }
   }
 
-  /** The agent has frozen the guest, or thawed it. */
+  /** Forwards the agent's report of a freeze or thaw to the requester. */
   onAgentUpdate(update: FreezeUpdate): void {
     const by = this.#requestedBy;
     const { source, sendToPeer } = this.#options;
@@ -63,7 +63,7 @@ export class FreezeRelay {
     }
   }
 
-  /** Thaws a guest that was frozen for the other side, which can no longer ask for the thaw. */
+  /** Thaws a guest that was frozen for the other side, which can no longer request the thaw. */
   onPeerLost(): void {
     if (this.#requestedBy === "peer") {
       this.#options.sendToAgent("thaw");

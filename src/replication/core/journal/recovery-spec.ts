@@ -20,7 +20,7 @@ import {
   type ParsedFields,
 } from "../../../lib/message-parsers.ts";
 
-/** A guest's recovery point settings; see `DRPolicy`. */
+/** A guest's recovery point settings, called `order` in messages; see `DRPolicy`. */
 export type RecoverySpec = {
   /** The policy's name, for display. */
   readonly policy: string;
@@ -50,7 +50,7 @@ export type RecoverySpec = {
 
 /** Maximum length of a {@link RecoveredGuest}'s manifest, in characters. */
 export const MANIFEST_LENGTH_MAX = 128 * 1024;
-/** Maximum points listed for a VM that is requested by name. Locks and runs may hold more points than retention does. */
+/** Maximum points listed for a VM that is requested by name. Locked points and those in use can exceed the retention. */
 export const FULL_LIST_POINTS_MAX = 2_048;
 const MESSAGE_CHARACTERS_MAX = 4096;
 
@@ -93,7 +93,7 @@ export type RecoveryBandwidth = {
 export type PointKind = ParsedBy<typeof aPointKind>;
 export const aPointKind = anEnum("Crash", "Application");
 
-/** Points of a group with the same `at` show one instant of its guests. */
+/** A point's consistency group. Its points with the same `at` were captured at the same instant. */
 export type PointGroup = ParsedBy<typeof aPointGroup>;
 export const aPointGroup = anObject({
   name: aName,
@@ -120,7 +120,7 @@ export const aPoint = anObject({
   /** The capture time by the source's clock; ISO 8601. */
   at: aName,
   kind: aPointKind,
-  /** Absent for a point that was not cut together with a group. */
+  /** Absent for a point that was not captured together with a group. */
   group: optional(aPointGroup),
   /** Bytes transferred for this point. */
   bytes: aNumber,
@@ -193,7 +193,7 @@ export type CourierReport = VaultHealthSummary & {
   readonly notFrozen?: { readonly at: string; readonly message: string } | undefined;
   /** The error of the last group cut; absent if it succeeded. */
   readonly notTogether?: { readonly at: string; readonly message: string } | undefined;
-  /** The scheduled comparison of this host's disks with the vault: when its last pass ended, and all that it has found. */
+  /** The scheduled comparison of this host's disks with the vault: when its last pass ended, and the total mismatch. */
   readonly comparison?: { readonly completedAtMs: number | null; readonly mismatchedBytes: number } | undefined;
   /** The vault's clock minus this host's clock. */
   readonly clockSkewMs: number | null;
@@ -265,15 +265,15 @@ export const failbackProgressFields = {
   phase: anEnum("Sending", "Copying", "Stopping", "Finishing", "Returned", "CalledOff", "Overtaken"),
   /** Bytes transferred to the guest's source site. */
   readBytes: aNumber,
-  /** The blocker of the failback, with its fix. */
+  /** The reason that the failback is blocked, with the fix. */
   obstacle: optional(aMessageText),
 };
 
-/** The disks and the machine that a guest had up to and including a point. */
+/** The disks and virtual hardware that a guest had up to and including a point. */
 export type PointHardware = ParsedBy<typeof aPointHardware>;
 const aPointHardware = anObject({ untilPoint: aNumber, disks: aDiskList, machine: aMachine });
 
-/** A guest as the vault lists it, with the disks and the machine of its newest point. */
+/** A guest as the vault lists it, with the disks and virtual hardware of its newest point. */
 export type StoredGuest = ParsedBy<typeof aStoredGuest>;
 export const aStoredGuest = anObject({
   guest: aRecoveredGuest,

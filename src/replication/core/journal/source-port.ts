@@ -88,7 +88,7 @@ export type SourceSegment = {
   readonly number: number;
   /** The instant at which it ends, by this host's clock; milliseconds since 1970. */
   readonly atMs: number;
-  /** The epoch of the pair that ended there; 0 where the guest runs alone. */
+  /** The pair's epoch that ended with the segment; 0 if the guest runs without a standby. */
   readonly epoch: number;
   /** diskWrite and diskZero frames (replication/core/frames.ts) in write order; `bytes` is the file's length. */
   readonly log: SourceFile | null;

@@ -1,9 +1,9 @@
 /**
  * Dirty map: tracks the granules of a disk in which the other side's copy differs from this side's.
  *
- * One byte a granule of 64 KiB: 16 KiB of map for a GiB of disk. The copy loop takes granules from the map, reads them
- * and sends them, while the guest keeps writing; `touch` marks a granule that was written after it had been taken, so
- * that the data read before is thrown away instead of overtaking newer data (see disk-copy.ts).
+ * One byte per 64 KiB granule: 16 KiB of map per GiB of disk. The copy loop (disk-copy.ts) claims, reads and sends
+ * granules while the guest keeps writing. It marks a granule again that is written meanwhile, so that stale data never
+ * overwrites newer data.
  */
 export const GRANULE_BYTES = 64 * 1024;
 
@@ -63,7 +63,7 @@ export class DirtyMap {
     return this.#bits.indexOf(1, from);
   }
 
-  /** Adds what the other map has. */
+  /** Marks every granule that is dirty in `other`. */
   union(other: DirtyMap): void {
     for (let granule = other.next(0); granule >= 0; granule = other.next(granule + 1)) {
       this.mark(granule * GRANULE_BYTES, 1);

@@ -1,12 +1,12 @@
 /**
  * Background disk copy: sends a disk's dirty granules to the standby while the guest keeps writing.
  *
- * The order that keeps newer data from being overwritten by older: a mirrored write enters the stream the moment QEMU
- * sends it, and QEMU writes the local image first. A granule is taken from the map, read, and enters the stream only
- * if no mirrored write has touched it since it was taken; else what was read is thrown away and the granule is marked
- * again. So in the stream, whose order the standby keeps, data read here never follows a write it does not contain.
+ * Write ordering: a mirrored write enters the stream as soon as QEMU sends it, and QEMU writes the local image first. A
+ * granule is claimed from the map and read, and enters the stream only if no mirrored write has touched it since the
+ * claim. Otherwise the data is discarded and the granule is marked again. The standby applies the stream in order, so
+ * older data never overwrites newer data.
  *
- * Holes of a sparse image are not read: they go out as one zero record a run, and so does what is read and is zero.
+ * Holes of a sparse image are not read. Each run of holes, or of data that is all zeros, is sent as one zero record.
  */
 import type { FileHandle } from "node:fs/promises";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
@@ -40,7 +40,7 @@ export class DiskCopy {
   readonly #findData: FindData;
   readonly #claimed = new Set<ClaimedRun>();
   #stopped = false;
-  /** Bytes of the disk dealt with so far, zero runs included. */
+  /** Bytes copied so far, including zero runs. */
   copiedBytes = 0;
 
   constructor(options: {
@@ -78,7 +78,7 @@ export class DiskCopy {
   async run(): Promise<void> {
     await Promise.all(Array.from({ length: CONCURRENT_READS }, () => this.#copyRuns()));
     if (!this.#stopped && this.#map.dirtyCount > 0) {
-      await this.run(); // Touched granules were marked again after the other readers had gone.
+      await this.run(); // Touched granules were marked again after the other readers had finished.
     }
   }
 

@@ -32,8 +32,7 @@ const RETRY_FIRST_MS = 1_000;
 const RETRY_LAST_MS = 30_000;
 const FORGET_MS = 10 * 60_000;
 /**
- * Failures within this time count as one, because requests that were under way together fail together. It is shorter
- * than any pause between retries.
+ * Failures within this time count as one, because concurrent requests fail together. It is shorter than any retry backoff.
  */
 const COALESCE_MS = 500;
 

@@ -1,9 +1,9 @@
 /**
- * I/O error retry: resumes a guest that QEMU stopped on a disk error (werror=stop, rerror=stop), if no standby can take over.
- * The guest has seen nothing of the error, because QEMU repeats the request when the guest is resumed. It is resumed
- * again and again, with growing pauses, until the disk works.
+ * I/O error retry: resumes a guest that QEMU stopped on a disk error (werror=stop, rerror=stop), if no standby can take
+ * over. The guest never sees the error, because QEMU repeats the request on resume. Retries continue with exponential
+ * backoff until the disk works.
  *
- * A QEMU that goes through the page cache remembers a flush that failed for as long as it lives: it never gets past that.
+ * A QEMU that uses the page cache never recovers from a failed flush.
  */
 import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -54,7 +54,7 @@ export class DiskStop {
   }
 
   /**
-   * Begins the retries after the guest was stopped, for the first time or again, and the fault was recorded. `disk` is the
+   * Starts the retries after the guest was stopped, for the first time or again, and the fault was recorded. `disk` is the
    * disk on which QEMU stopped it; undefined if the engine did, because a disk lacks writes from a takeover.
    */
   begin(guest: StoppableGuest, disk: string | undefined): void {
@@ -65,7 +65,7 @@ export class DiskStop {
     this.#scheduleRetry(guest);
   }
 
-  /** Ends the retries, because the guest runs again, is gone, or continues elsewhere. */
+  /** Stops the retries, because the guest runs again, is gone, or continues elsewhere. */
   end(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;

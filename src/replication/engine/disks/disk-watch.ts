@@ -13,7 +13,7 @@ export class DiskWatch {
   readonly #totals = new Map<string, DiskLatencySample>();
   onChanged: (id: string, isSlow: boolean) => void = () => undefined;
 
-  /** Records the requests that have ended since the last call for this disk. */
+  /** Records the requests that have completed since the last call for this disk. */
   record(id: string, sample: DiskLatencySample): void {
     const before = this.#latencies.get(id) ?? initialDiskLatency;
     const now = observeDiskLatency(before, sample);
@@ -23,7 +23,7 @@ export class DiskWatch {
     }
   }
 
-  /** Records running totals of ended requests. A lower count than before means that the totals were reset. */
+  /** Records running totals of completed requests. A lower count than before means that the totals were reset. */
   recordTotals(id: string, totals: DiskLatencySample): void {
     const before = this.#totals.get(id);
     this.#totals.set(id, totals);

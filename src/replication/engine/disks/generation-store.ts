@@ -1,6 +1,6 @@
 /**
  * Stores a replica's generation (replication/core/generation.ts) beside its disk images. Block devices have no space for it, and the
- * volumes of a pod are out of reach until its QEMU runs, so their generation is in the node's state directory.
+ * volumes of a pod are inaccessible until its QEMU runs, so their generation is in the node's state directory.
  *
  * The file is one sector of JSON, overwritten in place. That is atomic, works on a full volume, and does not wait for the file
  * system's journal during a failover.
@@ -67,7 +67,7 @@ export class GenerationStore {
     await this.flush();
   }
 
-  /** The same for the generation that was passed last; retries a write that has failed. */
+  /** Like `store`, for the latest generation; retries a failed write. */
   async flush(): Promise<void> {
     if (this.#desired !== undefined && !this.isDurable) {
       this.#writing ??= this.#writeLatest(this.#desired);

@@ -1,4 +1,6 @@
-/** A sparse image can be longer than its volume. The VM would then run out of space on a disk that is not full. */
+/**
+ * Free space check for sparse images. One that is larger than its volume would run out of space before the VM's disk is full.
+ */
 import { statfsSync, statSync } from "node:fs";
 
 const STAT_BLOCK_BYTES = 512;

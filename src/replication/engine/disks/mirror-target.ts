@@ -114,7 +114,6 @@ type MirrorRequest = {
   readonly cookie: bigint;
   readonly offset: number;
   readonly length: number;
-  /** The disk's size in bytes. */
   readonly limit: number;
 };
 type Phase = "flags" | "option" | "request" | "payload" | "closed";

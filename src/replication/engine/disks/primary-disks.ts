@@ -56,7 +56,7 @@ type Unacknowledged = {
   readonly bytes: number;
 };
 
-/** A disk could not be read for the standby. The guest did not ask for that data, so it has seen no error. */
+/** A disk could not be read for the standby. The guest did not request that data, so it has seen no error. */
 export class DiskReadFailure extends Failure<{ readonly code: "DiskReadFailed"; readonly disk: string }> {}
 
 export type DiskProgress = { readonly id: string; readonly syncPercent: number; readonly dirtyBytes: number };
@@ -68,9 +68,9 @@ export class PrimaryDisks implements MirrorSink {
   #stream: DiskStream | undefined;
   #unacknowledged: Unacknowledged[] = [];
   #epoch = 0;
-  /** False until every write since some known moment has been seen. */
+  /** True once a session has ended with the mirrors running, so that the dirty maps track all later writes. */
   #known = false;
-  /** Writes went unseen since the last full comparison. */
+  /** True if some writes were not mirrored since the last full comparison. */
   #hasGap = false;
   /** A full copy has started and is not complete. */
   #isFullCopyActive = false;
@@ -125,8 +125,8 @@ export class PrimaryDisks implements MirrorSink {
   }
 
   /**
-   * Starts the mirrors that show the guest's writes. If one disk could not be mirrored or has lost its mirror, all are
-   * restarted. What was written in between is unknown, so the disks will be compared.
+   * Starts the mirror jobs for the guest's writes. If one disk could not be mirrored or has lost its mirror, all are
+   * restarted. Writes in between are unknown, so the disks will be compared.
    */
   async startMirrors(qmp: QmpClient, socket: SharedPath): Promise<void> {
     await this.stopMirrors();
@@ -138,7 +138,7 @@ export class PrimaryDisks implements MirrorSink {
     await this.#mirrorAll(qmp, socket.inQemu);
   }
 
-  /** From then on the guest's writes go unseen; QEMU is left as it was before the first mirror. */
+  /** Stops the mirror jobs and restores QEMU's original state. Later guest writes are not tracked. */
   async stopMirrors(): Promise<void> {
     const mirrors = this.#mirrors;
     this.#mirrors = [];
@@ -221,8 +221,8 @@ export class PrimaryDisks implements MirrorSink {
   }
 
   /**
-   * Sends every write from now on into `stream`. Returns true if hashes must be compared to find what the standby
-   * lacks. That includes an interrupted full copy: what has arrived of it is compared, not sent again.
+   * Sends all further writes into `stream`. Returns true if hashes must be compared to find the granules that the
+   * standby is missing. That includes an interrupted full copy: the part that has arrived is compared, not sent again.
    */
   beginSession(stream: DiskStream, basis: SyncBasis["tag"]): boolean {
     this.#stream = stream;
@@ -331,9 +331,7 @@ export class PrimaryDisks implements MirrorSink {
     return this.#disks[disk]?.discarded?.has(offset / GRANULE_BYTES) ?? false;
   }
 
-  /**
-   * Forgets that a granule was discarded, because both sides have the same there, or will once the stream has arrived.
-   */
+  /** Clears a granule's discard mark, because both sides match there, or will once the stream is applied. */
   forgetDiscarded(disk: number, offset: number): void {
     this.#disks[disk]?.discarded?.clear(offset / GRANULE_BYTES);
   }
@@ -433,7 +431,8 @@ export async function* hashGranules(
     const theirZeros =
       theirs !== undefined && isAllZero(theirs.subarray((at - first) * 16, (at - first + granules) * 16));
     if (!holes && theirZeros && !isDevice) {
-      // A first copy onto an empty volume: what holds data differs, and is read once, when it is copied. (Devices know no holes.)
+      // Initial copy to an empty volume: all data differs, so it is read only once, for the copy. Block devices report
+      // no holes.
       yield* listDiffering(at, granules);
       continue;
     }

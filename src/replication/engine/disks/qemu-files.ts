@@ -1,7 +1,7 @@
 /**
  * Translates paths for a QEMU that may have another root directory than this process, as it has in a pod.
  *
- * The sockets and pipes that both use are in one directory that QEMU's user may write to. It was made when this QEMU
+ * The sockets and pipes that both use are in one directory that QEMU's user may write to. It was created when this QEMU
  * was prepared for Twinrun.
  *
  * The results are only paths. The pod can change their targets, so each use has to pin them (platform/linux/pinned-path.ts).

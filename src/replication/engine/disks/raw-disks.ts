@@ -95,7 +95,7 @@ async function convertToRaw({ id, index, device, disk }: Candidate, context: Con
 
 const pathOf = ({ path }: MachineDisk): string => parseFilename(path) ?? path;
 
-/** Unlike `removeEntry` it leaves the event loop free, because a large file takes long to remove. */
+/** Unlike `removeEntry` it does not block the event loop, because a large file takes long to remove. */
 async function removeImage(entry: string): Promise<void> {
   await unlink(entry).catch((error: unknown) => {
     if (!hasErrorCode(error, "ENOENT")) {

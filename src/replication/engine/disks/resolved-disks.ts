@@ -8,7 +8,7 @@ export type ResolvedDisk = {
   readonly id: string;
   /** The disk's name in QEMU's block commands; may differ between the sides. */
   readonly device: string;
-  /** This process's name for the disk. In a pod it has to be pinned for each use (platform/linux/pinned-path.ts). */
+  /** The disk's path for this process. In a pod it has to be pinned for each use (platform/linux/pinned-path.ts). */
   readonly path: string;
   /** The guest only reads the disk, so its content is copied once and not mirrored. */
   readonly isReadOnly: boolean;

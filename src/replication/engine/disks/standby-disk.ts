@@ -1,8 +1,8 @@
 /**
- * The standby's copy of one disk: writes are applied strictly in the order they were given.
+ * The standby's copy of one disk: writes are applied strictly in submission order.
  *
  * The image is written underneath a QEMU that waits in `-incoming defer`; its block node is inactive until the takeover
- * (not locked, caches invalid), so nobody else touches the file. Neighbouring writes are joined into one system call.
+ * (not locked, caches invalid), so nothing else accesses the file. Adjacent writes are coalesced into one system call.
  *
  * A block device is written through the page cache as well. QEMU, which bypasses it, still finds what was written: the kernel
  * writes back a range's dirty pages before any direct I/O to it.
@@ -35,11 +35,11 @@ type Write = {
   readonly bytes: number;
   /** If set, the entry is not a write: this runs in queue order, and later writes wait for it. */
   readonly runInOrder?: () => Promise<void>;
-  /** Replaces the usual time limit. */
+  /** Overrides the default timeout. */
   readonly limitMs?: number;
 };
 
-/** Frees a run of a file so that it reads as zero. */
+/** Deallocates a range of a file, so that it reads as zeros. */
 export type PunchHole = (fd: number, offset: number, bytes: number) => void;
 
 const JOIN_WRITES_MAX = 256;
@@ -49,7 +49,7 @@ const PAGE_BYTES = 4096;
 const ZERO_BYTES_MAX = 32 * 1024 * 1024;
 const ZEROS = Buffer.alloc(1024 * 1024);
 
-/** A request that takes longer counts as failed: it would not return before the guest's clients give up. */
+/** A request that takes longer counts as failed: it would not return before the guest's clients time out. */
 const STALL_MS = 5_000;
 /**
  * The backlog is limited to what the disk makes durable in this time, because no epoch is acknowledged while the sender
@@ -59,14 +59,12 @@ const BACKLOG_MS = 300;
 const BACKLOG_BYTES = { min: 8 * 1024 * 1024, first: 32 * 1024 * 1024, max: 64 * 1024 * 1024 };
 /** Smaller syncs give no meaningful throughput. */
 const THROUGHPUT_SAMPLE_BYTES_MIN = 1024 * 1024;
-/** The time limit of a sync, which waits for the whole backlog and for other writers to the same device. */
+/** The timeout of a sync, which waits for the whole backlog and for other writers to the same device. */
 const SYNC_STALL_MS = 30_000;
-/**
- * A sync counts as one request for each this many bytes, so that a disk does not seem slow because it is given much.
- */
+/** A sync counts as one request per this many bytes, so that a heavily loaded disk is not reported as slow. */
 const SYNC_REQUEST_BYTES = 256 * 1024;
 
-/** Requests that have ended, and how long they took together. */
+/** The count and total duration of completed requests. */
 export type DiskSample = { readonly count: number; readonly totalMs: number };
 
 export class StandbyDisk {
@@ -91,10 +89,10 @@ export class StandbyDisk {
   #idleWaiters: (() => void)[] = [];
   #totals: DiskSample = { count: 0, totalMs: 0 };
   #sampled = this.#totals;
-  /** The time limit of each request under way, keyed by its deadline. */
+  /** The timeout of each request in flight, keyed by its deadline. */
   readonly #limitsMs = new Map<number, number>();
   failure: StandbyDiskFailure | undefined;
-  /** Called at the first request that fails: nothing after it is written either. */
+  /** Called on the first failed request. No later write is applied. */
   onFailed: (failure: StandbyDiskFailure) => void = () => undefined;
 
   private constructor({ id, path }: Pick<ResolvedDisk, "id" | "path">, opened: OpenedDisk, punchHole: PunchHole) {
@@ -128,7 +126,7 @@ export class StandbyDisk {
     }
   }
 
-  /** Bytes given that are not known to be durable. */
+  /** Submitted bytes that are not known to be durable. */
   get backlogBytes(): number {
     return this.#backlogBytes;
   }
@@ -171,7 +169,7 @@ export class StandbyDisk {
     await this.sync();
   }
 
-  /** Resolves when everything given so far is in the file; throws the first failure there was. */
+  /** Resolves when all submitted writes are in the file; throws the first failure, if any. */
   async settle(): Promise<void> {
     while (this.#running !== undefined && this.failure === undefined) {
       await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
@@ -180,7 +178,7 @@ export class StandbyDisk {
   }
 
   /**
-   * Like `settle`, but also waits for a sync under way. Then this process may exit, and the next one gets an error for whatever
+   * Like `settle`, but also waits for a sync in flight. Then this process may exit, and the next one gets an error for whatever
    * the kernel cannot write back.
    */
   async quiesce(): Promise<void> {
@@ -191,7 +189,7 @@ export class StandbyDisk {
 
   /**
    * Like `settle`, but first repeats, in their order, the writes that a failure may have lost. Call it only while
-   * nothing else writes to the disk. Nothing is repeated while a request is still under way: completing late, it would
+   * nothing else writes to the disk. Nothing is repeated while a request is still in flight: completing late, it would
    * undo later writes.
    */
   async retry(): Promise<void> {
@@ -219,7 +217,9 @@ export class StandbyDisk {
     await this.retry();
   }
 
-  /** Zeros are left out: they are never in the kernel's cache alone. */
+  /**
+   * Returns the pages that still have the written data. Zero writes are skipped: they never exist only in the page cache.
+   */
   async #listUntouched(writes: readonly Write[]): Promise<Write[]> {
     const untouched: Write[] = [];
     for (const { offset, data } of writes) {
@@ -237,7 +237,7 @@ export class StandbyDisk {
     return untouched;
   }
 
-  /** Makes what was written durable; cheap when nothing was. */
+  /** Makes all writes durable; cheap if there were none. */
   async sync(): Promise<void> {
     await this.settle();
     await this.#syncing; // It may have begun before the last write.
@@ -413,7 +413,7 @@ export class StandbyDisk {
     const total = parts.reduce((sum, part) => sum + part.length, 0);
     const { bytesWritten } = await this.file.writev(parts, first.offset);
     if (bytesWritten < total) {
-      // A short write of a regular file means that the volume is full; the next one says so.
+      // A short write of a regular file means that the volume is full; the next write reports the error.
       const rest = Buffer.concat(parts).subarray(bytesWritten);
       await writeAll(this.file, rest, first.offset + bytesWritten);
     }

@@ -11,7 +11,7 @@ import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 /** read, write, pread64, pwrite64, readv, writev, fsync, fdatasync, fallocate, preadv, pwritev, preadv2, pwritev2. */
 const FILE_CALLS: ReadonlySet<number> = new Set([0, 1, 17, 18, 19, 20, 74, 75, 285, 295, 296, 327, 328]);
 
-/** Paths as the process names them; empty when it waits for no file, or cannot be inspected. */
+/** Returns the paths as the process sees them; empty if it is not blocked on a file, or cannot be inspected. */
 export function listAwaitedFiles(pid: number): readonly string[] {
   const process = `/proc/${pid.toString()}`;
   const descriptors = list(`${process}/task`).flatMap((thread) => readAwaited(`${process}/task/${thread}`) ?? []);

@@ -25,7 +25,7 @@ export class WriteBatches {
     return this.#open?.acknowledged;
   }
 
-  /** The time since which the oldest write has been waiting. */
+  /** The start time of the oldest unacknowledged batch. */
   get oldestMs(): number | undefined {
     return this.#batches[0]?.startedAtMs;
   }

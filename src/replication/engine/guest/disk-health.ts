@@ -1,6 +1,6 @@
 /**
- * Disk health of this side: failed disks (disk-faults.ts), a guest that is paused by one (disk-stop.ts), and slow disks
- * (disk-watch.ts).
+ * Disk health of this side: failed disks (disk-faults.ts), a guest that is paused by one (io-error-retry.ts), and slow
+ * disks (disk-latency-monitor.ts).
  */
 import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
@@ -142,7 +142,7 @@ export class DiskHealth {
     this.#stop.begin({ qmp: guest.qmp, pause: guest.pause, readCompletedCounts }, disk && diskIdOf(guest, disk));
   }
 
-  /** Ends the retries, because the guest is gone or continues elsewhere. */
+  /** Stops the retries, because the guest is gone or continues elsewhere. */
   stopRetries(): void {
     this.#stop.end();
   }

@@ -14,7 +14,7 @@ export class FaultReporter {
     this.#sendToAgent = sendToAgent;
   }
 
-  /** The end of the fault is reported, too, if the catalogue of faults asks for that. */
+  /** Reports a fault. Call `reportRepaired` when it clears, if the fault catalogue requires that. */
   report(fault: Fault): void {
     const key = `${fault.component} ${fault.code}`;
     const nowMs = monotonicMs();

@@ -1,4 +1,4 @@
-/** Operates the gate for the guest's outgoing packets as the protocol machine orders. */
+/** Output control: applies the state machine's effects to the gate for the guest's outgoing packets. */
 import type { EffectHandlers } from "../../core/side-state.ts";
 import type { OutputMode } from "../../core/assignment.ts";
 
@@ -41,7 +41,7 @@ export class GuestOutput {
     }
   }
 
-  /** The peer has echoed what was sent at `sinceMs`. */
+  /** Renews the output lease after the peer has echoed the heartbeat that was sent at `sinceMs`. */
   renewLease(sinceMs: number): void {
     this.#peerAliveAtMs = Math.max(this.#peerAliveAtMs, sinceMs);
     const gate = this.#gate();

@@ -24,7 +24,7 @@ export interface PauseMark {
   /** Whether the engine lets the guest run; undefined until an engine has set it. */
   readonly mayRun: boolean | undefined;
   setMayRun(may: boolean): void;
-  /** True if the previous engine died in a stop of its own; QEMU then drops the `cont` that was queued behind it. */
+  /** True if the previous engine died during its own `stop`; QEMU then drops the `cont` that was queued behind it. */
   readonly wasStopping?: boolean;
 }
 
@@ -71,7 +71,7 @@ export class GuestPause {
     }
   }
 
-  /** The guest may run from now on, and does, unless somebody else has paused it. */
+  /** Lifts the engine's pause, and resumes the guest unless it was paused externally. */
   async end(): Promise<void> {
     this.#isActive = false;
     this.#mark?.setMayRun(true);

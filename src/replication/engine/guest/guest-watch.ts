@@ -30,15 +30,15 @@ export type GuestWatchOptions = {
 
 /** A guest that shuts down later than this after its power button was pressed does so for another reason. */
 const SHUT_DOWN_MS_MAX = 300_000;
-/** The actions of a watchdog that end a guest. `shutdown` only presses the power button, which a guest may ignore and live on. */
+/**
+ * Exit timeouts of the watchdog actions that stop a guest. `shutdown` only presses the power button, which a guest may ignore.
+ */
 const WATCHDOG_ENDS_WITHIN_MS: Readonly<Record<string, number>> = { poweroff: Infinity, shutdown: SHUT_DOWN_MS_MAX };
 
 export class GuestWatch {
   readonly #options: GuestWatchOptions;
   readonly #log: Log;
-  /**
-   * The guest that was asked to end or is known to be ending, so that the end of its QEMU is not reported as a fault.
-   */
+  /** The guest whose QEMU is expected to exit, so that the exit is not reported as a fault. */
   #ending: Guest | undefined;
   /** Until this time, an exit of QEMU is attributed to a crash that a panic device or a watchdog reported. */
   #crashedUntilMs = -Infinity;
@@ -70,7 +70,7 @@ export class GuestWatch {
     this.#buttonPressedAtMs = -Infinity;
   }
 
-  /** The guest is about to be killed, on purpose. */
+  /** Records that the guest is about to be killed deliberately. */
   expectExit(): void {
     this.#ending = this.#guest;
   }
@@ -119,7 +119,7 @@ export class GuestWatch {
       await this.#guest?.pause[verb]();
       return this.#guest !== undefined;
     } catch (error) {
-      this.#log.warn({ error, pause: verb }, "QEMU refused");
+      this.#log.warn({ error, pause: verb }, "QEMU refused to pause or resume the VM");
       return false;
     }
   }
@@ -231,17 +231,17 @@ export class GuestWatch {
   }
 
   /**
-   * KubeVirt presses the power button when a pod is to end: its node shuts down gracefully, or a user deletes the
+   * KubeVirt presses the power button when a pod terminates: its node shuts down gracefully, or a user deletes the
    * VMI. The guest must outlive that side, so the standby continues from an epoch before the button was pressed.
    * Clients do not see the guest begin to shut down here, because its output is held.
    *
-   * KubeVirt would first ask the agent in the guest, if there is one; the shim refuses that (Guest.setButtonOnly).
+   * KubeVirt would first call the guest agent, if there is one; the shim refuses that (Guest.setButtonOnly).
    *
    * In HighAvailability the other side has no memory to resume from: the guest shuts down here, so that no cached write
    * is lost, and boots there.
    *
-   * No shipped epoch contains the press: QEMU reports it before it answers the next checkpoint, which is then not
-   * shipped, and every checkpoint that was answered earlier was captured before the press.
+   * No sent epoch contains the press: QEMU reports it before it completes the next checkpoint, which is then not
+   * sent, and every checkpoint that completed earlier was captured before the press.
    */
   #onPowerButtonPressed(): void {
     if (this.#hasCrashed) {

@@ -1,5 +1,5 @@
 /**
- * Checkpoint marker for the next engine: the session and epoch that a waiting QEMU and its disks hold. It is stored as
+ * Standby position for the next engine: the session and epoch that a waiting QEMU and its disks hold. It is stored as
  * holding.json in the guest's run directory, and is valid only for that QEMU process.
  *
  * An engine removes the file when it reads it, before it writes to QEMU. So the file is never stale: an engine that

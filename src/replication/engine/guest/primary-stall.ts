@@ -2,7 +2,7 @@
  * Decides whether to fail over when the primary's QEMU does not stop for a checkpoint, which usually means that its disk stalls.
  *
  * Replicated storage stalls under both replicas at once. Killing QEMU then gains nothing, and loses the VM's memory if the standby
- * gives up on its own disk. So QEMU is killed only after the standby has confirmed that it can write.
+ * times out on its own disk. So QEMU is killed only after the standby has confirmed that it can write.
  */
 import { pause, type ProcessTime } from "../../../platform/telemetry/clock.ts";
 import type { Message } from "../../core/messages.ts";
@@ -36,7 +36,7 @@ export class PrimaryStall {
     this.#options = options;
   }
 
-  /** For the status, while QEMU is blocked. */
+  /** Returns the problem to show in the status while QEMU is blocked. */
   listProblems(): readonly string[] {
     return this.#isStalled ? [STALLED] : [];
   }
@@ -64,7 +64,8 @@ export class PrimaryStall {
       if (ready?.session !== session) {
         send({ tag: "probeStandby", session }); // Repeated, because a link may be lost with the request or the reply.
       } else if (time.nowMs() - ready.atMs >= Math.min(ready.atMs - startedAtMs, GRACE_MS_MAX)) {
-        // A late confirmation means that the standby's storage has just recovered, so this node's got some time to follow.
+        // A late confirmation means that the standby's storage has just recovered, so the local storage was given a
+        // grace period.
         return true;
       }
       await pause(time, POLL_MS);

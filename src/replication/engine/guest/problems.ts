@@ -23,7 +23,9 @@ export class Problems extends Map<string, string> {
     }
   }
 
-  /** Shows on the primary why the standby cannot follow, because the standby starts over and users read the primary's status. */
+  /**
+   * Shows a standby's replication error on the primary, because the standby restarts and users read the primary's status.
+   */
   recordReceived(message: Message): void {
     if (message.tag === "stale") {
       this.set("standby", message.reason);

@@ -95,7 +95,7 @@ export class ChangedBlocksFile {
     }
   }
 
-  /** Records who writes to the disks from now on; the marks stay as they are. */
+  /** Records the new writer of the disks; the marks are unchanged. */
   setUse(changedBlocks: ChangedBlocks, use: DiskUse): void {
     this.#use = use;
     this.#attempt(() => this.#writeHeader(changedBlocks));

@@ -80,7 +80,7 @@ export class ChangedBlocks {
   }
 
   /**
-   * Records that the vault has a point of the moment at which `interval` began. Has no effect if a later point is known.
+   * Records that the vault has a point for the start of the interval. Has no effect if a later point is known.
    */
   commit({ number }: WriteInterval, id: string): void {
     this.#commitSince(
@@ -89,7 +89,7 @@ export class ChangedBlocks {
     );
   }
 
-  /** Records that the vault has a point of the end of `epoch`. Returns false if the writes since then are not known. */
+  /** Records that the vault has a point for the end of `epoch`. Returns false if the writes since then are not known. */
   commitEpoch(epoch: number, id: string): boolean {
     const interval = this.#intervals.findLast(({ afterEpoch }) => afterEpoch <= epoch);
     this.#commitSince(interval, id);
@@ -146,7 +146,7 @@ export class ChangedBlocks {
     }
   }
 
-  /** Forgets all points after writes were missed, so that the next courier compares whole disks. */
+  /** Clears all points after writes were missed, so that the next courier compares whole disks. */
   forgetPoints(): void {
     this.begin();
     this.#intervals.splice(0, this.#intervals.length - 1);

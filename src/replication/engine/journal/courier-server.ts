@@ -26,10 +26,10 @@ export type CourierServerOptions = {
   readonly log: Log;
   /** The term in the quorum's record of the pair. */
   readonly term: () => number;
-  /** Asks the side that runs the guest to freeze or thaw it; false if that side is absent or too old. */
+  /** Sends a freeze or thaw request to the side that runs the guest; false if that side is absent or too old. */
   readonly requestFreeze: (request: FreezeRequest) => boolean;
   readonly group: GroupCutsOptions;
-  /** The planned move for which the guest is paused, which makes the point of a cut its last one. */
+  /** The planned move for which the guest is paused, if any. The next point is then the final one. */
   readonly plannedMove?: (() => string | undefined) | undefined;
 };
 
@@ -42,7 +42,7 @@ type Source = {
   readonly file: () => ChangedBlocksFile | undefined;
   readonly writeLog: () => WriteLog | undefined;
   readonly epochs: () => SessionEpochs | undefined;
-  /** Whether the current epoch has any write. */
+  /** True if the current epoch has any write. */
   readonly hasWritten: () => boolean;
   readonly memoryFeed: () => MemoryFeed | undefined;
   readonly resetMemoryFeed: () => void;
@@ -156,7 +156,7 @@ export class CourierServer {
     } else if (message.tag === "offered") {
       this.#offer(courier, message);
     } else if (this.#current?.connection === connection) {
-      this.#serve(connection, courier, message); // Any other courier has already been told that its connection ends.
+      this.#serve(connection, courier, message); // Any other courier is already being disconnected.
     }
   }
 
@@ -247,7 +247,7 @@ export class CourierServer {
     const { disks, settle } = opened;
     const { send, end } = connection;
     const shared = { disks, settle, changedBlocks, log, runDirectory };
-    this.#source.resetMemoryFeed(); // The previous courier is about to leave, and may not have sent what it was given.
+    this.#source.resetMemoryFeed(); // The previous courier is disconnecting, and may not have sent its pages.
     const courier = new SegmentFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
     this.#current = { connection, courier };
     this.#feeds.set(connection, courier);
@@ -277,7 +277,7 @@ export class CourierServer {
     }
   }
 
-  /** Only a standby takes part in a group's cut: by holding acknowledgements it holds the guest's output. */
+  /** Only a standby takes part in a group cut: delaying its acknowledgements keeps the guest's output buffered. */
   #cutWithGroup(): void {
     const timeoutMs = this.#groupTimeoutMs;
     this.#groupTimeoutMs = undefined;

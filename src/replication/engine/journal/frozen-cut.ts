@@ -1,10 +1,10 @@
 /**
- * The pure state machine of a cut for which the guest's file systems are frozen, on the side that makes the recovery
+ * Pure state machine of an application-consistent cut (with frozen file systems), on the side that creates the recovery
  * point. The messages between the two sides are in replication/core/journal/freeze.ts.
  *
  *   none --request-> freezing --frozen--> frozen --cut--> thawing --thawed--> none, and now the kind of the point is known
  *                       |                    |
- *                       +---- thawed, late --+---> none, and the point is cut as it is
+ *                       +-- thawed, aborted -+---> none, and the point is crash-consistent
  *
  * If the file systems are not frozen within the time that the courier allows, the point is made without the freeze.
  */
@@ -22,7 +22,7 @@ export type FrozenCutEvent =
   | { readonly tag: "request" }
   | (FreezeUpdate & { readonly epoch: number })
   | { readonly tag: "cut" }
-  /** The freeze timed out, or the side that was asked is gone; `why` is shown to users. */
+  /** The freeze timed out, or the side that runs the guest is gone; `why` is shown to users. */
   | { readonly tag: "aborted"; readonly why: string };
 
 export type FrozenCutEffect =

@@ -1,8 +1,8 @@
 /**
- * Sparse bitmap of a guest's disks: one bit per granule, all disks in one map, laid out as a MarksFile has them
+ * Sparse bitmap of a guest's disks: one bit per granule, all disks in one map, laid out as a MarksFile
  * (replication/core/journal/source-port.ts).
  *
- * Only parts in which something is marked take memory, so that a map of what was written in some seconds costs next to nothing
+ * Only parts with marks are allocated, so a map of a few seconds of writes needs very little memory,
  * however large the disks are.
  */
 import { countBits } from "../../../lib/bits.ts";
@@ -129,7 +129,7 @@ export class GranuleMap {
     }
   }
 
-  /** The whole file. */
+  /** Returns the content of the bitmap file. */
   encode(): Buffer {
     const file = Buffer.alloc(this.byteCount);
     for (const [index, part] of this.#parts) {

@@ -16,7 +16,7 @@ const HOLD_MS = 300;
 export class GroupCuts {
   readonly #options: GroupCutsOptions;
   readonly #onReady: () => void;
-  /** `cutting`: the acknowledgements are delayed, and the cut is to come. */
+  /** `cutting`: the acknowledgements are delayed, and the cut is pending. */
   #state: "none" | "ready" | "cutting" | "cut" = "none";
   #cut = { atMs: 0, groupSize: 0 };
   #timer: NodeJS.Timeout | undefined;
@@ -69,7 +69,7 @@ export class GroupCuts {
   /** Call this with each cut to get its time. `together` resolves with undefined if no group cut was requested. */
   recordCut(): { readonly atMs: number; readonly together: Promise<GroupCutResult | undefined> } {
     if (this.#state === "ready") {
-      this.#state = "none"; // It could not wait: a guest is frozen for seconds only.
+      this.#state = "none"; // The cut could not wait for the group, because a guest stays frozen only for seconds.
       clearTimeout(this.#timer);
       this.#failureReason = "the VM was captured before the rest of the group was ready";
     }

@@ -37,7 +37,7 @@ type Image = {
   unsaved: PageSet | undefined;
   readonly log: SegmentLog;
   readonly bytesMax: number;
-  /** Whether the courier has read all marked pages. */
+  /** True once the courier has read all marked pages. */
   isRead: boolean;
   /** Files for the courier, which are removed with the image. */
   readonly files: readonly string[];
@@ -121,12 +121,12 @@ export class MemoryFeed {
     this.#save(part);
   }
 
-  /** The device state at the end of an epoch; it may be written over once the next one ends. */
+  /** Sets the device state at the end of an epoch. Its buffer may be overwritten once the next epoch ends. */
   setDeviceState(deviceState: EpochDeviceState): void {
     this.#deviceState = deviceState;
   }
 
-  /** To be called in the turn in which the last page of `epoch` is written. */
+  /** To be called in the event loop turn in which the last page of `epoch` is written. */
   onEpochApplied(epoch: number): void {
     this.#epoch = epoch;
     if (this.#pendingImage?.epoch === epoch) {
@@ -160,7 +160,7 @@ export class MemoryFeed {
 
   // Calls from the courier.
 
-  /** To be called between two epochs. Resolves with undefined where there is no memory of that moment. */
+  /** Starts an image; call it between two epochs. Resolves with undefined if that epoch's memory is not available. */
   begin(order: ImageOrder): Promise<SourceMemory | undefined> {
     if (this.#image?.isRead === false) {
       this.rollBack(); // It is unknown how much of the image has reached the vault.

@@ -108,7 +108,7 @@ export class RecoverySource implements DiskWriteWatcher {
 
   // Configuration.
 
-  /** Applies a new order; undefined turns recovery points off. */
+  /** Applies a new spec; undefined turns recovery points off. */
   configure(order: RecoverySpec | undefined): void {
     const before = this.#order;
     this.#order = order;
@@ -183,7 +183,9 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#options.onSenderRoleChanged();
   }
 
-  /** A standby's guest is about to run on the disks that are open, in this QEMU. They are reopened once it does. */
+  /**
+   * Records that the standby's QEMU `writer` is about to run the guest on the open disks. They are reopened once it does.
+   */
   expectGuest(writer: string): void {
     this.#unseen = {};
     this.#couriers.disconnect("this replica is taking over the VM");
@@ -241,7 +243,7 @@ export class RecoverySource implements DiskWriteWatcher {
     file.rewrite(this.#changedBlocks, { writer, standby });
   }
 
-  /** Records whether the guest is paused with all its writes seen. Until it resumes, only engines write to its disks. */
+  /** Records whether the guest is paused with all its writes mirrored. Until it resumes, only engines write to its disks. */
   setPaused(isPaused: boolean): void {
     if (this.#changedBlocks !== undefined && !this.hasUnseenWrites) {
       this.#file?.setUse(this.#changedBlocks, { writer: isPaused ? null : (this.#disks?.writer ?? null) });
@@ -440,7 +442,7 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#couriers.onFreezeUpdate(message);
   }
 
-  /** The epoch that writes belong to now; 0 without any. */
+  /** The epoch that new writes belong to; 0 if no epochs are running. */
   get epoch(): number {
     return this.#epochs?.current ?? 0;
   }

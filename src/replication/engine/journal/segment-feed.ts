@@ -1,6 +1,6 @@
 /**
  * Segment feed of one courier connection. Each segment has a log of its writes, and marks for the granules to copy from
- * the disks (replication/core/journal/source-port.ts, where a segment is called `segment`).
+ * the disks (replication/core/journal/source-port.ts, where a segment is called "piece").
  *
  * If a segment's log fails, everything written in it has to be copied. Changed blocks are tracked separately
  * (changed-blocks.ts), so nothing is lost with the connection.
@@ -26,7 +26,7 @@ export type SegmentFeedOptions = {
   readonly disks: readonly LoggedDisk[];
   readonly changedBlocks: ChangedBlocks;
   readonly log: WriteLog;
-  /** For the files with marks, which are not on the disk of the logs; see {@link removeMarks}. */
+  /** Directory for the bitmap files, which are not on the same disk as the logs; see {@link removeMarks}. */
   readonly runDirectory: string;
   readonly term: number;
   /** Resolves when all writes that this side has received are on its disks. */
@@ -42,11 +42,11 @@ export type Cut = {
   readonly epoch: number;
   /** See {@link WriteInterval.afterEpoch}. */
   readonly afterEpoch: number;
-  /** Whether the guest was frozen at the cut; undefined if that was not requested. */
+  /** The result of the file system freeze; undefined if that was not requested. */
   readonly freeze: Promise<FreezeResult | undefined>;
-  /** Whether other guests were cut at the same instant; undefined if that was not requested. */
+  /** The result of the group cut; undefined if that was not requested. */
   readonly together: Promise<GroupCutResult | undefined>;
-  /** See {@link SourceSegment}. */
+  /** The timestamp of the planned move, if this is its final segment. */
   readonly lastOf?: string | undefined;
   /** The guest's memory at the cut. */
   readonly memory?: Promise<SourceMemory | undefined> | undefined;
@@ -97,7 +97,7 @@ export class SegmentFeed {
   #writes: SegmentLog;
   #sendQueue: Promise<void> = Promise.resolve();
   #isClosed = false;
-  /** The number of the first segment that ends in the pair's present session. */
+  /** The number of the first segment that ends in the pair's current session. */
   #firstOfSession = 1;
   /** The courier waits for the end of a segment. */
   isCutRequested = false;
@@ -203,7 +203,7 @@ export class SegmentFeed {
     return number < this.#firstOfSession ? 0 : segment.epoch;
   }
 
-  /** The vault is about to get a segment as a point. Returns its epoch like {@link commit}. */
+  /** Records that a segment is offered to the vault as a point. Returns its epoch like {@link commit}. */
   offer(number: number, point: string): number {
     const segment = this.#segments.find((each) => each.number === number);
     if (segment?.isComplete !== true) {
@@ -218,7 +218,7 @@ export class SegmentFeed {
     this.#segments.find((each) => each.number === number)?.writes.remove();
   }
 
-  /** Has the courier copy a granule, with the current segment or with a later one. */
+  /** Marks a granule for the courier to copy, with the current segment or with a later one. */
   requestCopy(disk: number, granule: number, when: "now" | "later"): void {
     (when === "now" ? this.#copied : this.#deferred).mark(disk, granule * GRANULE_BYTES, 1);
   }

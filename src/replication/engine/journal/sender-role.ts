@@ -16,7 +16,7 @@
 export type SenderRole = {
   readonly as: "primary" | "standby";
   readonly tag: "sending" | "offering" | "idle";
-  /** The standby has left an offer of this session unanswered: the primary does not stop sending for another one. */
+  /** True if an offer of this session has timed out. The primary then keeps sending during later offers. */
   readonly isUnanswered: boolean;
 };
 

@@ -24,7 +24,9 @@ export type UnseenWriteScan = (mark: (run: WrittenRun) => void) => Promise<boole
 /** Returns a name for a QEMU process that no later QEMU will have. */
 export const qemuIdOf = ({ pid, startTime }: FoundGuest): string => `${pid}/${startTime}`;
 
-/** Whether the marks of an earlier engine cover all changes. While no QEMU has the disks, a restore or fsck may modify them. */
+/**
+ * Checks that an earlier engine's marks cover all changes. While no QEMU has the disks, a restore or fsck may modify them.
+ */
 export function areMarksComplete(found: DiskUse, { disks, writer, writerBefore, standby }: SourceDisks): boolean {
   if (found.writer !== null || writerBefore !== null) {
     return found.writer === writerBefore;

@@ -171,7 +171,7 @@ export class Heartbeats {
     const { liveness, actions } = stepLiveness(this.#liveness, nowMs, limits);
     this.#liveness = liveness;
     for (const action of actions) {
-      if (action.tag === "giveUp") {
+      if (action.tag === "timedOut") {
         this.#options.onSilent(action.link);
       } else {
         const { link, sequence, echo, waitedUs } = action;
